@@ -1,14 +1,14 @@
 /**
- * Puts each command and each worker thread with all that it imports into one file below dist/bundle/, so that a start
- * reads and resolves five files and not four hundred: `node dist/scripts/bundle.js`.
+ * Bundles each command and each worker thread, with everything it imports, into one file under dist/bundle/, so that
+ * startup reads and resolves five files instead of four hundred. Run it with `node dist/scripts/bundle.js`.
  *
  *   dist/src/bin/etcd.js           → dist/bundle/bin/etcd.js and etcd.code.js
  *   dist/src/apply/apply.worker.js → dist/bundle/apply/apply.worker.js and apply.worker.code.js, …
  *
- * The first of the two has the second run from compiled code (src/bin/run-bundle.ts), and is where its source was below
- * its folder, since threads are found by that (src/platform/base/threads.ts). They are CommonJS, which starts without Node's
- * loader of modules. Beside the code lie a source map, for profilers, and a table of lines, for log lines and stacks
- * (src/platform/base/source-lines.ts).
+ * The first file of each pair is a stub that runs the second from V8's code cache (src/bin/run-bundle.ts). It has the
+ * same relative path as its source, because worker threads are located by that path (src/platform/base/threads.ts). The
+ * bundles are CommonJS, which starts without Node's ES module loader. Each has a source map for profilers, and a line
+ * table for log lines and stack traces (src/platform/base/source-lines.ts).
  */
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { builtinModules, SourceMap } from "node:module";
@@ -16,9 +16,12 @@ import { dirname, join, relative, resolve } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
 import { lineTable, packageRoot, type SourceLocation } from "../src/platform/base/index.js";
 
-/** Packages that go into the bundle; others are rarely needed. */
+/** Packages that are inlined into the bundles. The others are rarely needed and stay external. */
 const inlined = ["lmdb", "pino", "prom-client"];
-/** Modules of these that nothing here uses, while merely loading them costs 1.4 MiB (Node's HTTPS client with them). */
+/**
+ * Modules of the inlined packages that are never used. Merely loading them costs 1.4 MiB, including Node's HTTPS
+ * client.
+ */
 const unused = /\/prom-client\/(lib\/)?(cluster|pushgateway|summary)$/;
 
 const root = packageRoot();
@@ -27,23 +30,24 @@ const target = join(root, "dist", "bundle");
 const builtins = new Set(builtinModules);
 const resolving = Symbol("resolving");
 
-/** In place of packages that lmdb brings: loading them took longer than all else on the apply thread. */
+/** Stubs for lmdb's dependencies, which took longer to load than everything else on the apply thread. */
 const replacements: Readonly<Record<string, string>> = {
-  // The backend stores bytes as they are.
+  // The backend stores raw bytes, so it needs no encoder.
   msgpackr: "export const Encoder = undefined;",
-  // The package starts Node's part for child processes to find out.
+  // The real package loads Node's child_process module to detect the C library.
   "detect-libc": `import { addonPlatform } from ${JSON.stringify(join(compiled, "platform", "base", "addon-file.js"))};
     export const MUSL = "musl";
     export const familySync = () => (addonPlatform().endsWith("-musl") ? MUSL : "glibc");`,
-  // Where lmdb finds its native part: beside itself, and not beside the bundle.
+  // The URL from which lmdb locates its native addon: that of the package, not that of the bundle.
   "lmdb-url": `import { createRequire } from "node:module";
     import { pathToFileURL } from "node:url";
     export const lmdbUrl = pathToFileURL(createRequire(import.meta.url).resolve("lmdb")).href;`,
 };
 
 /**
- * Which imports are followed. A module of ours that is imported but not used by name is left out, whatever it would do
- * when loaded: the apply thread needs no process metrics because an index.ts offers them.
+ * Plugin that decides which imports are bundled. Our own modules are treated as free of side effects, so one whose
+ * exports are unused is left out. For example, the apply thread does not load process metrics just because an index.ts
+ * re-exports them.
  */
 const importsPlugin: Plugin = {
   name: "follow",
@@ -77,7 +81,10 @@ const importsPlugin: Plugin = {
   },
 };
 
-/** Commands, as package.json names them, what is loaded before the server's and in its place, and threads. */
+/**
+ * Returns the entry points: the commands in package.json, the server's preload script (process.js), the proxy that can
+ * run in its place, and the worker threads.
+ */
 function entryPoints(): string[] {
   const { bin } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { bin: Record<string, string> };
   const commands = [...Object.keys(bin), "process", "proxy"].map((name) => join(compiled, "bin", `${name}.js`));
@@ -85,7 +92,7 @@ function entryPoints(): string[] {
   return [...commands, ...files.filter((name) => name.endsWith(".worker.js")).map((name) => join(compiled, name))];
 }
 
-/** The place in the sources of each line of a bundle, from its source map. */
+/** Returns the source location of each line of a bundle, according to its source map. */
 function sourceLocationsOf(text: string, map: string, file: string): (SourceLocation | null)[] {
   const sourceMap = new SourceMap(JSON.parse(map) as ConstructorParameters<typeof SourceMap>[0]);
   return text.split("\n").map((line, i) => {
@@ -97,8 +104,8 @@ function sourceLocationsOf(text: string, map: string, file: string): (SourceLoca
 }
 
 /**
- * A text with one character beyond Latin-1 is held in two bytes a character by each thread that runs it; esbuild leaves
- * such characters in regular expressions and comments.
+ * Escapes all non-ASCII characters, which esbuild leaves in regular expressions and comments. A single character
+ * outside Latin-1 makes V8 store the whole source with two bytes per character, in every thread that runs it.
  */
 function toAscii(text: string): string {
   return text.replace(/[^\0-\x7f]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
@@ -106,7 +113,7 @@ function toAscii(text: string): string {
 
 const runner = join(target, "bin", "run-bundle.js");
 
-/** What `x.js` says, for `x.code.js`. */
+/** Returns the contents of the stub `x.js`, which runs `x.code.js`. */
 function stubOf(file: string): string {
   const path = relative(dirname(file), runner);
   return `require(${JSON.stringify(path.startsWith(".") ? path : `./${path}`)}).runBundle(module, require);\n`;
@@ -125,7 +132,10 @@ const common: BuildOptions = {
   plugins: [importsPlugin],
 };
 
-/** A bundle is a function, called by src/bin/run-bundle.ts. Packages are loaded by `require`, for which it needs no help. */
+/**
+ * Each bundle is wrapped in a function that src/bin/run-bundle.ts calls. External packages are loaded with `require`
+ * instead of `import()`, so that the bundle needs no module loader.
+ */
 const bundles: BuildOptions = {
   entryPoints: entryPoints(),
   outExtension: { ".js": ".code.js" },
@@ -156,7 +166,7 @@ async function main(): Promise<void> {
     writeOutput(stub, stubOf(stub));
   }
   writeOutput(join(target, "package.json"), '{ "type": "commonjs" }\n');
-  // A server that starts meanwhile finds the old files or the new ones.
+  // Swap the whole directory, so that a server starting concurrently never sees a mix of old and new files.
   rmSync(target, { recursive: true, force: true });
   renameSync(stagingDir, target);
 }

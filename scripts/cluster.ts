@@ -1,6 +1,6 @@
 /**
- * `npm run cluster`: three members on this machine, each with its own ports, data folder and log. Ctrl-C stops them, and
- * the next call goes on with their data. Flags of the server are given to each member.
+ * `npm run cluster`: runs three members on this machine, each with its own ports, data directory and log file. Ctrl-C
+ * stops them, and the next run reuses their data. Server flags are passed to every member.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -36,7 +36,7 @@ interface MemberProcess {
   readonly exited: Promise<number | string>;
 }
 
-/** Takes `--name value` or `--name=value` out of `args`. */
+/** Removes `--name value` or `--name=value` from `args` and returns the value. */
 function extractOption(args: string[], name: string, defaultValue: string): string {
   const at = args.findIndex((arg) => arg === name || arg.startsWith(`${name}=`));
   if (at === -1) return defaultValue;
@@ -60,7 +60,7 @@ function memberConfigs(dir: string, ports: string): readonly MemberConfig[] {
   });
 }
 
-/** Rejects when somebody listens on a port that a member needs: it might be taken for the member. */
+/** Rejects if a port that a member needs is in use, because the other process could be mistaken for the member. */
 async function checkPorts(configs: readonly MemberConfig[]): Promise<void> {
   for (const url of configs.flatMap(({ client, peer }) => [client, peer])) {
     const server = createServer().listen({ host: "localhost", port: Number(new URL(url).port) });
@@ -83,7 +83,7 @@ function start(config: MemberConfig, initialCluster: string, flags: readonly str
   const file = openSync(log, "a");
   const logOffset = fstatSync(file).size;
   const args = Object.entries(memberFlags).map(([flag, value]) => `--${flag}=${value}`);
-  // In a group of its own: Ctrl-C is for this program, which tells the members.
+  // Start the member in its own process group, so that Ctrl-C reaches only this script, which then stops the members.
   const child = spawn(command, [...args, ...flags], { stdio: ["ignore", file, file], detached: true });
   closeSync(file);
   const exited = new Promise<number | string>((resolve) => {
@@ -101,7 +101,7 @@ async function waitUntilHealthy({ client }: MemberConfig): Promise<void> {
   }
 }
 
-/** Resolves when a member has ended by itself, which it should not. */
+/** Resolves with an error message as soon as any member exits on its own. */
 async function firstExit(members: readonly MemberProcess[]): Promise<string> {
   const exits = members.map(async ({ config: { name, log }, exited, logOffset }) => {
     const exitStatus = await exited;
@@ -153,5 +153,5 @@ const status = await main(process.argv.slice(2)).catch((error: Error) => {
   console.error(error.message);
   return 1;
 });
-// Members that never came to serve are still being asked.
+// Exit explicitly, because members that never became healthy are still being polled.
 process.exit(status);

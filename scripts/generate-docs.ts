@@ -1,8 +1,8 @@
 /**
- * Writes the parts of docs/ that come from tables in the code: options, RPCs and metrics.
+ * Generates the parts of docs/ that come from tables in the code: options, RPCs and metrics.
  *
- *   node dist/scripts/generate-docs.js              writes them
- *   node dist/scripts/generate-docs.js --check      exits 1 when docs/ is not what would be written
+ *   node dist/scripts/generate-docs.js              updates docs/
+ *   node dist/scripts/generate-docs.js --check      exits with 1 if docs/ is out of date
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -35,7 +35,7 @@ interface Row {
 function rows(): Row[] {
   return (Object.keys(options) as OptionName[]).map((name) => {
     const option = options[name];
-    // One option's own print takes its own default; the table as a whole cannot say so.
+    // Each option's `print` accepts that option's default, but the type of the whole table cannot express this.
     const print = option.print as (value: unknown) => string;
     const { section, help, noEffect } = option as Pick<typeof option, "section" | "help"> & {
       noEffect?: string;
@@ -66,7 +66,7 @@ function optionTables(): string {
     .join("\n");
 }
 
-/** Services as etcd's users know them. */
+/** Returns the table of services and their methods, under the names that etcd uses. */
 function rpcTable(): string {
   const services = [...new Set(servedMethods.map(({ service }) => service))];
   const names = (service: string): string =>
@@ -84,7 +84,10 @@ function sources(dir: string): string[] {
     .map((name) => readFileSync(join(dir, name), "utf8"));
 }
 
-/** A metric is there when code names it: `definitions` has all of etcd's. Those of the process are prom-client's. */
+/**
+ * Lists the metrics that the source code refers to by name, since `definitions` contains all of etcd's. Process metrics
+ * come from prom-client and are always listed.
+ */
 function metricList(): string {
   const text = sources(join(packageRoot(), "src")).join("\n");
   const used = (Object.keys(definitions) as MetricName[]).filter(
@@ -93,14 +96,17 @@ function metricList(): string {
   return `${used.map((name) => `\`${name}\``).join(", ")}, and Node's own \`nodejs_*\`.\n`;
 }
 
-/** Page, name of the marks in it, and what stands between them. */
+/**
+ * The generated sections: the page, the name in its marker comments, and the function that generates the text between
+ * the markers.
+ */
 const parts: readonly (readonly [page: string, mark: string, make: () => string])[] = [
   ["configuration", "options", optionTables],
   ["clients", "rpcs", rpcTable],
   ["monitoring", "metrics", metricList],
 ];
 
-/** The page with the part between its marks replaced. */
+/** Returns the page with the text between its markers replaced by `part`. */
 function generate(page: string, mark: string, part: string): string {
   const marks = new RegExp(`(<!-- generated: ${mark} -->\\n)[\\s\\S]*?(<!-- end -->)`);
   if (!marks.test(page)) throw new Error(`no markers found for ${mark}`);

@@ -1,11 +1,12 @@
 /**
- * Writes src/proto/gen/ from src/proto/*.proto: interfaces, decoders, encoders and descriptor tables.
+ * Generates src/proto/gen/ from the .proto files in src/proto/: interfaces, decoders, encoders and descriptor tables.
  *
  *   node generate-proto.js            writes src/proto/gen/
- *   node generate-proto.js --check    exits 1 when src/proto/gen/ is not what would be written
+ *   node generate-proto.js --check    exits with 1 if src/proto/gen/ is out of date
  *
- * protobufjs parses; the code is our own because a field must be `number` or `bigint` by choice, values saturate,
- * and what is accepted must be what Go's parser accepts (see src/proto/wire.ts).
+ * protobufjs is used only to parse the .proto files. We generate our own code because each 64-bit field must be a
+ * `number` or a `bigint` by choice, out-of-range values must saturate, and the decoders must accept exactly what Go's
+ * parser accepts (see src/proto/wire.ts).
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -41,7 +42,7 @@ function packageRoot(): string {
   return dir;
 }
 
-/** Writes all files into `folder` and formats them. */
+/** Writes all generated files into `dir` and formats them. */
 function generate(root: string, dir: string): void {
   const sources = parseProtoFiles(join(root, "src", "proto"));
   const fileByType = new Map<protobuf.ReflectionObject, string>();

@@ -1,13 +1,14 @@
 /**
- * Makes the packages of a release in .build/release/, or in `target`, an empty folder: `etcd-ts`, and one package for
- * each platform with its native part, which `etcd-ts` names as optional, so that who installs it needs no Rust.
+ * Builds the npm packages of a release in .build/release/, or in the empty directory `target`. There is one package per
+ * platform with its native addon, and `etcd-ts`, which lists those as optional dependencies so that users need no Rust
+ * toolchain.
  *
- *   node dist/scripts/release.js [folder [target]]
+ *   node dist/scripts/release.js [addon-dir [target]]
  *
- * `folder` holds the addons that were built on each platform (native/addon/*.node of an `npm run build` there);
- * without it, there is only this platform's, which is enough to try the packages:
+ * `addon-dir` holds the addons built on each platform (the .node files that `npm run build` leaves in native/addon/).
+ * Without it, only this platform's addon is packaged, which is enough to test the packages:
  *
- *   npm pack .build/release/*     and     npm publish .build/release/<each>, platforms first
+ *   npm pack .build/release/*     and     npm publish .build/release/<each>, platform packages first
  */
 import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -34,7 +35,10 @@ function writeJson(path: string, value: unknown): void {
   writeFileSync(path, `${JSON.stringify(value, null, 2)}\n`);
 }
 
-/** "etcd-ts-native.linux-x64-gnu.node" → "linux-x64-gnu". Throws for a platform that no user is told of. */
+/**
+ * Returns an addon file's platform: "etcd-ts-native.linux-x64-gnu.node" → "linux-x64-gnu". Throws if it is not a
+ * supported platform.
+ */
 function platformOf(file: string): string | undefined {
   const match = /^(.+)\.([a-z0-9-]+)\.node$/.exec(file);
   if (match === null || match[1] !== addonName) return undefined;
@@ -45,7 +49,7 @@ function platformOf(file: string): string | undefined {
 
 const libcs: Readonly<Record<string, string>> = { gnu: "glibc", musl: "musl" };
 
-/** One platform's package; returns its name. */
+/** Writes the package for one platform and returns its name. */
 function packPlatform(addonDir: string, file: string, platform: string): string {
   const [os, cpu, abi] = platform.split("-");
   const name = addonPackage(platform);
@@ -68,8 +72,8 @@ function packPlatform(addonDir: string, file: string, platform: string): string 
 }
 
 /**
- * The server's package: what `files` names, without what was built for this platform or knows of this machine. The one
- * script that it keeps builds the native part where no package has it.
+ * Writes the server's package: everything listed in `files`, except build output for this platform and paths of this
+ * machine. The only script that it keeps is `build`, which compiles the addon on platforms without a prebuilt package.
  */
 function packServer(platforms: readonly string[]): void {
   const packageDir = join(target, manifest.name);
@@ -91,7 +95,7 @@ function packServer(platforms: readonly string[]): void {
   for (const command of Object.values(manifest.bin)) stripLocalNodePath(join(packageDir, command));
 }
 
-/** Takes out where Node lies on this machine (see commandText in setup.mjs). */
+/** Removes the path of this machine's Node binary from a launcher script (see `commandText` in setup.mjs). */
 function stripLocalNodePath(path: string): void {
   writeFileSync(path, readFileSync(path, "utf8").replace(/ \|\| \{ \[ -x [^}]*\}/, ""));
   chmodSync(path, 0o755);

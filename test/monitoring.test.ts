@@ -1,4 +1,7 @@
-/** Alert rules and the dashboard ask for metrics that there are. `promtool test rules` has the rest of the alerts. */
+/**
+ * Checks that the alert rules and the dashboard only query metrics that exist. The alerts' behavior is tested with
+ * `promtool test rules`.
+ */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +12,7 @@ import { packageRoot } from "./support/index.js";
 
 const read = (name: string): string => readFileSync(join(packageRoot, "scripts", "monitoring", name), "utf8");
 
-/** Metrics of an expression that no member has. */
+/** Returns the metrics in a PromQL expression that a member does not export. */
 const unknownMetrics = (expression: string): string[] =>
   [...expression.matchAll(/\b(?:etcd|grpc_server|process|os)_\w+/g)]
     .map(([name]) => name.replace(/_(bucket|count|sum)$/, ""))

@@ -1,6 +1,7 @@
 /**
- * The repository's own rules: the import table, no cycles, the layout, and what style forbids that neither compiler
- * nor lint sees. Each rule is first shown to find what it is for, in a small tree made for it.
+ * Enforces the repository's own rules: the import table, no import cycles, the top-level layout, and style rules that
+ * neither the compiler nor the linter checks. Each rule is also tested on small example trees, to show that it detects
+ * violations.
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -27,7 +28,7 @@ const table = {
 
 const treeOf = (files: Readonly<Record<string, string>>): Tree => new Map(Object.entries(files));
 
-/** One file, as a tree. */
+/** Returns a tree that contains one file. */
 const file = (path: string, text: string): Tree => treeOf({ [path]: text });
 
 describe("imports", () => {
@@ -195,7 +196,10 @@ for (const [name, { rule, bad, good }] of Object.entries(examples)) {
   });
 }
 
-/** What lint and compiler refuse, in files made for it: rules that are switched off by mistake would go unseen. */
+/**
+ * Checks that the linter and compiler reject sample mistakes. Otherwise a rule that was disabled by accident would go
+ * unnoticed.
+ */
 describe("lint and compiler", () => {
   const mistakes: Readonly<Record<string, string>> = {
     "no-explicit-any": "export let a: any;\n",

@@ -1,11 +1,11 @@
 /**
- * Puts beside a backup: 2,000 a second in open loop, first without one, then on the same data with --backup-to: while the
- * log alone is stored, and for as long as a snapshot is written and read back. Each in a process that has warmed up, so
- * the snapshot is the second one.
+ * Measures put latency during a continuous backup, at 2,000 puts per second in an open loop. It measures without a
+ * backup first, then on the same data with --backup-to: while only Raft entries are stored, and while a snapshot is
+ * written and read back. Every measurement uses a warmed-up process, so it is the second snapshot that is measured.
  *
  *   node dist/bench/load/backup.js --revisions=500000 --keys=500000 --bytes=1000 --turns=3
  *
- * Prints one JSON line: per turn p50, p99 and maximum of each, and how long the snapshot took.
+ * Prints one JSON line with, for each run, the p50, p99 and maximum of each phase and the duration of the snapshot.
  */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -13,7 +13,7 @@ import { InterferenceBench } from "./interference.js";
 
 const warmUpMs = 5000;
 const measuredMs = 20_000;
-/** No snapshot comes sooner after another. */
+/** Value of --backup-interval: the minimum time between two snapshots. */
 const intervalMs = 60_000;
 const snapshotLine = "the backup has a snapshot";
 

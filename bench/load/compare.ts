@@ -1,6 +1,7 @@
 /**
- * Ours and the real etcd in turn, in one run: servers by themselves, or clusters. Prints hardware, seed and options, then progress (to
- * stderr), tables, and one JSON line; writes that and a latency plot to bench/results/.
+ * Compares etcd-ts with etcd, as single servers or as clusters, alternating between the two. Prints the hardware, seed
+ * and options, then progress (to stderr), the result tables and one JSON line. The JSON line and the plots are also
+ * written to bench/results/.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -51,7 +52,7 @@ import {
 } from "./workloads/index.js";
 import { measureWal, type WalRun } from "./wal.js";
 
-/** Where each run leaves its JSON line and its pictures. */
+/** Directory for the JSON line and the plots. */
 export const resultsDir = join(packageRoot(), "bench", "results");
 const plottedScenarios = ["put-100x10", "put-1x1", "put-10k", "get-linearizable"];
 const startMs = performance.now();
@@ -74,7 +75,7 @@ function selectScenarios(options: BenchOptions, h2load: boolean): Scenario[] {
   );
 }
 
-/** Each chosen trial in turns of both sides, each on what is started for it. */
+/** Runs each selected workload on etcd-ts and etcd in alternating order, on a fresh server or cluster each time. */
 async function runWorkloads<S extends SystemUnderTest>(
   workloads: readonly Workload<S>[],
   start: (serverKind: ServerKind, workload: Workload<S>) => Promise<S>,
@@ -91,10 +92,10 @@ async function runWorkloads<S extends SystemUnderTest>(
         try {
           const found = await WorkloadContext.run(workload, await start(serverKind, workload), contextOptions);
           readings[serverKind].push(found);
-          // Some trials take long, and the other side's may not be waited for.
+          // Print the results right away: some workloads take long, and the user may not wait for the other server.
           progress(`${serverKind}: ${JSON.stringify(found)}`);
         } catch (error) {
-          // It costs its own figures, not those of a whole run.
+          // A failure loses only this workload's results, not those of the whole benchmark.
           console.error(error);
           process.exitCode = 1;
         }
@@ -122,7 +123,7 @@ function printHeader(options: BenchOptions, machine: Machine, h2load: string | n
   console.log();
 }
 
-/** Measures, prints what was found, and returns it. */
+/** Runs the comparison, prints the results, and returns them. */
 export async function compare(options: BenchOptions): Promise<Report> {
   const h2load = toolVersion("h2load");
   const chosen = selectScenarios(options, h2load !== null);
@@ -181,7 +182,7 @@ export async function compare(options: BenchOptions): Promise<Report> {
   return report({ options, machine, chosen, runs, content, wal, workloadSummaries, curves });
 }
 
-/** All that was measured. */
+/** All raw measurements of one benchmark invocation. */
 interface Measurements {
   readonly options: BenchOptions;
   readonly machine: Machine;
@@ -193,12 +194,12 @@ interface Measurements {
   readonly curves: readonly Curve[];
 }
 
-/** What a run has found. */
+/** The summarized results of one benchmark invocation. */
 export interface Report {
   readonly machine: Machine;
   readonly tables: readonly Rows[];
   readonly goals: readonly GoalResult[];
-  /** What else used the machine meanwhile, when it was much. */
+  /** A warning if other processes used a significant share of the CPU, otherwise null. */
   readonly noiseWarning: string | null;
 }
 
@@ -240,7 +241,7 @@ function report({ options, machine, chosen, runs, content, wal, workloadSummarie
   return { machine, tables, goals, noiseWarning };
 }
 
-/** Five digits say all there is to say. */
+/** Rounds to five significant digits, which exceeds the precision of any measurement. */
 function rounded(value: number): number {
   return Number.isInteger(value) ? value : Number(value.toPrecision(5));
 }

@@ -1,11 +1,12 @@
 /**
- * What --backend-compression costs and saves: the objects of a kube-apiserver are written and listed, without and with it.
+ * Measures the cost and benefit of --backend-compression by writing and listing a kube-apiserver's objects with and
+ * without it.
  *
  *   node dist/bench/load/compression.js --turns=6 --nodes=4000 [--puts]
  *
- * With --puts, puts of pods that nobody watches are all. Each turn starts both servers from empty folders, and takes each
- * measurement of one right after the other: a machine's speed drifts. Prints one JSON line with the medians of each, of
- * their ratios, and all readings.
+ * With --puts, it measures only pod writes, without watchers. Each run starts both servers with empty data directories
+ * and takes each measurement on one right after the other, because a machine's speed drifts. Prints one JSON line with
+ * the medians for each server, the medians of their ratios, and all readings.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -38,7 +39,10 @@ interface ListOutput {
   readonly serverCpuSeconds: number;
 }
 
-/** The next list comes from the disk, as from a database that does not fit into memory. Nobody may have read the file yet. */
+/**
+ * Evicts the database from the page cache, so that the next list reads from disk as if the database did not fit in
+ * memory. The server must not have read the file yet.
+ */
 async function evictFromPageCache({ dataDir }: Server): Promise<void> {
   const file = await open(join(dataDir, "member", "snap", "db"));
   await writeThrough(file.fd, (await file.stat()).size);
@@ -50,19 +54,19 @@ type Measurement = (context: WorkloadContext) => Promise<Readings>;
 async function writes(context: WorkloadContext): Promise<Readings> {
   const { server } = context;
   const cluster = new InteractiveGenerator(context, { call: "kubernetes" });
-  /** Writes a second while the cluster grows to so many nodes. */
+  /** Grows the simulated Kubernetes cluster to `nodes` nodes and returns the writes per second. */
   const grow = async (nodes: number): Promise<number> => {
     const before = await server.revision();
     const { growSeconds } = await cluster.sendCommand<{ growSeconds: number }>(`step ${nodes} 0 0`);
     return ((await server.revision()) - before) / growSeconds;
   };
-  // The first dictionaries are made during the first quarter.
+  // The first dictionaries are trained during the first quarter.
   const [first, later] = [await grow(Math.ceil(Number(values.nodes) / 4)), await grow(Number(values.nodes))];
   cluster.close();
   return { "first writes, /s": first, "later writes, /s": later };
 }
 
-/** The same first pods, again and again. */
+/** Lists the same first `limit` pods repeatedly. */
 function lists(limit: number): Measurement {
   return async (context) => {
     const { completed, seconds, serverCpuSeconds } = await context.load<ListOutput>({
@@ -77,7 +81,7 @@ function lists(limit: number): Measurement {
   };
 }
 
-/** Each pod once, a namespace at a time. */
+/** Lists every pod once, one namespace at a time. */
 async function allPods(context: WorkloadContext): Promise<Readings> {
   let seconds = 0;
   for (let number = 0; number < namespaces; number++) {
@@ -89,7 +93,7 @@ async function allPods(context: WorkloadContext): Promise<Readings> {
 
 async function disk(context: WorkloadContext): Promise<Readings> {
   const { server } = context;
-  // All is in the file then, compressed with a dictionary, and nothing else.
+  // After defragmentation the file holds only live data, all of it compressed with a dictionary.
   await server.call("Maintenance/Defragment", {});
   const { dbSizeInUse } = await server.call("Maintenance/Status", {});
   await evictFromPageCache(server);
@@ -97,7 +101,7 @@ async function disk(context: WorkloadContext): Promise<Readings> {
   return { "disk, MB": Number(dbSizeInUse) / 1e6, "from the disk, ms": 1000 * seconds };
 }
 
-/** The first dictionaries are made during the warm-up. */
+/** Measures pod puts. The first dictionaries are trained during the warm-up. */
 async function puts(context: WorkloadContext): Promise<Readings> {
   const measureMs = 3000;
   const { completed, cpuUs, failed } = await context.requests({
@@ -114,10 +118,13 @@ async function puts(context: WorkloadContext): Promise<Readings> {
 
 const listRounds = Array.from({ length: 4 }, () => [lists(10_000), lists(500)]).flat();
 const measurements = values.puts ? [puts] : [writes, allPods, ...listRounds, allPods, disk];
-/** By figure: each reading without and with compression. */
+/** Readings without and with compression, by result name. */
 const readings: Record<string, [plain: number, compressed: number][]> = {};
 
-/** Who goes second meets what the first has left to do, so that changes from turn to turn. */
+/**
+ * Takes all measurements on both servers. The order alternates between runs, because the second server competes with
+ * background work left over from the first.
+ */
 async function compare(plain: WorkloadContext, compressed: WorkloadContext): Promise<Readings> {
   for (const measure of measurements) {
     const early = plain.seed % 2 === 0 ? await measure(compressed) : null;

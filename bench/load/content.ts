@@ -1,6 +1,7 @@
 /**
- * Start and memory, at the same content for both servers: a fresh process, so many puts, a restart. The puts come at a
- * rate that both keep up with, since in a closed loop the faster one would hold more in the end.
+ * Measures startup time and memory with identical content in both servers: start a fresh process, send a fixed number
+ * of puts, and restart. The puts arrive at a rate that both servers sustain, because in a closed loop the faster one
+ * would end up with more data.
  */
 import { runLoad } from "./generators.js";
 import { idleResidentMiB, type ResidentMiB } from "./machine.js";
@@ -11,20 +12,20 @@ import type { Implementation } from "./system-under-test.js";
 
 const putsPerSecond = 8000;
 
-/** One server in one turn. */
+/** Results of one run on one server. */
 export interface ContentRun {
-  /** On an empty folder, until it serves. */
+  /** Time from the start on an empty data directory until the server serves clients. */
   readonly startMs: number;
   readonly fresh: ResidentMiB;
-  /** What the content is. */
+  /** Revision after the puts, which indicates the amount of content. */
   readonly revision: number;
   readonly loaded: ResidentMiB;
-  /** On that content. */
+  /** Time to restart with that content. */
   readonly restartMs: number;
   readonly restarted: ResidentMiB;
 }
 
-/** Starts a server, fills it, starts it again. */
+/** Starts a server, fills it, and restarts it, measuring memory after each step. */
 export async function measureContent(
   implementation: Implementation,
   options: BenchOptions,

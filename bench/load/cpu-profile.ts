@@ -1,4 +1,4 @@
-/** The functions that take most time in a thread's `--cpu-prof` profile, with their place in the sources. */
+/** Finds the most expensive functions in a thread's `--cpu-prof` profile, with their source locations. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { SourceMap } from "node:module";
 import { join, relative } from "node:path";
@@ -20,9 +20,9 @@ interface Profile {
 
 interface FunctionCost {
   readonly name: string;
-  /** "src/raft/log.ts:12", or "" for the engine's own. */
+  /** Source location such as "src/raft/log.ts:12", or "" for a function of the engine. */
   readonly location: string;
-  /** Of the thread's busy time, 0 … 1. */
+  /** Fraction of the thread's busy time, from 0 to 1. */
   readonly share: number;
 }
 
@@ -32,13 +32,13 @@ interface ThreadProfile {
   readonly functions: readonly FunctionCost[];
 }
 
-/** Threads are told apart by the folders of their functions. */
+/** A thread is identified by a source file that appears in its profile. */
 const threadMarks: readonly { readonly thread: string; readonly file: string }[] = [
   { thread: "apply", file: "apply/apply.worker" },
   { thread: "http", file: "api/http/http.worker" },
 ];
 
-/** All profiles in a folder; functions by cost, the first `count`. */
+/** Reads all profiles in a directory, each with its `count` most expensive functions. */
 export function readProfiles(dir: string, count: number): ThreadProfile[] {
   return readdirSync(dir)
     .filter((name) => name.endsWith(".cpuprofile"))

@@ -1,16 +1,18 @@
 /**
- * Puts beside a defragmentation: 2,000 a second in open loop, first undisturbed, then while the file of about 1 GB is
- * rewritten. Before that a third of its revisions are compacted away, so that there is something to give back.
+ * Measures put latency during defragmentation, at 2,000 puts per second in an open loop: first as a baseline, then
+ * while a database of about 1 GB is rewritten. A third of the revisions are compacted beforehand, so that there is
+ * space to reclaim.
  *
  *   node dist/bench/load/defrag.js --revisions=900000 --keys=600000 --bytes=1000 --servers=ours,etcd --turns=3
  *
- * Prints one JSON line: per turn and server p50, p99 and maximum without and with it, how long it took, and the sizes.
+ * Prints one JSON line with, for each run and server, the p50, p99 and maximum of both phases, the duration of the
+ * defragmentation, and the database sizes.
  */
 import { readStatus } from "../../test/support/index.js";
 import { InterferenceBench } from "./interference.js";
 import type { Server } from "./server.js";
 
-/** Resolves to the time that it took. */
+/** Defragments the server and returns the elapsed milliseconds. */
 async function defragment(server: Server): Promise<number> {
   const startMs = performance.now();
   await server.call("Maintenance/Defragment", {});

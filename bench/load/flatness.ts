@@ -1,8 +1,11 @@
-/** Whether what a soak reads each minute stays where it is. */
+/** Checks that the values that a soak test samples every minute do not grow. */
 import { median } from "./statistics.js";
 import type { GoalResult } from "./summary.js";
 
-/** What is read, and by how much it may grow: latencies differ from minute to minute with the disk. */
+/**
+ * The sampled values and the factor by which each may grow. Latencies get more slack, because they vary with the disk
+ * from minute to minute.
+ */
 export const soakMetrics = {
   memory: { title: "anonymous memory, MiB", growthMax: 1.1, isTime: false },
   files: { title: "open files", growthMax: 1, isTime: false },
@@ -13,8 +16,9 @@ export const soakMetrics = {
 export type SoakReading = Readonly<Record<keyof typeof soakMetrics, number>>;
 
 /**
- * Medians of the last sixth as multiples of those of the second: in the first one the data and the log fill up. Times are
- * held against those of a `young` server in the same minutes, since the machine's own change within an hour.
+ * Compares the median of the last sixth of the readings with that of the second sixth. The first sixth is skipped
+ * because the data and the WAL are still growing then. Latencies are instead compared with those of a `fresh` server
+ * during the same minutes, because the machine's own latency changes within an hour.
  */
 export function flatness(readings: readonly SoakReading[], fresh: readonly SoakReading[]): GoalResult[] {
   const sixth = Math.max(1, Math.floor(readings.length / 6));

@@ -1,6 +1,6 @@
 /**
- * The load generators, each run as a program of its own:
- * load (native/loadgen, ours), h2load (where installed), autocannon (for the JSON gateway).
+ * Runs the load generators, each as a separate process: our own `load` (native/loadgen), h2load if it is installed, and
+ * autocannon for the JSON gateway.
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,31 +11,34 @@ import { runForOutput, packageBin } from "./programs.js";
 import { newHistogram, recordFile, recordMs } from "./statistics.js";
 import { rangeKey, type Target } from "./system-under-test.js";
 
-/** CPU of one thread of the servers in the measured time. */
+/** CPU time of one server thread during the measurement. */
 export interface ThreadCpu {
   readonly id: number;
   readonly name: string;
   readonly cpuNs: number;
 }
 
-/** One run of a generator. */
+/** Results of one run of a generator. */
 export interface LoadResult {
   readonly requestsPerSecond: number;
-  /** Requests that succeeded in the measured time. */
+  /** Number of requests that succeeded during the measurement. */
   readonly completed: number;
-  /** Requests that succeeded at all; the range is what cannot be told from outside. */
+  /**
+   * Bounds on the total number of successful requests. The outcome of failed and unfinished requests is unknown to the
+   * client.
+   */
   readonly succeededMin: number;
   readonly succeededMax: number;
   readonly failed: number;
-  /** Of all servers' processes, utime + stime, a completed request. */
+  /** CPU time (utime + stime) of all server processes per completed request. */
   readonly cpuUs: number;
-  /** Of the generator, a completed request. */
+  /** CPU time of the generator per completed request. */
   readonly generatorCpuUs: number;
-  /** CPU share of the machine that neither server nor generator used, 0 … 1. */
+  /** CPU used by processes other than the servers and the generator, in cores. */
   readonly foreignCpu: number;
   readonly threads: readonly ThreadCpu[];
   readonly latency: Histogram | null;
-  /** In ms, where the generator gives no histogram. */
+  /** Latency in milliseconds, for generators that provide no histogram. */
   readonly latencyMs?: { readonly mean: number; readonly p50: number; readonly p99: number };
 }
 
@@ -43,22 +46,22 @@ export interface LoadSettings {
   readonly call: "put" | "put-pod" | "range" | "serializable" | "grant" | "filled";
   readonly connections: number;
   readonly streams: number;
-  /** Requests a second offered; 0: the closed loop. */
+  /** Offered requests per second, or 0 for a closed loop. */
   readonly rate: number;
   readonly warmupMs: number;
   readonly measureMs: number;
   readonly keys: number;
-  /** Of the keys; default: "key/". */
+  /** Key prefix. Defaults to "key/". */
   readonly prefix?: string;
-  /** Of the user who calls. */
+  /** Auth token to send with the requests. */
   readonly token?: string;
   readonly valueBytes: number;
   readonly seed: number;
-  /** For files of this run. */
+  /** Directory for this run's temporary files. */
   readonly dir: string;
-  /** The measured time ends when this file is gone, and after `measureMs` at the latest. */
+  /** If set, the measurement ends when this file is removed, or after `measureMs` at the latest. */
   readonly whileFile?: string;
-  /** Gets when each success was due and when it was answered; see native/loadgen. */
+  /** File that receives the scheduled time and the response time of each successful request; see native/loadgen. */
   readonly timelineFile?: string;
 }
 
@@ -75,7 +78,7 @@ interface LoadOutput {
 
 const graceMs = 25_000;
 
-/** Runs our generator. */
+/** Runs our own generator. */
 export async function runLoad(program: string, target: Target, settings: LoadSettings): Promise<LoadResult> {
   const { call, connections, streams, rate, keys, seed, warmupMs, measureMs, dir } = settings;
   const latencies = join(dir, `latencies-${call}`);
@@ -109,7 +112,9 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
   };
 }
 
-/** Runs h2load: one key, since it has one body; it tells successes by the HTTP status alone. */
+/**
+ * Runs h2load. It has a single request body, so it puts only one key, and it judges success by the HTTP status alone.
+ */
 export async function runH2load(target: Target, settings: LoadSettings): Promise<LoadResult> {
   const log = join(settings.dir, "h2load.log");
   const body = join(settings.dir, "h2load.body");
@@ -140,7 +145,7 @@ export async function runH2load(target: Target, settings: LoadSettings): Promise
   };
 }
 
-/** Start, status and duration of each request, in µs. */
+/** Reads h2load's log file, which has the start time, status and duration (µs) of each request. */
 function h2loadLatency(path: string): Histogram {
   const histogram = newHistogram();
   for (const line of readFileSync(path, "latin1").split("\n")) {
@@ -159,7 +164,7 @@ interface AutocannonOutput {
   readonly latency: { readonly average: number; readonly p50: number; readonly p99: number };
 }
 
-/** Ranges through the JSON gateway. */
+/** Sends range requests through the JSON gateway. */
 export async function runAutocannon(target: Target, settings: LoadSettings): Promise<LoadResult> {
   const program = packageBin("autocannon");
   const runFor = async (seconds: number): Promise<AutocannonOutput> => {
@@ -198,7 +203,7 @@ function cpuSecondsOf({ pids }: Pick<Target, "pids">): number {
   return pids.reduce((sum, pid) => sum + processCpuSeconds(pid), 0);
 }
 
-/** What else ran on the machine: a measurement beside other work is worth little. */
+/** Measures how much CPU other processes use, since a measurement on a busy machine is unreliable. */
 export class ForeignCpuMeter {
   readonly #target: Pick<Target, "pids">;
   readonly #busy = busySeconds();
@@ -211,7 +216,10 @@ export class ForeignCpuMeter {
     this.#targetCpu = cpuSecondsOf(target);
   }
 
-  /** In cores. `generatorCpuSeconds`: of a generator that is not among the target's processes. */
+  /**
+   * Returns the CPU used by other processes since construction, in cores. `generatorCpuSeconds` is the CPU time of a
+   * generator that is not one of the target's processes.
+   */
   foreignCores(generatorCpuSeconds = 0): number {
     const target = cpuSecondsOf(this.#target) - this.#targetCpu;
     const bench = processCpuSeconds("self") - this.#cpu;

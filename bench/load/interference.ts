@@ -1,4 +1,4 @@
-/** Puts in open loop beside something that disturbs them: what the scenarios of that kind have in common. */
+/** Shared code for benchmarks that measure open-loop put latency while a background operation interferes. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,9 +10,9 @@ import { Server } from "./server.js";
 import { percentileMs } from "./statistics.js";
 import type { Implementation } from "./system-under-test.js";
 
-/** No disturbance is measured for longer. */
+/** Maximum time for which puts are measured during an operation. */
 export const interferenceMsMax = 120_000;
-/** From the begin of the puts to that of the disturbance: their warm-up, and a little more. */
+/** Delay from the start of the puts to the start of the operation: their warm-up plus a margin. */
 const leadMs = 1500;
 
 const largeQuotaFlag = "--quota-backend-bytes=8589934592";
@@ -24,13 +24,16 @@ interface PutLatency {
   readonly foreignCpu: number;
 }
 
-/** One server with what is measured on it. */
+/** A running server and a scratch directory for the load generator. */
 interface Fixture {
   readonly server: Server;
   readonly dir: string;
 }
 
-/** Measures puts for as long as a disturbance lasts: they go on while a file is there. Both results. */
+/**
+ * Runs `puts` for as long as `operation` lasts, and returns the results of both. The load continues while `whileFile`
+ * exists.
+ */
 export async function measureDuring<P, D>(
   whileFile: string,
   operation: () => Promise<D>,
@@ -48,7 +51,7 @@ export async function measureDuring<P, D>(
   return await Promise.all([puts(whileFile), runOperation()]);
 }
 
-/** Command-line options of all these scenarios, beside their own. */
+/** Command-line options that all of these benchmarks accept. */
 const commonOptions = {
   revisions: { type: "string", default: "1500000" },
   keys: { type: "string", default: "1000000" },
@@ -60,7 +63,7 @@ const commonOptions = {
   folder: { type: "string", default: tmpdir() },
 } as const;
 
-/** Of "ours,etcd", or one of them. */
+/** Parses --servers: "ours", "etcd", or both separated by a comma. */
 export async function parseImplementations(servers: string): Promise<Implementation[]> {
   const cache = await etcdBinaries();
   return servers.split(",").map((name) => {
@@ -77,7 +80,7 @@ export class InterferenceBench {
     this.values = parseArgs({ args, options: commonOptions }).values;
   }
 
-  /** Puts as fast as they go until the revision is reached; returns it. */
+  /** Puts at full speed until the store reaches --revisions. Returns the revision. */
   async fill({ server, dir }: Fixture): Promise<number> {
     for (;;) {
       const revision = await server.revision();
@@ -97,14 +100,14 @@ export class InterferenceBench {
     return { p50Ms: at(50), p99Ms: at(99), maxMs: at(100), foreignCpu };
   }
 
-  /** The same while `disturb` lasts, and what came of that. */
+  /** Like `puts`, but for as long as `operation` lasts. Also returns the operation's result. */
   async putsWhile<T>(fixture: Fixture, operation: () => Promise<T>): Promise<[PutLatency, T]> {
     return await measureDuring(join(fixture.dir, "disturbed"), operation, (whileFile) =>
       this.puts(fixture, interferenceMsMax, whileFile),
     );
   }
 
-  /** Runs a scenario on each server in turn, and prints one JSON line with all results. */
+  /** Runs a scenario on each server, once per run, and prints one JSON line with all results. */
   async run(scenario: (fixture: Fixture) => Promise<object>): Promise<void> {
     const results: object[] = [];
     for (let n = 0; n < Number(this.values.turns); n++) {

@@ -1,10 +1,10 @@
-/** The machine that is measured, and what it spends on others meanwhile. */
+/** Describes the benchmark machine, and reads CPU and memory usage from /proc. */
 import { execFileSync } from "node:child_process";
 import { readFileSync, statfsSync } from "node:fs";
 import { cpus, loadavg, release, totalmem } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 
-/** Printed before all figures. */
+/** Description of the machine, printed before the results. */
 export interface Machine {
   readonly cpu: string;
   readonly cores: number;
@@ -30,7 +30,7 @@ export function describeMachine(dir: string): Machine {
   };
 }
 
-/** Figures of tmpfs say nothing of a disk. */
+/** Returns whether the directory is on tmpfs, where results say nothing about a disk. */
 export function isMemoryFileSystem(dir: string): boolean {
   return statfsSync(dir).type === tmpfsMagic;
 }
@@ -51,14 +51,14 @@ export function busySeconds(): number {
   return (user + nice + system + irq + softirq) / ticksPerSecond;
 }
 
-/** utime + stime of a whole process, threads that have ended included. */
+/** Returns utime + stime of a whole process, including threads that have exited. */
 export function processCpuSeconds(pid: number | "self"): number {
   const text = readFileSync(`/proc/${pid}/stat`, "utf8");
   const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
-/** Resident memory in MiB: all of it, and the part that is not of files. */
+/** Resident memory in MiB: the total, and the anonymous part, which is not backed by files. */
 export interface ResidentMiB {
   readonly total: number;
   readonly anonymous: number;
@@ -70,10 +70,10 @@ export function residentMiB(pid: number): ResidentMiB {
   return { total: of("VmRSS"), anonymous: of("RssAnon") };
 }
 
-/** After a start or the last put: commits are done, and what a server gives back once it is idle is given back. */
+/** Time to wait after a start or the last put, so that commits finish and an idle server releases memory. */
 const idleWaitMs = 5000;
 
-/** The same once the process has rested. */
+/** Waits for the process to become idle, then returns its resident memory. */
 export async function idleResidentMiB(pid: number): Promise<ResidentMiB> {
   await delay(idleWaitMs);
   return residentMiB(pid);

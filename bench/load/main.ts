@@ -1,11 +1,11 @@
-/** `npm run bench`: what is measured depends on the options; see options.ts. */
+/** Entry point of `npm run bench`. The options select what is measured; see options.ts. */
 import { compare } from "./compare.js";
 import { readOptions, usage } from "./options.js";
 import { writeKubernetes, writePage } from "./page.js";
 import { benchRunningCluster } from "./running/index.js";
 import { tune } from "./tune.js";
 
-/** Whether all went as asked. */
+/** Returns whether the benchmark ran successfully. */
 async function main(args: readonly string[]): Promise<boolean> {
   const options = readOptions(args);
   if (options === undefined) console.log(usage);

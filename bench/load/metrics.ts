@@ -1,13 +1,16 @@
-/** What a server's /metrics says; ours and etcd's have the same series. */
+/** Reads a server's /metrics. etcd-ts and etcd expose the same series. */
 
-/** A histogram's counts: how many observations were at most each bound, ascending; the last bound is infinite. */
+/**
+ * A Prometheus histogram. Buckets hold cumulative counts in ascending order of their upper bounds; the last bound is
+ * infinite.
+ */
 export interface Histogram {
   readonly count: number;
   readonly sum: number;
   readonly buckets: readonly (readonly [bound: number, count: number])[];
 }
 
-/** One reading of all series. */
+/** One scrape of all series. */
 export class Metrics {
   readonly #lines: readonly string[];
 
@@ -15,20 +18,20 @@ export class Metrics {
     this.#lines = text.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   }
 
-  /** `origin` is scheme, host and port. */
+  /** Scrapes a server. `origin` consists of scheme, host and port. */
   static async read(origin: string): Promise<Metrics> {
     const response = await fetch(`${origin}/metrics`, { signal: AbortSignal.timeout(scrapeTimeoutMs) });
     if (!response.ok) throw new Error(`${origin}/metrics: ${response.status} ${response.statusText}`);
     return new Metrics(await response.text());
   }
 
-  /** The sum over all labels; NaN when there is no such series. */
+  /** Returns the sum over all label values, or NaN if there is no such series. */
   value(name: string): number {
     const values = this.#lines.filter((line) => nameOf(line) === name).map(valueOf);
     return values.length === 0 ? Number.NaN : values.reduce((sum, value) => sum + value, 0);
   }
 
-  /** All labels but the bound together; empty when there is no such series. */
+  /** Returns a histogram summed over all labels except `le`. It is empty if there is no such series. */
   histogram(name: string): Histogram {
     const counts = new Map<number, number>();
     for (const line of this.#lines) {
@@ -47,7 +50,7 @@ const scrapeTimeoutMs = 10_000;
 const nameOf = (line: string): string => /^[^{ ]+/.exec(line)![0];
 const valueOf = (line: string): number => Number(line.slice(line.lastIndexOf(" ") + 1));
 
-/** What was observed between two readings. */
+/** Returns the histogram of the observations made between two scrapes. */
 export function histogramDelta(before: Histogram, after: Histogram): Histogram {
   const at = (bound: number): number => before.buckets.find(([each]) => each === bound)?.[1] ?? 0;
   return {
@@ -58,8 +61,8 @@ export function histogramDelta(before: Histogram, after: Histogram): Histogram {
 }
 
 /**
- * The value below which that share of all observations lies, as Prometheus' histogram_quantile has it: between two bounds
- * they are taken to be spread evenly. NaN when there are none.
+ * Estimates a quantile like Prometheus's histogram_quantile, by linear interpolation within a bucket. Returns NaN if
+ * there are no observations.
  */
 export function quantile({ count, buckets }: Histogram, share: number): number {
   const wanted = share * count;
@@ -73,7 +76,7 @@ export function quantile({ count, buckets }: Histogram, share: number): number {
   return Number.NaN;
 }
 
-/** The share of all observations that were at most `bound`, which is one of the histogram's. */
+/** Returns the fraction of observations that were at most `bound`, which must be one of the bucket bounds. */
 export function shareWithin({ count, buckets }: Histogram, bound: number): number {
   return (buckets.find(([each]) => each === bound)?.[1] ?? Number.NaN) / count;
 }

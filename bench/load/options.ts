@@ -1,8 +1,8 @@
-/** What `npm run bench` was asked for. */
+/** Command-line options of `npm run bench`. */
 import { tmpdir } from "node:os";
 import { parseArgs } from "node:util";
 
-/** What --tune tries. */
+/** The parameter values that --tune combines. */
 export interface Grid {
   readonly heartbeats: readonly number[];
   readonly elections: readonly number[];
@@ -10,36 +10,39 @@ export interface Grid {
 }
 
 export interface BenchOptions {
-  /** Of each cluster; 1: servers by themselves. */
+  /** Number of members per cluster; 1 means a single server. */
   readonly members: number;
-  /** Of a cluster that runs already; empty: clusters or servers of the bench's own. */
+  /** Endpoints of an existing cluster to load. If empty, the benchmark starts its own servers. */
   readonly endpoints: readonly string[];
-  /** That cluster may be loaded though it holds other data. */
+  /** Load the existing cluster even if it holds other data. */
   readonly yes: boolean;
-  /** All figures of docs/benchmarks.md, which are written there. */
+  /** Measure all results of docs/benchmarks.md and write them to that page. */
   readonly page: boolean;
-  /** The trial of that name alone. */
+  /** Run only the "kubernetes" workload. */
   readonly kubernetes: boolean;
-  /** Clusters of ours with the options of the grid, instead. */
+  /** Instead of comparing with etcd, run etcd-ts clusters with each combination in `grid`. */
   readonly tune: boolean;
   readonly grid: Grid;
-  /** Each turn measures both servers from empty data folders, in alternating order; figures are medians of turns. */
+  /**
+   * Number of runs. Each run measures both servers, starting from empty data directories, in alternating order. Results
+   * are medians over the runs.
+   */
   readonly turns: number;
   readonly warmupMs: number;
   readonly measureMs: number;
-  /** Different keys that puts choose from. */
+  /** Number of distinct keys that puts choose from. */
   readonly keys: number;
   readonly valueBytes: number;
-  /** Puts before start and memory are compared. */
+  /** Number of puts before startup time and memory are compared. */
   readonly contentPuts: number;
   readonly seed: number;
-  /** Where data folders are made: the disk that is measured. */
+  /** Parent of the data directories. It determines which disk is measured. */
   readonly folder: string;
-  /** Names of scenarios and trials; empty: all scenarios. */
+  /** Names of the scenarios and workloads to run. If empty, all scenarios run. */
   readonly only: readonly string[];
-  /** The trials, too. */
+  /** Also run the workloads. */
   readonly all: boolean;
-  /** Of the trials' sizes. */
+  /** Scale factor for the sizes of the workloads. */
   readonly scale: number;
 }
 
@@ -69,7 +72,7 @@ export const usage = `npm run bench -- [options]
 const defaults = { turns: 3, seconds: 4, warmup: 1, content: 100_000, scale: 1 };
 const quick = { turns: 1, seconds: 1.5, warmup: 0.5, content: 20_000, scale: 0.1 };
 
-/** Reads the arguments; undefined: help was asked for. Throws on a wrong one. */
+/** Parses the arguments. Returns undefined for --help. Throws if an argument is invalid. */
 export function readOptions(args: readonly string[]): BenchOptions | undefined {
   const text = { type: "string" } as const;
   const { values } = parseArgs({

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- --page`: measures all figures of docs/benchmarks.md in one run, and writes them there. Sizes are such
- * that it takes about a quarter of an hour on a machine that does nothing else.
+ * `npm run bench -- --page`: measures all results of docs/benchmarks.md in one invocation and writes them to that page.
+ * The sizes are chosen so that this takes about 15 minutes on an idle machine.
  */
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { markdown, goalRows } from "./report.js";
 interface Part {
   readonly title: string;
   readonly members: number;
-  /** Scenarios and trials. */
+  /** Names of the scenarios and workloads in this part. */
   readonly only: readonly string[];
 }
 
@@ -41,7 +41,7 @@ const docs = join(packageRoot, "docs");
 const path = join(docs, "benchmarks.md");
 const endMark = "<!-- end of figures -->";
 
-/** The text with everything replaced between the marks of that command's figures; throws when they are not there. */
+/** Replaces the text between the markers that delimit the results of `command`. Throws if the markers are missing. */
 export function replaceResults(text: string, results: string, command = "npm run bench -- --page"): string {
   const mark = `<!-- figures: ${command} -->`;
   const begin = text.indexOf(mark);
@@ -65,7 +65,7 @@ function introductionOf(reports: readonly Report[], options: BenchOptions): stri
   );
 }
 
-/** Measures what a kube-apiserver's calls take, and writes that and its picture. */
+/** Runs the Kubernetes workload and writes its results and plot to the docs. */
 export async function writeKubernetes(options: BenchOptions): Promise<void> {
   const report = await compare(options);
   const results = [introductionOf([report], options), ...report.tables.map(markdown)].join("\n\n");
@@ -73,7 +73,10 @@ export async function writeKubernetes(options: BenchOptions): Promise<void> {
   copyFileSync(join(resultsDir, "kubernetes.svg"), join(docs, "kubernetes-load.svg"));
 }
 
-/** Writes what there is after each part, so that a run that is ended early has not been for nothing; false: one failed. */
+/**
+ * Updates the page after each part, so that an interrupted invocation keeps its results. Returns false if a part
+ * failed.
+ */
 export async function writePage(given: BenchOptions): Promise<boolean> {
   const options = { ...given, turns: 1, all: false };
   const written: string[] = [];

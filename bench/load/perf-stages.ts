@@ -1,11 +1,11 @@
 /**
- * Where the threads' time goes, by stage, from `perf record -g` of a server started with --perf-basic-prof.
- * A sample belongs to the first rule of its thread that a frame matches, the innermost frame first.
+ * Attributes each thread's CPU time to stages, using `perf record -g` of a server started with --perf-basic-prof. A
+ * sample is assigned to the first rule that matches one of its frames, starting with the innermost frame.
  */
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
-/** Samples of one thread by stage. */
+/** Number of samples per stage for one thread. */
 interface ThreadStages {
   readonly id: number;
   readonly samples: number;
@@ -22,7 +22,7 @@ const rule = (stage: string, pattern: RegExp): Rule => ({ stage, pattern });
 const sleeping = "sleeping, wake-ups, event loop";
 const waking = rule("waking another thread", /napi_call_threadsafe_function|eventfd_write|uv_async_send/);
 
-/** Of threads without JavaScript. */
+/** Rules for threads that run no JavaScript. */
 const nativeRules: readonly Rule[] = [
   waking,
   rule("disk: sync", /ext4_sync_file|do_fsync|fdatasync|msync/),
@@ -35,10 +35,12 @@ const nativeRules: readonly Rule[] = [
   rule("garbage collection, compiling", /v8::/),
 ];
 
-/** Of threads with JavaScript: what V8 and libuv do for it. */
+/** Rules for the work that V8 and libuv do on JavaScript threads. */
 const engineRules: readonly Rule[] = [rule("garbage collection", /Heap::CollectGarbage|Scavenger|MarkCompact/), waking];
 
-/** By the source file of the innermost JavaScript frame: natives count for who calls them. */
+/**
+ * Rules that match the source file of the innermost JavaScript frame. Native functions are attributed to their caller.
+ */
 const sourceFileRules: readonly Rule[] = [
   rule("dispatch and validate calls", /src\/api\/|src\/proto\//),
   rule("edge: drain", /src\/platform\/native\/(edge|call-batch)/),
@@ -56,7 +58,7 @@ const sourceFileRules: readonly Rule[] = [
 
 const scriptFrame = /^\t\s*[0-9a-f]+ (.*)$/;
 
-/** Reads perf.data through `perf script`. */
+/** Reads a perf.data file with `perf script` and counts the samples by thread and stage. */
 export async function readStages(perfData: string): Promise<ThreadStages[]> {
   const child = spawn("perf", ["script", "-i", perfData, "-F", "tid,ip,sym,dso"], {
     stdio: ["ignore", "pipe", "pipe"],
@@ -88,7 +90,7 @@ export async function readStages(perfData: string): Promise<ThreadStages[]> {
   return [...threads].map(([thread, { samples, stages }]) => ({ id: thread, samples, stages }));
 }
 
-/** Innermost frame first. */
+/** Returns the stage of one sample. `frames` starts with the innermost frame. */
 function stageOf(frames: readonly string[]): string {
   const isJs = frames.some((frame) => frame.includes("JSEntry") || frame.includes("SpinEventLoop"));
   if (!isJs) return firstMatch(frames, nativeRules) ?? "other";

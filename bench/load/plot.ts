@@ -1,4 +1,7 @@
-/** Pictures of both servers as SVG: percentiles of latencies, puts a second over time, latency over a cluster's size. */
+/**
+ * Draws SVG plots that compare the servers: latency percentiles, puts per second over time, and latency by Kubernetes
+ * cluster size.
+ */
 import type { Histogram } from "hdr-histogram-js";
 import { percentileMs } from "./statistics.js";
 
@@ -13,15 +16,18 @@ const panelHeight = 300;
 const margin = { left: 64, right: 16, top: 34, bottom: 44 };
 const columns = 2;
 const colors = { ours: "#0b6fb8", etcd: "#c2571a" } as const;
-/** Percentiles with a tick; the axis is the logarithm of what lies above. */
+/** Percentiles that get a tick. The axis is logarithmic in the fraction of slower requests. */
 const ticks = [50, 90, 99, 99.9, 99.99];
 const stepsPerDecade = 24;
 
-/** What one server or cluster did. */
+/** One data series of one server or cluster. */
 export interface Curve {
-  /** Seconds and puts a second, nodes and the p99 of writes in ms, or minutes and what the title says. */
+  /**
+   * The plot that the curve belongs to. Its axes are seconds and puts per second ("failover"), nodes and write p99 in
+   * ms ("kubernetes"), or minutes and the quantity in the title ("hour").
+   */
   readonly plot: "failover" | "kubernetes" | "hour";
-  /** Curves of one title share a panel. */
+  /** Curves with the same title share a panel. */
   readonly title: string;
   readonly serverKind: "ours" | "etcd";
   readonly points: readonly (readonly [x: number, y: number])[];
@@ -33,12 +39,15 @@ const panels: Readonly<Record<Curve["plot"], (curves: readonly Curve[]) => strin
   hour: drawSoakPanel,
 };
 
-/** A panel a scenario: latency over the share of slower requests. */
+/** Draws one panel per scenario, showing latency by percentile. */
 export function drawLatencies(panels: readonly Panel[], caption: string): string {
   return svgDocument(panels.map(drawPanel), caption);
 }
 
-/** All pictures that there are curves of, by name, each with a panel a title; of each server the first curve. */
+/**
+ * Draws every plot that has curves, and returns the SVGs by plot name. A plot has one panel per title, which shows the
+ * first curve of each server.
+ */
 export function drawCurves(curves: readonly Curve[], caption: string): Map<string, string> {
   const drawn = new Map<string, string>();
   for (const name of new Set(curves.map((curve) => curve.plot))) {
@@ -85,7 +94,7 @@ function drawFailoverPanel(curves: readonly Curve[]): string {
   return frame(curves[0]!.title, "time in seconds (x), puts per second (y)", `${grid.join("")}${lines(curves, x, y)}`);
 }
 
-/** From zero on, so that what grows is seen as much as it grows. */
+/** Draws a soak test's panel. The y-axis starts at zero, so that growth is shown in proportion. */
 function drawSoakPanel(curves: readonly Curve[]): string {
   const points = curves.flatMap((curve) => curve.points);
   const to = Math.max(...points.map(([minute]) => minute));
@@ -101,7 +110,7 @@ function drawSoakPanel(curves: readonly Curve[]): string {
   return frame(curves[0]!.title, "minutes", `${grid.join("")}${lines(curves, x, y)}`);
 }
 
-/** Of each server, in places that the two axes give. */
+/** Draws each server's curve. `x` and `y` map values to coordinates. */
 function lines(curves: readonly Curve[], x: (value: number) => number, y: (value: number) => number): string {
   const line = (name: keyof typeof colors): string => {
     const points = curves.find(({ serverKind }) => serverKind === name)?.points ?? [];
@@ -112,10 +121,10 @@ function lines(curves: readonly Curve[], x: (value: number) => number, y: (value
   return `${line("etcd")}${line("ours")}`;
 }
 
-/** Both axes are logarithms. */
+/** Draws latency by Kubernetes cluster size. Both axes are logarithmic. */
 function drawKubernetesPanel(curves: readonly Curve[]): string {
   const points = curves.flatMap((curve) => curve.points);
-  // A short run may have timed nothing.
+  // A short run may have no latency samples, so avoid the logarithm of 0.
   const height = (ms: number): number => Math.log10(Math.max(0.1, ms));
   const sizes = [...new Set(points.map(([size]) => size))].sort((a, b) => a - b);
   const [from, to] = [Math.log10(sizes[0]!), Math.log10(sizes.at(-1)!)];
@@ -134,7 +143,7 @@ function drawKubernetesPanel(curves: readonly Curve[]): string {
 }
 
 function drawPanel({ title, ours, etcd }: Panel): string {
-  // As far as there are a few requests beyond.
+  // Extend the axis only to percentiles with about ten requests above them.
   const decades = Math.max(2, Math.min(5, Math.log10(Math.min(ours.totalCount, etcd.totalCount) / 10)));
   const x = (percentile: number): number => (-Math.log10(1 - percentile / 100) / decades) * inner.width;
   const last = 100 * (1 - 10 ** -decades);
@@ -160,7 +169,7 @@ function drawPanel({ title, ours, etcd }: Panel): string {
   return frame(title, "latency percentile", `${grid.join("")}${curve("etcd", etcd)}${curve("ours", ours)}`);
 }
 
-/** A panel's title, legend and axis around its curves. */
+/** Adds the title, legend and axis label to a panel's curves. */
 function frame(title: string, axisTitle: string, curves: string): string {
   const axis =
     `<text x="${inner.width / 2}" y="${inner.height + 34}" text-anchor="middle" fill="#444">` +

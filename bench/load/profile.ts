@@ -1,7 +1,7 @@
 /**
- * `npm run profile`: where the CPU of one request goes in our server: by thread (/proc), by stage (perf, where it is
- * installed), and by function of the JavaScript threads (--cpu-prof). Three loads of the same kind, since each way of
- * looking has its own cost.
+ * `npm run profile`: shows where etcd-ts spends the CPU time of a request: by thread (from /proc), by stage (with perf,
+ * if installed), and by function of the JavaScript threads (--cpu-prof). The same load runs three times, because each
+ * profiling method has its own overhead.
  */
 import { spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
@@ -43,9 +43,9 @@ const { values } = parseArgs({
 const entry = fileURLToPath(new URL("../../src/bin/etcd.js", import.meta.url));
 const warmupMs = 1500;
 const perfHertz = 1999;
-/** Load before the first one, after which V8 has compiled what is hot: at 1 × 1 that would take long. */
+/** Initial load that makes V8 compile the hot code, which would take long with one request at a time. */
 const jitWarmup = { connections: 100, streams: 10, rate: 0, warmupMs: 0, measureMs: 2000 };
-/** Threads and stages below this are added up. */
+/** Threads and stages that cost less than this per request are omitted from the tables. */
 const shownUsMin = 0.01;
 
 async function main(): Promise<void> {

@@ -1,4 +1,7 @@
-/** The programs that the bench runs: our Rust programs, which are built when needed, and tools that may be absent. */
+/**
+ * Builds and runs the programs that the benchmark uses: our Rust programs, which are built on demand, and optional
+ * external tools.
+ */
 import { execFile, execFileSync, spawnSync } from "node:child_process";
 import { delimiter, join } from "node:path";
 import { homedir } from "node:os";
@@ -27,7 +30,7 @@ export function buildExamples(names: readonly string[]): string[] {
   return names.map((name) => join(target, "release", name === "load" ? "" : "examples", name));
 }
 
-/** First line of a tool's version; null when it is not installed. */
+/** Returns the first line of a tool's --version output, or null if the tool is not installed. */
 export function toolVersion(name: string): string | null {
   try {
     return execFileSync(name, ["--version"], { encoding: "utf8", stdio: ["ignore", "pipe", "ignore"] }).split("\n")[0]!;
@@ -36,14 +39,14 @@ export function toolVersion(name: string): string | null {
   }
 }
 
-/** The CLI of an npm package of ours. */
+/** Returns the path of an executable that one of our npm dependencies installs. */
 export function packageBin(name: string): string {
   const path = join(packageRoot(), "node_modules", ".bin", name);
   if (!existsSync(path)) throw new Error(`${path} is missing; run npm ci`);
   return path;
 }
 
-/** Runs a program to its end and returns what it printed; killed when it takes longer than it may. */
+/** Runs a program to completion and returns its stdout. The program is killed after `msMax`. */
 export async function runForOutput(program: string, args: readonly string[], msMax: number): Promise<string> {
   const { stdout } = await run(program, [...args], {
     timeout: msMax,

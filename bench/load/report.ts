@@ -1,11 +1,11 @@
-/** The summary as tables, for the terminal and for docs/benchmarks.md. */
+/** Formats the summarized results as tables, for the terminal and for docs/benchmarks.md. */
 import type { ContentRun } from "./content.js";
 import type { ScenarioResults, ScenarioSummary, ServerSummary, ServerKind, GoalResult, WalSummary } from "./summary.js";
 
-/** The first row is the head, the first column is text. */
+/** A table. The first row is the header, and the first column holds the labels. */
 export type Rows = readonly (readonly string[])[];
 
-/** With aligned columns. */
+/** Formats a table as plain text with aligned columns. */
 export function table(rows: Rows): string {
   const widths = rows[0]!.map((_, column) => Math.max(...rows.map((row) => row[column]!.length)));
   const cell = (text: string, column: number): string =>
@@ -13,7 +13,7 @@ export function table(rows: Rows): string {
   return rows.map((row) => row.map(cell).join("  ").trimEnd()).join("\n");
 }
 
-/** The same in Markdown. */
+/** Formats a table as Markdown. */
 export function markdown([head, ...rows]: Rows): string {
   const line = (cells: readonly string[]): string => `| ${cells.join(" | ")} |`.replace(/ {2,}/g, " ");
   const rule = head!.map((_, column) => (column === 0 ? "---" : "--:"));
@@ -110,7 +110,7 @@ export function goalRows(goals: readonly GoalResult[]): Rows {
   return [["goal", "measured", "limit", "target", "status"], ...rows];
 }
 
-/** What else used the CPU meanwhile; figures of a busy machine are worth little. */
+/** Returns a warning if other processes used enough CPU to make the results unreliable, otherwise null. */
 export function noiseWarningOf(summaries: readonly ScenarioSummary[], cores: number): string | null {
   const shares = summaries
     .flatMap(({ ours, etcd }) => [ours, etcd])

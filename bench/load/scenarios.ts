@@ -1,4 +1,7 @@
-/** What is measured of each server or cluster, in this order, on processes that start from empty folders. */
+/**
+ * The scenarios: plain loads that run in this order against a server or cluster that starts with empty data
+ * directories.
+ */
 import { runAutocannon, runH2load, runLoad, type LoadResult, type LoadSettings } from "./generators.js";
 import { histogramDelta, Metrics, shareWithin, walFsync, type Histogram } from "./metrics.js";
 import type { BenchOptions } from "./options.js";
@@ -6,15 +9,17 @@ import { Server } from "./server.js";
 import { ServerCluster } from "./server-cluster.js";
 import { rangeKey, type Implementation, type Destination, type SystemUnderTest } from "./system-under-test.js";
 
-/** Which program makes the load. */
+/** The program that generates the load. */
 type Generator = "load" | "h2load" | "autocannon";
 
-/** What must be reached, and what is aimed at; all but the last two are multiples of etcd's. */
+/**
+ * Required limits (`min`, `max`) and stretch targets (`aim`). `rate`, `cpu` and `mean` are ratios to etcd's results.
+ */
 interface Goals {
   readonly rate?: { readonly min: number; readonly aim?: number };
   readonly cpu?: { readonly max: number; readonly aim?: number };
   readonly mean?: { readonly max: number; readonly aim?: number };
-  /** Of NVMe disks: milliseconds, and the share of fsyncs that take at most one. */
+  /** Absolute limits for NVMe disks: p99 latency in milliseconds, and the fraction of fsyncs that take at most 1 ms. */
   readonly p99Ms?: { readonly max: number };
   readonly fastFsyncs?: { readonly min: number };
 }
@@ -28,7 +33,7 @@ export interface Scenario {
   readonly connections: number;
   readonly streams: number;
   readonly rate: number;
-  /** Warm-ups before it, of the options' time each. */
+  /** Warm-up time, as a multiple of the --warmup option. */
   readonly warmups: number;
   readonly goals: Goals;
 }
@@ -50,7 +55,7 @@ const scenario = (name: string, title: string, overrides: Partial<Scenario>): Sc
 const singleClient = { connections: 1, streams: 1 };
 const throughputGoal = { rate: { min: 2.5 } };
 
-/** Of one server. */
+/** Scenarios for a single server. */
 export const serverScenarios: readonly Scenario[] = [
   scenario("put-100x10", "put, 100 × 10", {
     goals: { rate: { min: 2.5, aim: 4 }, cpu: { max: 0.33, aim: 0.2 } },
@@ -70,10 +75,13 @@ export const serverScenarios: readonly Scenario[] = [
 const manyPuts: Goals = { rate: { min: 3, aim: 5 }, cpu: { max: 0.3, aim: 0.2 } };
 const onePut: Goals = { mean: { max: 0.7, aim: 0.5 } };
 
-/** One put after the other: what runs so seldom is compiled only after a while, and by all members at a time. */
+/**
+ * Sequential puts need a long warm-up: at such a low rate the code is JIT-compiled late, and by all members at the same
+ * time.
+ */
 const sequentialPuts = { ...singleClient, warmups: 15, goals: onePut };
 
-/** Of a cluster. */
+/** Scenarios for a cluster. */
 export const clusterScenarios: readonly Scenario[] = [
   scenario("put-1x1", "put at the leader, 1 × 1", sequentialPuts),
   scenario("put-100x10", "put at the leader, 100 × 10", { goals: manyPuts }),
@@ -91,9 +99,12 @@ export const clusterScenarios: readonly Scenario[] = [
   }),
 ];
 
-/** All of one server in one turn. */
+/** Results of all scenarios in one run on one server or cluster. */
 export interface ServerRun {
-  /** Of the WAL's fsyncs while 10,000 puts a second came: the share that took at most 1 ms. */
+  /**
+   * Fraction of WAL fsyncs that took at most 1 ms during the fixed-rate scenario (10,000 puts per second on a single
+   * server).
+   */
   readonly fastFsyncShare: number;
   readonly results: ReadonlyMap<string, LoadResult>;
 }
@@ -101,13 +112,13 @@ export interface ServerRun {
 export interface Tools {
   readonly load: string;
   readonly h2load: boolean;
-  /** For files of a run. */
+  /** Directory for a run's temporary files. */
   readonly dir: string;
-  /** Beside those of the scenario. */
+  /** Load settings in addition to the scenario's. */
   readonly settings?: Pick<LoadSettings, "prefix" | "whileFile">;
 }
 
-/** Runs the scenarios on a server or a cluster that is started for them, and stops it. */
+/** Starts a server or cluster, runs the scenarios on it, and stops it. */
 export async function runScenarios(
   implementation: Implementation,
   chosen: readonly Scenario[],
@@ -123,7 +134,7 @@ export async function runScenarios(
   try {
     await system.put(rangeKey, new Uint8Array(options.valueBytes).fill(97));
     progress(`${implementation.name}: warm-up`);
-    // Code that is compiled as it runs is compiled by then, whatever is chosen.
+    // Warm up the JIT compiler, whichever scenarios are selected.
     await measure(system, serverScenarios[0]!, { ...options, measureMs: options.warmupMs }, tools);
     const results = new Map<string, LoadResult>();
     let fastFsyncShare = Number.NaN;
@@ -147,7 +158,7 @@ async function fsyncsOf(system: SystemUnderTest): Promise<Histogram> {
   return (await Metrics.read(`http://${system.address}`)).histogram(walFsync);
 }
 
-/** Measures, and compares the successes with what the store says has happened. */
+/** Runs a scenario and checks that the number of successful puts matches the increase in the store's revision. */
 export async function measureChecked(
   system: SystemUnderTest,
   each: Scenario,

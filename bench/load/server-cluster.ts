@@ -1,4 +1,4 @@
-/** A cluster under load: members of one kind, each a process of its own on this machine. */
+/** A cluster under test. All members run the same implementation, each as a separate process on this machine. */
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster, type ClusterMember } from "../../test/support/index.js";
@@ -46,14 +46,14 @@ export class ServerCluster extends SystemUnderTest {
     return (this.#leader = await this.cluster.leader());
   }
 
-  /** Size of the files of the leader's log. */
+  /** Returns the total size of the leader's WAL files. */
   walMiB(): number {
     const dir = join(this.#leader.member!.options.dataDir, "member", "wal");
     const sizes = readdirSync(dir).map((name) => statSync(join(dir, name)).size);
     return sizes.reduce((sum, size) => sum + size, 0) / 2 ** 20;
   }
 
-  /** The CPU of all members counts, wherever the requests go. */
+  /** Selects the members to load. The CPU time of all members is counted, wherever the requests go. */
   async target(destination: Destination): Promise<Target> {
     const leader = await this.leader();
     const { members } = this.cluster;
@@ -64,7 +64,7 @@ export class ServerCluster extends SystemUnderTest {
     return { address: loaded.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join(), pids: this.pids };
   }
 
-  /** All members hold the same. */
+  /** Checks that all members have the same data. */
   async check(): Promise<void> {
     const hashes = await this.cluster.hashes(String(await this.revision()));
     if (new Set(hashes).size > 1) throw new Error(`${this.name}: members differ: ${hashes.join(", ")}`);

@@ -1,4 +1,4 @@
-/** A server under load: started on an empty folder of its own, measured from outside. */
+/** A single server under test. It starts with an empty data directory of its own and is measured from the outside. */
 import { performance } from "node:perf_hooks";
 import { join } from "node:path";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -7,14 +7,14 @@ import { freePorts, Member, until, type MemberOptions } from "../../test/support
 import { SystemUnderTest, type Implementation, type Target } from "./system-under-test.js";
 
 interface ServerOptions {
-  /** It has a port with mutual TLS, too. */
+  /** Also listen on a port with mutual TLS. */
   readonly hasTls?: boolean;
   readonly flags?: readonly string[];
 }
 
 export class Server extends SystemUnderTest {
   readonly implementation: Implementation;
-  /** From the start of the process until it serves clients, on an empty folder. */
+  /** Time from the start of the process, with an empty data directory, until it serves clients. */
   readonly startMs: number;
   readonly #dir: string;
   readonly #secureTarget: Omit<Target, "pids"> | null;
@@ -70,18 +70,21 @@ export class Server extends SystemUnderTest {
     return this.#member.options.dataDir;
   }
 
-  /** Its port with TLS. */
+  /** The server's TLS port, as a load target. */
   get secureTarget(): Target {
     if (this.#secureTarget === null) throw new Error(`${this.name} was started without TLS`);
     return { ...this.#secureTarget, pids: this.pids };
   }
 
-  /** It alone is leader, follower and all. */
+  /** A single server is the target for every destination. */
   async target(): Promise<Target> {
     return this;
   }
 
-  /** Stops it and starts it again on its data, with further flags if need be; the time until it serves clients. */
+  /**
+   * Restarts the server on its data, optionally with additional flags. Returns the milliseconds until it serves
+   * clients.
+   */
   async restart(flags: readonly string[] = []): Promise<number> {
     await this.#member.stop();
     const { options } = this.#member;
@@ -90,12 +93,12 @@ export class Server extends SystemUnderTest {
     return ms;
   }
 
-  /** Resolves once it has logged so many lines with that text. */
+  /** Resolves once the server has logged `count` lines that contain `text`. */
   waitForLogLines(text: string, count: number): Promise<void> {
     return until(() => this.#member.log.filter((line) => line.includes(text)).length >= count, text);
   }
 
-  /** All is there again after a restart. */
+  /** Checks that a restart preserves the revision. */
   async check(): Promise<void> {
     const revision = await this.revision();
     await this.restart();

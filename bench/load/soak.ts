@@ -1,12 +1,13 @@
 /**
- * An hour of what a kube-apiserver asks for a cluster, with a compaction each minute and events that expire after three:
- * memory, open files, the data folder and latencies must stay where they are. In the last third a young server
- * has the same load beside it, and shows what latencies the machine has then. The second half of `npm run soak`.
+ * Soak test: an hour of a kube-apiserver's load, with a compaction every minute and events that expire after a few
+ * minutes. Memory, open files, the size of the data directory and latencies must not grow. During the last third, a
+ * fresh server runs the same load concurrently, to show what latencies the machine has at that time. This is the second
+ * half of `npm run soak`.
  *
  *   node dist/bench/load/soak.js --minutes=60 --nodes=1000 --servers=ours
  *
- * Prints a JSON line a minute, and at the end what has grown; bench/results/hour.svg shows it. Fails when something has,
- * or when a call has failed or a watch has missed a change.
+ * Prints one JSON line per minute and a final table of growth, and plots it in bench/results/hour.svg. Fails if a value
+ * grew too much, a call failed, or a watch missed a change.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -34,14 +35,14 @@ const { values } = parseArgs({
     folder: { type: "string", default: tmpdir() },
   },
 });
-/** Together with the time until a step counts, a minute. */
+/** Together with `compactingMs` and the generator's lead-in, one step takes a minute. */
 const steadyMs = 52_000;
 const compactingMs = 5000;
 const eventTtl = 120;
 
 const dirMiB = (dir: string): number => {
   const bytes = readdirSync(dir, { recursive: true, encoding: "utf8" }).map((name) => {
-    // Files of the log come and go.
+    // A WAL segment may be removed between listing and stat.
     const stat = statSync(join(dir, name), { throwIfNoEntry: false });
     return stat === undefined ? 0 : stat.blocks * 512;
   });
@@ -76,7 +77,7 @@ async function measure(context: WorkloadContext, name: string, minutes: number):
 
 const [program] = buildExamples(["load"]) as [string];
 
-/** Of a fresh server, a reading a minute. */
+/** Runs the load on a newly started server and returns one reading per minute. */
 async function soak(implementation: Implementation, name: string, minutes: number): Promise<SoakReading[]> {
   const dir = mkdtempSync(join(values.folder, "etcd-ts-load-"));
   const server = await Server.start(implementation, values.folder, { flags: kubernetesFlags });

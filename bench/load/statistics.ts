@@ -1,4 +1,4 @@
-/** Medians of turns, and histograms of latencies. */
+/** Latency histograms, and medians over runs. */
 import { readFileSync } from "node:fs";
 import { build, type Histogram } from "hdr-histogram-js";
 
@@ -19,7 +19,7 @@ export function newHistogram(): Histogram {
   return build({ numberOfSignificantValueDigits: 3, bitBucketSize: 64 });
 }
 
-/** Records a file of u32 in 100 ns. */
+/** Records the latencies in a file of little-endian u32 values, in units of 100 ns. */
 export function recordFile(histogram: Histogram, path: string): void {
   const bytes = readFileSync(path);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -30,7 +30,7 @@ export function recordMs(histogram: Histogram, milliseconds: number): void {
   histogram.recordValue(Math.max(1, Math.round(milliseconds * unitsPerMs)));
 }
 
-/** The value below which that share of all lies; `percentile` from 0 to 100. */
+/** Returns the latency at a percentile between 0 and 100. */
 export function percentileMs(histogram: Histogram, percentile: number): number {
   return histogram.getValueAtPercentile(percentile) / unitsPerMs;
 }
@@ -47,7 +47,7 @@ export function latencyOf(histogram: Histogram): Latency {
   };
 }
 
-/** The middle one; of an even number the mean of the two. NaN when there is none. */
+/** Returns the median, or NaN for an empty list. For an even count, it is the mean of the two middle values. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length >> 1;
@@ -55,7 +55,7 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
 
-/** Each percentile's median over turns. */
+/** Returns the median of each statistic over the runs. */
 export function medianLatency(runs: readonly Latency[]): Latency {
   const medianOf = (name: keyof Latency): number => median(runs.map((run) => run[name]));
   return {

@@ -1,4 +1,4 @@
-/** Medians of all turns, and what they say about the goals. */
+/** Summarizes the runs as medians and evaluates the performance goals. */
 import type { Histogram } from "hdr-histogram-js";
 import type { ContentRun } from "./content.js";
 import type { LoadResult } from "./generators.js";
@@ -7,14 +7,14 @@ import type { Scenario, ServerRun } from "./scenarios.js";
 import { latencyOf, median, medianLatency, newHistogram, type Latency } from "./statistics.js";
 import { medianWal, walRatios, type DiskLatency, type WalRun } from "./wal.js";
 
-/** One server in one scenario; medians of turns. */
+/** Results of one server in one scenario, as medians over the runs. */
 export interface ScenarioResults {
   readonly requestsPerSecond: number;
   readonly cpuUs: number;
   readonly generatorCpuUs: number;
   readonly failed: number;
   readonly foreignCpu: number;
-  /** Milliseconds. */
+  /** Latency in milliseconds. */
   readonly latency: Latency | null;
 }
 
@@ -24,12 +24,12 @@ export interface ScenarioSummary {
   readonly etcd: ScenarioResults;
 }
 
-/** A goal of the project and whether this run reached it. */
+/** A performance goal of the project and whether the results meet it. */
 export interface GoalResult {
   readonly goal: string;
   readonly value: number;
   readonly limit: number;
-  /** What to be at best, where there is such an aim. */
+  /** The stretch target, if there is one. */
   readonly aim: number | null;
   readonly met: boolean;
 }
@@ -67,14 +67,14 @@ function latencyOfResult({ latency, latencyMs }: LoadResult): Latency {
   return { mean, p50, p99, p90: Number.NaN, p999: Number.NaN, max: Number.NaN };
 }
 
-/** All turns' latencies of one scenario together. */
+/** Merges one scenario's latency histograms from all runs. */
 export function mergedLatency(runs: readonly ServerRun[], scenario: Scenario): Histogram {
   const merged = newHistogram();
   for (const { latency } of resultsOf(runs, scenario)) if (latency !== null) merged.add(latency);
   return merged;
 }
 
-/** The goals that this run can tell of. */
+/** Evaluates the goals for which there are measurements. */
 export function evaluateGoals(
   summaries: readonly ScenarioSummary[],
   runs: RunsByServer,
@@ -118,7 +118,7 @@ const walLimits = [
   { of: "js", limit: 1.75 },
 ] as const;
 
-/** Medians of what is measured once a turn. */
+/** Medians of the values that are measured once per run. */
 export interface ServerSummary {
   readonly fastFsyncShare: number;
 }
@@ -127,7 +127,7 @@ export function summarizeServer(runs: readonly ServerRun[]): ServerSummary {
   return { fastFsyncShare: median(runs.map(({ fastFsyncShare }) => fastFsyncShare)) };
 }
 
-/** Medians of start and memory. */
+/** Returns the medians of startup time and memory. */
 export function summarizeContent(runs: readonly ContentRun[]): ContentRun {
   const medianOf = (pick: (run: ContentRun) => number): number => median(runs.map(pick));
   const memoryOf = (pick: (run: ContentRun) => ResidentMiB): ResidentMiB => ({

@@ -1,4 +1,7 @@
-/** What is measured: one server or a cluster. It is asked for its revision, and written to, by calls of its own. */
+/**
+ * Base class for the server or cluster under test, with helpers that write to it and read its revision independently of
+ * the load generator.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   base64,
@@ -10,54 +13,54 @@ import {
   type JsonObject,
 } from "../../test/support/index.js";
 
-/** Who is measured. */
+/** A server implementation, etcd-ts ("ours") or etcd, and the command that starts it. */
 export interface Implementation {
   readonly name: "ours" | "etcd";
   readonly command: readonly string[];
 }
 
-/** Where requests go, in a cluster: to one member, or spread over all of them. */
+/** Where requests go in a cluster: to the leader, to one follower, or to all members. */
 export type Destination = "leader" | "follower" | "all";
 
-/** What a generator loads. */
+/** The addresses and processes that a generator loads. */
 export interface Target {
-  /** `IP:port`; several with commas between them. */
+  /** One or more `IP:port` addresses, separated by commas. */
   readonly address: string;
-  /** The processes that do the work, whose CPU is counted. */
+  /** The server processes whose CPU time is counted. */
   readonly pids: readonly number[];
-  /** With TLS: files of the certificate that clients show. */
+  /** With TLS, the files of the client certificate and its key. */
   readonly tls?: { readonly cert: string; readonly key: string };
 }
 
 const settleMs = 100;
-/** A compaction of ten million keys takes a real etcd many minutes. */
+/** Timeout for a call. Compacting ten million keys takes etcd many minutes. */
 const callMsMax = 3_600_000;
 
-/** The key of every range, as the load generator writes key 0. */
+/** The key that every range request reads: key number 0 in the load generator's format. */
 export const rangeKey = "key/000000000000";
 
 export abstract class SystemUnderTest {
   abstract readonly name: string;
-  /** Of the member that is asked. */
+  /** Client port of the member that `call` uses. */
   abstract readonly port: number;
-  /** Its processes. */
+  /** IDs of all server processes. */
   abstract readonly pids: readonly number[];
 
-  /** Nobody else writes. */
+  /** Whether the benchmark is the only writer. */
   isOnlyWriter = true;
 
   abstract target(destination: Destination): Promise<Target>;
 
-  /** What only shows at the end; throws when it is wrong. */
+  /** Runs the final consistency checks. Throws if one fails. */
   abstract check(): Promise<void>;
 
-  /** Ends it in order, then removes its data. */
+  /** Shuts the servers down gracefully and removes their data. */
   abstract stop(): Promise<void>;
 
-  /** Whatever its state: for the end of a run that failed. */
+  /** Cleans up after a failed run, whatever state the servers are in. */
   abstract discard(): Promise<void>;
 
-  /** Of that member, as an IP address. */
+  /** IP address of the member that `call` uses. */
   get host(): string {
     return "127.0.0.1";
   }
@@ -70,13 +73,16 @@ export abstract class SystemUnderTest {
     await this.call("KV/Put", { key: base64(key), value: base64(value) });
   }
 
-  /** The revision, by a linearizable read of a real client. */
+  /** Returns the current revision, using a linearizable read over gRPC. */
   async revision(): Promise<number> {
     const { header } = await this.call("KV/Range", { key: base64(rangeKey) });
     return Number((header as JsonObject)["revision"]);
   }
 
-  /** The revision once it rests: h2load leaves requests behind that the server still works on. Others' writes go on. */
+  /**
+   * Returns the revision once it stops changing, because the server may still be processing requests that h2load left
+   * behind. If there are other writers, it returns immediately.
+   */
   async settledRevision(): Promise<number> {
     let last = await this.revision();
     while (this.isOnlyWriter) {
@@ -88,13 +94,13 @@ export abstract class SystemUnderTest {
     return last;
   }
 
-  /** The answer, in plain form, of a method of etcd's own such as "KV/Put"; it may take minutes. */
+  /** Calls an etcd method such as "KV/Put" and returns the response as a plain object. The call may take minutes. */
   call(path: string, request: JsonObject, headers: Readonly<Record<string, string>> = {}): Promise<JsonObject> {
     return callMember(this, path, request, callMsMax, headers);
   }
 }
 
-/** The same of any member. */
+/** Like `SystemUnderTest.call`, but for any member. */
 export async function callMember(
   { host, port }: { readonly host: string; readonly port: number },
   path: string,

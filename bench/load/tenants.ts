@@ -1,15 +1,17 @@
 /**
- * What is there for tenants: what it costs, and what it is good for.
+ * Measures the overhead and the benefit of the multi-tenancy features.
  *
  *   node dist/bench/load/tenants.js --turns=5          # or only `… tenants.js cost`, `… tenants.js neighbours`
  *
- * cost: puts, 100 × 10, of a plain server, of one with 1,000 quotas by prefix, one of them on the keys that are put, and of
- * one with an audit log: rate and CPU as multiples of the plain server's. The machine's speed changes within seconds by more
- * than these differ, and so does one process from the next: each turn has fresh ones, which take many short rounds.
- * neighbours: the latency of 100 puts a second of one tenant: alone, beside another one that always has 500 puts under way,
- * and beside the same one with a rate of 1,000 a second.
- * Turns alternate; prints one JSON line with all readings and their medians. Latencies are for a quiet machine: each reading
- * says how much else has run.
+ * - cost: puts (100 × 10) on a plain server, on one with 1,000 prefix quotas (one of which covers the keys being put),
+ *   and on one with an audit log. Throughput and CPU are reported relative to the plain server. The differences are
+ *   smaller than the variation of the machine's speed within seconds, and than the variation between processes. Each
+ *   run therefore starts fresh processes and alternates between them in many short rounds.
+ * - neighbours: the latency of one tenant that sends 100 puts per second: alone, next to a tenant that always has 500
+ *   puts in flight, and next to that tenant limited to 1,000 puts per second.
+ *
+ * Each run does both parts. Prints one JSON line with all readings and their medians. Latencies are only meaningful on
+ * an idle machine, so each reading includes the CPU usage of other processes.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -59,7 +61,7 @@ const prefixes = ["key/", ...Array.from({ length: quotas - 1 }, (_, i) => `tenan
   Buffer.from(name),
 );
 
-/** Runs with a fresh server. */
+/** Calls `run` with a newly started server. */
 async function withServer(flags: readonly string[], run: (server: Server) => Promise<void>): Promise<void> {
   const server = await Server.start({ name: "ours", command: ourCommand() }, values.folder, { flags });
   try {
@@ -69,7 +71,10 @@ async function withServer(flags: readonly string[], run: (server: Server) => Pro
   }
 }
 
-/** `servers`: by what they have, the plain one first. Each round begins with another one. */
+/**
+ * Measures each server's cost relative to the first, which must be the plain one. `servers` is keyed by feature name.
+ * Each round starts with a different server.
+ */
 async function compareCosts(servers: Readonly<Record<string, Server>>, into: Readings): Promise<void> {
   const sums = Object.entries(servers).map(([name, server]) => ({ name, server, puts: 0, cpuNs: 0, rate: 0 }));
   for (const { server } of sums) await load(server, { warmupMs: 0, measureMs: 1500 });
@@ -107,7 +112,7 @@ async function noisyNeighbor(server: Server, into: Readings): Promise<void> {
     const [{ latency, foreignCpu }] = await Promise.all([modest, greedy]);
     (into[name] ??= []).push({ value: percentileMs(latency!, 99), foreignCpu });
   };
-  // Code that is compiled as it runs is compiled by then.
+  // Warm up the JIT compiler.
   await load(server, { measureMs: 1000 });
   await measureP99("p99 ms of 100 puts/s", true);
   await measureP99("beside a greedy tenant", false);

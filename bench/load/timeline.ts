@@ -1,7 +1,7 @@
-/** The generator's timeline of a run. */
+/** Reads the timeline file that the load generator writes. */
 import { readFileSync } from "node:fs";
 
-/** When each call was due and when it was answered, in µs since the epoch, in the order of the answers. */
+/** The scheduled time and the response time of each call, in µs since the epoch, ordered by response time. */
 export type Timeline = readonly (readonly [due: number, responded: number])[];
 
 export function readTimeline(path: string): Timeline {
@@ -10,7 +10,7 @@ export function readTimeline(path: string): Timeline {
   return Array.from({ length: times.length / 2 }, (_, i) => [times[2 * i]!, times[2 * i + 1]!]);
 }
 
-/** The longest time, in ms, in which a call waited and none was answered. */
+/** Returns the longest time, in ms, during which a call was waiting and no call got a response. */
 export function longestPauseMs(timeline: Timeline): number {
   let [last, longest] = [0, 0];
   for (const [due, responded] of timeline) {

@@ -1,10 +1,12 @@
 /**
- * The tools as those who type them wait: for the first byte of a get, by our etcdctl, by etcd's, and by a Node.js that
- * only prints; and for etcdutl to make an etcd's data folder of a member's, and a member's of that.
+ * Measures how long users wait for the command-line tools. It times the first byte of output of a get with our etcdctl
+ * and with etcd's, and of a Node.js process that only prints. It also times etcdutl's conversion of a data directory
+ * from etcd-ts to etcd and back.
  *
  *   node dist/bench/load/tools.js --revisions=1000000 --keys=1000000 --bytes=1000 --turns=3
  *
- * Prints one JSON line: per turn medians of the first in milliseconds, and megabytes of etcd's file a second.
+ * Prints one JSON line with, for each run, the median times to the first byte in milliseconds, and the conversion rates
+ * in megabytes of etcd's file per second.
  */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";

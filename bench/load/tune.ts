@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- --tune`: clusters of ours over a grid of --heartbeat-interval, --election-timeout and
- * --snapshot-count. docs/tuning.md says how to read the table.
+ * `npm run bench -- --tune`: measures etcd-ts clusters over a grid of --heartbeat-interval, --election-timeout and
+ * --snapshot-count. docs/tuning.md explains how to read the table.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -13,20 +13,20 @@ import { ServerCluster } from "./server-cluster.js";
 import { WorkloadContext, type Readings } from "./workloads/index.js";
 import { outageMs, failLeaderUnderLoad } from "./workloads/failover-workloads.js";
 
-/** One place of the grid. */
+/** One combination of values in the grid. */
 interface Setting {
   readonly heartbeatMs: number;
   readonly electionMs: number;
   readonly snapshotCount: number;
 }
 
-/** etcd refuses a shorter election timeout. */
+/** Minimum election timeout, in heartbeat intervals. etcd rejects a shorter one. */
 const heartbeatsMin = 5;
 const members = 3;
-/** As many everywhere, so that logs can be compared. */
+/** The same number of puts for every setting, so that WAL sizes are comparable. */
 const puts = 100_000;
 
-/** All that a member would start with. */
+/** Returns all combinations that a member accepts. */
 export function settingsOf({ heartbeats, elections, snapshotCounts }: Grid): Setting[] {
   return heartbeats.flatMap((heartbeatMs) =>
     elections
@@ -45,7 +45,7 @@ async function measure(context: WorkloadContext<ServerCluster>, { electionMs }: 
   const log = context.server.walMiB();
   const p99 = await context.putsP99(context.scaled(3000));
   const outage = async (signal: NodeJS.Signals): Promise<number> => {
-    // A vote may be split, and is then held anew after another timeout.
+    // After a split vote, the election is repeated after another timeout.
     const afterMs = 1000 + 4 * electionMs;
     const { timeline, failureUs } = await failLeaderUnderLoad(context, { signal, beforeMs: 500, afterMs });
     return outageMs(timeline, failureUs, failureUs + 1000 * afterMs);
@@ -82,7 +82,7 @@ export async function tune(options: BenchOptions): Promise<void> {
       const workload = { run: (context: WorkloadContext<ServerCluster>) => measure(context, setting) };
       const readings = await WorkloadContext.run(workload, cluster, { program, dir, seed, scale, curves: [] });
       measured.push({ ...setting, ...readings });
-      // Said at once, for who ends a long run early.
+      // Print each result right away, in case the user interrupts a long benchmark.
       const formatted = Object.entries(readings).map(([name, value]) => `${name} ${formatNumber(value, 1)}`);
       console.error(`bench: ${flags.join(" ")}: ${formatted.join(", ")}`);
     }

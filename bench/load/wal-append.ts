@@ -1,13 +1,14 @@
 /**
- * Append → durable as JavaScript sees it: one record of one 4 KiB block at a time, through storage/wal.
- * `node wal-append.js <new folder> <milliseconds>`; prints JSON in µs. A program of its own, started by wal.ts.
+ * Measures the latency from append to durable as seen from JavaScript, writing one record of one 4 KiB block at a time
+ * through storage/wal. wal.ts runs it as a separate process: `node wal-append.js <new directory> <milliseconds>`.
+ * Prints JSON with times in µs.
  */
 import { performance } from "node:perf_hooks";
 import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
 import { Wal } from "../../src/storage/wal/index.js";
 import { latencyOf, newHistogram, recordMs } from "./statistics.js";
 
-/** With the record's head and the batch's padding one block of 4 KiB, as in wal_bench. */
+/** With the record header and the batch padding, this fills one 4 KiB block, as in wal_bench. */
 const entryBytes = 3900;
 const settleMs = 300;
 
@@ -49,7 +50,7 @@ const wal = await Wal.create(
   },
   new Uint8Array(0),
 );
-// The first spare segment is made meanwhile.
+// Wait until the first spare segment has been prepared.
 setTimeout(() => {
   endMs = performance.now() + Number(milliseconds);
   append();

@@ -1,7 +1,8 @@
 /**
- * The log alone: append → durable of one record at a time, seen in Rust and in JavaScript, against the same disk's
- * floor: a 4 KiB O_DIRECT write and an fdatasync on a zero-filled file. The floor is measured twice, by fio (whose
- * percentiles are those of its writes plus those of its syncs) and by wal_bench's own loop (both calls timed as one).
+ * Measures the WAL alone: the latency from append to durable for one record at a time, from Rust and from JavaScript.
+ * It is compared with the same disk's baseline, a 4 KiB O_DIRECT write plus fdatasync on a zero-filled file. The
+ * baseline is measured twice: by fio, whose percentiles are the sums of its write and sync percentiles, and by
+ * wal_bench's own loop, which times both calls together.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,14 +11,14 @@ import type { BenchOptions } from "./options.js";
 import { runForOutput, toolVersion } from "./programs.js";
 import { median } from "./statistics.js";
 
-/** Microseconds. */
+/** Latency percentiles in microseconds. */
 export interface DiskLatency {
   readonly p50: number;
   readonly p99: number;
 }
 
 export interface WalRun {
-  /** Null: fio is not installed. */
+  /** Null if fio is not installed. */
   readonly fio: DiskLatency | null;
   readonly loop: DiskLatency;
   readonly rust: DiskLatency;
@@ -27,7 +28,7 @@ export interface WalRun {
 const baselineFileBytes = 64 << 20;
 const graceMs = 20_000;
 
-/** One turn: fio, Rust and JavaScript right after one another. */
+/** Performs one run: measures fio, Rust and JavaScript in immediate succession. */
 export async function measureWal(walBench: string, options: BenchOptions): Promise<WalRun> {
   const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-wal-"));
   const seconds = Math.max(1, Math.round(options.measureMs / 2000));
@@ -71,7 +72,7 @@ async function runFio(dir: string, seconds: number): Promise<DiskLatency> {
   return { p50: sum("50.000000"), p99: sum("99.000000") };
 }
 
-/** How a turn's latency stands to the floor, as medians of the turns' ratios. */
+/** WAL latency relative to the disk baseline, as medians of the ratios of the runs. */
 interface WalRatios {
   readonly p50: number;
   readonly p99: number;
@@ -84,7 +85,7 @@ export function walRatios(runs: readonly WalRun[], source: "rust" | "js", baseli
   return { p50: ratio("p50"), p99: ratio("p99") };
 }
 
-/** Medians over the turns. */
+/** Returns the medians of one measurement over the runs, or null if it was never taken. */
 export function medianWal(runs: readonly WalRun[], source: keyof WalRun): DiskLatency | null {
   const values = runs.map((run) => run[source]).filter((value) => value !== null);
   if (values.length === 0) return null;

@@ -1,8 +1,10 @@
 /**
- * The apply thread alone, on the real store: µs a put, a transaction and a read, from the mailbox message to the reply
- * batch, with stand-ins for mailboxes and edge. LMDB's transactions run in the background, as they do in the server.
- * node dist/bench/micro/apply.js [--puts=300000] [--batch=21] [--value=256] [--seed=1]
- * Prints what it runs on, then one JSON line. `cpu` is of the whole process, LMDB's thread included.
+ * Benchmarks the apply thread alone, on the real store: µs per put, transaction and read, from the mailbox message to
+ * the reply batch. The mailboxes and the edge are stubs. LMDB's transactions run in the background, as in the server.
+ *
+ *   node dist/bench/micro/apply.js [--puts=300000] [--batch=21] [--value=256] [--seed=1]
+ *
+ * Prints the hardware, then one JSON line. `cpuUsEach` covers the whole process, including LMDB's thread.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { cpus, tmpdir } from "node:os";
@@ -33,7 +35,7 @@ const batchSize = Number(values.batch);
 const prng = new SeededPrng(Number(values.seed));
 const value = Buffer.alloc(Number(values.value), "v");
 
-/** What the addon's mailbox would hand over: one message a receive. */
+/** Messages that the stub mailbox delivers, one per `receive`. */
 const messages: Uint8Array[] = [];
 const fromMain = {
   receive(into: Uint8Array): number {
@@ -92,7 +94,7 @@ const thread = await ApplyThread.start(
 const writer = new ApplyMessageWriter();
 let nextIndex = 1;
 
-/** `count` entries as ENTRIES messages of a wake-up's size each. */
+/** Encodes `count` entries as ENTRIES messages, each with as many entries as one wake-up would gather. */
 function entryMessages(count: number, make: () => InternalRaftRequestInit): Uint8Array[] {
   const encoded: Uint8Array[] = [];
   for (let left = count; left > 0; left -= batchSize) {
@@ -142,7 +144,7 @@ interface Measured {
   turnMsMax: number;
 }
 
-/** Feeds the messages and waits until all are applied and answered. */
+/** Feeds the messages to the apply thread and waits for all replies. */
 async function measure(count: number, encoded: Uint8Array[]): Promise<Measured> {
   messages.push(...encoded.reverse());
   const until = replyCount + count;

@@ -1,7 +1,10 @@
 /**
- * The key index alone: memory a key, time of put, get, range step and compaction, and the longest single call.
- * node dist/bench/micro/key-index.js [--keys=1000000] [--revisions=3] [--order=random|sorted] [--seed=1]
- * Prints what it runs on, then one JSON line.
+ * Benchmarks the key index alone: memory per key, the time of a put, get, range step and compaction, and the longest
+ * single call.
+ *
+ *   node dist/bench/micro/key-index.js [--keys=1000000] [--revisions=3] [--order=random|sorted] [--seed=1]
+ *
+ * Prints the hardware, then one JSON line.
  */
 import { cpus } from "node:os";
 import { PerformanceObserver } from "node:perf_hooks";
@@ -27,7 +30,7 @@ function random(below: number): number {
   return Math.floor((((t ^ (t >>> 14)) >>> 0) / 4294967296) * below);
 }
 
-/** Numbers of keys in the order in which they are used. */
+/** Returns the key numbers in the order in which they are used. */
 function order(): Uint32Array {
   const numbers = Uint32Array.from({ length: keys }, (_, i) => i);
   if (values.order === "sorted") return numbers;
@@ -40,7 +43,7 @@ function order(): Uint32Array {
   return numbers;
 }
 
-/** A key of 24 bytes, written into one buffer, as requests are read in place. */
+/** A 24-byte key. The buffer is reused, just as the server reads requests in place. */
 const key = Buffer.from("/registry/pods/000000000", "latin1");
 function writeKey(number: number): void {
   for (let at = key.length - 1, left = number; at >= key.length - 9; at--) {
@@ -51,12 +54,12 @@ function writeKey(number: number): void {
 
 interface Timed {
   nsMean: number;
-  /** Longest call, garbage collection and the scheduler included. */
+  /** Duration of the longest call, including garbage collection and scheduling delays. */
   callMsMax: number;
   callUsP9999: number;
 }
 
-/** Runs `call` for each number and times each call; the timer's own cost (about 50 ns) is not taken off. */
+/** Runs `call` for each key number and times it. The timer's own overhead (about 50 ns) is not subtracted. */
 async function timed(numbers: Uint32Array, call: () => void): Promise<Timed> {
   const histogram = new Float64Array(100_000);
   let max = 0;

@@ -1,9 +1,11 @@
 /**
- * The Raft core alone, without I/O: proposals through three members in memory on one core, the step of a heartbeat,
- * and the longest pause with many entries in flight. Prints one JSON line.
+ * Benchmarks the Raft core alone, without I/O: proposals through three in-memory members on one core, the time to step
+ * a heartbeat, and the longest pause with many entries in flight. Prints one JSON line.
  *
- * Usage: node dist/bench/micro/raft.js [seconds per measurement]
- * Beside other work, `chrt -f 10` in front gives figures by the clock; with 0.4 s the kernel does not throttle it.
+ *   node dist/bench/micro/raft.js [seconds per measurement]
+ *
+ * On a busy machine, run it under `chrt -f 10` to get meaningful wall-clock results. With 0.4 s per measurement, the
+ * kernel's real-time throttling does not set in.
  */
 import os from "node:os";
 import { PerformanceObserver } from "node:perf_hooks";
@@ -24,7 +26,10 @@ const valueBytes = 256;
 const compactEvery = 10_000;
 const seconds = Number(process.argv[2] ?? 2);
 
-/** Members that are connected by arrays; storage work is done at once, after the messages went out. */
+/**
+ * Members that exchange messages through an array. Storage writes complete immediately, after the messages have been
+ * sent.
+ */
 class Cluster {
   readonly nodes: RawNode[] = [];
   readonly #byId = new Map<bigint, RawNode>();
@@ -69,7 +74,7 @@ class Cluster {
     return this.nodes[0]!;
   }
 
-  /** Works off everything until nobody has anything left to do. */
+  /** Processes Readys and delivers messages until no member has work left. */
   settle(): void {
     for (let busy = true; busy;) {
       busy = false;
@@ -112,16 +117,19 @@ function proposal(count: number): EntryBatch {
 }
 
 interface Throughput {
-  /** Per second of CPU time, so that whatever else the machine does counts little. */
+  /** Entries per second of CPU time, which is largely unaffected by other load on the machine. */
   readonly entriesPerSecond: number;
-  /** By the clock: to be believed on a machine that does nothing else. */
+  /** Entries per second of wall-clock time. Reliable only on an idle machine. */
   readonly wallPerSecond: number;
   readonly roundMsMax: number;
-  /** Of the whole process, the collector's threads included: a bound of a round's pauses on a machine of one's own. */
+  /**
+   * Highest CPU time of a round, for the whole process including the garbage collector's threads. It is an upper bound
+   * on a round's pauses on a dedicated machine.
+   */
   readonly roundCpuMsMax: number;
 }
 
-/** Proposes `inFlight` entries a round, in batches, and waits until all are applied. */
+/** Measures throughput. Each round proposes `inFlight` entries in batches and waits until all are applied. */
 function throughput(members: number, batchEntries: number, inFlight: number): Throughput {
   const cluster = new Cluster(members);
   const batch = proposal(batchEntries);
@@ -155,7 +163,7 @@ function throughput(members: number, batchEntries: number, inFlight: number): Th
   return { entriesPerSecond, wallPerSecond, roundMsMax, roundCpuMsMax };
 }
 
-/** Microseconds that a follower takes for a heartbeat, the answer included. */
+/** Returns the microseconds that a follower needs to handle a heartbeat, including creating the response. */
 function heartbeat(): number {
   const cluster = new Cluster(3);
   const follower = cluster.nodes[1]!;
@@ -175,9 +183,9 @@ function heartbeat(): number {
   return measured[rounds >> 1]! * 1000;
 }
 
-/** The longest pause of the garbage collector since the last call. */
+/** Returns the longest garbage collection pause since the previous call. */
 async function longestPause(): Promise<number> {
-  // The observer is told of pauses in a later turn.
+  // The observer is notified of pauses in a later event loop iteration.
   for (let i = 0; i < 3; i++) await new Promise((resolve) => setImmediate(resolve));
   const longest = gcPauseMsMax;
   gcPauseMsMax = 0;

@@ -1,7 +1,10 @@
 /**
- * The store with LMDB, as apply drives it: entries of one put each, in batches between which the event loop turns.
- * node dist/bench/micro/store.js [--puts=500000] [--keys=500000] [--value=256] [--batch=100] [--rate=0] [--folder=…]
- * --rate: puts a second offered, 0 as many as go. Prints what it runs on, a table, then one JSON line.
+ * Benchmarks the store on LMDB as the apply thread drives it: one put per entry, in batches, yielding to the event loop
+ * between batches.
+ *
+ *   node dist/bench/micro/store.js [--puts=500000] [--keys=500000] [--value=256] [--batch=100] [--rate=0] [--folder=…]
+ *
+ * --rate is the offered puts per second; 0 means unlimited. Prints the hardware, a table, and one JSON line.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { cpus, tmpdir } from "node:os";
@@ -50,7 +53,7 @@ function openBackend(): LmdbBackend {
   });
 }
 
-/** A key of 8 bytes in no order, and the value behind it, as in a request. */
+/** An 8-byte key in pseudo-random order, followed by the value, as in a request. */
 const request = new Uint8Array(8 + valueBytes).fill(120);
 const view = new DataView(request.buffer);
 function writeKey(number: number): void {
@@ -58,7 +61,7 @@ function writeKey(number: number): void {
   view.setUint32(4, number % keys);
 }
 
-/** Milliseconds of single blocks of the thread. */
+/** Records for how many milliseconds each synchronous section blocks the thread. */
 class BlockingTimes {
   readonly #ms: number[] = [];
   sum = 0;

@@ -1,4 +1,5 @@
-# promtool test rules alerts.test.yml: a cluster of three that loses two members, one that has a full database, and a healthy one.
+# Unit tests for alerts.yml; run them with `promtool test rules alerts.test.yml`. They cover a three-member cluster that
+# loses two members, a cluster with a full database, and a healthy one.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:

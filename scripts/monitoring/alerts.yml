@@ -1,5 +1,5 @@
-# Alerts of an etcd cluster, for Prometheus: rule_files: [alerts.yml]. One job of the scrape configuration is one cluster, and its
-# name has "etcd" in it. docs/monitoring.md says what to do.
+# Prometheus alerting rules for an etcd cluster. Load them with `rule_files: [alerts.yml]`. Each cluster must be one
+# scrape job whose name contains "etcd". See docs/monitoring.md for how to respond to each alert.
 groups:
   - name: etcd
     rules:

@@ -1,4 +1,4 @@
-/** The code that reads a message. */
+/** Generates the functions that decode a message. */
 import type { FieldType } from "../../src/proto/descriptor.js";
 import { nameOf, plan, wireTypeOf, type FieldPlan, type MessageType } from "./plan.js";
 
@@ -15,7 +15,7 @@ const readerOf: Readonly<Record<Exclude<FieldType, "message">, string>> = {
   bytes: "bytes",
 };
 
-/** The statements that read one value into the message `m`. */
+/** Returns the statements that read one value into the message `m`. */
 function readValue(field: FieldPlan): string {
   const target = `m.${field.property}`;
   if (field.type !== "message") {

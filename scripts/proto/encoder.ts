@@ -1,4 +1,4 @@
-/** The code that measures and writes a message. */
+/** Generates the functions that compute a message's size and encode it. */
 import { nameOf, plan, wireTypeOf, type FieldPlan, type MessageType } from "./plan.js";
 
 function tagOf(field: FieldPlan): number {
@@ -51,7 +51,7 @@ function writeTag(tag: number): string {
   return tag < 0x80 ? `bytes[at++] = ${tag};` : `at = wire.writeVarint(${tag}, bytes, at);`;
 }
 
-/** When a field that is not in a oneof is written at all. */
+/** Returns the condition under which a field outside a oneof is encoded. */
 function writeCondition(field: FieldPlan): string {
   const value = `m.${field.property}`;
   if (field.presence || field.type === "message") return `${value} !== undefined`;
@@ -69,7 +69,7 @@ function writeCondition(field: FieldPlan): string {
   }
 }
 
-/** `size` or `write` statements of one field; `one` makes those of a single value. */
+/** Returns the statements that size or write all values of one field. `forValue` generates those for a single value. */
 function eachValue(field: FieldPlan, forValue: (value: string) => string): string {
   if (field.oneof !== undefined) {
     const oneofAccess = `m.${field.oneof}`;
@@ -100,7 +100,10 @@ function writeStatement(field: FieldPlan): string {
   );
 }
 
-/** Fields are written in order of their numbers, those of a oneof last, as Go does. */
+/**
+ * Generates a message's size, write and encode functions. As in Go, fields are written in field number order, with
+ * oneof fields last.
+ */
 export function encodeFunctions(type: MessageType): string {
   const name = nameOf(type);
   const fields = plan(type).toSorted((a, b) => Number(a.oneof !== undefined) - Number(b.oneof !== undefined));

@@ -1,4 +1,4 @@
-/** The code of a message's two interfaces, and of the function that makes an empty one. */
+/** Generates a message's two interfaces (`X` and `XInit`) and the function that creates an empty message. */
 import { nameOf, oneofsOf, plan, scalarType, type FieldPlan, type MessageType } from "./plan.js";
 
 function zeroOf(field: FieldPlan): string {

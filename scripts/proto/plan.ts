@@ -1,4 +1,4 @@
-/** What the generator knows of fields and names: the choices that the code it writes follows. */
+/** The protobuf generator's model of fields and names, which determines the shape of the generated code. */
 import protobuf from "protobufjs";
 import { lowerCamelCase, type FieldType } from "../../src/proto/descriptor.js";
 
@@ -18,7 +18,7 @@ export const wireTypeOf: Readonly<Record<FieldType, number>> = {
   message: 2,
 };
 
-/** A field as the generator sees it. */
+/** The properties of a field that the generator needs. */
 export interface FieldPlan {
   readonly number: number;
   readonly name: string;
@@ -71,15 +71,16 @@ export function plan(type: MessageType): FieldPlan[] {
 }
 
 /**
- * The name in TypeScript; a nested `Type` takes its parent's name along. raftpb's messages have Raft before their names:
- * ConfState without it is Raft's own, with no field that may be missing (src/proto/raft-state.ts).
+ * Returns a type's name in TypeScript. A nested `Type` is prefixed with its parent's name. Types of raftpb are prefixed
+ * with `Raft`, because the plain names belong to the Raft module's own types, such as a `ConfState` without optional
+ * fields (src/proto/raft-state.ts).
  */
 export function nameOf(type: protobuf.ReflectionObject): string {
   if (type.parent?.fullName === ".raftpb") return `Raft${type.name}`;
   return type.name === "Type" ? `${type.parent!.name}Type` : type.name;
 }
 
-/** "etcdserverpb.PutRequest" */
+/** Returns the fully qualified name, such as "etcdserverpb.PutRequest". */
 export function fullNameOf(type: protobuf.ReflectionObject): string {
   return type.fullName.slice(1);
 }

@@ -1,5 +1,5 @@
 /**
- * Opens the client listeners, and serves a member on them.
+ * Opens the client listeners and serves a member's API on them.
  * Thread: main.
  */
 import { resolve } from "node:path";
@@ -37,49 +37,53 @@ import { boundUrls, edgeListeners, sharesPort } from "./listeners.js";
 import { RequestLog } from "./request-stats.js";
 import { CallTracer, exporterSettings, SpanExporter } from "./tracing/index.js";
 
-/** gRPC's own share of a message beyond --max-request-bytes (etcd's grpcOverheadBytes). */
+/** Allowance for gRPC's overhead on top of --max-request-bytes (etcd's grpcOverheadBytes). */
 const grpcOverheadBytes = 512 << 10;
-/** Replies on their way to the HTTP thread. */
+/** Capacity of the mailbox that carries replies to the HTTP thread. */
 const gatewayMailboxBytes = 64 << 20;
-/** Whatever --max-request-bytes says: a buffer holds the longest message, and is indexed by 32 bits. */
+/**
+ * Hard limit on the message size, regardless of --max-request-bytes: a message must fit in one buffer with 32-bit
+ * offsets.
+ */
 const messageBytesCap = 2 ** 31;
-/** How long a stop waits for calls to end. */
+/** How long a shutdown waits for calls in flight to finish. */
 const closeGraceMs = 400;
-/** How long it waits for the collector of spans. */
+/** How long a shutdown waits for the remaining spans to be exported. */
 const spansGraceMs = 200;
 
-/** The member's client side. */
+/** The client-facing side of a member. */
 export interface Api {
   /** Paths of the served RPCs, by method index. */
   readonly methodPaths: readonly string[];
   /**
-   * The HTTP thread may be started, which begins to listen in the data folder. Where metrics have listeners of their own it is,
-   * and answers health checks; else its first client starts it, once calls are taken.
+   * Called once the data directory is locked, which allows the HTTP thread to create its socket there. If there are
+   * dedicated metrics listeners, the thread starts now and serves health checks. Otherwise its first client starts it,
+   * once calls are accepted.
    */
   dataDirHeld(): void;
-  /** Has health checks read from the member at once, and takes calls as soon as its cluster lets it. */
+  /** Connects health checks to the member immediately, and starts accepting calls as soon as the cluster is ready. */
   serve(server: EtcdServer): Promise<void>;
-  /** The server takes calls again. */
+  /** Resumes dispatching calls after backpressure. */
   wake(): void;
-  /** Memory of the `AlarmBoard` that /health reads: for apply to write. */
+  /** Shared memory of the `AlarmBoard`, which the apply thread writes and /health reads. */
   readonly alarmBoard: SharedArrayBuffer;
-  /** Leader, members, alarms or cluster version have changed. */
+  /** Called when the leader, the membership, the alarms or the cluster version has changed. */
   stateChanged(): void;
-  /** Whether lines of level debug are wanted: one for each call. */
+  /** Whether debug logging is enabled, which logs one line per call. */
   logsDebug: boolean;
-  /** Sends clients away and closes all listeners. */
+  /** Disconnects all clients and closes all listeners. */
   close(): Promise<void>;
 }
 
 interface ApiOptions {
   readonly logger: Logger;
-  /** What the process was started with. */
+  /** The process's command line. */
   readonly commandLine: readonly string[];
   /** Provides the OTEL_* variables. */
   readonly environment?: Environment;
-  /** Ends the member. */
+  /** Reports a fatal error, which makes the member exit. */
   readonly fatal: (message: string, fields: Readonly<Record<string, unknown>>) => void;
-  /** Null: no listener has TLS. */
+  /** Null if no listener uses TLS. */
   readonly tls: TlsFiles | null;
 }
 
@@ -95,7 +99,7 @@ class ClientApi implements Api {
   readonly #logger: Logger;
   readonly #requestLog: RequestLog;
   readonly #edge: Edge;
-  /** Behind the listeners of clients, and behind those of metrics alone. */
+  /** Unix sockets to which the edge forwards HTTP: one for the client listeners, one for the metrics-only listeners. */
   readonly #sockets: { readonly clients: EdgeSocket; readonly metrics: EdgeSocket };
   readonly #gateway = new Mailbox(gatewayMailboxBytes);
   readonly alarmBoard = new AlarmBoard().memory;
@@ -105,7 +109,7 @@ class ClientApi implements Api {
   #grpcMetrics: GrpcMetrics | null = null;
   #http: HttpThread | null = null;
   #isProfiling = false;
-  /** null: no call is traced. */
+  /** Null if tracing is disabled. */
   readonly #spans: SpanExporter | null;
   readonly #auditLog: AuditLog | null;
 
@@ -161,7 +165,10 @@ class ClientApi implements Api {
     if (this.#hasMetricsListeners) this.#startHttp();
   }
 
-  /** The HTTP thread, started when it is first needed: it takes as much memory and time as a fifth of a start. */
+  /**
+   * Returns the HTTP thread, starting it on first use. It is started lazily because it costs about a fifth of the
+   * startup time and memory.
+   */
   #startHttp(): HttpThread {
     if (this.#http !== null) return this.#http;
     const fatal = (error: Error): void =>
@@ -195,7 +202,8 @@ class ClientApi implements Api {
     this.#server = server;
     await server.core.ready;
     this.#logger.info("ready to serve client requests");
-    // Clients come at that line, the version a moment later: their calls wait in the edge.
+    // Clients connect as soon as the line above is logged, but the cluster version is set a moment later. Their calls
+    // wait in the edge until then.
     await server.core.capable;
     const tracer = this.#spans === null ? null : new CallTracer(this.#spans);
     if (tracer !== null) server.onCommitted((callIds) => tracer.committed(callIds));
@@ -235,7 +243,7 @@ class ClientApi implements Api {
   }
 
   stateChanged(): void {
-    // Once it knows the state, the HTTP thread takes clients' requests.
+    // The first state update makes the HTTP thread start serving client requests.
     if (this.#server !== null && this.#dispatcher !== null) this.#http?.setState(stateOf(this.#server));
   }
 
@@ -249,7 +257,7 @@ class ClientApi implements Api {
   }
 
   async close(): Promise<void> {
-    // Idle HTTP connections would hold the edge for its whole grace.
+    // Close the HTTP thread concurrently, or its idle connections would delay the edge for the whole grace period.
     await Promise.all([this.#edge.close(closeGraceMs), this.#http?.close()]);
     this.#auditLog?.close();
     if (this.#spans !== null)
@@ -290,12 +298,14 @@ class ClientApi implements Api {
     };
   }
 
-  /** As in etcd the level is enough. */
+  /** As in etcd, the debug log level alone enables /debug/pprof. */
   get #servesProfiles(): boolean {
     return this.#config.enablePprof || this.#config.logLevel === "debug";
   }
 
-  /** Of main and apply; none: one is being made already. */
+  /**
+   * Profiles the main and apply threads. Returns an empty array if a profile is already in progress or cannot be taken.
+   */
   async #profiles(request: ProfileRequest): Promise<readonly string[]> {
     if (this.#server === null || this.#isProfiling) return [];
     this.#isProfiling = true;
@@ -307,7 +317,11 @@ class ClientApi implements Api {
     return texts.every((text) => text !== null) ? texts : [];
   }
 
-  /** Sends a mark the way of a read: to apply, and first to a quorum unless the read is serializable. */
+  /**
+   * Simulates a health check's read before calls are accepted. It sends a barrier along the path of a read: to the
+   * apply thread, after a ReadIndex unless the read is serializable. Returns the error message, or an empty array on
+   * success.
+   */
   #earlyRead(isSerializable: boolean): Promise<readonly string[]> {
     const barriers = this.#server?.core.cluster.barriers;
     if (barriers === undefined) return Promise.resolve(["the member is still starting"]);
@@ -341,7 +355,7 @@ function exporterOf(config: Config, { logger, environment = {} }: ApiOptions): S
   return new SpanExporter(settings, logger);
 }
 
-/** What the HTTP thread shows of the member. */
+/** Returns the member state that the HTTP thread reports. */
 function stateOf(server: EtcdServer): ServerState {
   const clusterVersion = server.core.clusterVersion ?? undefined;
   return {
@@ -352,7 +366,7 @@ function stateOf(server: EtcdServer): ServerState {
     alarms: server.core.alarms.map(({ alarm }) => alarm),
     storageStall: server.commitMonitor.stall,
     clusterVersion,
-    // The storage follows the cluster.
+    // The storage version always equals the cluster version.
     storageVersion: clusterVersion,
   };
 }

@@ -1,4 +1,4 @@
-/** What the audit log shows of requests, and what never. */
+/** Tests which request fields the audit log contains, and which it must never contain. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { loadConfig, type Config } from "../platform/config/index.js";
@@ -9,7 +9,7 @@ import { servedMethods } from "./grpc/methods.js";
 const rules = (...flags: string[]): EdgeAudit | null =>
   auditRules((loadConfig(flags, {}) as { config: Config }).config, servedMethods);
 
-/** Names of the fields that are shown of a method's request. */
+/** Returns the names of the logged fields of a method's request. */
 const loggedFieldsOf = ({ methods, shapes }: EdgeAudit, name: string): string[] => {
   const method = methods.find((one) => one?.name === name)!;
   return shapes[method!.shape]!.map((part) => part.name);

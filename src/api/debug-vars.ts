@@ -1,11 +1,12 @@
 /**
- * /debug/vars: what etcd publishes by Go's expvar, in its form. Monitoring agents read `memstats` and `raft.status`
- * there. Of Go's memory statistics those are given that V8 has, too; they are of the main thread, but for Sys.
+ * Serves /debug/vars in the format of Go's expvar, as etcd does. Monitoring agents read `memstats` and `raft.status`
+ * from it. Only the Go memory statistics with a V8 equivalent are included. They describe the main thread, except for
+ * `Sys`, which covers the process.
  * Thread: main.
  */
 import { openFilesMax } from "../platform/metrics/index.js";
 
-/** The answer's text. `raftStatus` is null before there is a member. */
+/** Returns the response body. `raftStatus` is null until the member has started. */
 export function debugVars(commandLine: readonly string[], raftStatus: object | null): string {
   const { rss, heapTotal, heapUsed } = process.memoryUsage();
   const vars = {

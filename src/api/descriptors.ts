@@ -1,14 +1,14 @@
 /**
- * How many file descriptors clients may take. Some are kept for the member's own files and its peers, as etcd keeps them: a
- * log that cannot open its next segment ends the member.
+ * Limits the number of file descriptors that clients may use. As in etcd, some are reserved for the member's own files
+ * and its peers, because failing to open the next WAL segment is fatal.
  * Thread: main.
  */
 import { openFilesMax } from "../platform/metrics/index.js";
 
-/** Kept for all but clients, etcd's number. */
+/** Number of descriptors reserved for everything other than clients. Same as in etcd. */
 const descriptorsReserved = 150;
 
-/** The process may open so few files that none are left for clients. */
+/** Thrown if the process's open file limit leaves no descriptors for clients. */
 export class DescriptorLimitError extends Error {
   override readonly name = "DescriptorLimitError";
   readonly fields: Readonly<Record<string, unknown>>;
@@ -19,7 +19,10 @@ export class DescriptorLimitError extends Error {
   }
 }
 
-/** Descriptors for clients; Infinity where the system sets no limit or does not say. Throws DescriptorLimitError. */
+/**
+ * Returns the number of descriptors available to clients, or Infinity if there is no known limit. Throws
+ * DescriptorLimitError.
+ */
 export function clientDescriptorsMax(limit: number | undefined = openFilesMax()): number {
   if (limit === undefined) return Infinity;
   if (limit <= descriptorsReserved) throw new DescriptorLimitError(limit);

@@ -1,7 +1,7 @@
 /**
- * A Unix socket by which the edge reaches the HTTP thread. On Linux it has a file only while that thread begins to listen,
- * since a socket in a data folder is in the way of whoever copies that: Go's `os.CopyFS` ends there. A descriptor leads to
- * it then, and a member that is killed leaves nothing behind.
+ * A Unix socket through which the edge reaches the HTTP thread. On Linux its file exists only until that thread is
+ * listening; after that it is reached through a file descriptor. A socket file would break tools that copy the data
+ * directory (Go's `os.CopyFS` fails on it), and this way a killed member leaves nothing behind.
  * Thread: main.
  */
 import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from "node:fs";
@@ -12,15 +12,15 @@ import { pinSocketToFd } from "../platform/native/index.js";
 const procFdDir = "/proc/self/fd";
 
 export class EdgeSocket {
-  /** For the edge, which finds nobody there until the thread listens. */
+  /** The path to which the edge connects. Connections fail until the HTTP thread is listening. */
   readonly path: string;
   readonly #file: string;
-  /** Leads to the socket; null: there are no such paths. */
+  /** The descriptor that `path` refers to, or null on systems without /proc/self/fd. */
   readonly #descriptor: number | null;
-  /** Of the file's folder, while the thread begins to listen. */
+  /** Descriptor of the socket's directory. Open only between `prepareListen` and `ready`. */
   #dirDescriptor = 0;
 
-  /** `file` is in a folder that nobody else reads. */
+  /** `file` must be in a directory that other users cannot read. */
   constructor(file: string) {
     const hasProcFd = existsSync(procFdDir);
     this.#file = hasProcFd ? file : join(mkdtempSync(join(tmpdir(), "etcd-")), basename(file));
@@ -28,26 +28,29 @@ export class EdgeSocket {
     this.path = this.#descriptor === null ? this.#file : `${procFdDir}/${this.#descriptor}`;
   }
 
-  /** Removes what a member has left that was killed while it began to listen. */
+  /** Removes the socket file left by a member that was killed while it was starting to listen. */
   clear(): void {
     rmSync(this.#file, { force: true });
   }
 
-  /** Where the thread is to listen. By way of the folder's descriptor it is short enough for a socket. */
+  /**
+   * Returns the path on which the HTTP thread must listen. It goes through the directory's descriptor, to stay within
+   * the length limit of socket paths.
+   */
   prepareListen(): string {
     if (this.#descriptor === null) return this.#file;
     this.#dirDescriptor = openSync(dirname(this.#file), "r");
     return `${procFdDir}/${this.#dirDescriptor}/${basename(this.#file)}`;
   }
 
-  /** The thread listens. */
+  /** Called once the HTTP thread is listening. Points the descriptor at the socket and removes the file. */
   ready(): void {
     if (this.#descriptor === null) return;
     pinSocketToFd(this.#file, this.#descriptor);
     closeSync(this.#dirDescriptor);
   }
 
-  /** The edge has ended. */
+  /** Releases the socket. Call after the edge has stopped. */
   close(): void {
     if (this.#descriptor === null) rmSync(dirname(this.#file), { recursive: true, force: true });
     else closeSync(this.#descriptor);

@@ -1,15 +1,17 @@
 /**
- * What clients reach: the gRPC edge with the dispatch of its calls, and HTTP beside it.
- * Thread: main; the edge and the HTTP worker have threads of their own.
- * Invariants: listeners are open before the member starts, so that a wrong address costs nothing;
- * no call is taken before the member serves.
+ * The client-facing API: the gRPC edge, the dispatch of its calls, and the HTTP endpoints.
  *
- *   const api = startApi(config, { logger, commandLine, fatal, tls });  // listeners are open
- *   const server = await EtcdServer.start({ …, methods: api.methodPaths, dataDirHeld: () => api.dataDirHeld() });
- *   await api.serve(server);                                       // calls are taken once a quorum is there
+ * Thread: main. The edge and the HTTP worker have their own threads.
+ * Invariants: the listeners are opened before the member starts, so that a bad address fails early. No call is accepted
+ * before the member is ready to serve.
+ *
+ *   const api = startApi(config, { logger, commandLine, fatal, tls });  // opens the listeners
+ *   const server = await EtcdServer.start({ …, methods: api.methodPaths, … });
+ *   await api.serve(server);                                            // accepts calls once there is a quorum
  *   await api.close();
  *
- * A call starts in `grpc/dispatcher.ts`; `grpc/router.ts` has a line for each RPC.
+ * The server must call `api.dataDirHeld()` once it has locked the data directory. Every call starts in
+ * `grpc/dispatcher.ts`, and `grpc/router.ts` maps each RPC to its handler.
  */
 export { startApi, type Api } from "./api.js";
 export { DescriptorLimitError } from "./descriptors.js";

@@ -1,11 +1,11 @@
 /**
- * Where clients come in: the URLs of the --listen options as listeners of the edge. An option says what is spoken on
- * its URLs, and a URL's scheme how they are listened on.
+ * Converts the URLs of the --listen-* options into edge listeners. The option determines which protocols a URL serves,
+ * and the URL's scheme determines the transport and TLS.
  */
 import { addressText, type Config, type EtcdUrl } from "../platform/config/index.js";
 import type { EdgeAddress, EdgeListener } from "../platform/native/index.js";
 
-/** Unix sockets of the HTTP servers that stand behind the edge. */
+/** Unix sockets of the HTTP servers to which the edge forwards. */
 interface HttpSocketPaths {
   readonly clients: string;
   readonly metrics: string;
@@ -47,7 +47,8 @@ export function edgeListeners(options: ListenOptions, paths: HttpSocketPaths): r
   const listenersOf = (urls: readonly EtcdUrl[], protocols: Omit<EdgeListener, "address">): EdgeListener[] =>
     uniqueByAddress(urls).map((url) => ({ address: addressOf(url), ...protocols, ...securityOf(url, urls) }));
   const http = { httpSocketPath: paths.clients };
-  // As in etcd, where clients' own listeners look at who has signed a certificate, and not at where it comes from.
+  // As in etcd, only metrics listeners verify a client certificate's SANs against the client's address. Client
+  // listeners verify only the certificate chain.
   const metrics = { httpSocketPath: paths.metrics, checksHosts: !options.clientSkipClientSanVerification };
   return [
     ...listenersOf(options.listenClientUrls, { grpc: true, ...(sharesPort(options) ? http : {}) }),
@@ -56,7 +57,10 @@ export function edgeListeners(options: ListenOptions, paths: HttpSocketPaths): r
   ];
 }
 
-/** One address may be asked for with TLS and without: both are served there. */
+/**
+ * Removes URLs with a duplicate address. An address that is listed both with and without TLS gets one listener, which
+ * serves both.
+ */
 function uniqueByAddress(urls: readonly EtcdUrl[]): readonly EtcdUrl[] {
   const texts = urls.map(addressText);
   return urls.filter((url, index) => texts.indexOf(addressText(url)) === index);

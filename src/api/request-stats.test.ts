@@ -1,4 +1,4 @@
-/** The lines of calls that take long; test/e2e/slow-requests.test.ts compares `request stats` with etcd's. */
+/** Tests the log lines of slow calls. test/e2e/slow-requests.test.ts compares `request stats` with etcd's. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LogFields, Logger } from "../platform/base/index.js";
@@ -20,7 +20,7 @@ const range = { request: { case: "requestRange", value: { key } } } as const;
 const innerRead = { request: { case: "requestTxn", value: { success: [range] } } } as const;
 const inner = { request: { case: "requestTxn", value: { failure: [put] } } } as const;
 
-/** What is logged of a call, or of some: level, message and fields. */
+/** Returns the level, message and fields of each line logged for one or more calls. */
 function linesOf(
   stats: Partial<RequestStats> | readonly Partial<RequestStats>[],
   options = { logsDebug: false, slowAfterMs: 300 },
@@ -52,7 +52,7 @@ function linesOf(
   return lines;
 }
 
-/** Operation and details of a call's trace. */
+/** Returns the operation and details of a call's trace. */
 function traceOf(method: string, request: Uint8Array, more: Partial<RequestStats> = {}): string {
   const lines = linesOf({ path: `/etcdserverpb.KV/${method}`, request, ...more });
   return lines.map(([what, { operation, detail }]) => `${what}: ${String(operation)} ${String(detail)}`).join();
@@ -87,7 +87,7 @@ test("a transaction's trace reports whether it is read-only", () => {
   assert.equal(of(encodeTxnRequest({ success: [range, put] })), writes);
   assert.equal(of(encodeTxnRequest({ success: [range], failure: [put] })), others);
   assert.equal(of(encodeTxnRequest({ success: [range, inner] })), others);
-  // etcd takes a transaction within for a write, whatever is in it.
+  // etcd treats a nested transaction as a write, regardless of its contents.
   assert.equal(of(encodeTxnRequest({ success: [range, innerRead] })), others);
   assert.equal(of(encodeTxnRequest({ success: [range], failure: [range] })), reads);
 });

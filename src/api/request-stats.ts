@@ -1,7 +1,7 @@
 /**
- * etcd's line about a unary call, `request stats`: at level warn about those that take
- * --warning-unary-request-duration or longer, at level debug about each; and its line `trace` about KV's calls of 100 ms
- * or more. Counts and contents are of KV's calls alone, as in etcd.
+ * Logs unary calls as etcd does. The `request stats` line is logged as a warning for calls that take at least
+ * --warning-unary-request-duration, and for every call at debug level. The `trace` line is logged for KV calls that
+ * take at least 100 ms. As in etcd, only KV calls have counts and request contents.
  */
 import { clockText, durationText, LogSampler, nowMs, type Logger } from "../platform/base/index.js";
 import type { RequestStats } from "./request-summary.js";
@@ -10,10 +10,9 @@ import { isMalformed, requestText, txnOpBytes } from "../proto/index.js";
 
 const kv = "/etcdserverpb.KV/";
 
-/** What the log wants to know of calls. */
 interface RequestLogOptions {
   readonly logger: Logger;
-  /** Lines of level debug are wanted at first: one for each call. */
+  /** Whether debug logging, with one line per call, is initially enabled. */
   readonly logsDebug: boolean;
   /** --warning-unary-request-duration, milliseconds. */
   readonly slowAfterMs: number;
@@ -26,7 +25,7 @@ interface Counts {
   readonly responseBytes: number;
 }
 
-/** See the module. */
+/** Writes the `request stats` and `trace` log lines for completed unary calls. */
 export class RequestLog {
   readonly #options: RequestLogOptions;
   readonly #sampler = new LogSampler();
@@ -37,7 +36,7 @@ export class RequestLog {
     this.logsDebug = options.logsDebug;
   }
 
-  /** Calls that took so many milliseconds, or more, are to be told to `add`. */
+  /** Minimum duration in milliseconds for which a call must be passed to `add`. */
   get thresholdMs(): number {
     return this.logsDebug ? 0 : Math.min(this.#options.slowAfterMs, tracedAfterMs);
   }
@@ -48,8 +47,8 @@ export class RequestLog {
     const isTraced = stats.milliseconds >= tracedAfterMs && stats.path.startsWith(kv);
     const logsStats = logsDebug || stats.milliseconds >= slowAfterMs;
     if (!isTraced && !logsStats) return;
-    // A line costs a hundred times as much as its call: those that the log would leave out are not even made. Who wants one
-    // for each call gets it.
+    // Formatting a line costs a hundred times as much as the call, so skip lines that log sampling would drop. At debug
+    // level every call is logged.
     if (!logsDebug && !this.#sampler.shouldLog("warn", "request stats")) return;
     if (isMalformed(stats.path, stats.request, stats.requestBytes)) return;
     if (isTraced) logTrace(logger, stats);
@@ -87,7 +86,7 @@ function countsOf(stats: RequestStats): Counts {
     case `${kv}Txn`: {
       const isFailed = responseBytes === 0;
       const bytes = isFailed ? 0 : txnOpBytes(stats.request, requestBytes, response.field2 !== 0);
-      // Each op of the branch that was taken has one response.
+      // The executed branch has one response per op.
       return { requestCount: response.messages3, requestBytes: bytes, responseCount: 0, responseBytes };
     }
     default:

@@ -1,40 +1,43 @@
-/** What is known of a unary call when it is answered: its request's beginning, and what the log says of the answer. */
+/**
+ * The summary of a completed unary call that is used for logging: a prefix of its request and a few fields of its
+ * response.
+ */
 import type { CallBatchReader } from "../platform/native/index.js";
 import { decodeResponseHeader, WireReader } from "../proto/index.js";
 
-/** Where the request begins in a Slow record's message. */
+/** Offset of the request in the message of a Slow record. */
 const requestOffset = 64;
 
-/** What an answer of KV says, found by the numbers of its fields. */
+/** Summary of a KV response. Fields are identified by number, so that one scan works for every response type. */
 interface ResponseSummary {
-  /** Field 2 where it is a varint: `deleted`, or whether a Txn succeeded. */
+  /** Value of field 2 if it is a varint: a DeleteRange's `deleted` or a Txn's `succeeded`. */
   readonly field2: number;
-  /** Field 4 where it is a varint: a Range's count. */
+  /** Value of field 4 if it is a varint: a Range's `count`. */
   readonly field4: number;
-  /** How often field 2 is there as a message: a Range's pairs. */
+  /** Number of occurrences of field 2 as a message: a Range's key-value pairs. */
   readonly messages2: number;
-  /** How often field 3 is there as a message: a Txn's responses. */
+  /** Number of occurrences of field 3 as a message: a Txn's responses. */
   readonly messages3: number;
   /** The header's revision. */
   readonly revision: number;
 }
 
-/** A unary call that is answered. */
+/** Statistics of a completed unary call. */
 export interface RequestStats {
   readonly milliseconds: number;
-  /** Who made it: "ip:port", or "gateway". */
+  /** The client's address as "ip:port", or "gateway". */
   readonly remote: string;
   /** Path of the method. */
   readonly path: string;
   readonly requestBytes: number;
-  /** 0: it ended with an error. */
+  /** Size of the response, or 0 if the call failed. */
   readonly responseBytes: number;
   readonly response: ResponseSummary;
-  /** The request, or its beginning. */
+  /** The encoded request, possibly truncated. */
   readonly request: Uint8Array;
 }
 
-/** What the edge's Slow record says; `code` is gRPC's status. */
+/** Parses a Slow record from the edge. `code` is the gRPC status code. */
 export function readSlowRecord(
   record: CallBatchReader,
 ): Omit<RequestStats, "remote" | "path"> & { readonly code: number } {
@@ -57,7 +60,7 @@ export function readSlowRecord(
   };
 }
 
-/** The facts of one of our own answers. */
+/** Summarizes a response that this server has encoded. */
 export function summarizeResponse(response: Uint8Array): ResponseSummary {
   const summary = { field2: 0, field4: 0, messages2: 0, messages3: 0, revision: 0 };
   const reader = new WireReader(response, 0);

@@ -1,6 +1,6 @@
 /**
- * etcd's line `trace` about a call of KV that took long, under its name for the operation and with its details. Of
- * etcd's steps there are none: a request is not timed on its way.
+ * Logs etcd's `trace` line for a slow KV call, with etcd's operation names and details. The list of steps is always
+ * empty, because the individual stages of a request are not timed.
  */
 import { clockText, durationText, nowMs, type Logger } from "../platform/base/index.js";
 import {
@@ -14,7 +14,7 @@ import {
 } from "../proto/index.js";
 import type { RequestStats } from "./request-summary.js";
 
-/** A call that took so many milliseconds, or more, is traced. */
+/** Minimum duration for which a call is traced. */
 export const tracedAfterMs = 100;
 
 type Details = readonly (readonly [string, string | number | boolean])[];
@@ -24,7 +24,7 @@ interface Trace {
   readonly details: Details;
 }
 
-/** Logs the line about a call that ends now. */
+/** Logs the trace line for a call that has just finished. */
 export function logTrace(logger: Logger, stats: RequestStats): void {
   const trace = traceOf(stats);
   if (trace === undefined) return;
@@ -41,7 +41,7 @@ export function logTrace(logger: Logger, stats: RequestStats): void {
   });
 }
 
-/** As in etcd a write that fails has no trace, and a read that fails has less in it. */
+/** As in etcd, a failed write has no trace, and a failed read has fewer details. */
 function traceOf(stats: RequestStats): Trace | undefined {
   const { path, request, requestBytes, response } = stats;
   const revision = ["response_revision", response.revision] as const;
@@ -85,7 +85,7 @@ function traceOf(stats: RequestStats): Trace | undefined {
   }
 }
 
-/** The fields of a request by their names, bytes as the text that they are. */
+/** Returns the request's fields by name, with bytes fields decoded as UTF-8. */
 function textsOf(descriptor: MessageDescriptor, stats: RequestStats): Record<string, string> {
   const { request, requestBytes } = stats;
   const sent = setFields(descriptor, request, 0, requestBytes);

@@ -1,4 +1,4 @@
-/** The loop with stand-ins for mailboxes: messages in, answers and progress out, by turns. */
+/** Tests the apply loop turn by turn with fake mailboxes: messages go in, responses and progress come out. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOf, EntryBatch, EntryType } from "../platform/base/index.js";
@@ -24,10 +24,10 @@ import {
 } from "./messages/messages.js";
 import { callRecord, parseReplies, raftTerm, Harness, type Reply } from "./harness.test-support.js";
 
-/** A mailbox's receiving side, as the addon frames messages. */
+/** The receiving end of a mailbox. Frames messages as the addon does. */
 class FakeMailbox {
   readonly messages: Uint8Array[] = [];
-  /** Length of the buffer that was received into last. */
+  /** Length of the buffer passed to the last `receive`. */
   bufferBytes = 0;
   receive(into: Uint8Array): number {
     this.bufferBytes = into.length;
@@ -51,12 +51,12 @@ interface LoopHarness {
   readonly loop: ApplyLoop;
   readonly replies: Reply[];
   readonly progress: ApplyProgress;
-  /** Of each LEASES message, what was applied before it. */
+  /** For each LEASES message, the applied index before its events. */
   readonly leaseMessageIndexes: number[];
   readonly failures: unknown[];
   /** Runs one scheduled turn. */
   step(): void;
-  /** Runs scheduled turns until none is. */
+  /** Runs turns until none is scheduled. Returns how many ran. */
   settle(): number;
 }
 
@@ -127,7 +127,7 @@ function entriesMessage(firstIndex: number, count: number, valueBytes = 1, term 
   return copyOf(writer.bytes, 0, writer.length);
 }
 
-/** One entry alone, in a message of its own. */
+/** Builds an ENTRIES message with a single entry. */
 function singleEntryMessage(index: number, data: Uint8Array, term = raftTerm): Uint8Array {
   const batch = EntryBatch.single({ term, index, type: EntryType.Normal, data });
   const writer = new ApplyMessageWriter();
@@ -152,7 +152,7 @@ function callsMessage(minAppliedIndex: number, records: Uint8Array): Uint8Array 
   return copyOf(writer.bytes, 0, writer.length);
 }
 
-/** As the dispatcher hands it on: among the calls. */
+/** Builds a cancellation as the dispatcher sends it: as a record in a CALLS message. */
 function cancelMessage(callId: number): Uint8Array {
   return callsMessage(0, callRecord(callId, 0, new Uint8Array(0), CallKind.Cancel));
 }

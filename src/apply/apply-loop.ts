@@ -1,11 +1,13 @@
 /**
- * The apply thread's turns: receive messages, apply entries, answer calls, send the answers of the turn as one batch,
- * tell main how far it has come. Entries have priority; what calls may take of a turn is bounded (`calls.ts`).
+ * The apply thread's event loop. Each turn receives messages, applies entries, serves calls, sends the turn's responses
+ * as one batch, and reports progress to the main thread. Entries have priority: the work that calls may do in a turn is
+ * bounded (`calls.ts`).
  *
- * Entries wait here for a long write before them, a snapshot's installation, or the disk; calls go on meanwhile. Bound:
- * Raft's, which hands out no more entries while 64 MiB of them are not applied (`maxApplyingSize`).
+ * Entries queue here while a long write is in progress, a snapshot is being installed, or the backend is full. Calls
+ * are still served during that time. Raft bounds the queue: it hands out no more entries while 64 MiB are unapplied
+ * (`maxApplyingSize`).
  *
- * Driven by its mailboxes and by `schedule`, so that tests run it without a thread.
+ * The loop is driven by its mailboxes and by `schedule`, so tests can run it without a thread.
  */
 import { copyOf } from "../platform/base/index.js";
 import { InboxBuffer, inboxBytesUsual, mailboxPrefixBytes, type ReplyBatchWriter } from "../platform/native/index.js";
@@ -27,21 +29,22 @@ import type { Calls } from "./calls.js";
 import type { SnapshotInstaller } from "./maintenance/snapshot-installer.js";
 import type { Watches } from "./watch/index.js";
 
-/** So much comes of a few small requests. */
+/** A receive of up to this many bytes holds only a few small requests. */
 const smallReceiveBytes = 4096;
 
 /**
- * Main hears of progress after so many entries, and at each flush of the backend (within --backend-batch-interval):
- * no client waits for it, and a wake-up of main for every turn would cost as much as the turn. Only a term's first entry
- * is told of at once: until then a new leader takes no change of membership.
+ * Progress is reported to the main thread after this many entries, and at each backend flush (within
+ * --backend-batch-interval). No client waits for the report, and waking the main thread every turn would cost as much
+ * as the turn itself. A term's first entry is reported immediately, because a new leader accepts no membership change
+ * until it is applied.
  */
 const progressEntries = 256;
 
-/** The side of a mailbox that receives. */
+/** The receiving end of a mailbox. */
 export interface Inbox {
   receive(into: Uint8Array): number;
 }
-/** The side of a mailbox that sends. */
+/** The sending end of a mailbox. */
 export interface Outbox {
   send(bytes: Uint8Array, length: number): boolean;
 }
@@ -60,7 +63,7 @@ interface ApplyLoopOptions {
   readonly toMain: Outbox;
   /** Sends a reply batch to the edge. */
   readonly reply: (bytes: Uint8Array, length: number) => void;
-  /** Runs a turn soon, after what else waits on this thread. */
+  /** Schedules a turn to run after the other tasks queued on this thread. */
   readonly schedule: (turn: () => void) => void;
   readonly fatal: (error: unknown) => void;
 }
@@ -73,17 +76,17 @@ export class ApplyLoop {
   readonly #progressView = new DataView(new ArrayBuffer(progressMessageBytes));
   readonly #progressBytes = new Uint8Array(this.#progressView.buffer);
   readonly #inbox = new InboxBuffer();
-  /** The applier has not done with a message: a long delete or transaction goes on in slices. */
+  /** True while the applier is partway through a message, applying a long delete or transaction in slices. */
   #suspended = false;
-  /** A snapshot is being installed: no entry is applied meanwhile. */
+  /** True while a snapshot is being installed. No entry is applied during that time. */
   #installing = false;
-  /** ENTRIES and INSTALL messages that wait, copied. */
+  /** Copies of the ENTRIES and INSTALL messages that cannot be processed yet. */
   readonly #queued: Uint8Array[] = [];
   #scheduled = false;
-  /** The backend must make room before more is applied. */
+  /** True while the backend must flush before more entries can be applied. */
   #full = false;
   #progressDue = true;
-  /** Of the last entry that main has heard of. */
+  /** Term of the last applied entry that was reported to the main thread. */
   #reportedTerm = 0;
   #ended = false;
   #drained: (() => void) | null = null;
@@ -93,20 +96,20 @@ export class ApplyLoop {
     this.#publishApplied();
   }
 
-  /** Something has come, or is to be sent: a turn will run. */
+  /** Schedules a turn, because a message has arrived or there is something to send. */
   readonly wake = (): void => {
     if (this.#scheduled || this.#ended) return;
     this.#scheduled = true;
     this.#options.schedule(this.#turn);
   };
 
-  /** The backend has flushed: main should hear of it. */
+  /** Called when the backend has flushed. Schedules a progress report to the main thread. */
   committed(): void {
     this.#progressDue = true;
     this.wake();
   }
 
-  /** Resolves when everything received is applied; calls still waiting are left. */
+  /** Resolves when all received entries are applied. Does not wait for pending calls. */
   drain(): Promise<void> {
     return new Promise((resolve) => {
       this.#drained = resolve;
@@ -114,7 +117,7 @@ export class ApplyLoop {
     });
   }
 
-  /** No turn follows. */
+  /** Stops the loop. No further turn runs. */
   end(): void {
     this.#ended = true;
   }
@@ -150,12 +153,12 @@ export class ApplyLoop {
     else if (this.#installing || this.#queued.length === 0) this.#drained?.();
   }
 
-  /** Further entries may be applied. */
+  /** Whether the next entries can be applied now. */
   get #canApply(): boolean {
     return !this.#suspended && !this.#installing && !this.#full;
   }
 
-  /** Goes on with what a long write has suspended, then with as much of what waits as a turn receives. */
+  /** Resumes a suspended long write, then processes as many queued bytes as one turn would normally receive. */
   #resume(): void {
     if (this.#suspended) this.#suspended = !this.#options.applier.resume();
     let done = 0;
@@ -168,15 +171,16 @@ export class ApplyLoop {
   }
 
   /**
-   * Handles a buffer of messages; false: no more wait, and the next one will wake this thread. Few mostly come alone, so
-   * that is asked at once then, instead of in a turn of its own.
+   * Receives and handles one buffer of messages. Returns false if the mailbox is empty, in which case the next message
+   * will wake this thread. A small receive has usually emptied the mailbox, so that is checked immediately instead of
+   * in a separate turn.
    */
   #receiveMessages(): boolean {
     const length = this.#receive();
     return length > smallReceiveBytes || (length > 0 && this.#receive() > 0);
   }
 
-  /** The same; 0: there were none. */
+  /** Receives and handles one buffer of messages. Returns its length, or 0 if the mailbox was empty. */
   #receive(): number {
     const inbox = this.#inbox;
     const length = inbox.receive((into) => this.#options.fromMain.receive(into));
@@ -204,7 +208,7 @@ export class ApplyLoop {
       this.#queued.push(copyOf(bytes, start, start + messageBytes));
     } else {
       this.#applyMessage(kind);
-      // The applier goes on reading this buffer.
+      // The applier is still reading this buffer, so it must not be reused.
       if (this.#suspended && bytes === this.#inbox.bytes) this.#inbox.renew();
     }
   }
@@ -230,7 +234,7 @@ export class ApplyLoop {
     );
   }
 
-  /** Applies the ENTRIES message that `#message` stands on. */
+  /** Applies the ENTRIES message that `#message` points to. */
   #apply(): void {
     const { applier, watches } = this.#options;
     watches.raftTerm = this.#message.raftTerm;
@@ -239,13 +243,16 @@ export class ApplyLoop {
     this.#publishApplied();
   }
 
-  /** Lets calls see what has been applied, once main has been told of leases: a barrier among them says that it has. */
+  /**
+   * Publishes the applied index to waiting calls, but only once all lease events are sent: a barrier among those calls
+   * promises the main thread that it has them.
+   */
   #publishApplied(): void {
     const { applier, calls } = this.#options;
     if (this.#sendLeaseEvents()) calls.applied(applier.appliedIndex);
   }
 
-  /** False: main does not keep up; the next turn tells it. */
+  /** Returns false if the main thread's mailbox is full. The next turn retries. */
   #sendLeaseEvents(): boolean {
     const { applier, leaseEvents, toMain } = this.#options;
     const isSent = leaseEvents.send(toMain);
@@ -261,7 +268,7 @@ export class ApplyLoop {
     replies.clear();
   }
 
-  /** Tells main how far apply is, and the file's size. */
+  /** Reports the applied index, the revisions and the database size to the main thread. */
   reportProgress(): void {
     const { applier, backend, store, toMain } = this.#options;
     const progress = this.#progress;
@@ -273,7 +280,7 @@ export class ApplyLoop {
     progress.dbSize = sizes.total;
     progress.dbSizeInUse = sizes.inUse;
     writeProgress(this.#progressView, progress);
-    // Should main not keep up, the next turn tells it.
+    // If the main thread's mailbox is full, the next turn retries.
     this.#progressDue = !toMain.send(this.#progressBytes, progressMessageBytes);
     this.#reportedTerm = applier.appliedTerm;
     if (this.#progressDue) this.wake();

@@ -1,6 +1,6 @@
 /**
- * The apply thread from start to end: opens the backend and the store, tells main that it is ready, runs turns,
- * and closes when main says so. `apply.worker.ts` gives it its surroundings.
+ * Lifecycle of the apply thread: opens the backend and the store, reports "ready" to the main thread, runs the apply
+ * loop, and shuts down on request. `apply.worker.ts` supplies its dependencies.
  */
 import { AlarmBoard, type Clock, type Logger, type Prng, SeededPrng } from "../platform/base/index.js";
 import { AuthStore } from "../state/auth/index.js";
@@ -34,11 +34,11 @@ import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from
 import { Watches } from "./watch/index.js";
 import { SerialQueue } from "./maintenance/serial-queue.js";
 
-/** etcd's defaults, where nothing is said. */
+/** etcd's defaults, used when `ApplyInit` does not set a value. */
 const progressIntervalMs = 600_000;
 const maxRequestBytes = 1_572_864;
 const leaseTtlMin = 2;
-/** gRPC's own share of a message. */
+/** Allowance for gRPC's overhead in a message. */
 const grpcOverheadBytes = 512 << 10;
 
 interface ApplyDependencies {
@@ -46,39 +46,39 @@ interface ApplyDependencies {
   readonly fromMain: Inbox;
   readonly toMain: Outbox;
   readonly reply: (bytes: Uint8Array, length: number) => void;
-  /** Likewise of what may wait for other replies: all that goes to watches. */
+  /** Like `reply`, but at a lower priority than other replies. Used for all watch responses. */
   readonly replyInBulk?: (bytes: Uint8Array, length: number) => void;
-  /** Bytes of replies that clients have not taken yet. */
+  /** Returns the bytes of replies that clients have not read yet. */
   readonly pendingReplyBytes?: () => number;
-  /** How often this thread has waited for a page of a mapped file. */
+  /** Returns the number of major page faults on this thread. */
   readonly majorPageFaults?: () => number;
   readonly crc32c: (crc: number, bytes: Uint8Array) => number;
-  /** Runs a function after what else waits on this thread. */
+  /** Runs a function after the other tasks queued on this thread. */
   readonly schedule: (run: () => void) => void;
-  /** Resolves after so long; without it, after what else waits on this thread. */
+  /** Resolves after the given time. If omitted, sleeping only yields to other tasks. */
   readonly sleep?: (milliseconds: number) => Promise<void>;
   readonly clock: Clock;
-  /** Runs a function once, after so many milliseconds; without it no progress is notified on its own. */
+  /** Runs a function once after the given time. If omitted, watches get no periodic progress notifications. */
   readonly after?: (milliseconds: number, run: () => void) => void;
-  /** Chance for what need not be equal on all members. */
+  /** Source of randomness for decisions that may differ between members. */
   readonly prng?: Prng;
   readonly registry: Registry;
   readonly logger: Logger;
-  /** Without it LMDB's file can neither be defragmented nor replaced by a snapshot. */
+  /** Starts a job that rebuilds the LMDB file. Required for defragmentation and for installing snapshots. */
   readonly startRebuild?: StartRebuild;
-  /** Opens the state in place of LMDB: a simulation's, in memory. */
+  /** Opens a backend to use instead of LMDB, such as the simulation's in-memory one. */
   readonly openBackend?: (events: BackendEvents) => Backend;
 }
 
-/** What a backend tells the thread that has opened it. */
+/** Callbacks from a backend to the thread that opened it. */
 interface BackendEvents {
-  /** The disk has failed: nothing more may be applied. Called once. */
+  /** Called once if the disk fails. Nothing may be applied afterwards. */
   readonly onFatal: (error: Error) => void;
-  /** A transaction has ended, or been flushed. */
+  /** Called when a transaction has been committed or flushed. */
   readonly onCommit: (report: CommitReport) => void;
 }
 
-/** The state once it is open. */
+/** The member's state after it has been opened. */
 interface OpenedState extends OpenedStore {
   readonly backend: Backend;
   readonly auth: AuthStore;
@@ -96,14 +96,14 @@ export class ApplyThread {
   readonly #calls: Calls;
   #failed = false;
 
-  /** Opens the state, which takes as long as reading all keys; then main hears "ready". */
+  /** Opens the state, which can take as long as reading all keys, then posts "ready" to the main thread. */
   static async start(init: ApplyInit, dependencies: ApplyDependencies): Promise<ApplyThread> {
     const metrics = new ApplyMetrics(dependencies.registry);
     const { timeOrigin = 0 } = dependencies.clock;
     metrics.mainClockOffsetMs = (init.mainTimeOrigin ?? timeOrigin) - timeOrigin;
     let thread: ApplyThread | null = null;
     const mvcc = mvccDependencies(dependencies);
-    // Before the backend, which has to wait for the check of its file.
+    // Load the checkpoint first, because opening the backend blocks until its file has been verified.
     const isOnDisk = dependencies.openBackend === undefined;
     const checkpoint = isOnDisk ? await loadCheckpoint(checkpointPathOf(init), mvcc, dependencies.logger) : null;
     const openBackend = dependencies.openBackend ?? ((events) => openLmdb(init, dependencies.startRebuild, events));
@@ -211,24 +211,24 @@ export class ApplyThread {
     compactor.resume();
   }
 
-  /** The backend has flushed a commit. */
+  /** Called when the backend has flushed a commit. */
   committed(): void {
     this.#loop.committed();
     this.#checkpointer?.committed();
   }
 
-  /** Messages have come from main. */
+  /** Called when the main thread has sent messages. */
   wake(): void {
     this.#loop.wake();
   }
 
-  /** Resolves to the store's revision once all that main has sent is applied. */
+  /** Resolves to the store's revision once all entries sent by the main thread are applied. */
   async settled(): Promise<number> {
     await this.#loop.drain();
     return this.#store.currentRevision;
   }
 
-  /** Handles a message of main's port; true when the thread has ended. */
+  /** Handles a message from the main thread's port. Resolves to true if the thread has stopped. */
   async handle(message: ToApply): Promise<boolean> {
     switch (message.type) {
       case "metrics":
@@ -254,7 +254,7 @@ export class ApplyThread {
   #flush(id: number): void {
     this.#backend.flush().then(
       () => this.#dependencies.post({ type: "flushed", id }),
-      // The backend has said so to `onFatal`.
+      // The backend has already reported the error to `onFatal`.
       () => {},
     );
   }
@@ -304,7 +304,7 @@ export class ApplyThread {
   }
 }
 
-/** What the applier, the compactor, the calls and the watches have in common. */
+/** State shared by the applier, the compactor, the calls and the watches. */
 type SharedParts = ReturnType<typeof sharedParts>;
 
 function sharedParts(init: ApplyInit, { clock, logger }: ApplyDependencies, opened: OpenedState) {
@@ -346,7 +346,7 @@ function newCompactor(
 
 const checkpointPathOf = ({ backendPath }: ApplyInit): string => `${backendPath}.key-index`;
 
-/** Null for a store that is not on a disk. */
+/** Returns null if the store is not on disk. */
 function newCheckpointer(
   init: ApplyInit,
   dependencies: ApplyDependencies,
@@ -371,7 +371,7 @@ function mvccDependencies(dependencies: ApplyDependencies): Pick<MvccStoreOption
   return { yield: yieldFunction(dependencies), crc32c: dependencies.crc32c };
 }
 
-/** Lets what else waits on this thread run. */
+/** Returns a function that yields to the other tasks queued on this thread. */
 function yieldFunction({ schedule }: ApplyDependencies): () => Promise<void> {
   return () => new Promise((resolve) => schedule(resolve));
 }
@@ -441,7 +441,7 @@ function openLmdb(init: ApplyInit, startRebuild: StartRebuild | undefined, event
   });
 }
 
-/** Tells main why the member must end. */
+/** Reports to the main thread an error that requires the member to exit. */
 export function postFatal(dependencies: Pick<ApplyDependencies, "post">, error: unknown, kill: boolean): void {
   const { message, stack } = error instanceof Error ? error : new Error(String(error));
   dependencies.post({

@@ -1,4 +1,4 @@
-/** The worker itself, on LMDB and the addon's mailboxes: ready, apply, progress, stop, and a restart from its files. */
+/** Tests the real worker with LMDB and the addon's mailboxes: ready, apply, progress, stop and restart. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import { memberId, methods } from "./harness.test-support.js";
 
 type Ready = Extract<FromApply, { type: "ready" }>;
 
-/** Main's side, as small as can be. */
+/** A minimal stand-in for the main thread. */
 class FakeMainThread {
   readonly toApply = new Mailbox(1 << 20);
   readonly toMain = new Mailbox(1 << 16);
@@ -52,7 +52,7 @@ class FakeMainThread {
     });
   }
 
-  /** The first message of a type, waited for. */
+  /** Waits for the first message of the given type, and removes it from the queue. */
   async message<T extends FromApply["type"]>(type: T): Promise<Extract<FromApply, { type: T }>> {
     await this.until(() => this.#messages.some((message) => message.type === type || message.type === "fatal"));
     const found = this.#messages.find((message) => message.type === type);
@@ -143,7 +143,7 @@ test("reports a fatal error for an entry that cannot be applied", async (t) => {
   t.after(() => rmSync(directory, { recursive: true }));
   const main = new FakeMainThread(join(directory, "db"));
   await main.message("ready");
-  // An empty message of field 1500.
+  // Appends an empty message as the unknown field 1500.
   const data = Buffer.concat([encodeInternalRaftRequest({ header: { ID: 1n } }), Buffer.of(0xe2, 0x5d, 0)]);
   main.send(EntryBatch.single({ term: 3, index: 1, type: EntryType.Normal, data }));
   const fatal = await main.message("fatal");

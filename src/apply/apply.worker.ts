@@ -1,4 +1,7 @@
-/** The apply worker: gives `ApplyThread` its mailboxes, the port to main, a clock and the addon's functions. */
+/**
+ * Entry point of the apply thread. Supplies `ApplyThread` with its mailboxes, the port to the main thread, a clock and
+ * the addon's functions.
+ */
 import { parentPort } from "node:worker_threads";
 import { registry } from "../platform/metrics/index.js";
 import {
@@ -26,7 +29,7 @@ nameThread("apply");
 const port = parentPort!;
 const post = (message: FromApply): void => port.postMessage(message);
 
-/** Whether the message is about this thread, and not apply's. */
+/** Handles a message about the worker itself (log level, profiling). Returns false if it is meant for `ApplyThread`. */
 function handleWorkerMessage(message: ToApply | ToApplyWorker, logger: PortLogger): message is ToApplyWorker {
   if (message.type === "logLevel") logger.level = message.level;
   if (message.type === "profile") {

@@ -1,4 +1,4 @@
-/** Reads: waiting for an index, slices, turns, bounds, and the answers that are not about keys. */
+/** Tests read scheduling: waiting for an index, slices, turns, queue limits, and the non-KV calls. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CallKind } from "../platform/native/index.js";
@@ -35,7 +35,7 @@ const rangeStreamMethod = methods.indexOf("/etcdserverpb.KV/RangeStream");
 const txnMethod = methods.indexOf("/etcdserverpb.KV/Txn");
 const keyCount = 3000;
 
-/** Key i was put i-th; its value sorts against the key's order. */
+/** Puts the keys in ascending order, with values that sort in the opposite order. */
 async function filledHarness(valueBytes = 20, keys = keyCount, options: HarnessOptions = {}): Promise<Harness> {
   const harness = await Harness.open(options);
   for (let i = 0; i < keys; i++) {
@@ -79,7 +79,7 @@ test("a long range is read in slices at one revision while puts and short reads 
   assert.equal(harness.calls.pendingCalls, 0);
 });
 
-/** A range over all keys, with a put between its slices; how many they were, and its answer. */
+/** Reads all keys, with a put between slices. Returns the number of turns and the response. */
 function readInSlices(harness: Harness, form: RangeRequestInit): { turns: number; response: RangeResponse } {
   harness.accept(callRecord(1, rangeMethod, encodeRangeRequest({ ...all, ...form })));
   assert.deepEqual(harness.takeReplies(), [], "the range does not fit in the first slice");
@@ -93,7 +93,7 @@ function readInSlices(harness: Harness, form: RangeRequestInit): { turns: number
 }
 
 const descend = { sortOrder: SortOrder.DESCEND };
-/** Forms of a range over all keys, what comes of each, and how often 512 keys must be looked at at least. */
+/** Variants of a range over all keys, with the expected number of results and the minimum number of 512-key slices. */
 const longForms: readonly { name: string; form: RangeRequestInit; kvs: number; turnsMin: number }[] = [
   { name: "keys only", form: { keysOnly: true }, kvs: keyCount, turnsMin: 5 },
   {
@@ -133,7 +133,7 @@ test("counting keys at the current revision needs no extra slices", async () => 
 test("keys at an old revision are counted in slices, which are larger than those for reading", async () => {
   const keys = 30_000;
   const harness = await filledHarness(1, keys);
-  // The first key came with revision 2.
+  // The first key was created at revision 2.
   const revision = 10_001;
   const { turns, response } = readInSlices(harness, { countOnly: true, revision });
   assert.ok(turns >= 2 && turns <= 20, `${turns} turns`);
@@ -342,7 +342,7 @@ test("Status, MemberList and HashKV report this member's state", async () => {
 
 test("the ranges and compares of one transaction share a slice", async () => {
   const harness = await filledHarness();
-  // Each alone is within a slice; together they are 40 × 400 keys.
+  // Each one fits in a slice, but together they read 40 × 400 keys.
   const some = { key: Buffer.from("k000000"), rangeEnd: Buffer.from("k000400") };
   const compare = { ...some, target: 0, result: 1, targetUnion: { case: "version" as const, value: 0 } };
   const success = Array.from({ length: 20 }, () => ({ request: { case: "requestRange" as const, value: some } }));

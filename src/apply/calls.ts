@@ -1,14 +1,16 @@
 /**
- * Calls that apply answers without the log: ranges, transactions that only read, watches, hashes, defragmentation, what
- * leases are there. They wait for the index that they must see, then share the thread in turns.
+ * Schedules the calls that the apply thread serves without a Raft entry: ranges, read-only transactions, watches,
+ * hashes, defragmentation and lease queries. Each call waits until its required index is applied.
  *
- * A turn answers calls one after another until it has done a fixed amount of work. A read that needs more than one
- * slice is put aside, and is read to its end in slices, one a turn, so that entries and short calls go on between.
- * At most `longReadsMax` of these are under way, since each holds its response; the others wait with their requests.
+ * A turn serves calls in order until it has done a fixed amount of work. A read that needs more than one slice is
+ * deferred and then advanced by one slice per turn, so that entries and short calls run in between. At most
+ * `longReadsMax` such reads are in progress, because each holds its response in memory. The others wait, holding only
+ * their requests.
  *
- * Bounds: so many calls and bytes of requests wait at most; a call beyond is refused with etcd's error for overload.
- * A response may be as long as gRPC allows (2 GiB − 1); it exists twice while the edge takes its copy, so memory is
- * bounded by (longReadsMax + 1) × that, and in practice by the largest range that clients ask for.
+ * Limits: the number and bytes of waiting calls are bounded, and further calls are rejected with etcd's "too many
+ * requests" error. A response may be as large as gRPC allows (2 GiB − 1) and exists twice while the edge copies it.
+ * Memory is therefore bounded by (longReadsMax + 1) × that size, and in practice by the largest range that clients
+ * request.
  */
 import { type Clock, copyOf, type Logger } from "../platform/base/index.js";
 import { ErrAuthOldRevision, ErrTooManyRequests, type EtcdErrorClass } from "../proto/errors/index.js";
@@ -40,26 +42,29 @@ import { encodeMemberList, encodeStatus, encodeTenantList, type StatusSources } 
 import type { Watches } from "./watch/index.js";
 import { loggedRequest, RangeFields } from "../proto/index.js";
 
-/** Calls that wait, and their bytes, before further ones are refused. */
+/** Maximum number and total bytes of waiting calls. Further calls are rejected. */
 const waitingCallsMax = 100_000;
 const waitingBytesMax = 64 << 20;
-/** Of a get that may be put aside while its record is fetched. */
+/** Maximum size of a get request that may be deferred while its record is prefetched. */
 const prefetchRequestBytesMax = 4096;
-/** Responses that are being read in slices at a time. */
+/** Maximum number of sliced reads in progress at once. */
 const longReadsMax = 2;
-/** About 1–2 ms: what is read before others get their turn. */
+/** Work that a read may do before it yields: about 1–2 ms. */
 const slice: SliceLimits = { keys: 512, bytes: 256 << 10 };
-/** Calls, and bytes of answers, of one turn. */
+/** Maximum number of calls, and bytes of responses, in one turn. */
 const turnCallsMax = 512;
 const turnBytesMax = 512 << 10;
-/** While clients leave too much lying: what a few keys answer. */
+/** Smaller slice, enough for a few keys. Used while clients have too many unread replies. */
 const shortSlice: SliceLimits = { keys: 16, bytes: 64 << 10 };
-/** A call that used a whole slice counts as so many. */
+/** A call that used a whole slice counts as this many calls in the turn's budget. */
 const callsPerSlice = 128;
-/** And one that has waited for the disk so many for each millisecond: a turn's answers leave only at its end. */
+/**
+ * A call that waited for the disk counts as this many calls per millisecond. That ends the turn early, which matters
+ * because responses are only sent at the end of a turn.
+ */
 const callsPerDiskMs = 128;
 
-/** What a call wants of apply. */
+/** Identifies the code that serves a call. */
 type Handler =
   | "range"
   | "rangeStream"
@@ -93,7 +98,7 @@ const handlers: Readonly<Record<string, Handler>> = {
   "/etcdserverpb.Watch/Watch": "watch",
 };
 
-/** Answers of one turn, sent at its end; a long read sends its own. */
+/** Sends a reply batch. A turn's responses are sent together at its end; a long read sends its own batch. */
 type SendReplies = (bytes: Uint8Array, length: number) => void;
 
 interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<PrefetcherOptions, "majorPageFaults"> {
@@ -103,48 +108,48 @@ interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<Prefetc
   readonly leases: LeaseTable;
   readonly auth: AuthStore;
   readonly authorizer: Authorizer;
-  /** Paths of methods by index. */
+  /** RPC method paths, by method index. */
   readonly methods: readonly string[];
   readonly send: SendReplies;
-  /** Says something to main that is rare. */
+  /** Posts an infrequent event to the main thread. */
   readonly post: (event: FromApply) => void;
-  /** There is something to send that no turn began. */
+  /** Schedules a turn, to send a response that was produced outside of one. */
   readonly wake: () => void;
   readonly metrics: ApplyMetrics;
-  /** Ranges are counted here. */
+  /** Counters to which ranges are added. */
   readonly counts: KvCounts;
   readonly compactor: Compactor;
   readonly defragmenter: Defragmenter;
-  /** About the size of a RangeStream's messages. */
+  /** Target size of a RangeStream message. */
   readonly streamMessageBytes?: number | undefined;
   readonly clock: Clock;
   readonly warningApplyDurationMs: number;
   readonly logger: Logger;
-  /** Hears of callers that are gone: what they have waited for may be a write. */
+  /** Notified of canceled calls, because the call may have been waiting for a write. */
   readonly writes: { cancel(callId: number): void };
-  /** Records of watch streams come among the calls, and go here. */
+  /** Receives the records of watch streams, which arrive among the calls. */
   readonly watches: Watches;
-  /** Awaited between the slices of what has no turns of its own. */
+  /** Awaited between the slices of work that is not driven by turns. */
   readonly yield: () => Promise<void>;
-  /** A read has failed in a way that no client caused. */
+  /** Called when a read fails for a reason that no client can cause. */
   readonly fatal: (error: unknown) => void;
 }
 
 interface Header extends CallsHeader {
-  /** Of a get that has waited for its record already. */
+  /** Set on a get whose record has already been prefetched. */
   readonly isPrefetched?: true;
 }
 
-/** Records that wait together: `bytes[from, bytes.length)` are left. */
+/** Call records that wait together. `bytes[from, bytes.length)` have not been handled yet. */
 interface CallGroup {
   readonly header: Header;
   readonly bytes: Uint8Array;
   from: number;
 }
 
-/** What came of a read. */
+/** Result of a read, for metrics. */
 interface ReadOutcome {
-  /** Ranges read; 0: the caller may not read. */
+  /** Number of ranges read, or 0 if permission was denied. */
   readonly ranges: number;
   readonly rejected: boolean;
 }
@@ -153,17 +158,17 @@ export class Calls {
   readonly #options: CallsOptions;
   readonly #handlers: readonly Handler[];
   readonly #records = new CallBatchReader();
-  /** Counts what is kept. */
+  /** Separate reader for counting the records that are enqueued. */
   readonly #recordCounter = new CallBatchReader();
-  /** Answers what one slice suffices for. */
+  /** Serves the reads that fit in one slice. */
   readonly #shortRead: ReadCall;
-  /** Read in slices now, in turn; each with a reply batch of its own. */
+  /** Sliced reads in progress, served round-robin. Each has its own reply batch. */
   readonly #active: { read: LongRead; call: ReadCall }[] = [];
   readonly #idle: ReadCall[] = [];
   readonly #waitingLongReads: LongRead[] = [];
-  /** Wait for an index; the lowest comes first. */
+  /** Calls that wait for an index to be applied, lowest index first. */
   readonly #waiting: CallGroup[] = [];
-  /** May be answered. */
+  /** Calls whose index is applied, and that wait for a turn. */
   readonly #ready: CallGroup[] = [];
   readonly #pressure: ReplyPressure;
   #waitingCalls = 0;
@@ -180,7 +185,7 @@ export class Calls {
   readonly #leaseKeyLists: LeaseKeyLists;
   #appliedIndex = 0;
   #turnCalls = 0;
-  /** Records that the last `#answer` has answered. */
+  /** Number of records that the last `#handleRecords` handled. */
   #handledCount = 0;
 
   constructor(options: CallsOptions) {
@@ -212,7 +217,7 @@ export class Calls {
   get pendingBytes(): number {
     return this.#waitingBytes;
   }
-  /** A further turn has something to do. */
+  /** Whether another turn is needed. */
   get hasWork(): boolean {
     const canStart = this.#pressure.canStart(this.#waitingLongReads, this.#active.length);
     const isReading = this.#active.length > 0 || this.#streams.hasWork || this.#largeRanges.hasWork;
@@ -220,7 +225,8 @@ export class Calls {
   }
 
   /**
-   * Takes the call records `bytes[from, end)`, answers those that may be answered in this turn, and copies the rest.
+   * Accepts the call records `bytes[from, end)`. Serves those that can be served in this turn, and queues a copy of the
+   * rest.
    */
   accept(header: CallsHeader, bytes: Uint8Array, from: number, end: number): void {
     if (header.minAppliedIndex > this.#appliedIndex) {
@@ -233,7 +239,7 @@ export class Calls {
     if (from < end) this.#enqueueOrReject(this.#ready, this.#ready.length, header, bytes, from, end);
   }
 
-  /** Entries up to this index have been applied. */
+  /** Notes that entries up to `index` are applied, and releases the calls that waited for them. */
   applied(index: number): void {
     this.#appliedIndex = index;
     let released = 0;
@@ -241,12 +247,12 @@ export class Calls {
     if (released > 0) this.#ready.push(...this.#waiting.splice(0, released));
   }
 
-  /** A new turn may do its share of work again. */
+  /** Resets the work budget for a new turn. */
   beginTurn(): void {
     this.#turnCalls = 0;
   }
 
-  /** Goes on with what is ready, then with one slice of a long read. */
+  /** Serves ready calls, then advances each kind of long read by one slice. */
   work(): void {
     if (this.hasWork) this.#pressure.poll();
     while (this.#ready.length > 0 && this.#hasTurnBudget) {
@@ -280,14 +286,15 @@ export class Calls {
     for (records.reset(bytes, end, from); records.next();) {
       const { kind, callId, recordStart, recordEnd } = records;
       const isRequest = kind === CallKind.Call || kind === CallKind.Message;
-      // Nobody hears of the refusal of main's own questions. Other records must not overtake the calls they are about.
+      // Only client requests can be rejected. The main thread's own queries (call ID 0) would never see the error.
+      // Other records stay in the queue so that they do not overtake the calls they refer to.
       if (isRequest && callId !== 0) this.#reject(callId);
       else this.#enqueue(queue, at++, header, bytes, recordStart, recordEnd);
     }
   }
 
   #enqueue(queue: CallGroup[], at: number, header: Header, bytes: Uint8Array, from: number, end: number): void {
-    // A slice's own offset 0 keeps the records 8-byte aligned.
+    // The copy starts at offset 0 of its buffer, which keeps the records 8-byte aligned.
     queue.splice(at, 0, { header: { ...header }, bytes: copyOf(bytes, from, end), from: 0 });
     this.#waitingBytes += end - from;
     for (this.#recordCounter.reset(bytes, end, from); this.#recordCounter.next();) this.#waitingCalls++;
@@ -297,14 +304,14 @@ export class Calls {
     this.#options.replies.status(callId, error.code, error.message);
   }
 
-  /** A record that is no call: its client is gone, or takes more. */
+  /** Handles a record that does not start a call: a cancellation, a watch request or a Writable notification. */
   #handleControlRecord(): void {
     if (this.#records.kind === CallKind.Cancel) this.#cancel(this.#records.callId);
     else if (this.#handlers[this.#records.method] === "watch") this.#options.watches.handleRecord(this.#records);
     else if (this.#records.kind === CallKind.Writable) this.#streams.writable(this.#records.callId);
   }
 
-  /** Answers records until the turn is used up; returns where the first unanswered one starts. */
+  /** Handles records until the turn's budget is used up. Returns the offset of the first unhandled record. */
   #handleRecords(header: Header, bytes: Uint8Array, from: number, end: number): number {
     const records = this.#records;
     this.#handledCount = 0;
@@ -320,7 +327,7 @@ export class Calls {
     return from;
   }
 
-  /** Answers the current record. */
+  /** Serves the call in the current record. */
   #handleCall(header: Header): void {
     const { callId, method, caller, bytes, messageStart, messageEnd } = this.#records;
     const { authorizer, replies } = this.#options;
@@ -379,7 +386,10 @@ export class Calls {
     }
   }
 
-  /** Whether the caller of the current record, whom the judge knows, may have the answer. `ReadCall` asks of its own. */
+  /**
+   * Checks the permissions for the current record, whose caller is already set in the authorizer. Returns an error, or
+   * null if allowed. `ReadCall` checks ranges and transactions itself.
+   */
   #authorize(handler: Exclude<Handler, "range" | "txn">): EtcdErrorClass | null {
     const { authorizer } = this.#options;
     const { caller, bytes, messageStart, messageEnd } = this.#records;
@@ -396,12 +406,12 @@ export class Calls {
       case "tenantList":
         return authorizer.checkAdmin();
       default:
-        // A watch is judged request by request, and what is about users by what it names.
+        // Watches are authorized per request, and auth queries by the user or role that they name.
         return null;
     }
   }
 
-  /** Puts the current record, a Range, aside until the disk has given what it asks for; false: it is to be read now. */
+  /** Defers the current Range until its record has been read from disk. Returns false if it should be served now. */
   #prefetch(header: Header): boolean {
     const { bytes, messageStart, messageEnd, recordStart, recordEnd } = this.#records;
     if (header.isPrefetched === true || recordEnd - recordStart > prefetchRequestBytesMax) return false;
@@ -443,7 +453,10 @@ export class Calls {
     return this.#range.limit;
   }
 
-  /** The request is `bytes[start, end)`; `length`: of the answer, where it is known. Returns how long it took, in ms. */
+  /**
+   * Updates the metrics for a finished read, and logs it if it was slow. The request is `bytes[start, end)`, and
+   * `length` is the response size if known. Returns the duration in milliseconds.
+   */
   #recordRead(
     { method, startedAt, startMs }: Pick<LongRead, "method" | "startedAt" | "startMs">,
     outcome: ReadOutcome,
@@ -471,14 +484,15 @@ export class Calls {
     return milliseconds;
   }
 
-  /** One slice of the long read whose turn it is. */
+  /** Advances the next long read by one slice. */
   #stepLongRead(): void {
     this.#activate();
     const active = this.#active.shift();
     if (active === undefined) return;
     const { read, call } = active;
     this.#options.header.raftTerm = read.raftTerm;
-    // As in etcd, who may read is not asked again while it reads: it is to come again.
+    // As in etcd, permissions are not rechecked mid-read. If the auth revision changed, fail so that the client
+    // retries.
     if (read.authRevision !== 0 && read.authRevision !== this.#options.auth.revision) call.reject(ErrAuthOldRevision);
     else if (!call.step(slice)) {
       this.#active.push(active);
@@ -490,7 +504,7 @@ export class Calls {
     this.#idle.push(call);
   }
 
-  /** One slice of the streamed message in hand. */
+  /** Advances the current RangeStream message by one slice. */
   #stepStream(): void {
     const { writer } = this.#streams;
     if (!this.#streams.work(slice)) return;
@@ -523,7 +537,7 @@ export class Calls {
     return new ReadCall(this.#options.store, new ReplyBatchWriter(), this.#options.header);
   }
 
-  /** The caller is gone: what it asked for need not be read. */
+  /** Abandons all work for a call that the client has canceled. */
   #cancel(callId: number): void {
     this.#options.writes.cancel(callId);
     this.#options.watches.cancel(callId);

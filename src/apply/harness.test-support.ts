@@ -1,6 +1,6 @@
 /**
- * Drives the applier and the reads without a thread, on the memory backend: requests in as messages, answers out
- * decoded. Only tests import it.
+ * Test harness that drives the applier and the read path without a thread, by default on the memory backend. Requests
+ * go in as messages, and responses come out decoded.
  */
 import {
   AlarmBoard,
@@ -70,7 +70,7 @@ export interface Reply {
   readonly message: Uint8Array;
 }
 
-/** Reads all records of a reply batch. */
+/** Decodes all records of a reply batch. */
 export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const replies: Reply[] = [];
@@ -88,7 +88,7 @@ export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   return replies;
 }
 
-/** One call-batch record. */
+/** Encodes one call-batch record. */
 export function callRecord(
   callId: number,
   method: number,
@@ -112,36 +112,36 @@ export function concat(parts: readonly Uint8Array[]): Uint8Array {
 
 export interface HarnessOptions {
   readonly backend?: Backend;
-  /** Leases that are there from the start. */
+  /** Leases that exist from the start. */
   readonly leaseIds?: readonly bigint[];
   readonly quotaBackendBytes?: number;
   readonly learnersMax?: number;
   readonly compactionBatchLimit?: number;
   readonly compactionSleepMs?: number;
-  /** Between chunks of a compaction; a turn, if nothing is given. */
+  /** Replaces the sleep between compaction batches. By default it only yields. */
   readonly compactionSleep?: (milliseconds: number) => Promise<void>;
-  /** Of compactions. */
+  /** Logger for the compactor. */
   readonly logger?: Logger;
-  /** Hears of every request as of one that took too long. */
+  /** If set, every request is logged here as having taken too long. */
   readonly slowLogger?: Logger;
   readonly streamMessageBytes?: number;
   readonly majorPageFaults?: () => number;
   readonly responseBytesMax?: number;
   readonly writeSlice?: SliceLimits;
-  /** Of answers that clients have not taken. */
+  /** Returns the bytes of replies that clients have not read yet. */
   readonly pendingReplyBytes?: () => number;
 }
 
 const yieldTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 export class Harness {
-  /** How often the compactor has let others run. */
+  /** Number of times that the compactor has yielded. */
   compactorTurns = 0;
   readonly backend: Backend;
   readonly store: MvccStore;
   readonly membership: MembershipStore;
   readonly alarms: AlarmStore;
-  /** What the alarms are written to for others to read. */
+  /** Shared board on which active alarms are published to other threads. */
   readonly alarmBoard = new AlarmBoard();
   readonly leases: LeaseTable;
   readonly tenants: TenantStore;
@@ -154,18 +154,18 @@ export class Harness {
   readonly watches: Watches;
   readonly replies = new ReplyBatchWriter();
   readonly events: FromApply[] = [];
-  /** Answers sent by the reads themselves. */
+  /** Responses that were sent in their own batches instead of through `replies`. */
   readonly sent: Reply[] = [];
   readonly registry = new Registry();
   readonly failures: unknown[] = [];
-  /** As if an entry was under way. */
+  /** Set to make the compactor behave as if an entry were being applied. */
   isEntryOpen = false;
   readonly #writer = new ApplyMessageWriter();
   readonly #message = new ApplyMessageReader();
-  /** Runs between the slices of an entry; `turns` counts them. */
+  /** Called between the slices of an entry. `turns` counts these calls. */
   betweenSlices: () => void = () => {};
   turns = 0;
-  /** Of reads that go on in slices by themselves. */
+  /** Number of times that asynchronous sliced reads have yielded. */
   pauses = 0;
   #nextCall = 1;
 
@@ -292,7 +292,7 @@ export class Harness {
     this.calls.applied(this.applier.appliedIndex);
   }
 
-  /** Applies a batch of entries; `callIds` 0: nobody waits. Returns the answers. */
+  /** Applies a batch of entries and returns the responses. A call ID of 0 means that no call waits for the entry. */
   applyEntries(
     entries: readonly Uint8Array[],
     callIds: readonly number[],
@@ -323,7 +323,7 @@ export class Harness {
     }
   }
 
-  /** Applies one request that a call waits for. */
+  /** Applies one request and returns its response. */
   request(request: InternalRaftRequestInit): Reply {
     const entry = encodeInternalRaftRequest({ ...request, header: { ...request.header, ID: 77n } });
     const callId = this.#nextCall++;
@@ -332,7 +332,7 @@ export class Harness {
     return replies[0]!;
   }
 
-  /** Applies a change of tenants' settings as a member proposes it; why it was refused, or "". */
+  /** Applies a change of tenant settings, encoded as a member proposes it. Returns the error text, or "" on success. */
   changeTenants(request: TenantChangeRequestInit): string {
     const message = encodeTenantChangeRequest({ members: [...this.membership.members.keys()], ...request });
     const known = encodeInternalRaftRequest({ header: { ID: 77n }, leaseCheckpoint: {} });
@@ -342,7 +342,7 @@ export class Harness {
     return replies[0]?.text ?? "";
   }
 
-  /** Applies one request that nobody waits for, as on another member. */
+  /** Applies one request that no call waits for, as if another member had proposed it. */
   applyAsFollower(request: InternalRaftRequestInit): void {
     const replies = this.applyEntries(
       [encodeInternalRaftRequest({ ...request, header: { ...request.header, ID: 77n } })],
@@ -351,13 +351,13 @@ export class Harness {
     if (replies.length !== 0) throw new Error("unexpected response to an entry without a call");
   }
 
-  /** Hands records over as main would. */
+  /** Submits call records as the main thread would. */
   accept(records: Uint8Array, header: Partial<CallsHeader> = {}): void {
     const full = { raftTerm, minAppliedIndex: 0, commitIndex: 0, leaderId: memberId, startMs: 0, ...header };
     this.calls.accept(full, records, 0, records.length);
   }
 
-  /** Runs turns until nothing is left to do; returns all answers. */
+  /** Runs turns until no work is left, and returns all responses. */
   finishReads(turnsMax = 100_000): Reply[] {
     for (let turn = 0; this.calls.hasWork; turn++) {
       if (turn === turnsMax) throw new Error("reads did not finish");
@@ -367,7 +367,7 @@ export class Harness {
     return this.takeReplies();
   }
 
-  /** A serializable read of one method. */
+  /** Performs a serializable read with the given RPC method. */
   read(method: string, message: Uint8Array): Reply {
     const callId = this.#nextCall++;
     this.calls.beginTurn();
@@ -385,7 +385,7 @@ export class Harness {
     return this.read("/etcdserverpb.KV/Txn", encodeTxnRequest(request));
   }
 
-  /** Answers since the last call, those sent as batches of their own last. */
+  /** Returns the responses since the last call. Those sent in their own batches come last. */
   takeReplies(): Reply[] {
     const replies = parseReplies(this.replies.bytes, this.replies.length);
     this.replies.clear();

@@ -1,26 +1,30 @@
 /**
- * Apply: what committed entries do to the store, and the answers to those who wait for it; watches; and all calls that
- * need no log. `calls.ts` has the calls, `write/applier.ts` the entries, `apply-loop.ts` the turns in which they share
- * the thread.
+ * Applies committed entries to the store and responds to the calls that wait for them. Also serves watches and all
+ * calls that need no Raft entry. `write/applier.ts` handles entries, `calls.ts` handles calls, and `apply-loop.ts`
+ * shares the thread between them. One iteration of that loop is called a turn.
  *
- * Thread: a worker of its own (`apply.worker.ts`); main uses only the message formats below.
- * Invariants: the same entries give the same bytes in the backend on every member (no clock, chance or timer);
- * consistent_index is stored in the transaction that holds the entry's effects; an entry at or below it changes
- * no key again, but membership is remembered; every call named with an entry or record gets exactly one answer.
- * Imports run downwards: upkeep → watch → write → read → leases → requests → messages.
+ * Thread: the apply thread (`apply.worker.ts`). The main thread uses only the message formats exported below.
  *
- * On main (`server/requests/apply-client.ts`), each message then `mailbox.send(writer.bytes, writer.length)`:
+ * Invariants:
+ * - The same entries produce the same bytes in the backend on every member: no clock, randomness or timer is involved.
+ * - consistent_index is stored in the same transaction as the entry's effects. Replaying an entry at or below it
+ *   changes no key, and membership is restored from the backend.
+ * - Every call that arrives with an entry or a record gets exactly one response.
+ * - Imports go in one direction: maintenance → watch → write → read → leases → requests → messages.
+ *
+ * On the main thread (`server/requests/apply-client.ts`), build a message, then `mailbox.send(writer.bytes,
+ * writer.length)`:
  *
  *   const writer = new ApplyMessageWriter();
- *   writer.entries(batch, callIds, 0, raftTerm, startMs);          // committed; apply answers callIds[i]
- *   writer.beginCalls(header);                                     // ranges, watches, …, as they came from the edge
+ *   writer.entries(batch, callIds, 0, raftTerm, startMs);   // committed entries; callIds[i] gets entry i's response
+ *   writer.beginCalls(header);                              // ranges, watches, etc., as received from the edge
  *   writer.appendCall(records, start, end);
  *   writer.finishCalls();
  *
- * On the worker:
+ * On the apply thread:
  *
  *   const thread = await ApplyThread.start(init, { fromMain, toMain, reply, post, schedule, clock, … });
- *   thread.wake();                                                 // main has sent something
+ *   thread.wake();                                          // the main thread has sent a message
  */
 export {
   ApplyMessageKind,

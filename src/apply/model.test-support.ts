@@ -1,6 +1,6 @@
 /**
- * A slow, obvious store with etcd's KV semantics, to hold the real one against: every revision keeps a whole copy
- * of all keys; requests are decoded objects; nothing is clever. Keys are latin1 strings, so that their order is bytewise.
+ * A slow, simple reference model of etcd's KV semantics, against which the real store is tested. Every revision keeps a
+ * full copy of all keys, and requests are decoded objects. Keys are latin1 strings, so that they sort bytewise.
  */
 import {
   CompareResult,
@@ -39,9 +39,9 @@ function toMessage(kv: ModelKv): KeyValueInit {
 }
 
 export class Model {
-  /** State after each revision; revision 1 is the empty one. */
+  /** State after each revision. Revision 1 is the empty store. */
   readonly #history: Keys[] = [new Map(), new Map()];
-  /** The state that a transaction is changing, and whether it has. */
+  /** Working copy of the current transaction, and whether it has been modified. */
   #keys: Map<string, ModelKv> = new Map();
   #changed = false;
   compactRevision = -1;
@@ -193,7 +193,7 @@ export class Model {
     }
   }
 
-  /** The branches taken, nested transactions in order. */
+  /** Returns the branch that each transaction takes, with nested transactions in pre-order. */
   #path(request: TxnRequest): boolean[] {
     const succeeded = request.compare.every((compare) => this.#compares(compare));
     const ops = succeeded ? request.success : request.failure;

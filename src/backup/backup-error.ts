@@ -1,4 +1,4 @@
-/** A backup cannot be made, found or read; the message says why. */
+/** Thrown when a backup cannot be created, found or read. The message gives the reason. */
 export class BackupError extends Error {
   override readonly name = "BackupError";
 }

@@ -9,7 +9,7 @@ import { verifyHistory } from "./verify.js";
 const hour = 3_600_000;
 const settings = { intervalMs: hour, retentionMs: 2 * hour };
 
-/** A cluster whose backup has a snapshot and a log. */
+/** Returns a cluster whose backup has a snapshot and several log files. */
 async function backedUp(): Promise<ModelCluster> {
   const cluster = new ModelCluster(new ModelClock(), new MemoryStore(), settings).start();
   await cluster.sync();
@@ -131,7 +131,7 @@ describe("the same history", () => {
       restore(cluster.store),
       /holds 2 histories; choose one:\n {2}--history \S+ covers revisions 1 /,
     );
-    // A member that remembers both joins them.
+    // A member whose lineage covers both histories merges them.
     await write(cluster.elect(0), 1);
     await assertCurrent(cluster);
   });

@@ -32,7 +32,7 @@ import { VerifiedWriter } from "./verified-writer.js";
 const pollMs = 200;
 /** Skip throttling when a file fills faster than this, or the backup would fall behind. */
 const unthrottledBelowMs = 2000;
-/** Entries are stored when the first of them has waited this long, or when they reach this size. */
+/** Pending entries are stored when the oldest has waited `logMsMax`, or when they reach `logBytesMax`. */
 const logMsMax = 5000;
 const logBytesMax = 16 << 20;
 /** Number of small log files that are merged into one. */
@@ -44,7 +44,7 @@ const surveyShareMax = 1 / 20;
 const retryMs = 5000;
 /** The delay after a failed snapshot doubles from `min` to `max`, because each attempt may upload the whole database. */
 const snapshotRetryMs = { min: 10_000, max: 30 * 60_000 };
-/** A snapshot is abandoned if the stored log has not reached it after this many polls. */
+/** A snapshot is abandoned if the stored Raft log has not caught up with it after this many polls. */
 const catchUpPollsMax = 100;
 /** A round of deletions is abandoned after this many failures. */
 const failedDeletesMax = 100;
@@ -54,15 +54,15 @@ export interface SnapshotStream extends Point {
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
-/** The member, as a backup needs it. */
+/** The backup job's view of the member. */
 export interface BackupSource extends MemberLog {
   /** Opens a snapshot of the current state. */
   snapshot(): Promise<SnapshotStream>;
 }
 
-/** The location holds histories that are not the member's. */
+/** Describes histories in the backup location that do not belong to this member. */
 export interface BackupConflict {
-  /** true: the member stores nothing. false: it keeps its own history next to the others. */
+  /** If true, the member stores nothing. If false, it keeps its own history next to the others. */
   readonly isBlocked: boolean;
   readonly histories: readonly { readonly id: string; readonly covers: string }[];
 }
@@ -78,7 +78,7 @@ export interface BackupState {
   readonly restorableMs: number | null;
   /** Time of the newest snapshot. */
   readonly snapshotMs: number | null;
-  /** Why the last attempt failed. */
+  /** Error message of the last attempt, or null if it succeeded. */
   readonly failure: string | null;
   readonly conflict: BackupConflict | null;
 }
@@ -94,13 +94,16 @@ interface BackupOptions {
   readonly retentionMs: number;
   readonly onState: (state: BackupState) => void;
   readonly onFileProblem: (problem: BackupFileProblem) => void;
-  /** If given, the job verifies the newest snapshot that it resumes from, and calls this once that is settled. */
+  /**
+   * If set, the job verifies the newest stored snapshot when it resumes a history. Called once that snapshot has passed
+   * the check or a new one has been stored.
+   */
   readonly onSnapshotChecked?: (() => void) | undefined;
   /** Returns a random ID in hex for a new history. */
   readonly randomId: () => string;
-  /** The wall clock, which only labels things. */
+  /** The wall clock. It provides timestamps and never determines order. */
   readonly wallMs: () => number;
-  /** The clock for every schedule and age. */
+  /** The monotonic clock, used for all scheduling and ages. */
   readonly monotonicMs: () => number;
   readonly sleep: (milliseconds: number) => Promise<void>;
 }
@@ -112,7 +115,7 @@ interface Claim {
   readonly ages: SnapshotAges;
 }
 
-/** Consecutive parts in one file. */
+/** A recently stored log file and the consecutive parts that it contains. */
 interface RecentLog {
   readonly name: string;
   readonly parts: readonly EntriesPart[];
@@ -123,17 +126,19 @@ export class BackupJob {
   readonly #store: TrackedStore;
   readonly #ownership: OwnershipCheck;
   readonly #writer: VerifiedWriter;
-  /** null: the location has not been read yet, or belongs to another history. */
+  /** Null if the location has not been read yet, or belongs to another history. */
   #claim: Claim | null = null;
   #conflict: BackupConflict | null = null;
   #surveyAtMs = -Infinity;
   /** Consecutive entries for the next log file. */
   #pending: EntriesPart[] = [];
   #pendingSinceMs = 0;
-  /** No more is added to `#pending`: it is full, a gap follows it, or its write is being retried. */
+  /**
+   * Whether `#pending` is closed to new entries, because it is full, a gap follows it, or its write is being retried.
+   */
   #isSealed = false;
   #isHeadDue = false;
-  /** Small files at the end of the log. */
+  /** The small log files at the end of the history, which are candidates for merging. */
   #recent: RecentLog[] = [];
   #restorableMs: number | null = null;
   /** The newest snapshot, and when it was taken by the monotonic clock. */
@@ -145,7 +150,7 @@ export class BackupJob {
   #isSnapshotChecked = false;
   #snapshotTask: Promise<void> | null = null;
   #snapshotRetry = { atMs: -Infinity, delayMs: snapshotRetryMs.min };
-  /** The snapshot task waits for a poll that stores everything. */
+  /** Set while the snapshot task waits for a poll that stores all pending entries. */
   #flushWaiter: { readonly resolve: () => void; readonly reject: (error: unknown) => void } | null = null;
   #stopping = false;
   #wake: () => void = () => {};
@@ -178,7 +183,7 @@ export class BackupJob {
     this.#wake();
   }
 
-  /** Does whatever is due. */
+  /** Runs all work that is due: surveying the location, storing entries, and starting a snapshot. */
   async poll(): Promise<void> {
     const { wallMs, monotonicMs, onState } = this.#options;
     const startMs = wallMs();
@@ -257,7 +262,7 @@ export class BackupJob {
     this.#startSnapshotCheck(history);
   }
 
-  /** Reports what the head shows to be missing, unless the files have just been `reported` by name. */
+  /** Reports files and entries that the head lists but that are missing, unless they were just `reported` by name. */
   #recordLosses(head: HistoryHead, reported: readonly string[]): void {
     const { snapshots, entries } = head.recordLosses();
     const details = [...snapshots, ...entries.map((gap) => `entries ${gap.firstIndex} to ${gap.lastIndex}`)];
@@ -296,7 +301,8 @@ export class BackupJob {
     this.#snapshotIndexMin = newest !== undefined && reachOf(history!, newest).index < endIndex ? endIndex : 0;
     if (newest === undefined) this.#snapshot = null;
     else if (newest.index !== this.#snapshot?.index) {
-      // Only the wall clock knows the age of another leader's snapshot. One from the future is replaced at once.
+      // The age of another leader's snapshot can only be taken from the wall clock. A snapshot dated in the future is
+      // replaced immediately.
       const ageMs = wallMs() - newest.timeMs;
       this.#snapshot = { ...newest, takenMs: ageMs < -logMsMax ? -Infinity : monotonicMs() - ageMs };
     }
@@ -315,7 +321,7 @@ export class BackupJob {
       if (claim === null) return;
       if (isLogDue && this.#pending.length > 0) await this.#storeLog(claim);
       this.#isHeadDue = false;
-      // The log is usable without the head, so a store that refuses to overwrite it must not stop the backup.
+      // The log files are usable without the head, so a store that forbids overwriting it must not stop the backup.
       await this.#attempt(async () => claim.head.write(await source.lineage()));
       await this.#mergeRecent(claim, !hasMore);
     }
@@ -365,8 +371,8 @@ export class BackupJob {
   }
 
   /**
-   * Merges small files, or a week would have a hundred thousand. It is attempted only once, so that no entry is uploaded
-   * more than twice. Files that it fails to delete expire like any others.
+   * Merges small log files, which would otherwise number about 100,000 per week. A merge is attempted only once, so
+   * that no entry is uploaded more than twice. Files that it fails to delete expire like any others.
    */
   async #mergeRecent({ id }: Claim, isThrottled: boolean): Promise<void> {
     const recent = this.#recent;
@@ -431,8 +437,8 @@ export class BackupJob {
   }
 
   /**
-   * Yields a snapshot followed by its SHA-256. The file is completed only after the log has caught up with it, because
-   * the log is what identifies the history.
+   * Yields a snapshot followed by its SHA-256. The file is completed only after the stored Raft log has caught up with
+   * it, because the Raft log is what identifies the history.
    */
   async *#snapshotFile(
     history: string,

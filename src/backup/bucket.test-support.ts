@@ -57,7 +57,10 @@ export class Bucket {
   readonly requests: Omit<BucketRequest, "body">[] = [];
   /** Access keys that the bucket accepts. All have the same secret. */
   readonly accessKeys = new Set(["AKID"]);
-  /** Number of upcoming requests that get 503, and of upcoming downloads that are cut in the middle. */
+  /**
+   * `busy` is the number of upcoming requests that get a 503. `cut` is the number of upcoming downloads that are
+   * interrupted halfway.
+   */
   busy = 0;
   cut = 0;
   /** Overrides responses. `proceed` executes the request. */
@@ -75,7 +78,7 @@ export class Bucket {
     return `${this.#scheme}://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  /** The environment of a client. */
+  /** The environment variables that a client needs to reach this bucket. */
   get variables(): Readonly<Record<string, string>> {
     return {
       ...hermeticAws,
@@ -127,7 +130,7 @@ export class Bucket {
 
   #execute(request: BucketRequest): BucketResponse {
     const { method, key, query, headers, body } = request;
-    // As in a bucket with Object Lock.
+    // Require Content-MD5, as a bucket with Object Lock does.
     if (method === "PUT" && headers["content-md5"] !== createHash("md5").update(body).digest("base64"))
       return s3Error(400, "InvalidRequest");
     if (query.has("uploadId")) return this.#continueUpload(request);

@@ -1,13 +1,13 @@
 /**
- * The contents of a backup location:
+ * Names and catalogs the files in a backup location. The layout is:
  *
  *   20261220T081735.123Z-5f0c9a71d2e4b836/                             a history: its start time and a random ID
  *     0-head.json                                                      see head.ts
  *     0000000000012345-678-20261220T081735.456Z.db                     the state after entry 12345, at revision 678
  *     0000000000012346-0000000000012399-690-20261220T081740.456Z.log   entries, and the revision and time of the last
  *
- * A snapshot is a file as `etcdctl snapshot save` writes it. Log files may overlap. Within a history an index always
- * means the same entry, and indexes alone order the files. Histories have no order.
+ * A snapshot has the format of `etcdctl snapshot save`. Log files may overlap. Within a history an index always refers
+ * to the same entry, and indexes alone order the files. Histories have no order.
  */
 import type { Gap, Head, Point } from "./head.js";
 
@@ -15,7 +15,7 @@ export interface StoredSnapshot extends Point {
   readonly name: string;
 }
 
-/** Entries from `firstIndex` to `index`. */
+/** A stored log file, which holds the entries from `firstIndex` to `index`. */
 export interface StoredLog extends Point {
   readonly name: string;
   readonly firstIndex: number;
@@ -26,10 +26,10 @@ export interface History {
   readonly id: string;
   /** `id`, followed by the directories that its head has merged. */
   readonly directories: readonly string[];
-  /** null: missing or corrupt. */
+  /** Null if the head file is missing or corrupt. */
   readonly head: Head | null;
   readonly isHeadCorrupt: boolean;
-  /** Both are in ascending order of index. */
+  /** `snapshots` and `logs` are in ascending order of index. */
   readonly snapshots: readonly StoredSnapshot[];
   readonly logs: readonly StoredLog[];
 }
@@ -37,10 +37,13 @@ export interface History {
 /** Matches the name of a history's directory. */
 export const historyNamePattern = /^\d{8}T\d{6}\.\d{3}Z-[0-9a-f]+$/;
 const fileNamePattern = /^(?:(\d{16})-)?(\d{16})-(\d+)-(\d{8}T\d{6}\.\d{3}Z)\.(db|log)$/;
-/** It sorts first, so that a copy which was cut short has a head that reveals the missing files. */
+/**
+ * Name of the head file. It sorts first, so that an interrupted copy of a backup includes the head, which reveals the
+ * missing files.
+ */
 const headFile = "0-head.json";
 
-/** "20261220T081735.123Z" */
+/** Formats a time for a file name, such as "20261220T081735.123Z". */
 const nameTime = (ms: number): string => new Date(ms).toISOString().replace(/[-:]/g, "");
 const parseNameTime = (text: string): number =>
   Date.parse(text.replace(/^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)/, "$1-$2-$3T$4:$5:"));
@@ -154,7 +157,7 @@ function logsAfter({ logs }: Pick<History, "logs">, index: number): StoredLog[] 
   return found;
 }
 
-/** Returns the newest state that a snapshot and the log after it lead to. */
+/** Returns the newest state that can be restored from a snapshot and the log files after it. */
 export const reachOf = (history: History, snapshot: Point): Point =>
   logsAfter(history, snapshot.index).at(-1) ?? snapshot;
 

@@ -8,7 +8,10 @@ import { watchTruncation } from "../platform/native/large-files.test-support.js"
 import { readWhole } from "./backup-store.js";
 import { DirectoryStore } from "./directory-store.js";
 
-/** Some other file systems have no disk, or a cache of their own. */
+/**
+ * Magic number of ext4. Disk reads are only asserted there, because other file systems may have no disk or their own
+ * cache.
+ */
 const ext4 = 0xef53;
 
 function makeTempDir(t: TestContext): string {
@@ -63,11 +66,11 @@ test("ignores an unreadable directory that is not a history", async (t) => {
     // Root may open any directory.
     if (process.getuid() === 0) process.seteuid(65534);
     console.log((await new DirectoryStore(${JSON.stringify(directory)}, "writer").list()).toSorted().join());`;
-  // Another user must get there.
+  // The unprivileged user must be able to reach these directories.
   chmodSync(directory, 0o755);
   chmodSync(join(directory, "series"), 0o755);
   const { stdout, stderr } = spawnSync(process.execPath, ["--input-type=module", "-e", program], { encoding: "utf8" });
-  // On some versions of Node only root may remove a closed directory with others.
+  // In some versions of Node, a recursive removal fails on an unreadable directory unless it runs as root.
   rmdirSync(join(directory, "lost+found"));
   assert.equal(stdout, "series/a\n", stderr);
 });

@@ -1,13 +1,13 @@
 /**
- * The first and the last bytes of a streamed bbolt file. Our writer puts the meta pages first, and the last key, the small
- * buckets and the root last, so a snapshot can be identified without storing it.
+ * Retains the first and last bytes of a streamed bbolt file. Our writer puts the meta pages at the start, and the last
+ * key, the small buckets and the root at the end, so a snapshot can be identified without keeping all of it.
  */
 import type { ByteSource } from "../storage/bolt/index.js";
 
 const firstBytesMin = 64 << 10;
 const lastBytesMin = 32 << 20;
 
-/** The requested bytes are in the middle of the file. */
+/** Thrown when the requested bytes are in the middle of the file, which is not retained. */
 export class NotRetainedError extends Error {}
 
 interface Chunk {

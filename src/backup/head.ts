@@ -1,6 +1,7 @@
 /**
- * The head file of a history: where its log ends, and what the names of the other files cannot express. The leader
- * rewrites it after each log file. Early versions wrote none, and every revision can be restored without it.
+ * The head file of a history. It records where the stored Raft log ends, and other metadata that file names cannot
+ * express. The leader rewrites it after each log file. Early versions wrote no head, and every revision can be restored
+ * without one.
  */
 import { BackupError } from "./backup-error.js";
 import { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
@@ -22,7 +23,7 @@ export interface ClockStep {
   readonly toMs: number;
 }
 
-/** Entries from `firstIndex` to `lastIndex` are not in the backup. */
+/** A range of entries, from `firstIndex` to `lastIndex`, that is not in the backup. */
 export interface Gap {
   readonly firstIndex: number;
   readonly lastIndex: number;
@@ -41,7 +42,7 @@ export interface SnapshotDigest {
   readonly sha256: string;
 }
 
-/** What was stored, and was then found missing by a leader. */
+/** Snapshots and entries that were stored, but that a leader later found missing. */
 export interface Losses {
   readonly snapshots: readonly string[];
   readonly entries: readonly Gap[];
@@ -52,7 +53,7 @@ export interface Head {
   readonly cluster: string;
   /** The last entry that was stored. A restore that finds fewer files knows that the tail is missing. */
   readonly end: Point;
-  /** The newest part of the log's lineage, up to `end`. */
+  /** The newest part of the Raft log's lineage, up to `end`. */
   readonly segments: readonly Segment[];
   readonly lastRequest: EntryDigest | null;
   /** Other directories that were proven to hold the same history. */
@@ -60,7 +61,7 @@ export interface Head {
   readonly clockSteps: readonly ClockStep[];
   /** Entries that the leader no longer had when the destination became writable again. */
   readonly skipped: readonly Gap[];
-  /** Oldest first. */
+  /** Ages of the tracked snapshots, oldest first. */
   readonly ages: readonly SnapshotAge[];
   /** Digests of the newest snapshots. */
   readonly digests?: readonly SnapshotDigest[];

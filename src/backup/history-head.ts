@@ -1,4 +1,4 @@
-/** The head of the history that a leader is writing: what it must say, and whether the stored file says it. */
+/** Maintains the head of the history that a leader is writing, and checks that the stored file still matches it. */
 import { readWhole, type BackupStore } from "./backup-store.js";
 import { endOf, gapsOf, headName, isWithin, parseFileName, type History } from "./catalog.js";
 import { encodeHead, type ClockStep, type Gap, type Losses, type Point, type SnapshotDigest } from "./head.js";
@@ -7,7 +7,7 @@ import type { TimedBatch } from "./log-file.js";
 import type { SnapshotAges } from "./retention.js";
 import { clockStepsIn, lastRequestIn } from "./tail.js";
 
-/** Bounds of the lists in a head, which is rewritten every few seconds. */
+/** Maximum lengths of the lists in a head, which is rewritten every few seconds. */
 const segmentsMax = 32;
 const clockStepsMax = 64;
 const skippedMax = 64;
@@ -78,7 +78,9 @@ export class HistoryHead {
     this.#options.ages.add(name);
   }
 
-  /** Records what the history should hold but does not, and returns the part of it that was not recorded before. */
+  /**
+   * Records the snapshots and entries that are missing from the history. Returns those that were not already recorded.
+   */
   recordLosses(): Losses {
     const { own, ages } = this.#options;
     const [history] = own;
@@ -106,7 +108,7 @@ export class HistoryHead {
     this.#clockSteps.unshift({ index: b.index, fromMs: Math.max(a.fromMs, b.fromMs), toMs: Math.min(a.toMs, b.toMs) });
   }
 
-  /** Forgets what concerns entries up to `index`, whose files have been deleted. */
+  /** Drops the records about entries up to `index`, whose files have been deleted. */
   forgetUpTo(index: number): void {
     this.#clockSteps = this.#clockSteps.filter((step) => step.index > index);
     this.#skipped = this.#skipped.filter(({ lastIndex }) => lastIndex > index);
@@ -143,7 +145,7 @@ export class HistoryHead {
     this.#stored = bytes;
   }
 
-  /** Keeps what `previous` recorded but failed to store. */
+  /** Carries over the state that `previous` recorded but may have failed to store. */
   inherit(previous: HistoryHead): void {
     if (previous.endIndex !== this.endIndex) return;
     this.#digests = previous.#digests;

@@ -1,11 +1,14 @@
 /**
- * Continuous backup: periodic snapshots and the Raft log between them, in a directory or an S3-compatible store. Any
- * revision and any time since the oldest retained snapshot can be restored.
+ * Continuous backup: periodic snapshots and the Raft log between them, stored in a directory or an S3-compatible store.
+ * Any revision or time since the oldest retained snapshot can be restored.
  *
- * Thread: a job of the leader (`jobs/backup.worker.ts`); etcdutl reads what it has stored.
- * Invariants: a file appears whole or not at all, and has been read back; a member changes only a history that it has
- * proven to be a prefix of its own log; Raft indexes order files, and monotonic clocks expire them; a restore produces
- * exactly the requested state or fails.
+ * Thread: a job thread on the leader (`jobs/backup.worker.ts`). etcdutl reads the stored files.
+ *
+ * Invariants:
+ * - A file appears atomically, and is verified by reading it back.
+ * - A member modifies only a history that it has proven to be a prefix of its own Raft log.
+ * - Files are ordered by Raft index and expired by monotonic clocks.
+ * - A restore produces exactly the requested state, or fails.
  *
  *   const store = openBackupStore("s3://bucket/prefix", { environment });
  *   const job = new BackupJob({ store, source, intervalMs, retentionMs, … });

@@ -72,7 +72,7 @@ test("hung calls leave this process's thread pool free, time out, and do not pre
   const pid = await startProcess(store);
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const hung: Promise<void>[] = [];
-  // As many as libuv's pool has threads.
+  // Block as many calls as libuv's pool has threads.
   for (const name of ["a", "b", "c", "d"]) {
     makeFifo(join(directory, name));
     hung.push(assert.rejects(readWhole(store, name), /did not respond within 60 s/));

@@ -26,7 +26,7 @@ interface PendingRequest {
 class StoreProcess {
   /** Resolves when the process has exited, or has failed to start. */
   readonly exited: Promise<void>;
-  /** Why the process accepts no more requests; null while it does. */
+  /** The reason why the process no longer accepts requests, or null while it does. */
   #failure: Error | null = null;
   readonly #child: ChildProcess;
   readonly #pending = new Map<number, PendingRequest>();

@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { BackupKeyError } from "./store-errors.js";
 
-/** Each key adds a key exchange to every file that is written. */
+/** Maximum number of keys. Each key adds a key exchange to every file that is written. */
 const keysMax = 16;
 
 export interface BackupKey {

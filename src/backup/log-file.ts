@@ -1,8 +1,9 @@
 /**
- * Entries as a backup keeps them, with the time at which they were committed. Batches follow each other, little-endian:
+ * Encodes Raft entries for a backup's log files, together with the time at which they were committed. A file is a
+ * sequence of batches, each in this little-endian layout:
  *
- *   u32 length of all that follows the checksum, u32 its CRC32C,
- *   f64 milliseconds since 1970, f64 index of the first entry, f64 term, u32 count,
+ *   u32 length of everything after the checksum, u32 CRC32C of those bytes,
+ *   f64 Unix time in milliseconds, f64 index of the first entry, f64 term, u32 count,
  *   u32 ends[count], u8 types[count], the entries' bytes
  */
 import { EntryBatch } from "../platform/base/index.js";
@@ -73,7 +74,10 @@ export function* readBatches(name: string, bytes: Uint8Array): Generator<TimedBa
   }
 }
 
-/** Returns the batches of a log file. Throws CorruptFileError unless they are exactly the entries that its name promises. */
+/**
+ * Returns the batches of a log file. Throws CorruptFileError unless they are exactly the entries that its name
+ * specifies.
+ */
 export function decodeLog({ name, firstIndex, index }: StoredLog, bytes: Uint8Array): TimedBatch[] {
   const batches = [...readBatches(name, bytes)];
   let next = firstIndex;

@@ -1,4 +1,4 @@
-/** A store in memory and a model of a cluster, on which the real backup job and restore run in simulated time. */
+/** An in-memory store and a model of a cluster, on which the real backup job and restore run in simulated time. */
 import { createHash } from "node:crypto";
 import { setImmediate as settle } from "node:timers/promises";
 import { EntryBatch, EntryType } from "../platform/base/index.js";
@@ -30,7 +30,10 @@ export type StoreCall = "list" | "read" | "write" | "remove";
 
 export class MemoryStore implements BackupStore {
   readonly files: Map<string, Uint8Array>;
-  /** Hooks around each call. What `before` throws prevents the call; what `after` throws is a lost response. */
+  /**
+   * Hooks around each call. An error thrown by `before` prevents the call. An error thrown by `after` simulates a lost
+   * response.
+   */
   before: (call: StoreCall, name: string) => void = () => {};
   after: (call: StoreCall, name: string) => void = () => {};
 
@@ -76,7 +79,7 @@ export class MemoryStore implements BackupStore {
   }
 }
 
-/** Time, and the source of unique IDs. */
+/** Simulated clocks, and a source of unique IDs. */
 export class ModelClock {
   monotonicMs = 0;
   wallMs = Date.UTC(2026, 11, 20, 12);
@@ -147,7 +150,7 @@ interface ModelEntry {
   readonly monotonicMs: number;
 }
 
-/** What one member has seen of the log. */
+/** One member's view of the Raft log. */
 interface ModelMember {
   lineage: Lineage;
   /** Index of the oldest entry in its buffer. */
@@ -260,7 +263,7 @@ export class ModelCluster implements BackupSource {
     return copy;
   }
 
-  /** Lets time pass, and polls once. A failure is recorded, as `BackupJob.run` would report it. */
+  /** Advances the clock and polls once. A failure is recorded, as `BackupJob.run` would report it. */
   async poll(milliseconds = 5000): Promise<void> {
     this.clock.advance(milliseconds);
     await this.job.poll().catch((error: Error) => this.failures.push(error.message));
@@ -320,7 +323,7 @@ class ModelBuilder implements StateBuilder {
 
 export interface Restored {
   readonly state: ModelState;
-  /** What the restore says that it restored. */
+  /** The state that the restore reports having restored. */
   readonly point: Point;
   readonly history: string;
   readonly unusable: readonly string[];

@@ -32,7 +32,7 @@ export async function runModel(seed: number): Promise<ModelCounts> {
   return run.counts;
 }
 
-/** What a run exercised. */
+/** Counts of what a run exercised. */
 interface ModelCounts {
   restored: number;
   rejected: number;
@@ -40,7 +40,10 @@ interface ModelCounts {
   conflicts: number;
 }
 
-/** Entries can also be missing because a leader stopped before it had recorded an outage. */
+/**
+ * Returns whether a report concerns files. Entries alone can also be missing because a leader stopped before it
+ * recorded an outage.
+ */
 const isAboutFiles = ({ details }: BackupFileProblem): boolean =>
   details.some((detail) => !detail.startsWith("entries"));
 
@@ -56,15 +59,15 @@ class ModelRun {
   readonly counts: ModelCounts = { restored: 0, rejected: 0, deleted: 0, conflicts: 0 };
   readonly #prng: SeededPrng;
   readonly #clock = new ModelClock();
-  /** The location, without faults. */
+  /** The backup location, accessed without injected faults. */
   readonly #disk = new MemoryStore();
   readonly #corrupt = new Set<string>();
-  /** By directory: the cluster that wrote there last, and the last index whose storage its head confirms. */
+  /** By directory: the cluster that last wrote to it, and the last index that its head confirms as stored. */
   readonly #writers = new Map<string, ModelCluster>();
   readonly #confirmed = new Map<string, number>();
   /** By job and index: how often an entry was stored in a log file. */
   readonly #uploads = new Map<object, Map<number, number>>();
-  /** Stretches of the wall clock, including its jumps, and the length of each cluster's log during them. */
+  /** Intervals of the wall clock, including its jumps, and the length of each cluster's log during each interval. */
   readonly #timeline: { fromMs: number; toMs: number; lengths: Map<ModelCluster, number> }[] = [];
   readonly #running: ModelCluster[] = [];
   readonly #copies: ModelCluster[] = [];
@@ -167,7 +170,7 @@ class ModelRun {
     else if (name.endsWith(".db") && this.#chance(50)) this.#replaceSnapshot(name);
     else if (kind === 2) this.#disk.flipByte(name, this.#prng.below(bytes.length - 1));
     else {
-      // A log file is cut at the end of a batch if possible, which no checksum notices.
+      // If possible, truncate a log file at a batch boundary, which no checksum detects.
       const firstBatchBytes = 8 + Buffer.from(bytes).readUInt32LE(0);
       this.#disk.files.set(name, bytes.subarray(0, firstBatchBytes < bytes.length ? firstBatchBytes : 10));
     }

@@ -5,7 +5,7 @@ import { EncryptedStore } from "./encrypted-store.js";
 import type { BackupStore, StoreOptions } from "./backup-store.js";
 import { S3Store } from "./s3-store.js";
 
-/** `place` is a directory or s3://bucket/prefix. Does no I/O. Throws BackupError. */
+/** `location` is a directory or s3://bucket/prefix. Does no I/O. Throws BackupError. */
 export function openBackupStore(location: string, options: StoreOptions): BackupStore {
   return new EncryptedStore(openPlainStore(location, options), options.keys ?? []);
 }

@@ -20,11 +20,14 @@ export interface Ownership {
   readonly clockSteps: readonly ClockStep[];
   /** Histories that the member must not touch. */
   readonly others: readonly History[];
-  /** The location belongs to another history: the member must not write to it at all. */
+  /** If true, the location belongs to another history, and the member must not write to it at all. */
   readonly isBlocked: boolean;
 }
 
-/** `unproven`: nothing contradicts the member's log, but its record does not reach back to the end of the backup. */
+/**
+ * `unproven` means that nothing contradicts the member's log, but the member's lineage does not reach back to the end
+ * of the backup.
+ */
 type Verdict = "own" | "foreign" | "unproven";
 
 const tailKey = (history: History): string =>
@@ -34,7 +37,7 @@ export class OwnershipCheck {
   readonly #store: BackupStore;
   readonly #member: MemberLog;
   readonly #cluster: string;
-  /** By history ID and end. It spares reading the same files at every check. */
+  /** Cache of tails, keyed by history ID and end, which avoids reading the same files at every check. */
   #tails = new Map<string, Tail>();
 
   constructor(store: BackupStore, member: MemberLog, cluster: string) {

@@ -4,7 +4,7 @@ import { directoriesOf, headName, historiesOf, isTailMissing, type History } fro
 import { decodeHead, type Head } from "./head.js";
 import { CorruptFileError } from "./store-errors.js";
 
-/** Returns the histories in a location. Throws what the store throws. */
+/** Returns the histories in a location. Errors of the store are propagated. */
 export async function readHistories(store: BackupStore): Promise<History[]> {
   const listed = await store.list();
   const heads = new Map<string, Head | null>();

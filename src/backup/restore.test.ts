@@ -1,4 +1,4 @@
-/** Restore and verification of a backup that the real job has written. */
+/** Tests of restoring and verifying a backup that the real job has written. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readHistories } from "./read-histories.js";

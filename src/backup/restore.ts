@@ -75,7 +75,7 @@ export async function restoreState(options: RestoreOptions): Promise<Point> {
   throw new BackupError(`cannot restore ${targetText(target)}: no usable snapshot leads to it: ${failure!.message}`);
 }
 
-/** Returns `point` if the database confirms the revision, which otherwise comes from the name of a file. */
+/** Returns `point` after checking its revision, which comes from a file name, against the restored database. */
 async function checkedPoint(builder: StateBuilder, point: Point): Promise<Point> {
   const revision = await builder.revision();
   if (revision === point.revision) return point;

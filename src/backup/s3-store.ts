@@ -29,7 +29,7 @@ export class S3Store implements BackupStore {
   readonly #connection: S3Connection;
   readonly #encryption: Pick<PutObjectRequest, "ServerSideEncryption" | "SSEKMSKeyId">;
 
-  /** `place` is s3://bucket/prefix. Does no I/O. */
+  /** `location` is s3://bucket/prefix. Does no I/O. */
   constructor(location: string, { environment, sse, sseKmsKeyId }: StoreOptions) {
     this.#settings = s3SettingsOf(location, environment);
     this.#connection = new S3Connection(this.#settings, environment);

@@ -57,7 +57,7 @@ async function proxyAgents(proxy: string, ca: Buffer): Promise<Agents> {
   const { HttpProxyAgent } = await import("http-proxy-agent");
   const { HttpsProxyAgent } = await import("https-proxy-agent");
   const httpsAgent = new HttpsProxyAgent(proxy, { keepAlive: true, ca });
-  // The constructor's options apply only to the connection with the proxy. These apply to the tunnelled one.
+  // The constructor's options apply only to the connection with the proxy. These apply to the tunneled connection.
   httpsAgent.options.ca = ca;
   return { httpAgent: new HttpProxyAgent(proxy, { keepAlive: true, ca }), httpsAgent };
 }

@@ -1,4 +1,7 @@
-/** Checks a stored snapshot while it is read: the SHA-256 at its end, and that it holds the state that its name promises. */
+/**
+ * Verifies a stored snapshot while it is read: its trailing SHA-256, and that it holds the state that its name
+ * specifies.
+ */
 import { createHash } from "node:crypto";
 import { BoltError, BoltFile } from "../storage/bolt/index.js";
 import type { StoredSnapshot } from "./catalog.js";
@@ -15,7 +18,10 @@ interface HistoryMetadata {
   readonly head: Pick<Head, "segments" | "digests"> | null;
 }
 
-/** Passes a snapshot's chunks through. Throws CorruptFileError after the last one if the file is corrupt or another. */
+/**
+ * Passes a snapshot's chunks through. Throws CorruptFileError after the last one if the file is corrupt or is not the
+ * expected snapshot.
+ */
 export async function* checkedChunks(
   { head }: HistoryMetadata,
   snapshot: StoredSnapshot,
@@ -67,7 +73,10 @@ function contentMismatch(ends: FileEnds, { index, revision }: StoredSnapshot, te
   }
 }
 
-/** Returns null if several hundred thousand leases lie between the last key and the end of the file. */
+/**
+ * Returns the database's revision, or null if the last key is not in the retained part of the file. That takes several
+ * hundred thousand leases after the last key.
+ */
 function retainedRevision(file: BoltFile): number | null {
   try {
     return revisionOf(file);

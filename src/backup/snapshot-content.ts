@@ -1,4 +1,4 @@
-/** Which state a snapshot's database holds, according to the database itself. Reads only a few pages; throws BoltError. */
+/** Reads the Raft position and the revision from a snapshot's database. Reads only a few pages. Throws BoltError. */
 import { BoltError, type BoltFile } from "../storage/bolt/index.js";
 import { Bucket, decodeUint64, metaKey, RevisionKeyReader } from "../storage/backend/index.js";
 import { valueOf, type SnapshotPosition } from "../storage/snap/index.js";

@@ -1,4 +1,4 @@
-/** Failures of a backup store that callers must distinguish from a corrupt file. */
+/** Error classes that let callers distinguish the failures of a backup store from each other. */
 import { BackupError } from "./backup-error.js";
 
 /**

@@ -1,4 +1,7 @@
-/** The end of a history's log. The head lags behind it after a crash or a lost response, or may be missing. */
+/**
+ * Reads the end of a history's Raft log from its files. The head can lag after a crash or a lost response, or be
+ * missing.
+ */
 import { readWhole, type BackupStore } from "./backup-store.js";
 import type { History, StoredLog, StoredSnapshot } from "./catalog.js";
 import type { ClockStep, Point } from "./head.js";
@@ -56,7 +59,9 @@ async function extendedTo(
   }
 }
 
-/** A corrupt file proves nothing either way. */
+/**
+ * Returns the batches of a log file, or none if it is corrupt. A corrupt file neither proves nor disproves ownership.
+ */
 async function intactBatches(store: BackupStore, log: StoredLog): Promise<TimedBatch[]> {
   try {
     return decodeLog(log, await readWhole(store, log.name));

@@ -7,7 +7,7 @@ export interface Survey {
   readonly histories: readonly History[];
   /** Files that existed at the previous survey or were written since, and that something else has removed. */
   readonly vanished: readonly string[];
-  /** false: files were removed here during the listing, which may therefore show gaps that never existed. */
+  /** False if this store removed files during the listing, which may therefore show gaps that never existed. */
   readonly isConsistent: boolean;
 }
 

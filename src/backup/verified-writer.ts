@@ -1,4 +1,4 @@
-/** Writes files to a store, throttled if asked, and verifies each by reading it back. */
+/** Writes files to a store, optionally throttled, and verifies each by reading it back. */
 import { crc32c } from "../platform/native/index.js";
 import { BackupError } from "./backup-error.js";
 import type { BackupStore } from "./backup-store.js";

@@ -8,7 +8,7 @@ import { checkSnapshot } from "./snapshot-check.js";
 interface Verification {
   /** The history without its unusable files. */
   readonly intact: History;
-  /** Files that are corrupt or missing. */
+  /** Descriptions of the files that are corrupt or missing. */
   readonly errors: readonly string[];
   /** Outages and losses that a leader has recorded and recovered from, and limits of the check. */
   readonly warnings: readonly string[];
@@ -18,7 +18,7 @@ interface Verification {
 const roundsMax = 5;
 
 export async function verifyHistory(store: BackupStore, first: History): Promise<Verification> {
-  /** By file name; null for an intact file. */
+  /** Error message by file name; null for an intact file. */
   const results = new Map<string, string | null>();
   let history = first;
   for (let round = 1; ; round++) {

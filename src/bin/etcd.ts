@@ -1,10 +1,12 @@
 /**
- * The `etcd` command: arguments, the start of one member, signals and exit codes.
+ * The `etcd` command: parses the arguments, starts one member, and handles signals and exit codes.
  *
- * Exit codes are etcd's: 0 help and version, 1 a configuration or start that fails, 2 a flag that cannot be read;
- * SIGTERM and SIGINT stop in order and then end the process by that same signal.
+ * Exit codes match etcd's: 0 for help and version, 1 for an invalid configuration or a failed start, 2 for a flag that
+ * cannot be parsed. On SIGTERM or SIGINT the member shuts down gracefully, and the process then terminates by the same
+ * signal.
  *
- * It never ends by `process.exit`, which ends the threads first: apply's may be loading lmdb, whose addon then aborts.
+ * Never call `process.exit` here. It terminates worker threads first, and the lmdb addon aborts if the apply thread is
+ * still loading it.
  */
 import { arch, platform } from "node:os";
 import { setFlagsFromString } from "node:v8";
@@ -48,14 +50,14 @@ import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../plat
 import { exitBySignal } from "./exit-by-signal.js";
 import { productVersion } from "./version.js";
 
-/** How long a stop may take, beside handing leadership over, before the process ends all the same. */
+/** Time limit for a graceful shutdown, excluding the leadership transfer. After it, the process exits anyway. */
 const stopMsMax = 1000;
-/** A large store has a large key index to write down. */
+/** Additional shutdown time per GiB of database, for writing the key index checkpoint. */
 const stopMsMaxPerGiB = 10_000;
-/** Between the removal of this member from its cluster and its stop, as in etcd. */
+/** Delay between this member's removal from the cluster and its shutdown, as in etcd. */
 const removedDelayMs = 1000;
 
-/** What a start that ended with an error could not do; the error says why. */
+/** The log message for each class of startup error. The error itself gives the details. */
 const startFailures = [
   [EdgeListenError, "failed to listen"],
   [PeerListenError, "failed to listen"],
@@ -67,7 +69,7 @@ const startFailures = [
 
 const goArch: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
-/** All of it before it returns, however slow its reader. */
+/** Writes all of `text` before returning, even if the reader is slow. */
 function print(to: "stdout" | "stderr", text: string): void {
   writeBounded(to === "stdout" ? 1 : 2, Buffer.from(text), -1);
 }
@@ -81,7 +83,7 @@ function printVersion(): void {
   );
 }
 
-/** Reads the command line; ends the process where there is nothing to start. */
+/** Parses the command line. Exits the process for --help, --version and invalid arguments. */
 function readCommandLine(): { config: Config; warnings: readonly ConfigWarning[] } {
   try {
     const loaded = loadConfig(process.argv.slice(2), process.env);
@@ -101,12 +103,12 @@ function readCommandLine(): { config: Config; warnings: readonly ConfigWarning[]
   }
 }
 
-/** Until the outputs that are asked for are known. */
+/** Returns a logger for use before the configured log outputs are known. */
 function stderrLogger(): RootLogger {
   return createLogger({ level: "info", format: "json", outputs: ["stderr"], write: writeBounded });
 }
 
-/** The configuration can be read but not used. */
+/** Logs that the configuration was parsed but is invalid, and exits. */
 function exitWithConfigError(error: Error): never {
   const logger = stderrLogger();
   logger.warn("failed to verify flags", { error: error.message });
@@ -140,7 +142,7 @@ function makeLogger(config: Config): RootLogger {
   }
 }
 
-/** A running member, and how it ends. */
+/** Starts a member and shuts it down. */
 class Member {
   readonly #logger: RootLogger;
   #server: EtcdServer | null = null;
@@ -189,7 +191,8 @@ class Member {
       stateChanged: () => api.stateChanged(),
       removed: () => void this.#handleRemoval(),
     });
-    // All threads that a member needs have started. Heaps are collected when they have grown by 0.6; see process.ts.
+    // All of the member's threads have started, so V8 flags may differ from the defaults again (see process.ts).
+    // Collect garbage when a heap has grown by 60%.
     setFlagsFromString("--heap-growing-percent=60");
     this.#server = server;
     server.logLevel = this.#logger.level;
@@ -202,7 +205,9 @@ class Member {
     this.#notifyReady();
   }
 
-  /** For systemd, where the unit has Type=notify. As in etcd, the server goes on when nobody takes it. */
+  /**
+   * Reports readiness to systemd, for units with Type=notify. As in etcd, a failure to notify does not stop the server.
+   */
   #notifyReady(): void {
     const socket = process.env["NOTIFY_SOCKET"];
     if (socket === undefined || socket === "") return;
@@ -214,7 +219,7 @@ class Member {
     }
   }
 
-  /** Of all threads, from now on. */
+  /** Changes the log level of all threads. */
   setLogLevel(level: LogLevel): void {
     this.#logger.level = level;
     this.#logger.warn("the log level has changed", { "log-level": level });
@@ -222,7 +227,7 @@ class Member {
     if (this.#server !== null) this.#server.logLevel = level;
   }
 
-  /** The member cannot go on. What was acknowledged is in the log; nothing more is written. */
+  /** Logs a fatal error and exits without writing anything else. All acknowledged writes are already in the WAL. */
   fail(message: string, fields: Readonly<Record<string, unknown>>): never {
     const { stack } = fields;
     this.#logger.fatal(message, typeof stack === "string" ? { ...fields, stack: sourceStack(stack) } : fields);
@@ -252,7 +257,10 @@ class Member {
     this.#logger.info("closed etcd server");
   }
 
-  /** The cluster goes on without this member, which stops once others have had time to hear of that from it. */
+  /**
+   * Called when this member is removed from the cluster. Shuts down after a delay, so that it can first tell its peers
+   * that the removal is committed.
+   */
   async #handleRemoval(): Promise<void> {
     if (this.#stopping) return;
     this.#stopping = true;

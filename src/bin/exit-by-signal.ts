@@ -1,6 +1,6 @@
 /**
- * Ends the process by a signal's own effect, so that its parent sees why. As PID 1 that has none, and an ordinary exit
- * would wait for a disk that hangs.
+ * Terminates the process by a signal's default action, so that its parent sees the cause. Signals have no default
+ * action for PID 1, so that case exits immediately instead: a normal exit could block on a hung disk.
  */
 import { exitNow } from "../platform/native/index.js";
 

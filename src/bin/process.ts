@@ -1,17 +1,18 @@
 /**
- * Makes the process what those who look after an etcd expect: its name and command line, and its way with signals.
+ * Makes the process look and behave like etcd to operators: its name, its command line and its signal handling.
  *
- * `dist/bin/etcd` loads this before all else: until then Node's own ways hold, by which SIGUSR2 ends the process. The
- * launcher (scripts/etcd.sh) does what must be done before Node starts: it takes variables away that Node would obey,
- * bars the debugger's port, and says in NOHUP whether SIGHUP was ignored, which Node forgets.
+ * `dist/bin/etcd` loads this module first. Until then Node's defaults apply, under which SIGUSR2 terminates the
+ * process. The launcher (scripts/etcd.sh) does what must happen before Node starts: it unsets environment variables
+ * that would affect Node, blocks the debugger port, and sets NOHUP if SIGHUP was ignored, because Node resets ignored
+ * signals.
  */
 import { closeSync, createWriteStream, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";
 import { prestartThread } from "../platform/base/index.js";
 
 /**
- * Without effect on a Go program that does not ask for them. Node would end, or open its debugger's port. A member's log
- * level follows the first two (src/bin/etcd.ts).
+ * Signals that a Go program ignores by default, but on which Node would exit or open its debugger port. A member uses
+ * the first two to change its log level (src/bin/etcd.ts).
  */
 const ignoredSignals = ["SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGXCPU", "SIGIO", "SIGPWR"] as const;
 
@@ -21,13 +22,16 @@ function ignoreSignals(): void {
   if (process.env["NOHUP"] !== undefined) process.on("SIGHUP", noop);
 }
 
-/** Shows the command line as it was typed, without Node and its flags: for `pidof`, and who reads etcd's flags there. */
+/**
+ * Rewrites the process's command line to what the user typed, without Node and its flags, for `pidof` and for tools
+ * that read etcd's flags from it.
+ */
 function rewriteCommandLine(): void {
   const line = readFileSync("/proc/self/cmdline");
   let userArgsStart = 0;
   for (let skipped = 0; skipped <= process.execArgv.length; skipped++)
     userArgsStart = line.indexOf(0, userArgsStart) + 1;
-  // Field 48 of proc(5), counted from behind the name, which may hold spaces.
+  // arg_start is field 48 in proc(5). Fields are counted from after the process name, which may contain spaces.
   const argStart = Number(
     readFileSync("/proc/self/stat", "latin1")
       .replace(/^.*\) /s, "")
@@ -45,8 +49,9 @@ function rewriteCommandLine(): void {
 }
 
 /**
- * V8's settings are the defaults again. The heap of this thread keeps what the launcher has set for it; but Node compiles
- * its own modules anew for each thread unless all settings are the defaults, which was a fifth of a start. The one that matters later is set again by src/bin/etcd.ts.
+ * Resets V8's flags to their defaults. This thread's heap keeps the settings from the launcher. With non-default flags,
+ * Node recompiles its built-in modules for each thread, which costs a fifth of the startup time. src/bin/etcd.ts later
+ * sets --heap-growing-percent again.
  */
 function resetV8(): void {
   const defaults = ["--max-semi-space-size=0", "--initial-old-space-size=0", "--short-builtin-calls"];
@@ -54,8 +59,9 @@ function resetV8(): void {
 }
 
 /**
- * Node's own streams, which it opens for each thread's output, make a pipe non-blocking for all processes that share it:
- * the script that started this one would lose what it prints. These carry only what Node or a library has to say.
+ * Replaces Node's stdout and stderr streams, which Node opens to forward each thread's output. Node's streams make a
+ * pipe non-blocking for every process that shares it, so a script that started this process could lose its own output.
+ * The replacements carry only output from Node or from libraries.
  */
 function keepStdioBlocking(): void {
   for (const [name, fd] of [
@@ -67,19 +73,19 @@ function keepStdioBlocking(): void {
   }
 }
 
-/** What asks for a text or another command, and not for a member. */
+/** Matches arguments that request help, the version or a subcommand instead of starting a member. */
 const nonServerArgument = /^(--?(h|help|version)|gateway|grpc-proxy)$/;
 
 resetV8();
 keepStdioBlocking();
 ignoreSignals();
 try {
-  // For `pgrep -x` and `ps -C`. Threads that the main thread makes later have this name, too, until they take their own.
+  // Set the process name, for `pgrep -x` and `ps -C`. Threads created later inherit it until they set their own.
   writeFileSync("/proc/self/comm", "etcd");
   rewriteCommandLine();
 } catch {
-  // Not Linux, or /proc is closed to the process: it goes by Node's name.
+  // This is not Linux, or /proc is inaccessible. The process keeps Node's name.
 }
-// The longest part of a start that can be done beside the rest.
+// Start loading the apply thread now. It is the longest part of startup that can run concurrently with the rest.
 if (!process.argv.slice(2).some((argument) => nonServerArgument.test(argument)))
   prestartThread("apply/apply.worker.js", "apply");

@@ -1,4 +1,4 @@
-/** `etcd gateway` and `etcd grpc-proxy`: dist/bin/etcd loads this for them, and nothing of the server. */
+/** Entry point of `etcd gateway` and `etcd grpc-proxy`. dist/bin/etcd loads this module instead of the server. */
 import { AsyncResource } from "node:async_hooks";
 import { createLogger, type RootLogger } from "../platform/base/index.js";
 import { exactArguments, execute } from "../tools/cli/index.js";
@@ -7,12 +7,12 @@ import { proxies } from "../tools/proxy/index.js";
 import { exitBySignal } from "./exit-by-signal.js";
 
 /**
- * Node's HTTP/2 client binds a function for each request, for tools that follow asynchronous calls. Node 20 does that by
- * defining a deprecated property, which takes half of a request's time, and there is no such tool here.
+ * Disables async context binding, which Node's HTTP/2 client performs for each request and which nothing here uses. In
+ * Node 20 it defines a deprecated property, which takes half of a request's time.
  */
 AsyncResource.prototype.bind = (bound) => bound;
 
-/** As in etcd, the proxy goes on when nobody takes the word. */
+/** Reports readiness to systemd. As in etcd, a failure to notify does not stop the proxy. */
 function ready(logger: RootLogger): void {
   logger.info("notifying init daemon");
   const socket = process.env["NOTIFY_SOCKET"];

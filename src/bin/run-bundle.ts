@@ -1,9 +1,10 @@
 /**
- * Runs a bundle with the code that V8 has made of it once and for all: compiling was a third of a start.
+ * Runs a bundle with a V8 code cache that was generated ahead of time. Without it, compilation takes a third of the
+ * startup time.
  *
- * Below dist/bundle/, `etcd.js` is a line that calls `runBundle`. The program is in `etcd.code.js`, as a function, and
- * its compiled functions are in a file beside it. V8 takes them if it has the flags under which they were compiled; else
- * it compiles what it comes across, as it does with any program.
+ * In dist/bundle/, `etcd.js` is a single line that calls `runBundle`. The program is in `etcd.code.js`, wrapped in a
+ * function, and its code cache is in a file next to it. V8 accepts the cache if it runs with the flags that the cache
+ * was built with. Otherwise it compiles lazily, as usual.
  */
 import { readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +13,10 @@ import { Script } from "node:vm";
 
 type Bundle = (exports: unknown, require: NodeJS.Require, module: NodeJS.Module, url: string) => void;
 
-/** For this Node.js alone: releases with one version of V8 differ in it, which V8 does not notice, and crashes. */
+/**
+ * Returns the cache file for this exact Node.js release. Releases with the same V8 version can still be incompatible,
+ * and V8 then crashes instead of rejecting the cache.
+ */
 const cacheOf = (file: string): string => `${file}.${process.version}-${process.arch}.cache`;
 
 function readCache(file: string): Buffer | undefined {
@@ -23,30 +27,31 @@ function readCache(file: string): Buffer | undefined {
   }
 }
 
-/** Bundles are ASCII. */
+/** Compiles a bundle. Bundles are ASCII, so they can be read as Latin-1. */
 function compile(file: string, cachedData?: Buffer): Script {
   return new Script(readFileSync(file, "latin1"), { filename: file, ...(cachedData && { cachedData }) });
 }
 
-/** Runs `x.code.js` as the module `x.js`, which gives what it has. */
+/** Runs `x.code.js` as the module `x.js`, which passes in its own `module` and `require`. */
 export function runBundle(module: NodeJS.Module, require: NodeJS.Require): void {
   const file = module.filename.replace(/js$/, "code.js");
   const run = compile(file, readCache(file)).runInThisContext() as Bundle;
   run(module.exports, require, module, pathToFileURL(file).href);
 }
 
-/** Compiles all functions of the bundles in `folder`: scripts/setup.mjs has a process of its own do it. */
+/** Writes code caches with all functions of the bundles in `dir`. scripts/setup.mjs runs this in a separate process. */
 export function compileBundles(dir: string): void {
-  // Loaded here: it brings Node's streams, which most commands do without.
+  // Loaded lazily, because it pulls in Node's streams, which most commands do not need.
   const { setFlagsFromString } = process.getBuiltinModule("node:v8");
   for (const name of readdirSync(dir, { recursive: true, encoding: "utf8" })) {
     if (!name.endsWith(".code.js")) continue;
     const file = join(dir, name);
     setFlagsFromString("--no-lazy");
     const script = compile(file);
-    // The cache names the flags under which it is written. They must be those of a start, which are V8's own.
+    // The cache records the V8 flags in effect when it is written. They must match those at startup, which are the
+    // defaults.
     setFlagsFromString("--lazy");
-    // Flushed, since V8 runs whatever a power failure leaves of it.
+    // Flush before renaming, because V8 would execute a cache that a power failure has left corrupt.
     writeFileSync(`${cacheOf(file)}.new`, script.createCachedData(), { flush: true });
     renameSync(`${cacheOf(file)}.new`, cacheOf(file));
   }

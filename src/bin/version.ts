@@ -1,4 +1,4 @@
-/** This product's own name, version and revision, from the package it runs from. */
+/** Reads the name, version and Git revision of etcd-ts from the package that it runs from. */
 import { readFileSync } from "node:fs";
 import { packageRoot } from "../platform/base/index.js";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import { join } from "node:path";
 interface ProductVersion {
   readonly name: string;
   readonly version: string;
-  /** The commit that was built; "unknown" where the build had no git. */
+  /** The commit that was built, or "unknown" if Git was not available to the build. */
   readonly revision: string;
 }
 
@@ -22,7 +22,7 @@ function readVersion(): ProductVersion {
   return { name, version, revision: revisionOf(root) };
 }
 
-/** Written by the build beside the compiled files. */
+/** Reads the revision file that the build writes next to the compiled files. */
 function revisionOf(root: string): string {
   try {
     return readFileSync(join(root, "dist", "revision"), "utf8").trim();

@@ -1,21 +1,23 @@
 /**
- * The call of a command that makes no other. Native code does it: Node's HTTP/2 takes longer to load than such a command
- * takes for all else.
+ * Makes a unary call synchronously in native code, for commands that make only one call. Loading Node's HTTP/2 module
+ * would take longer than the rest of such a command.
  */
 import type { OutgoingHttpHeaders } from "node:http2";
 import { clientCall } from "../platform/native/index.js";
 import { messageLength, onlyMessage, tooLong } from "./grpc-frames.js";
 
 interface Limits {
-  /** For the answer; null: for as long as it takes. */
+  /** Time to wait for the response, or null to wait indefinitely. */
   readonly waitMs: number | null;
   readonly responseBytesMax: number;
 }
 
-/** How long the server's host may keep silent before the other endpoints are tried as well, by other means. */
+/**
+ * Connection timeout. After it, the caller falls back to Node's HTTP/2 client, which also tries the other endpoints.
+ */
 const connectMs = 200;
 
-/** Null: there is no connection, and nothing was sent. Throws EtcdError. */
+/** Returns the response message, or null if connecting failed and nothing was sent. Throws EtcdError. */
 export function callBlocking(
   address: string,
   headers: OutgoingHttpHeaders,

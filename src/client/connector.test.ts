@@ -16,7 +16,7 @@ test("skips an endpoint that accepts connections but stays silent, and closes it
   const silent = createServer();
   const accepted = once(silent, "connection") as Promise<[Socket]>;
   const closing = createServer((socket) => socket.destroy());
-  // An HTTP/2 server is one of node:net.
+  // An HTTP/2 server is a node:net server.
   const serving = createHttp2Server() as unknown as Server;
   const endpoints = [await listening(t, silent), await listening(t, closing), await listening(t, serving)];
   const { endpoint, session } = await new Connector(endpoints, undefined).connect();

@@ -1,4 +1,6 @@
-/** Finds the endpoint that answers: all are tried, one soon after the other, again and again. */
+/**
+ * Connects to the first endpoint that responds. Attempts are staggered across all endpoints and retried with backoff.
+ */
 import type { ClientHttp2Session, ClientSessionOptions } from "node:http2";
 import type { TlsDialer } from "./tls-dialer.js";
 import type { TlsOptions } from "./tls-options.js";
@@ -9,14 +11,14 @@ export interface Connected {
   readonly session: ClientHttp2Session;
 }
 
-/** How long an endpoint may keep silent before the next one is tried beside it. */
+/** Time to wait for an endpoint before the next one is tried concurrently. */
 const headStartMs = 200;
 const pauseMsMin = 50;
 const pauseMsMax = 1000;
 const windowBytes = 1 << 24;
 
 export class Connector {
-  /** Where the next connection may lead. */
+  /** The candidate endpoints for the next connection. */
   endpoints: readonly string[];
   readonly #tls: TlsOptions | undefined;
   #tlsDialer: TlsDialer | undefined;
@@ -29,17 +31,17 @@ export class Connector {
     this.#tls = tls;
   }
 
-  /** Why there is no connection yet. */
+  /** The error message of the last failed connection attempt. */
   get lastError(): string {
     return this.#lastError;
   }
 
-  /** The endpoint that the next connection is tried with first. */
+  /** The endpoint that the next connection tries first. */
   get next(): string {
     return this.endpoints[this.#first]!;
   }
 
-  /** The next connection begins with the endpoint after this one. */
+  /** Makes the next connection start with the endpoint after this one. */
   avoid(endpoint: string): void {
     this.#first = (this.endpoints.indexOf(endpoint) + 1) % this.endpoints.length;
   }
@@ -48,7 +50,7 @@ export class Connector {
     this.#isClosed = true;
   }
 
-  /** Waits for as long as it takes, or until it is closed. */
+  /** Retries until an endpoint responds. Throws if the connector is closed first. */
   async connect(): Promise<Connected> {
     for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(pauseMsMax, pauseMs * 2)) {
       const connected = await this.#attempt();
@@ -84,7 +86,8 @@ export class Connector {
         const session = this.#open(endpoint);
         sessions.push(session);
         if (sessions.length < order.length) timer = setTimeout(startNext, headStartMs);
-        // Its first word: a system takes connections for a process that hangs, a balancer for one that is gone.
+        // Wait for the server's SETTINGS frame. A TCP connection alone proves nothing: the kernel accepts connections
+        // for a hung process, and a load balancer accepts them for a dead one.
         session.once("remoteSettings", () => {
           isDone = true;
           clearTimeout(timer);
@@ -110,16 +113,19 @@ export class Connector {
     const options: ClientSessionOptions = { settings: { enablePush: false, initialWindowSize: windowBytes } };
     if (url.startsWith("https:")) options.createConnection = () => this.#tlsDialer!.connect(url, path);
     else if (path !== undefined) options.createConnection = () => process.getBuiltinModule("node:net").connect(path);
-    // Loaded here, as it takes longer than many commands do.
+    // Loaded lazily, because loading it takes longer than many commands take to run.
     const session = process.getBuiltinModule("node:http2").connect(url, options);
-    // Each call hears of it by itself.
+    // Each call receives the error through its own stream.
     session.on("error", () => {});
     session.setMaxListeners(0);
     return session;
   }
 }
 
-/** https:// asks for TLS and http:// refuses it; without a scheme it is used if there is anything to use it with. */
+/**
+ * Resolves an endpoint to a URL and an optional Unix socket path. https:// uses TLS and http:// does not. An endpoint
+ * without a scheme uses TLS if TLS options are configured.
+ */
 function addressOf(endpoint: string, hasTls: boolean): { url: string; path?: string } {
   const unix = /^(unixs?):(?:\/\/)?(.*)$/.exec(endpoint);
   if (unix !== null) return { url: `${unix[1] === "unixs" || hasTls ? "https" : "http"}://localhost`, path: unix[2]! };
@@ -127,13 +133,13 @@ function addressOf(endpoint: string, hasTls: boolean): { url: string; path?: str
   return { url: `${hasTls ? "https" : "http"}://${endpoint}` };
 }
 
-/** Its "host:port" if neither TLS nor a name server stands before it, else null. */
+/** Returns the endpoint's "host:port" if connecting needs neither TLS nor DNS, or null otherwise. */
 export function plainAddress(endpoint: string, hasTls: boolean): string | null {
   const { url } = addressOf(endpoint, hasTls);
   return /^http:\/\/((?:localhost|[\d.]+|\[[\da-f:]+\]):\d+)\/?$/i.exec(url)?.[1] ?? null;
 }
 
-/** A connection's failure in Go's words, as operators search for them. */
+/** Formats a connection error in Go's wording, which is what operators search for. */
 function dialText(error: Error): string {
   const { code, syscall, address, port } = error as NodeJS.ErrnoException & { address?: string; port?: number };
   if (error.message.startsWith("tls: ")) return `authentication handshake failed: ${error.message}`;

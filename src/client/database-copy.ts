@@ -1,4 +1,4 @@
-/** Maintenance.Snapshot: the database of a running member, of ours or of etcd's, into a file. */
+/** Downloads the database of a running etcd-ts or etcd member to a file, using Maintenance.Snapshot. */
 import { createHash } from "node:crypto";
 import { open } from "node:fs/promises";
 import { decodeSnapshotResponse, encodeSnapshotRequest } from "../proto/index.js";
@@ -7,14 +7,14 @@ import type { GrpcClient } from "./grpc-client.js";
 const digestBytes = 32;
 
 /**
- * Writes and flushes `path`, which must not be there. Throws when what came is not what was sent; then the file is left
- * as far as it got.
+ * Writes and flushes `path`, which must not exist yet. Throws if the download does not match its digest, and then
+ * leaves the partial file in place.
  */
 export async function copyDatabase(client: GrpcClient, path: string): Promise<void> {
   const hash = createHash("sha256");
   const file = await open(path, "wx", 0o600);
   try {
-    // The digest comes at the end, in whatever pieces.
+    // The digest is the last 32 bytes of the stream and may span messages, so hold those bytes back.
     let held = Buffer.alloc(0);
     const request = encodeSnapshotRequest({});
     for await (const message of client.stream("/etcdserverpb.Maintenance/Snapshot", request)) {

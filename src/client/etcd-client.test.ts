@@ -6,7 +6,7 @@ import { test, type TestContext } from "node:test";
 import { EtcdClient } from "./etcd-client.js";
 import { framed } from "./grpc-frames.js";
 
-/** Only ends what hangs. */
+/** A generous timeout that only stops hung tests. */
 const hangTimeout = { timeout: 600_000 };
 
 async function listening(t: TestContext, server: Server): Promise<string> {
@@ -28,12 +28,12 @@ test("drops the connection to a silently dead server after a call is canceled", 
   const client = new EtcdClient({ endpoints: [endpoint], keepAlive: { everyMs: 0, timeoutMs: 10 } });
   t.after(() => client.close());
   await client.open("/Watch");
-  // It takes no second connection.
+  // The dead server accepts no further connections.
   gone.close();
   client.endpoints = [endpoint, await listening(t, serving as unknown as Server)];
   const aborter = new AbortController();
   const canceledCall = client.call("/Put", Buffer.alloc(0), { signal: aborter.signal });
-  // By then it has been sent.
+  // Abort only after the request has been sent.
   setImmediate(() => aborter.abort());
   await assert.rejects(canceledCall, /context canceled/);
   const response = await client.call("/Range", Buffer.alloc(0), { isRepeatable: true });

@@ -1,6 +1,6 @@
 /**
- * A client of a cluster, with the habits of etcd's clientv3: a call waits for a connection until its deadline, goes to
- * another endpoint when one has gone, and is only repeated when it cannot have been done already.
+ * A cluster client that behaves like etcd's clientv3. A call waits for a connection until its deadline, and fails over
+ * to another endpoint when one is lost. It is retried only if it is repeatable or cannot have been executed yet.
  */
 import type { ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { ErrAuthNotEnabled, ErrAuthOldRevision, ErrInvalidAuthToken, ErrUserEmpty } from "../proto/errors/index.js";
@@ -20,7 +20,7 @@ export interface EtcdClientOptions {
   readonly keepAlive?: KeepAliveOptions | undefined;
   readonly requestBytesMax?: number | undefined;
   readonly responseBytesMax?: number | undefined;
-  /** Hears of each attempt that failed, whether or not another follows. */
+  /** Called for each failed attempt, whether or not it is retried. */
   readonly onFailure?: ((failure: Failure) => void) | undefined;
 }
 
@@ -32,18 +32,21 @@ export interface Failure {
 }
 
 interface WaitOptions {
-  /** In `performance.now()`'s milliseconds. */
+  /** Deadline, as a `performance.now()` timestamp. */
   readonly deadline?: number | undefined;
-  /** Gives the call up. */
+  /** Cancels the call. */
   readonly signal?: AbortSignal | undefined;
 }
 
 interface CallOptions extends WaitOptions {
-  /** It does no harm to ask again after a connection broke. */
+  /** Whether the call is safe to retry after a connection failure. */
   readonly isRepeatable?: boolean;
-  /** Whose call this is, if not this client's own user's. */
+  /** Auth token to use instead of that of this client's own user. */
   readonly token?: string | undefined;
-  /** Nothing else happens meanwhile: the call may hold the thread, and then takes half the time (lone-call.ts). */
+  /**
+   * Set if the process has nothing else to do during the call. The call may then block the thread, which halves its
+   * latency (see blocking-call.ts).
+   */
   readonly mayBlock?: boolean;
 }
 
@@ -58,15 +61,15 @@ const responseBytesMax = 2 ** 31 - 1;
 /** As in grpc-go. */
 const keepAliveDefault: KeepAliveOptions = { everyMs: 0, timeoutMs: 20_000 };
 const apiVersion = "3.7";
-/** gRPC's timeouts have eight digits, and Node's timers reach no further than 24 days: nobody waits for longer. */
+/** Maximum timeout. gRPC timeouts have at most eight digits, and Node's timers are limited to 24 days. */
 const waitMsMax = 99_999_999;
 
-/** Whole milliseconds; a timeout of 0 would be none. */
+/** Returns the whole milliseconds until `deadline`, but at least 1, because 0 would mean no timeout. */
 function msUntil(deadline: number): number {
   return Math.min(Math.max(1, Math.ceil(deadline - performance.now())), waitMsMax);
 }
 
-/** The time is up, whatever was waited for. */
+/** The call's deadline expired, while waiting either for a connection or for the response. */
 class DeadlineError extends EtcdError {
   constructor(cause: string) {
     const reason = `latest balancer error: connection error: desc = "transport: Error while dialing: ${cause}"`;
@@ -74,7 +77,10 @@ class DeadlineError extends EtcdError {
   }
 }
 
-/** A server counts the time, too, and may be the first to say that it is up. */
+/**
+ * Converts a DeadlineExceeded from the server to a `DeadlineError`. The server tracks the deadline too, and may report
+ * its expiry first.
+ */
 function withOwnDeadline(error: EtcdError, { deadline = Infinity }: WaitOptions): EtcdError {
   const isFromServer = error.code === GrpcCode.DeadlineExceeded && !(error instanceof DeadlineError);
   return isFromServer && deadline !== Infinity ? new DeadlineError("") : error;
@@ -82,7 +88,10 @@ function withOwnDeadline(error: EtcdError, { deadline = Infinity }: WaitOptions)
 
 const canceled = (): EtcdError => errorOf(GrpcCode.Canceled, "context canceled");
 
-/** As clientv3's errors print themselves: what etcd has said stands alone, the rest with gRPC's code. */
+/**
+ * Formats an error as clientv3 does: etcd's own errors by their message alone, and other gRPC errors with their status
+ * code.
+ */
 export function clientText(error: unknown): string {
   if (error instanceof DeadlineError) return "context deadline exceeded";
   if (!(error instanceof EtcdError)) return error instanceof Error ? error.message : String(error);
@@ -94,7 +103,7 @@ export function isStaleToken(error: unknown): boolean {
   return error instanceof ErrInvalidAuthToken || error instanceof ErrAuthOldRevision;
 }
 
-/** With gRPC's code, whoever has said it. */
+/** Formats an error with its gRPC status code, regardless of its origin. */
 export function rpcText(error: EtcdError): string {
   return `rpc error: code = ${grpcCodeNames[error.code]} desc = ${error.message}`;
 }
@@ -103,7 +112,7 @@ function isEtcdServerError(error: EtcdError): boolean {
   return error.name !== "EtcdError" && error.message.startsWith("etcdserver: ");
 }
 
-/** A call in both directions, or one whose answers do not end soon. */
+/** A bidirectional or long-lived server-streaming call. */
 export class GrpcStream {
   readonly #call: ClientHttp2Stream;
   readonly #endpoint: string;
@@ -128,7 +137,7 @@ export class GrpcStream {
     if (!this.#call.destroyed && !this.#call.writableEnded) this.#call.write(framed(message));
   }
 
-  /** No more messages follow. */
+  /** Half-closes the stream: no more messages will be sent. */
   end(): void {
     this.#call.end();
   }
@@ -137,7 +146,7 @@ export class GrpcStream {
     this.#call.close(8);
   }
 
-  /** The messages of the answer. Throws EtcdError when it ends with one. */
+  /** Yields the response messages. Throws EtcdError if the stream ends with an error. */
   async *messages(): AsyncGenerator<Uint8Array, void, undefined> {
     try {
       yield* messagesOf(this.#call, this.#responseBytesMax);
@@ -166,7 +175,7 @@ interface Waiter {
 export class EtcdClient {
   readonly #options: EtcdClientOptions;
   readonly #connector: Connector;
-  /** Who waits for a connection. */
+  /** Calls that are waiting for a connection. */
   readonly #waiting = new Set<Waiter>();
   #isConnecting = false;
   #current: Connection | null = null;
@@ -182,12 +191,12 @@ export class EtcdClient {
     return this.#connector.endpoints;
   }
 
-  /** For the connections to come; the present one stays. */
+  /** Sets the endpoints for future connections. The current connection stays open. */
   set endpoints(endpoints: readonly string[]) {
     this.#connector.endpoints = endpoints;
   }
 
-  /** Gets the user's token. Throws EtcdError. */
+  /** Obtains an auth token for the configured user. Throws EtcdError. */
   async authenticate(deadline: number, options: CallOptions = {}): Promise<void> {
     const { user } = this.#options;
     if (user === undefined || user.name === "" || user.password === "") return;
@@ -201,7 +210,7 @@ export class EtcdClient {
     }
   }
 
-  /** One message for one message. Throws EtcdError. */
+  /** Makes a unary call. Throws EtcdError. */
   async call(method: string, request: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
     const bytesMax = this.#options.requestBytesMax ?? requestBytesMax;
     if (request.length > bytesMax) {
@@ -249,7 +258,7 @@ export class EtcdClient {
     return new GrpcStream(call, connected.endpoint, this.#options.responseBytesMax ?? responseBytesMax);
   }
 
-  /** The next call goes to another endpoint than this, if there is one; by default than the present one. */
+  /** Makes the next call use an endpoint other than `endpoint`, if there is one. Defaults to the current endpoint. */
   failOver(endpoint = this.#current?.endpoint): void {
     if (endpoint !== undefined) this.#drop(endpoint);
   }
@@ -356,7 +365,9 @@ export class EtcdClient {
     }
   }
 
-  /** Null: it cannot be asked that way, or nobody is there. */
+  /**
+   * Makes the call synchronously in native code. Returns null if the endpoint needs TLS or DNS, or if connecting fails.
+   */
   async #sendBlocking(
     endpoint: string,
     method: string,

@@ -1,11 +1,11 @@
-/** What an endpoint answers to HTTP, such as its /metrics. */
+/** Fetches text from an endpoint over HTTP, for example its /metrics. */
 import type { IncomingMessage } from "node:http";
 import type { TlsOptions } from "./tls-options.js";
 import { loadTlsDialer } from "./load-tls-dialer.js";
 
 const idleTimeoutMs = 5000;
 
-/** Throws when there is no answer. */
+/** Returns the response body. Throws if the request fails or times out. */
 export async function fetchText(url: string, tls: TlsOptions | undefined): Promise<string> {
   const { get } = await import("node:http");
   const dialer = url.startsWith("https:") ? await loadTlsDialer(tls, "http/1.1") : null;

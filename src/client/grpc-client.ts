@@ -1,4 +1,4 @@
-/** gRPC calls to one endpoint, on one HTTP/2 connection that is made with the first of them. */
+/** Makes gRPC calls to one endpoint over a single HTTP/2 connection, which the first call opens. */
 import { connect, type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from "node:http2";
 import { errorOf, GrpcCode } from "../proto/errors/index.js";
 import { framed, messagesOf, statusText } from "./grpc-frames.js";
@@ -13,7 +13,7 @@ interface RequestOptions {
 
 function gzipFramed(message: Uint8Array): Buffer {
   const frame = framed(process.getBuiltinModule("node:zlib").gzipSync(message));
-  // The Compressed-Flag.
+  // Set gRPC's Compressed-Flag.
   frame[0] = 1;
   return frame;
 }
@@ -25,14 +25,17 @@ export class GrpcClient {
   #tlsDialer: TlsDialer | undefined;
   #session: ClientHttp2Session | null = null;
 
-  /** `endpoint`: an http or https URL, or host:port. `timeoutMs`: how long an answer may be silent. `tls` is for https. */
+  /**
+   * `endpoint` is an http or https URL, or host:port. `timeoutMs` is the maximum time that a call may be idle. `tls`
+   * applies only to https.
+   */
   constructor(endpoint: string, timeoutMs: number, tls: TlsOptions = {}) {
     this.#tls = tls;
     this.#endpoint = endpoint.includes("://") ? endpoint : `http://${endpoint}`;
     this.#timeoutMs = timeoutMs;
   }
 
-  /** The one message that answers the call. Throws EtcdError. */
+  /** Makes a unary call and returns its response message. Throws EtcdError. */
   async unary(path: string, request: Uint8Array, options: RequestOptions = {}): Promise<Uint8Array> {
     let response: Uint8Array | undefined;
     for await (const message of this.stream(path, request, options)) response ??= message;
@@ -40,7 +43,7 @@ export class GrpcClient {
     return response;
   }
 
-  /** The messages that answer the call. Throws EtcdError, at the end or in the midst of them. */
+  /** Yields the response messages of a call. Throws EtcdError, possibly after some messages have been yielded. */
   async *stream(
     path: string,
     request: Uint8Array,
@@ -74,7 +77,7 @@ export class GrpcClient {
     if (this.#session === null || this.#session.destroyed || this.#session.closed) {
       const dialer = this.#tlsDialer;
       this.#session = connect(this.#endpoint, dialer && { createConnection: () => dialer.connect(this.#endpoint) });
-      // Each call hears of it by itself.
+      // Each call receives the error through its own stream.
       this.#session.on("error", () => {});
     }
     return this.#session.request({

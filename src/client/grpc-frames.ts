@@ -1,8 +1,8 @@
-/** gRPC's messages within an HTTP/2 stream: each with its length before it. */
+/** Encodes and decodes gRPC's length-prefixed messages within an HTTP/2 stream. */
 import { errorOf, GrpcCode, type EtcdError } from "../proto/errors/index.js";
 
 const prefixBytes = 5;
-/** Longer than any message of etcd's. */
+/** Default size limit, larger than any message that etcd sends. */
 const messageBytesMax = 512 << 20;
 
 export function framed(message: Uint8Array): Buffer {
@@ -12,7 +12,7 @@ export function framed(message: Uint8Array): Buffer {
   return bytes;
 }
 
-/** Of the message that begins these pieces; 0 while its prefix is not whole. */
+/** Returns the length of the first message in `chunks`, or 0 if its length prefix is still incomplete. */
 export function messageLength(chunks: readonly Buffer[]): number {
   const [first = Buffer.alloc(0)] = chunks;
   if (first.length >= prefixBytes) return first.readUInt32BE(1);
@@ -61,7 +61,10 @@ export const tooLong = (bytes: number, bytesMax: number): EtcdError =>
 
 type Header = string | string[] | undefined;
 
-/** The one message of an answer that has ended, by its status, if one came, and all its bytes. Throws EtcdError. */
+/**
+ * Returns the single message of a completed unary response, given its grpc-status and grpc-message (if received) and
+ * its whole body. Throws EtcdError.
+ */
 export function onlyMessage(status: Header, text: Header, body: Buffer): Uint8Array {
   if (status === undefined) throw readingFailed("EOF");
   if (Number(status) !== GrpcCode.OK) throw errorOf(Number(status) as GrpcCode, statusText(text));
@@ -70,7 +73,7 @@ export function onlyMessage(status: Header, text: Header, body: Buffer): Uint8Ar
   return body.subarray(prefixBytes);
 }
 
-/** The grpc-message header as it was meant. */
+/** Percent-decodes the grpc-message header. */
 export function statusText(message: Header): string {
   const text = typeof message === "string" ? message : "";
   try {

@@ -1,13 +1,16 @@
 /**
- * Calls to other servers of etcd's API.
+ * Clients for etcd's gRPC API, used to call other servers. `GrpcClient` talks to one endpoint and fails at once if it
+ * is unreachable. `EtcdClient` behaves like clientv3: it waits for a connection and fails over between endpoints.
  *
- *   const client = new GrpcClient("http://10.0.0.1:2379", 5000);      // one endpoint, and no patience
+ * Thread: the caller's.
+ *
+ *   const client = new GrpcClient("http://10.0.0.1:2379", 5000);
  *   const bytes = await client.unary("/etcdserverpb.KV/Range", encodeRangeRequest({ key }));
  *   await copyDatabase(client, "/tmp/snapshot.db");
  *   client.close();
  *
- *   const cluster = new EtcdClient({ endpoints, tls, user });          // waits, and goes to another endpoint
- *   const answer = await cluster.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
+ *   const cluster = new EtcdClient({ endpoints, tls, user });
+ *   const response = await cluster.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
  */
 export { copyDatabase } from "./database-copy.js";
 export {

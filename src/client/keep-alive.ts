@@ -1,19 +1,20 @@
 /**
- * Ends a connection whose other side has gone without a word, as a host does that loses its power: its calls would wait
- * until TCP gives up, which may take many minutes. It is asked while calls are under way, and when one is given up.
+ * Closes a connection whose server has vanished silently, for example after a power loss. Its calls would otherwise
+ * wait until TCP times out, which can take many minutes. Sends HTTP/2 pings periodically while calls are in flight, and
+ * when a call is canceled.
  */
 import type { ClientHttp2Session, ClientHttp2Stream } from "node:http2";
 
 export interface KeepAliveOptions {
-  /** 0: only when a call is given up. */
+  /** Ping interval. With 0, a ping is only sent when a call is canceled. */
   readonly everyMs: number;
-  /** How long the other side may take to say that it lives. */
+  /** Time to wait for a ping to be acknowledged. */
   readonly timeoutMs: number;
 }
 
-/** gRPC's own lower bound: servers refuse clients that ask more often. */
+/** gRPC's minimum ping interval. Servers disconnect clients that ping more often. */
 const everyMsMin = 10_000;
-/** Whoever has kept a call waiting gets no more time than this. */
+/** Maximum ping timeout for a server that has already failed to respond to a call in time. */
 const probeTimeoutMsMax = 5000;
 
 export class KeepAlive {
@@ -27,7 +28,7 @@ export class KeepAlive {
     this.#timeoutMs = timeoutMs;
     if (everyMs <= 0) return;
     const pingIfActive = (): void => {
-      // Servers refuse to be asked without a call.
+      // Servers reject pings on a connection without active calls.
       if (this.#callsInFlight > 0) this.#ping(timeoutMs);
     };
     const timer = setInterval(pingIfActive, Math.max(everyMsMin, everyMs)).unref();
@@ -39,7 +40,7 @@ export class KeepAlive {
     call.once("close", () => this.#callsInFlight--);
   }
 
-  /** A call is about to be canceled, as its answer has not come in time. */
+  /** Checks that the server is alive. Called before a call is canceled because its response did not arrive in time. */
   probe(): void {
     if (performance.now() >= this.#lastPingMs + everyMsMin) this.#ping(Math.min(probeTimeoutMsMax, this.#timeoutMs));
   }
@@ -50,7 +51,8 @@ export class KeepAlive {
     const { socket } = this.#session;
     const { bytesRead } = socket;
     const onTimeout = (): void => {
-      // The answer may be behind others on a slow network.
+      // On a slow network the acknowledgment may be queued after other data, so any received bytes count as a sign of
+      // life.
       if (!this.#session.destroyed && socket.bytesRead === bytesRead)
         this.#session.destroy(new Error("keepalive ping failed"));
     };

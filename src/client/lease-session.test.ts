@@ -5,7 +5,7 @@ import { encodeLeaseGrantResponse } from "../proto/index.js";
 import type { EtcdClient } from "./etcd-client.js";
 import { LeaseSession, renewals } from "./lease-session.js";
 
-/** A cluster that grants leases of `TTL` seconds and then answers nobody. */
+/** Returns a mock cluster that grants leases of `TTL` seconds and never responds to keepalives. */
 function silentCluster(TTL: number) {
   let open = 0;
   const client = {

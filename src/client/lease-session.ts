@@ -1,4 +1,4 @@
-/** Leases that are kept alive. */
+/** Keeps leases alive from the client side. */
 import { setTimeout as delay } from "node:timers/promises";
 import { EtcdError, GrpcCode } from "../proto/errors/index.js";
 import {
@@ -11,24 +11,24 @@ import type { LeaseKeepAliveResponse } from "../proto/index.js";
 import { isStaleToken, type EtcdClient, type GrpcStream } from "./etcd-client.js";
 
 const reconnectMs = 500;
-/** How long the first answer is waited for where nothing is known of the lease. */
+/** Time to wait for the first keepalive response if the lease's TTL is unknown. */
 const firstResponseMs = 5000;
-/** As far as Node's timers reach: a lease that lives longer is renewed as if it lived for so long. */
+/** Maximum delay of a Node timer. A lease with a longer TTL is renewed as if it had this TTL. */
 const ttlMsMax = 2 ** 31 - 1;
 
 interface RenewalOptions {
-  /** For one answer, which is waited for as long as it takes. */
+  /** Renew only once, and wait for that response indefinitely. */
   readonly isOnce?: boolean;
-  /** How long the lease lives if nobody renews it. */
+  /** Remaining lifetime of the lease if it is not renewed. */
   readonly ttlMs?: number;
-  /** Ends the renewals when it is aborted. */
+  /** Stops the renewals when aborted. */
   readonly abortController?: AbortController;
 }
 
 /**
- * Keeps a lease alive, and hears of each renewal. Ends when the lease is gone, or `isOnce` after the first answer. A
- * connection that breaks is replaced; but when no answer has come for as long as the lease lives, it counts as gone:
- * others may have what it stood for.
+ * Keeps a lease alive and yields each keepalive response. Returns when the lease is gone or, with `isOnce`, after the
+ * first response. A broken connection is replaced. If no response arrives within the lease's TTL, the lease counts as
+ * expired, because other clients may have acquired what it protected.
  */
 export async function* renewals(
   client: EtcdClient,
@@ -81,10 +81,13 @@ export async function* renewals(
   }
 }
 
-/** A lease of this process, which ends soon after it. */
+/** A lease that this process keeps alive, and that expires soon after the process exits. */
 export class LeaseSession {
   readonly id: bigint;
-  /** Settles when the lease has ended, or may have since nobody answers, whatever was done for it. */
+  /**
+   * Resolves when renewals stop for any reason: the lease has expired, or may have expired because the cluster is not
+   * responding.
+   */
   readonly ended: Promise<void>;
   readonly #abortController = new AbortController();
   #lastResponseMs: number;
@@ -97,7 +100,7 @@ export class LeaseSession {
     this.ended = this.#keepAlive(client).catch(() => {});
   }
 
-  /** Throws EtcdError. */
+  /** Grants a lease of `TTL` seconds and starts renewing it. Throws EtcdError. */
   static async open(client: EtcdClient, TTL: number): Promise<LeaseSession> {
     const sentMs = performance.now();
     const response = await client.call("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrantRequest({ TTL }));
@@ -105,12 +108,12 @@ export class LeaseSession {
     return new LeaseSession(client, granted.ID, Number(granted.TTL) * 1000, sentMs);
   }
 
-  /** Whether the lease cannot have ended yet, even if the cluster has not been heard of for a while. */
+  /** Whether the lease is certain not to have expired yet, even if the cluster has not responded for a while. */
   get isAlive(): boolean {
     return performance.now() < this.#aliveUntilMs;
   }
 
-  /** Renews it no more, as nobody needs it. */
+  /** Stops renewing the lease, without revoking it. */
   abandon(): void {
     this.#abortController.abort();
   }
@@ -118,7 +121,7 @@ export class LeaseSession {
   async #keepAlive(client: EtcdClient): Promise<void> {
     const ttlMs = this.#aliveUntilMs - performance.now();
     for await (const { TTL } of renewals(client, this.id, { ttlMs, abortController: this.#abortController })) {
-      // The cluster has counted from some moment after the answer before this one.
+      // The cluster restarted the TTL at some point after the previous response, so that time is a safe lower bound.
       this.#aliveUntilMs = this.#lastResponseMs + Number(TTL) * 1000;
       this.#lastResponseMs = performance.now();
     }

@@ -1,4 +1,4 @@
-/** A cluster's endpoints for clients, as a domain's SRV records name them (etcd's client/pkg/srv). */
+/** Discovers a cluster's client endpoints from a domain's DNS SRV records, like etcd's client/pkg/srv. */
 import { lookupSrv } from "./srv-lookup.js";
 
 export interface SrvEndpoint {
@@ -18,7 +18,10 @@ async function lookUp(service: string, scheme: string, domain: string): Promise<
   });
 }
 
-/** Those with TLS first; `service` is the suffix of --discovery-srv-name. Throws when neither kind is known. */
+/**
+ * Returns the endpoints, TLS endpoints first. `service` is the suffix from --discovery-srv-name. Throws if both lookups
+ * fail.
+ */
 export async function srvEndpoints(domain: string, service: string): Promise<readonly SrvEndpoint[]> {
   const suffix = service === "" ? "" : `-${service}`;
   const [secure, plain] = await Promise.allSettled([

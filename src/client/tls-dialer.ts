@@ -1,6 +1,6 @@
 /**
- * TLS connections of our clients. The addon performs the handshake, so that clients judge certificates by the same rules
- * as the client and peer ports. Load this module through `loadTlsDialer()`, because it loads the addon.
+ * Opens TLS connections for our clients. The addon performs the handshake, so that clients verify certificates by the
+ * same rules as the client and peer ports. Load this module through `loadTlsDialer()`, because it loads the addon.
  */
 import { Socket } from "node:net";
 import {
@@ -80,7 +80,7 @@ function start(): NonNullable<typeof shared> {
   return { sockets, open };
 }
 
-/** The addon thread would keep the process alive. */
+/** Stops the addon thread when no connection is open, because it would keep the process alive. */
 function stopIfIdle(): void {
   if (shared?.open.size !== 0) return;
   shared.sockets.close();

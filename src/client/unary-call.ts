@@ -1,4 +1,7 @@
-/** A call with one message each way, by far the most common kind: by events alone, which cost less than a stream does. */
+/**
+ * A unary call, by far the most common kind. It uses event handlers directly, which is cheaper than iterating over a
+ * stream.
+ */
 import type { ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
 import { framed, messageLength, onlyMessage, readingFailed, tooLong } from "./grpc-frames.js";
 
@@ -17,7 +20,7 @@ export class UnaryCall {
     this.#call.close(8);
   }
 
-  /** Throws EtcdError. */
+  /** Sends the request and returns the response message. Rejects with EtcdError. */
   send(request: Uint8Array): Promise<Uint8Array> {
     const call = this.#call;
     const onHeaders = (headers: IncomingHttpHeaders): void => {

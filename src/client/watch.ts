@@ -1,13 +1,13 @@
-/** One watch, which goes on behind the last event when its connection breaks. */
+/** A single watch that resumes after the last received event when its connection breaks. */
 import { ErrAuthOldRevision, ErrInvalidAuthToken, ErrNoLeader, EtcdError, GrpcCode } from "../proto/errors/index.js";
 import { decodeWatchResponse, encodeWatchRequest } from "../proto/index.js";
 import type { WatchCreateRequestInit, WatchResponse } from "../proto/index.js";
 import type { EtcdClient, GrpcStream } from "./etcd-client.js";
 
 interface WatchOptions {
-  /** The watch ends when the cluster has no leader. True. */
+  /** Whether the watch fails when the cluster has no leader. Default: true. */
   readonly needsLeader?: boolean;
-  /** Whose watch this is, if not the client's own user's. */
+  /** Auth token to use instead of that of the client's own user. */
   readonly token?: string | undefined;
 }
 
@@ -42,7 +42,7 @@ export class Watch {
     this.#nextRevision = request.startRevision ?? 0;
   }
 
-  /** Where it goes on: all before it was given. */
+  /** The revision at which the watch would resume. All earlier events have been delivered. */
   get nextRevision(): number {
     return this.#nextRevision;
   }
@@ -57,8 +57,8 @@ export class Watch {
   }
 
   /**
-   * The first response says that the watch is created, and one that it is canceled is the last. Ends as well when
-   * `cancel` was called. Throws EtcdError.
+   * Yields the watch's responses. The first one confirms its creation, and a response with `canceled` set is the last.
+   * Also returns after `cancel` is called. Throws EtcdError.
    */
   async *responses(): AsyncGenerator<WatchResponse, void, undefined> {
     const { signal } = this.#canceled;
@@ -94,7 +94,10 @@ export class Watch {
     }
   }
 
-  /** What has no events, and is not the first, says up to where there are none. */
+  /**
+   * Updates the resume revision. A response without events, other than the creation response, is a progress
+   * notification: there are no further events up to its revision.
+   */
   #advance({ created, header, events }: WatchResponse): void {
     const last = events.at(-1)?.kv?.modRevision;
     if (last !== undefined) this.#nextRevision = last + 1;

@@ -1,10 +1,10 @@
-/** What main and the job that makes backups say to each other (structured clone over its port). */
+/** Messages between the main thread and the backup job, sent over the job's port by structured clone. */
 import type { Environment } from "../platform/base/index.js";
 import type { BackupFileProblem, BackupState, StoreOptions } from "../backup/index.js";
 
-/** What the job is given. */
+/** Startup parameters of the backup job. */
 export interface BackupInit {
-  /** --backup-to */
+  /** The value of --backup-to. */
   readonly location: string;
   readonly environment: Environment;
   readonly destination?: Omit<StoreOptions, "environment"> | undefined;
@@ -18,27 +18,27 @@ export interface BackupInit {
   readonly checksSnapshot: boolean;
 }
 
-/** What the job asks. */
+/** A request from the backup job to the main thread. */
 export type BackupRequest =
-  /** See `BackupSource`: an EntriesPart, or null. */
+  /** Returns an `EntriesPart`, or null. See `BackupSource`. */
   | { readonly type: "entries"; readonly index: number }
-  /** The member's lineage: an array of Segment. */
+  /** Returns the member's lineage, as an array of `Segment`. */
   | { readonly type: "lineage" }
-  /** Opens a snapshot: a Point. */
+  /** Opens a snapshot and returns its `Point`. */
   | { readonly type: "snapshot" }
-  /** The next bytes of the snapshot's file; null: that was all. */
+  /** Returns the next chunk of the snapshot file, or null at its end. */
   | { readonly type: "piece" }
-  /** No more of it is wanted. */
+  /** Abandons the open snapshot. */
   | { readonly type: "drop" };
 
-/** Job → main. */
+/** Messages from the job to the main thread. */
 export type FromBackup =
   | { readonly type: "question"; readonly id: number; readonly request: BackupRequest }
   | { readonly type: "damage"; readonly problem: BackupFileProblem }
   | { readonly type: "checked" }
   | { readonly type: "state"; readonly state: BackupState };
 
-/** Main → job. */
+/** Messages from the main thread to the job. */
 export type ToBackup =
   | { readonly type: "answer"; readonly id: number; readonly value: unknown }
   | { readonly type: "refusal"; readonly id: number; readonly error: string }

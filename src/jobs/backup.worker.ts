@@ -1,4 +1,7 @@
-/** The pool's work on backups. It holds no part of the store: when it dies, another goes on from what is stored. */
+/**
+ * Entry point of the backup job's thread. It does not open the database, so if it dies, a new job resumes from the
+ * stored backup.
+ */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MessagePort } from "node:worker_threads";
@@ -19,7 +22,7 @@ import { enterJobThread, Niceness } from "./job-thread.js";
 
 enterJobThread(Niceness.Long);
 
-/** After a stop the last entries have so long to be stored. */
+/** Time allowed for storing the last entries after a stop request. */
 const stopMsMax = 2000;
 
 interface PendingRequest {
@@ -27,7 +30,7 @@ interface PendingRequest {
   readonly reject: (error: Error) => void;
 }
 
-/** The member, on the other side of the port. */
+/** Implements `BackupSource` by sending requests to the main thread. */
 class MemberProxy implements BackupSource {
   readonly #port: MessagePort;
   readonly #pending = new Map<number, PendingRequest>();
@@ -58,7 +61,7 @@ class MemberProxy implements BackupSource {
     }
   }
 
-  /** What comes back is what `BackupQuestion` says. */
+  /** Sends a request to the main thread. `BackupRequest` documents the result type of each request. */
   #request<T>(request: BackupRequest): Promise<T> {
     const id = this.#id++;
     this.#port.postMessage({ type: "question", id, request } satisfies FromBackup);
@@ -75,7 +78,7 @@ class MemberProxy implements BackupSource {
   }
 }
 
-/** Backs up until main says "stop"; called by the pool. */
+/** Runs the backup job until the main thread sends "stop". Called by the pool. */
 export async function work({ init, port }: BackupTask): Promise<void> {
   const { location, environment, member: writer, cluster, intervalMs, retentionMs } = init;
   const member = new MemberProxy(port);

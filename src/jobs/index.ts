@@ -1,16 +1,20 @@
 /**
- * What is long and rare, done by a pool of threads: snapshots, rebuilds of the store, checks of
- * files. The backup job and each rebuild have a separate thread.
- * The pool is made at the first job, and a thread ends when it has been idle for a while.
+ * Runs long, infrequent work on worker threads: snapshots, database rebuilds, file checks, password hashing and
+ * backups. The backup job and each rebuild have their own thread, and the rest share a pool. The pool is created for
+ * the first job, and its threads exit when they have been idle for a while.
  *
- * Thread: main has the pool; apply asks it for rebuilds. A job talks with whoever asked through a port of its own.
- * Invariants: a job that fails, fails alone, unless it had a part of the store in hand: then the member ends. A snapshot
- * is the store at one commit, pinned for a bounded time; its memory is bounded by windows that the client takes; nothing
- * else waits for it. The store in use is whole until another takes its place by one rename.
+ * Thread: the main thread owns the pool, and the apply thread requests rebuilds from it. A long-running job
+ * communicates with its requester through a dedicated message port.
+ *
+ * Invariants:
+ * - A failed job affects nothing else, unless it had the database open. In that case the member exits.
+ * - A snapshot is the store at one commit, pinned for a bounded time. Flow control bounds its memory, and nothing else
+ *   waits for it.
+ * - The database in use stays intact until a single rename replaces it.
  *
  *   const jobs = new JobPool({ logger, fatal });
  *   const snapshots = new SnapshotClient({ dbPath, flush, logger, jobs });
- *   if (!snapshots.start(callId)) refuse(callId);               // a job is under way for as long as there are snapshots
+ *   if (!snapshots.start(callId)) reject(callId);               // the job runs while any snapshot is in progress
  *   await jobs.checkSnapshot(file, { index, term });
  *   await snapshots.stop();
  *   await jobs.close();

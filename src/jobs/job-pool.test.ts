@@ -10,13 +10,13 @@ import { JobPool } from "./job-pool.js";
 
 const position = { index: 1, term: 1 };
 
-/** How nice each thread of the pool in this process is. */
+/** Returns the niceness of each job thread in this process. */
 function jobThreads(): readonly number[] {
   const statOf = (id: string): string => {
     try {
       return readFileSync(`/proc/self/task/${id}/stat`, "latin1");
     } catch {
-      // It has ended since.
+      // The thread has exited since the listing.
       return "";
     }
   };
@@ -46,7 +46,7 @@ test(
     const check = (): Promise<void> => assert.rejects(jobs.checkSnapshot("/nowhere", position), SnapshotFileError);
     let threads = jobThreads();
     assert.deepEqual(threads, []);
-    // On a slow machine they may have gone again before one looks.
+    // On a slow machine the threads may already have exited when they are listed, so retry.
     for (let tries = 0; tries < 100 && threads.length === 0; tries++) {
       await Promise.all([check(), check(), jobs.hashPassword("password", 4)]);
       threads = jobThreads();

@@ -1,4 +1,4 @@
-/** The pool, which piscina keeps. Thread: main. */
+/** The pool of job threads, built on piscina. Thread: main. */
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { Worker, type MessagePort } from "node:worker_threads";
@@ -10,25 +10,28 @@ import { createRebuildStarter } from "./rebuild-client.js";
 import type { BackupInit } from "./backup-messages.js";
 import type { RebuildInit } from "./rebuild-messages.js";
 
-/** Threads of the pool: one that all snapshots share, and two for short jobs, such as one password at a time. */
+/**
+ * Maximum number of pool threads: one shared by all snapshots, and two for short jobs, such as hashing one password at
+ * a time.
+ */
 const threadsMax = 3;
-/** Jobs that wait for a thread; all that may be asked for at a time are fewer. */
+/** Maximum number of queued jobs. Callers never submit this many at once. */
 const waitingMax = 16;
 const defaultIdleMs = 10_000;
 
-/** What a worker is given. */
+/** A task for `job.worker.ts`. */
 export type Job =
-  /** The folder of the LMDB environment, which the apply thread has open. */
+  /** `dbPath` is the path of the LMDB environment, which the apply thread has open. */
   | { readonly kind: "snapshots"; readonly dbPath: string; readonly port: MessagePort }
   | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition };
 
-/** The data of `rebuild.worker.ts`. */
+/** The `workerData` of `rebuild.worker.ts`. */
 export interface RebuildTask {
   readonly init: RebuildInit;
   readonly port: MessagePort;
 }
 
-/** What a worker is given that loads `password.worker.ts`. */
+/** A task for `password.worker.ts`. */
 export type PasswordJob =
   | { readonly kind: "hash"; readonly password: Uint8Array; readonly cost: number }
   | { readonly kind: "fits"; readonly password: Uint8Array; readonly hash: Uint8Array };
@@ -40,7 +43,7 @@ export interface BackupTask {
   readonly port: MessagePort;
 }
 
-/** Files that a thread of the pool loads; a job that is not named here is `job.worker.ts`'s. */
+/** The worker file for each kind of job. Kinds that are not listed run in `job.worker.ts`. */
 const files: Readonly<Partial<Record<string, string>>> = {
   hash: "jobs/password.worker.js",
   fits: "jobs/password.worker.js",
@@ -48,9 +51,9 @@ const files: Readonly<Partial<Record<string, string>>> = {
 
 interface JobPoolOptions {
   readonly logger: Logger;
-  /** A job has died with a part of the store in hand: the process must end. */
+  /** Called when a job that had the database open has died. It must exit the process. */
   readonly fatal: (message: string, fields: Readonly<Record<string, unknown>>) => void;
-  /** An idle thread ends after so long; 10 s when not given. */
+  /** Time after which an idle thread exits. Default: 10 s. */
   readonly idleMs?: number;
 }
 
@@ -61,7 +64,7 @@ function fileOf(worker: string): string {
 export class JobPool {
   readonly #options: JobPoolOptions;
   readonly #running = new Set<Promise<unknown>>();
-  /** null before the first job. */
+  /** Null until the first job. */
   #pool: Promise<Piscina> | null = null;
   /** The backup has its own thread, so that storage jobs and shutdown never wait for it. */
   #backupPool: Promise<Piscina> | null = null;
@@ -71,14 +74,14 @@ export class JobPool {
     this.#options = options;
   }
 
-  /** Makes snapshots as `port` asks for them, until it says "stop". */
+  /** Starts a job that produces the snapshots requested through `port`, until it receives "stop". */
   snapshots(dbPath: string, port: MessagePort): void {
     void this.#fatalOnFailure("snapshots", this.#run({ kind: "snapshots", dbPath, port }, port));
   }
 
   /**
-   * Rebuilds the store as `port` directs, on a plain worker. Loading the pool would add a third to the CPU time of a small
-   * defragmentation, which has only etcdctl's 5 s on a busy host.
+   * Rebuilds the database as directed through `port`, on a plain worker thread. Loading the pool would add a third to
+   * the CPU time of a small defragmentation, which must finish within etcdctl's 5 s timeout even on a busy host.
    */
   rebuild(init: RebuildInit, port: MessagePort): void {
     const workerData: RebuildTask = { init, port };
@@ -89,10 +92,10 @@ export class JobPool {
     void this.#fatalOnFailure("rebuild", this.#track(run()));
   }
 
-  /** For a backend on this thread. */
+  /** Starts rebuilds for a backend that runs on this same thread. */
   readonly startRebuild: StartRebuild = createRebuildStarter((init, port) => this.rebuild(init, port));
 
-  /** Reads all of a snapshot's file; rejects with SnapshotFileError when it cannot be installed. */
+  /** Verifies a whole snapshot file. Rejects with SnapshotFileError if it cannot be installed. */
   async checkSnapshot(file: string, position: SnapshotPosition): Promise<void> {
     try {
       await this.#run({ kind: "check", file, position });
@@ -101,7 +104,9 @@ export class JobPool {
     }
   }
 
-  /** Backs up, with what `port` gives, until it says "stop". Rejects when the thread has died. */
+  /**
+   * Runs the backup job, which fetches its data through `port`, until it receives "stop". Rejects if the thread dies.
+   */
   async backup(init: BackupInit, port: MessagePort): Promise<void> {
     const pool = await (this.#backupPool ??= this.#start(1));
     const task: BackupTask = { kind: "backup", init, port };
@@ -113,7 +118,7 @@ export class JobPool {
     }
   }
 
-  /** A password's hash, as etcd stores it. */
+  /** Returns the bcrypt hash of a password, as etcd stores it. */
   async hashPassword(password: string, cost: number): Promise<string> {
     return (await this.#run({ kind: "hash", password: Buffer.from(password), cost })) as string;
   }
@@ -122,7 +127,7 @@ export class JobPool {
     return (await this.#run({ kind: "fits", password: Buffer.from(password), hash })) as boolean;
   }
 
-  /** Ends the threads once the jobs that are under way have ended, as they were told to. */
+  /** Waits for the running jobs, which the caller must already have told to stop, and then terminates the threads. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.allSettled(this.#running);
@@ -155,14 +160,15 @@ export class JobPool {
   }
 
   async #start(maxThreads: number): Promise<Piscina> {
-    // Most members never need it.
+    // Loaded lazily, because most members never need it.
     const { Piscina } = await import("piscina");
     const pool = new Piscina({
       minThreads: 0,
       maxThreads,
       maxQueue: waitingMax,
       idleTimeout: this.#options.idleMs ?? defaultIdleMs,
-      // Jobs hear of messages and timers; an idle thread waits for the next job as for any other message.
+      // Jobs rely on messages and timers, so an idle thread must wait in its event loop instead of blocking in
+      // Atomics.wait.
       atomics: "disabled",
       recordTiming: false,
       resourceLimits: heapLimits,

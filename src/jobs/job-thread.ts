@@ -1,4 +1,4 @@
-/** What the job threads share: their name, their priority and their message loop. */
+/** Setup shared by all job threads: their name, their priority and their message loop. */
 import { constants, getPriority, setPriority } from "node:os";
 import { platform } from "node:process";
 import type { MessagePort } from "node:worker_threads";
@@ -13,7 +13,7 @@ export const Niceness = { Normal: 0, Long: 6 } as const;
 /** Called by the entry file of each job thread. The priority cannot be raised again. */
 export function enterJobThread(niceness: number): void {
   nameThread("job");
-  // On Linux 0 is the calling thread.
+  // On Linux, PID 0 refers to the calling thread.
   if (platform === "linux" && niceness > 0)
     setPriority(0, Math.min(getPriority(0) + niceness, constants.priority.PRIORITY_LOW));
 }

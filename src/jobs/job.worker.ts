@@ -1,4 +1,7 @@
-/** A worker of the pool: does one job after another, and gives each its port, the store and the way to the edge. */
+/**
+ * Entry point of a pool thread. Runs one job at a time, and connects the snapshot job to its port, the database and the
+ * edge.
+ */
 import { bulkReplyBatch } from "../platform/native/index.js";
 import { PinnedReader } from "../storage/backend/index.js";
 import { checkSnapshotFile } from "../storage/snap/index.js";
@@ -8,7 +11,7 @@ import { SnapshotsJob } from "./snapshots-job.js";
 
 enterJobThread(Niceness.Normal);
 
-/** Does a job; called by the pool. */
+/** Runs a job. Called by the pool. */
 export async function work(job: Job): Promise<void> {
   switch (job.kind) {
     case "check":
@@ -19,7 +22,7 @@ export async function work(job: Job): Promise<void> {
         new SnapshotsJob({
           openReader: () => new PinnedReader(job.dbPath),
           reply: bulkReplyBatch,
-          // A piece is a buffer of its own, which is handed over.
+          // Each chunk has its own buffer, so it is transferred instead of copied.
           post: (message) => job.port.postMessage(message, message.type === "piece" ? [message.bytes.buffer] : []),
           stallMsMax: 60_000,
           transferMsMax: 3_600_000,

@@ -1,5 +1,5 @@
-/** Metrics of snapshots, on main. */
+/** Snapshot metrics. Thread: main. */
 import { registry } from "../platform/metrics/index.js";
 
-/** From the start of a snapshot for a client to its end, however it ended. */
+/** Duration of a snapshot for a client, whether or not it succeeded. */
 export const snapshotSeconds = registry.histogram("etcd_disk_backend_snapshot_duration_seconds");

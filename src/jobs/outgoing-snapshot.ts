@@ -1,4 +1,4 @@
-/** A snapshot's file on its way from the job that reads it to another member. Thread: main. */
+/** Streams a snapshot file from the job that reads it to a consumer, such as a peer. Thread: main. */
 import type { SnapshotState } from "../storage/snap/index.js";
 
 export class OutgoingSnapshot {
@@ -9,13 +9,16 @@ export class OutgoingSnapshot {
   #error: string | null = null;
   #wake: () => void = () => {};
 
-  /** `post` tells the thread that a piece has been taken, or that no more is wanted. */
+  /** `post` notifies the job that a chunk was consumed ("writable"), or that no more are wanted ("cancel"). */
   constructor(state: SnapshotState, post: (type: "writable" | "cancel") => void) {
     this.state = state;
     this.#post = post;
   }
 
-  /** The file's bytes in order. Throws when the file cannot be read to its end; one that is not read up is dropped. */
+  /**
+   * Yields the file's bytes in order. Throws if the job cannot read the file to its end. Stopping the iteration early
+   * cancels the snapshot.
+   */
   async *chunks(): AsyncGenerator<Uint8Array, void> {
     try {
       for (;;) {
@@ -31,18 +34,18 @@ export class OutgoingSnapshot {
     }
   }
 
-  /** No more is wanted. */
+  /** Cancels the snapshot, unless it has already ended. */
   drop(): void {
     if (!this.#ended) this.#post("cancel");
   }
 
-  /** The thread has sent a piece. */
+  /** Called when the job has sent a chunk. */
   addChunk(chunk: Uint8Array): void {
     this.#chunks.push(chunk);
     this.#wake();
   }
 
-  /** The thread has sent all, or given up. */
+  /** Called when the job has sent the whole file, or has failed with `error`. */
   end(error: string | null): void {
     this.#ended = true;
     this.#error = error;

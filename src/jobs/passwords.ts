@@ -1,11 +1,11 @@
 /**
- * Passwords, hashed and checked one after another in a job, since each takes a processor for 50 to 100 ms. What waits
- * has a bound. Thread: main.
+ * Hashes and verifies passwords on a job thread, one at a time, because each takes 50 to 100 ms of CPU time. The queue
+ * is bounded. Thread: main.
  */
 import { ErrTooManyRequests } from "../proto/errors/index.js";
 import type { JobPool } from "./job-pool.js";
 
-/** More would wait for a minute. */
+/** Maximum number of queued operations. A full queue already takes about a minute to drain. */
 const waitingMax = 1000;
 
 export class Passwords {
@@ -14,18 +14,18 @@ export class Passwords {
   #waiting = 0;
   #last: Promise<unknown> = Promise.resolve();
 
-  /** `cost`: --bcrypt-cost. */
+  /** `cost` is the value of --bcrypt-cost. */
   constructor(jobs: Pick<JobPool, "hashPassword" | "verifyPassword">, cost: number) {
     this.#jobs = jobs;
     this.#cost = cost;
   }
 
-  /** Rejects with ErrTooManyRequests when too many wait, as `fits` does. */
+  /** Returns the password's hash. Like `verify`, it rejects with ErrTooManyRequests if the queue is full. */
   hash(password: string): Promise<string> {
     return this.#queue(() => this.#jobs.hashPassword(password, this.#cost));
   }
 
-  /** Whether the password has that hash. */
+  /** Returns whether the password matches the hash. */
   verify(password: string, hash: Uint8Array): Promise<boolean> {
     return this.#queue(() => this.#jobs.verifyPassword(password, hash));
   }

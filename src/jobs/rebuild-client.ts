@@ -1,9 +1,9 @@
-/** The other side of a rebuild. Thread: that of the backend, which is apply's. */
+/** The requesting side of a database rebuild. Thread: the backend's, which in a member is the apply thread. */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { RebuildError, type Rebuild, type StartRebuild } from "../storage/backend/index.js";
 import type { FromRebuild, RebuildInit, ToRebuild } from "./rebuild-messages.js";
 
-/** Starts rebuilds; `begin` hands the job's port to the pool. */
+/** Returns a function that starts rebuilds. `startJob` passes the job's port to the pool. */
 export function createRebuildStarter(startJob: (init: RebuildInit, port: MessagePort) => void): StartRebuild {
   return (init) => {
     const { port1, port2 } = new MessageChannel();
@@ -12,7 +12,10 @@ export function createRebuildStarter(startJob: (init: RebuildInit, port: Message
   };
 }
 
-/** A job that dies is never heard of here: it has the store in hand, so the process ends. */
+/**
+ * Sends rebuild steps to the job. It need not handle the job's death: the job has the database open, so the whole
+ * process exits.
+ */
 class RebuildClient implements Rebuild {
   readonly #port: MessagePort;
   #pending: { resolve: () => void; reject: (error: Error) => void } | null = null;

@@ -1,4 +1,7 @@
-/** What the tests of rebuilds write, and, run as a program, a member's store that is killed in the midst of one. */
+/**
+ * Test data for the rebuild tests. When run as a program, it opens a backend and kills itself in the middle of a
+ * rebuild.
+ */
 import assert from "node:assert/strict";
 import { pathToFileURL } from "node:url";
 import { encodeLease } from "../proto/index.js";
@@ -7,14 +10,14 @@ import { RebuildJob } from "./rebuild-job.js";
 
 export const crashEntries = 2000;
 export const crashEntryBytes = 2000;
-/** What is there before a snapshot is installed. */
+/** Number of entries that are applied before a snapshot is installed. */
 export const oldEntries = 100;
 
-/** Entry `index`: a record or two, a change of a small bucket. */
+/** Applies the test entry `index`, which writes one or two records and changes a small bucket. */
 export function applyEntry(backend: Backend, index: number, bytes: number): void {
   for (let sub = 0; sub <= index % 2; sub++) {
     const at = backend.beginRecord(index + 1, sub, index % 7 === 0, bytes);
-    // A KeyValue with a value alone, whose length has three bytes however short it is.
+    // A KeyValue with only a value. Its length is always encoded as a three-byte varint.
     const length = bytes - 4;
     backend.recordBlock.set([0x2a, 0x80 | (length & 127), 0x80 | ((length >> 7) & 127), length >> 14], at);
     backend.recordBlock.fill(index, at + 4, at + bytes);
@@ -26,7 +29,10 @@ export function applyEntry(backend: Backend, index: number, bytes: number): void
   backend.endEntry(index, 1);
 }
 
-/** The process of a crash test: writes, defragments (or installs `file`), and ends by SIGKILL at a point. */
+/**
+ * Main function of the crash test's child process: writes entries, defragments (or installs `file`), and kills itself
+ * with SIGKILL at `point`.
+ */
 async function crash(point: string, dbPath: string, file: string | undefined): Promise<void> {
   const backend = LmdbBackend.open({
     ...lmdbBackendDefaults,

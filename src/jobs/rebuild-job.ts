@@ -1,9 +1,9 @@
 /**
- * The job that makes a new LMDB environment beside the one in use and puts it in its place.
+ * The job that builds a new LMDB environment next to the one in use, and then replaces the old one with it.
  *
- * A crash at any moment leaves one whole environment in the folder: the new one is elsewhere until it is flushed, and
- * takes the other's place by one rename. The former one stays open here until the end, so that the apply thread does
- * not have to unmap it and its pages are not freed on that thread.
+ * A crash at any moment leaves one complete environment in place: the new one is built elsewhere, flushed, and moved
+ * into place by a single rename. This thread keeps the previous environment open until the end, so that the apply
+ * thread does not pay for unmapping it and freeing its pages.
  */
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
@@ -27,22 +27,25 @@ import {
 import type { FromRebuild, RebuildInit, ToRebuild } from "./rebuild-messages.js";
 import { copyFile } from "../storage/snap/index.js";
 
-/** Other messages get their turn after so long. */
+/** Length of a time slice. After it, the job yields so that it can receive messages. */
 const sliceMs = 5;
-/** After a write transaction the disk is left alone for so many times as long as it took, so much at most. */
+/** Throttling: after a write transaction, pause for `pauseFactor` times its duration, but at most `pauseMsMax`. */
 const pauseFactor = 2;
 const pauseMsMax = 100;
 
-/** Moments at which a crash must leave a whole environment; in order. A build has no "copied". */
+/**
+ * The crash points of a rebuild, in order. A crash at any of them must leave a complete environment. A build from a
+ * snapshot skips "copied".
+ */
 type RebuildPoint = "started" | "copied" | "flushed" | "replaced" | "ended";
 
 interface RebuildDependencies {
   readonly post: (message: FromRebuild) => void;
-  /** Resolves after so long; 0: after what else waits on this thread. */
+  /** Resolves after the delay. With 0, it resolves once other pending events on this thread have run. */
   readonly sleep: (milliseconds: number) => Promise<void>;
-  /** Bytes that may still be written where the environment is, and those of the whole volume. */
+  /** Returns the free and total bytes of the volume that holds `directory`. */
   readonly space?: (directory: string) => VolumeSpace;
-  /** Called at each of these moments; a test ends the process there. */
+  /** Called at each crash point, so that a test can kill the process there. */
   readonly at?: (point: RebuildPoint) => void;
 }
 
@@ -51,7 +54,7 @@ export class RebuildJob {
   readonly #dependencies: RebuildDependencies;
   #previous: PinnedReader | null = null;
   #writer: EnvironmentWriter | null = null;
-  /** A new environment was begun, or is there. */
+  /** Whether a new environment may exist at the rebuild path, which must then be cleaned up. */
   #needsCleanup = false;
   #copy: EnvironmentCopy | null = null;
   #sliceEndMs = 0;
@@ -63,7 +66,7 @@ export class RebuildJob {
     this.#dependencies = dependencies;
   }
 
-  /** Handles a message of apply's; true when the job has ended. */
+  /** Handles a message from the apply thread. Returns true when the job has ended. */
   async handle(message: ToRebuild): Promise<boolean> {
     if (message.type === "cancel") {
       this.#canceled = true;
@@ -97,7 +100,7 @@ export class RebuildJob {
 
   async #copyMost(): Promise<void> {
     const environment = this.#prepareTarget(this.#init.bytesInUse);
-    // What has been compressed stays so: plain, it would need room that nobody has counted.
+    // A compressed database stays compressed. Decompressing it would need more disk space than was checked for.
     const { dictionary } = this.#openPrevious();
     const compresses = this.#init.compresses || dictionary !== null;
     const into = (this.#writer = new EnvironmentWriter({ ...environment, compresses, dictionary }));
@@ -120,7 +123,10 @@ export class RebuildJob {
     this.#replace();
   }
 
-  /** Builds what a snapshot's file holds. Nobody is served from this store until it is whole, so there is no rest. */
+  /**
+   * Builds an environment from a snapshot file. It is not throttled, because the member cannot catch up until it is
+   * complete.
+   */
   async #build(path: string): Promise<void> {
     if (isEnvironmentFile(path)) return this.#adoptFile(path);
     const environment = this.#prepareTarget(statSync(path).size);
@@ -136,7 +142,7 @@ export class RebuildJob {
     this.#at("flushed");
   }
 
-  /** The file of another member's environment is one here, too. It was flushed when it came. */
+  /** Uses a peer's LMDB file directly as the new environment. The file was already flushed when it was received. */
   #adoptFile(path: string): void {
     const { dbPath } = this.#prepareTarget(0);
     this.#at("started");
@@ -161,12 +167,15 @@ export class RebuildJob {
     this.#at("ended");
   }
 
-  /** From now on this thread, too, has the former environment open. */
+  /** Opens the previous environment on this thread too, if it is not open yet. */
   #openPrevious(): PinnedReader {
     return (this.#previous ??= new PinnedReader(this.#init.dbPath));
   }
 
-  /** Where a new one of so many bytes is to be made. Throws when there is no room for them. */
+  /**
+   * Clears the rebuild path and returns the options for a new environment there. Throws if the disk has too little
+   * space for one of `bytes`.
+   */
   #prepareTarget(bytes: number): NewEnvironment {
     const { dbPath, quotaBytes } = this.#init;
     const { freeBytes, volumeBytes } = (this.#dependencies.space ?? volumeSpaceSync)(dirname(dbPath));
@@ -182,7 +191,7 @@ export class RebuildJob {
     return { dbPath: rebuildPath(dbPath), quotaBytes };
   }
 
-  /** Lets messages in when a turn is over. */
+  /** Yields to the event loop if the time slice is used up, so that messages can be received. */
   #yieldIfDue(): Promise<void> | undefined {
     return performance.now() < this.#sliceEndMs ? undefined : this.#pause(0);
   }

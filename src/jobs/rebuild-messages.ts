@@ -1,22 +1,22 @@
-/** What apply and the job that rebuilds its store say to each other (structured clone over its port). */
+/** Messages between the apply thread and the rebuild job, sent over the job's port by structured clone. */
 
-/** What there is to rebuild. */
+/** Describes the database to rebuild. */
 export interface RebuildInit {
-  /** The folder of the LMDB environment in use, which the apply thread has open. */
+  /** Path of the LMDB environment in use, which the apply thread has open. */
   readonly dbPath: string;
   readonly quotaBytes: number;
-  /** Bytes in use in it. */
+  /** Number of bytes in use in that environment. */
   readonly bytesInUse: number;
-  /** Records are to be stored compressed. */
+  /** Whether to store records compressed. */
   readonly compresses: boolean;
 }
 
-/** Apply → job; each but "cancel" is answered. See `Rebuild`. */
+/** Messages from the apply thread to the job. Each except "cancel" gets a response. See `Rebuild`. */
 export type ToRebuild =
   | { readonly type: "copy" | "finish" | "replace" | "end" | "cancel" }
   | { readonly type: "build"; readonly file: string };
 
-/** Job → apply: the answer to the message before. */
+/** Messages from the job to the apply thread: the response to the previous request. */
 export type FromRebuild =
   | { readonly type: "done" }
   | { readonly type: "failed"; readonly message: string; readonly isFatal: boolean };

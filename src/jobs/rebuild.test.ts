@@ -1,4 +1,4 @@
-/** A store rebuilt beside the one in use: nothing is lost, whatever is written, read or killed meanwhile. */
+/** Tests that a database rebuild loses nothing, despite concurrent writes, concurrent reads and crashes. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -64,14 +64,14 @@ function freeBytesOf(backend: Backend): number {
   return total - inUse;
 }
 
-/** The same entries in memory. */
+/** Returns an in-memory backend with the same entries, as the expected result. */
 function referenceBackend(entries: number, bytes: number): MemoryBackend {
   const backend = new MemoryBackend();
   for (let index = 1; index <= entries; index++) applyEntry(backend, index, bytes);
   return backend;
 }
 
-/** Entries of the test below, with those that it writes while the store is copied. */
+/** Maximum number of entries in the test below, including those written during the copy. */
 const entriesMax = 12_000;
 
 test("defragmentation shrinks the file and keeps concurrent writes", async (t) => {
@@ -90,7 +90,7 @@ test("defragmentation shrinks the file and keeps concurrent writes", async (t) =
   let defragmenting = true;
   const done = backend.defragment().finally(() => (defragmenting = false));
   while (defragmenting) {
-    // The copy has its own thread: a busy machine gives it little while this one has something to do.
+    // Limit the writes: on a busy machine the copy's thread gets little CPU time while this thread has work.
     for (let i = 0; i < 20 && index < entriesMax; i++) applyEntry(backend, ++index, 3000);
     const view = emptyRecordView();
     assert.ok(backend.readRecord(index - 500, 0, (index - 501) % 7 === 0, view));
@@ -108,7 +108,7 @@ test("defragmentation shrinks the file and keeps concurrent writes", async (t) =
   const after = freeBytesOf(backend);
   assert.ok(after < 2 << 20, `${before} → ${after} bytes free`);
   const fileBytes = statSync(dbPath).size;
-  // Of the file's pages a few are LMDB's own.
+  // A few of the file's pages are LMDB's own overhead.
   assert.ok(fileBytes <= backend.sizes().total + (8 << 12), `${fileBytes} bytes, reported ${backend.sizes().total}`);
   await backend.close();
   assert.deepEqual(readdirSync(dirname(dbPath)).toSorted(), ["db", "db-lock"]);
@@ -141,7 +141,7 @@ test("defragments a compressed database repeatedly while a reader keeps the old 
   const expected = contentsOf(referenceBackend(400, 100));
   assert.deepEqual(contentsOf(backend), expected);
   await backend.close();
-  // The dictionary has gone from file to file.
+  // The dictionary was carried over to each new file.
   assert.equal(dictionaryOf(dbPath)?.number, 1);
   const reopened = openIn(dbPath);
   assert.deepEqual(contentsOf(reopened), expected);
@@ -213,7 +213,7 @@ test("the disk space check is monotonic: more free space never makes a copy fail
 
 const points = ["started", "copied", "flushed", "replaced", "ended"] as const;
 
-/** Runs the program of a crash test to its end. */
+/** Runs the crash test's child process until it kills itself. */
 function runToCrash(...args: string[]): void {
   const program = fileURLToPath(new URL("./rebuild-crash.test-support.js", import.meta.url));
   const { signal, stdout, stderr } = spawnSync(process.execPath, [program, ...args], { env: {} });
@@ -233,7 +233,7 @@ for (const point of points) {
   });
 }
 
-/** Files of a store with all entries: of bbolt, and of LMDB. */
+/** Creates two snapshot files that hold all entries, one in bbolt format and one in LMDB format. */
 async function snapshotsIn(dir: string): Promise<string[]> {
   const source = openIn(join(dir, "source"));
   for (let index = 1; index <= crashEntries; index++) applyEntry(source, index, crashEntryBytes);
@@ -278,7 +278,7 @@ test("a kill at any step of a snapshot installation leaves either the old or the
     assert.equal(backend.consistentIndex, isNew ? crashEntries : oldEntries, point);
     if (!isNew) {
       assert.deepEqual(contentsOf(backend), contentsOf(referenceBackend(oldEntries, crashEntryBytes)));
-      // As the next start does.
+      // Repeat the installation, as the next startup would.
       await backend.finishInstall(await backend.beginInstall(file), () => {});
     }
     assert.deepEqual(contentsOf(backend), expected, point);
@@ -295,7 +295,7 @@ test("a large replaced file stays intact for its reader, and is then freed incre
   const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   await backend.defragment();
-  // Each is verified.
+  // Reading a record verifies its checksum.
   const cursor = read.open("key");
   let bytes = 0;
   while (cursor.next()) bytes += cursor.value.length;

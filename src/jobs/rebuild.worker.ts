@@ -1,4 +1,4 @@
-/** The thread of one rebuild. It exits when the rebuild has ended. */
+/** Entry point of a rebuild's thread. The thread exits when the rebuild has ended. */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { workerData } from "node:worker_threads";
 import type { RebuildTask } from "./job-pool.js";

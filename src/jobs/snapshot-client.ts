@@ -1,6 +1,6 @@
 /**
- * Snapshots as main asks for them. One job of the pool makes all that are under way at a time; it ends with the last.
- * Thread: main.
+ * The main thread's interface for requesting snapshots. A single pool job serves all concurrent snapshots, and ends
+ * when the last one does. Thread: main.
  */
 import { once } from "node:events";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
@@ -11,18 +11,21 @@ import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
 import { OutgoingSnapshot } from "./outgoing-snapshot.js";
 import { snapshotSeconds } from "./metrics.js";
 
-/** Snapshots for clients under way at a time; each holds a read transaction and at most two windows. */
+/**
+ * Maximum number of concurrent snapshots for clients. Each holds a read transaction and at most two flow-control
+ * windows.
+ */
 const transfersMax = 4;
 
 interface SnapshotClientOptions {
   readonly dbPath: string;
-  /** Commits what has been applied. */
+  /** Commits everything that has been applied. */
   readonly flush: () => Promise<void>;
   readonly logger: Logger;
   readonly jobs: Pick<JobPool, "snapshots">;
 }
 
-/** A file that was asked for; `outgoing`: once it is open. */
+/** A pending `openFile` request. `outgoing` is set once the job has opened the file. */
 interface OpenFile {
   readonly resolve: (file: OutgoingSnapshot) => void;
   readonly reject: (error: Error) => void;
@@ -31,15 +34,17 @@ interface OpenFile {
 
 export class SnapshotClient {
   readonly #options: SnapshotClientOptions;
-  /** Snapshots for clients that are under way. They and files are numbered. */
+  /** IDs of the client snapshots in flight. Client snapshots and files share one sequence of transfer IDs. */
   readonly #transfers = new Set<number>();
   readonly #transferOfCall = new Map<number, number>();
-  /** Files for other members, by transfer. */
+  /** Files requested through `openFile`, by transfer ID. */
   readonly #files = new Map<number, OpenFile>();
-  /** When each transfer that has begun did so. */
+  /** Start time of each client snapshot that has been passed to the job. */
   readonly #startedMs = new Map<number, number>();
   #nextTransfer = 1;
-  /** What the pool's job has yet to say "ended" of; it has a port while there is something. */
+  /**
+   * Transfers for which the job has not yet sent "ended". The job runs, and `#port` is open, while this is not empty.
+   */
   readonly #activeInJob = new Set<number>();
   #port: MessagePort | null = null;
   #portClosed: Promise<unknown> = Promise.resolve();
@@ -50,8 +55,8 @@ export class SnapshotClient {
   }
 
   /**
-   * Opens the store as it is now as a file for another member: a bbolt file, or with `isLmdb` LMDB's own, if it can be had.
-   * Whoever asks bounds their number.
+   * Opens the current state of the store as a file, for a peer or a backup. It is a bbolt file or, with `isLmdb`, the
+   * LMDB file itself if that is available. The caller must limit the number of open files.
    */
   openFile(isLmdb = false): Promise<OutgoingSnapshot> {
     const transfer = this.#nextTransfer++;
@@ -77,7 +82,10 @@ export class SnapshotClient {
     if (file?.outgoing === null) file.reject(new Error(error ?? "the snapshot was canceled"));
   }
 
-  /** Sends a snapshot as the answer of a call. False: too many are under way. */
+  /**
+   * Starts streaming a snapshot as the response to a call. Returns false if too many are in flight or the member is
+   * stopping.
+   */
   start(callId: number): boolean {
     if (this.#transfers.size >= transfersMax || this.#stopping) return false;
     const transfer = this.#nextTransfer++;
@@ -85,19 +93,19 @@ export class SnapshotClient {
     this.#transferOfCall.set(callId, transfer);
     this.#options.flush().then(
       () => this.#send(transfer, callId),
-      // The backend has failed, which ends the process.
+      // The backend has failed, so the process is about to exit.
       () => this.#ended(transfer),
     );
     return true;
   }
 
-  /** The client has taken nearly all that was sent to a call; other calls are ignored. */
+  /** Called when a call's client has consumed nearly all data sent so far. Calls that are not snapshots are ignored. */
   writable(callId: number): void {
     const transfer = this.#transferOfCall.get(callId);
     if (transfer !== undefined) this.#post({ type: "writable", transfer });
   }
 
-  /** A call is gone; other calls are ignored. */
+  /** Called when a call is canceled. Calls that are not snapshots are ignored. */
   cancel(callId: number): void {
     const transfer = this.#transferOfCall.get(callId);
     if (transfer === undefined) return;
@@ -105,7 +113,7 @@ export class SnapshotClient {
     this.#post({ type: "cancel", transfer });
   }
 
-  /** Ends what is under way. */
+  /** Cancels all snapshots in flight, and waits for the job to end. */
   async stop(): Promise<void> {
     this.#stopping = true;
     this.#post({ type: "stop" });
@@ -113,7 +121,7 @@ export class SnapshotClient {
   }
 
   #send(transfer: number, callId: number): void {
-    // The call may have gone meanwhile, and its number been given to another.
+    // The call may have been canceled during the flush, and its ID reused for another call.
     if (this.#stopping || this.#transferOfCall.get(callId) !== transfer) return this.#ended(transfer);
     this.#startedMs.set(transfer, performance.now());
     this.#submit({ type: "start", transfer, callId });
@@ -128,7 +136,7 @@ export class SnapshotClient {
   #startJob(): MessagePort {
     const { port1, port2 } = new MessageChannel();
     port1.on("message", (message: FromSnapshots) => this.#onMessage(message));
-    // It closes once all that came before has been heard.
+    // The port closes only after all earlier messages have been delivered.
     this.#portClosed = once(port1, "close");
     this.#options.jobs.snapshots(this.#options.dbPath, port2);
     return port1;
@@ -138,7 +146,7 @@ export class SnapshotClient {
     this.#port?.postMessage(message);
   }
 
-  /** The last snapshot lets go of its thread. */
+  /** Stops the job after the last snapshot, which frees its pool thread. */
   #endJobIfIdle(): void {
     if (this.#activeInJob.size > 0 || this.#stopping) return;
     this.#post({ type: "stop" });

@@ -1,24 +1,27 @@
-/** What main and the job that makes snapshots say to each other (structured clone over its port). */
+/** Messages between the main thread and the snapshot job, sent over the job's port by structured clone. */
 import type { SnapshotState } from "../storage/snap/index.js";
 
-/** Main → job. Snapshots are numbered by main: the edge uses the number of a call anew as soon as it has ended. */
+/**
+ * Messages from the main thread to the job. The main thread assigns each transfer its own ID, because the edge reuses a
+ * call ID as soon as the call has ended.
+ */
 export type ToSnapshots =
   | { readonly type: "start"; readonly transfer: number; readonly callId: number }
-  /** A file for another member, which main passes on: a bbolt file, or LMDB's own. */
+  /** Requests a file for the main thread to forward to a peer or a backup, in bbolt or LMDB format. */
   | { readonly type: "file"; readonly transfer: number; readonly isLmdb: boolean }
-  /** The client has taken nearly all that was sent; or the other member the last piece. */
+  /** The client has consumed nearly all data sent so far, or the file's consumer has processed one chunk. */
   | { readonly type: "writable"; readonly transfer: number }
-  /** The client is gone. */
+  /** The client or consumer no longer wants the snapshot. */
   | { readonly type: "cancel"; readonly transfer: number }
   | { readonly type: "stop" };
 
-/** Job → main. */
+/** Messages from the job to the main thread. */
 export type FromSnapshots =
-  /** Null: nothing went wrong, or nobody is left to be told. */
+  /** `error` is null if the transfer succeeded or was canceled. */
   | { readonly type: "ended"; readonly transfer: number; readonly error: string | null }
-  /** The file's length, and the state that it holds. */
+  /** Reports the file's length and the state that it holds. */
   | { readonly type: "opened"; readonly transfer: number; readonly state: SnapshotState }
-  /** The file's next bytes; the first few come after "opened", one more after each "writable". */
+  /** The next chunk of the file. The first few follow "opened", and one more follows each "writable". */
   | { readonly type: "piece"; readonly transfer: number; readonly bytes: Uint8Array<ArrayBuffer> }
   | {
       readonly type: "log";

@@ -27,7 +27,7 @@ const storageVersion = Buffer.from("storageVersion");
 let backend: LmdbBackend;
 let index = 0;
 
-/** One record more, of the entry after the last. */
+/** Applies the next entry, which writes one record. */
 function putRecord(length: number): void {
   index++;
   const at = backend.beginRecord(index, 0, false, length);
@@ -64,12 +64,15 @@ interface Reply {
   readonly text: string;
 }
 
-/** A thread without a thread, and all that it has sent; "sent" and "posted" tell of more. */
+/**
+ * Runs a `SnapshotsJob` on this thread and records its output. Emits "sent" for each reply batch and "posted" for each
+ * message.
+ */
 class Harness extends EventEmitter {
   readonly replies: Reply[] = [];
   readonly posts: FromSnapshots[] = [];
   readonly job: SnapshotsJob;
-  /** Clients that take what they get at once. */
+  /** Whether the simulated clients consume data immediately. */
   clientsRead = true;
 
   constructor(bounds: Partial<SnapshotDependencies> = {}) {
@@ -110,7 +113,7 @@ class Harness extends EventEmitter {
     if (this.clientsRead && requestsWritable) void this.job.handle({ type: "writable", transfer: callId });
   }
 
-  /** Begins a transfer as the answer of the call of the same number. */
+  /** Starts a transfer that replies to the call with the same ID. */
   start(transfer = 1): Promise<boolean> {
     return this.job.handle({ type: "start", transfer, callId: transfer });
   }
@@ -119,13 +122,13 @@ class Harness extends EventEmitter {
     while (!this.posts.some((post) => post.type === "ended" && post.transfer === transfer)) await once(this, "posted");
   }
 
-  /** The file that was sent. */
+  /** Returns the file that was sent. */
   file(transfer = 1): Buffer {
     const replies = this.replies.filter(({ callId }) => callId === transfer);
     return Buffer.concat(replies.slice(0, -2).map(({ blob }) => blob));
   }
 
-  /** What of it is in the bucket. */
+  /** Returns the entries of a bucket in that file. */
   entries(bucket: string, transfer = 1): { readonly key: Buffer; readonly value: Uint8Array }[] {
     const file = this.file(transfer);
     const bolt = new BoltFile({ size: file.length, read: (at, into) => into.set(file.subarray(at, at + into.length)) });

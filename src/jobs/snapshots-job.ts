@@ -1,9 +1,11 @@
 /**
- * The job that makes and sends snapshots, several at a time by turns. Answers the edge itself.
+ * The job that produces and sends snapshots. It interleaves concurrent snapshots in time slices, and replies to the
+ * edge directly.
  *
- * Each pins the store from its start to its end, and what is pinned cannot be used anew: a client that takes nothing
- * for `stallMsMax`, or is not done within `transferMsMax`, is sent away. A file for main may stall for `fileStallMsMax`, since
- * a backup's store may hang and be tried again, and may take as long as it needs.
+ * Each snapshot pins a read transaction from start to end, and LMDB cannot reuse pinned pages. A client's snapshot is
+ * therefore aborted if the client reads nothing for `stallMsMax`, or has not finished within `transferMsMax`. A file
+ * for the main thread has no overall limit and may stall for `fileStallMsMax`, because a backup destination may hang
+ * and be retried.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ReplyBatchWriter } from "../platform/native/index.js";
@@ -18,15 +20,18 @@ import {
   type SnapshotState,
 } from "../storage/snap/index.js";
 
-/** Other jobs and messages get their turn after so long. */
+/** Length of a time slice. After it, a transfer yields to other transfers and to messages. */
 const sliceMs = 5;
-/** Pieces of a file that main may have at a time, so that a busy thread does not keep the others waiting for each. */
+/**
+ * Maximum number of unconsumed chunks of a file at the main thread. Sending ahead keeps a busy thread from stalling the
+ * other at every chunk.
+ */
 const chunksAheadMax = 8;
-/** gRPC: the client may try again. */
+/** The gRPC status code UNAVAILABLE, which tells the client that it may retry. */
 const unavailable = 14;
 
 export interface SnapshotDependencies {
-  /** Opens the store on this thread; called when it is first needed. */
+  /** Opens the database on this thread. Called when it is first needed. */
   readonly openReader: () => PinnedReader;
   /** Sends a reply batch to the edge. */
   readonly reply: (bytes: Uint8Array, length: number) => void;
@@ -36,9 +41,9 @@ export interface SnapshotDependencies {
   readonly fileStallMsMax: number;
 }
 
-/** Why a transfer does not go on. */
+/** Thrown to abort a transfer. */
 class TransferAbortedError extends Error {
-  /** What the client is told; null: there is none any more. */
+  /** The error message for the client, or null if the client has canceled. */
   readonly reason: string | null;
 
   constructor(reason: string | null) {
@@ -47,25 +52,25 @@ class TransferAbortedError extends Error {
   }
 }
 
-/** An environment that is open on this thread. */
+/** An LMDB environment that is open on this thread. */
 interface OpenReader {
   readonly reader: PinnedReader;
-  /** Snapshots of it that are under way. */
+  /** Number of snapshots in flight that read from it. */
   transfers: number;
-  /** Another has taken its place. */
+  /** Whether a rebuild has replaced this environment. */
   retired: boolean;
 }
 
 class Transfer {
   readonly id: number;
-  /** null: the file goes to main. */
+  /** The call to reply to, or null if the file goes to the main thread. */
   readonly callId: number | null;
-  /** LMDB's file is wanted, as it is. */
+  /** Whether to send the LMDB file itself instead of converting it to bbolt. */
   readonly isLmdb: boolean;
   readonly startMs = performance.now();
   readonly replies = new ReplyBatchWriter();
   canceled = false;
-  /** So many windows or pieces may be sent before one that is under way has been taken. */
+  /** Flow-control credit: the number of windows or chunks that may be sent before the receiver must consume one. */
   credits: number;
   readonly #creditsMax: number;
   wake: () => void = () => {};
@@ -78,7 +83,10 @@ class Transfer {
     this.credits = this.#creditsMax;
   }
 
-  /** One has been taken; the edge may say so more than once. */
+  /**
+   * Called when the receiver has consumed a window or chunk. Credits are capped because the edge may report this more
+   * than once.
+   */
   addCredit(): void {
     this.credits = Math.min(this.credits + 1, this.#creditsMax);
   }
@@ -94,7 +102,7 @@ export class SnapshotsJob {
     this.#dependencies = dependencies;
   }
 
-  /** Handles a message of main's; true when the job has ended. */
+  /** Handles a message from the main thread. Returns true when the job has ended. */
   async handle(message: ToSnapshots): Promise<boolean> {
     if (message.type === "stop") {
       await this.#stop();
@@ -133,7 +141,7 @@ export class SnapshotsJob {
     await this.#reader?.reader.close();
   }
 
-  /** The environment that is in use now. One that was replaced stays open as long as a snapshot of it is under way. */
+  /** Returns the environment currently in use. A replaced one stays open until its last snapshot has ended. */
   #currentReader(): OpenReader {
     if (this.#reader?.reader.isReplaced === true) {
       this.#reader.retired = true;
@@ -147,7 +155,7 @@ export class SnapshotsJob {
     if (open.retired && open.transfers === 0) void open.reader.close();
   }
 
-  /** Resolves to what went wrong, if anybody is left to be told. */
+  /** Runs a transfer. Resolves to the error message, or to null if it succeeded or was canceled. */
   async #run(transfer: Transfer): Promise<string | null> {
     const open = this.#currentReader();
     open.transfers++;
@@ -196,7 +204,7 @@ export class SnapshotsJob {
     this.#log("info", "successfully sent database snapshot to client", { ...sizeFields, took, ...version });
   }
 
-  /** Hands the store to main: LMDB's own file, or a bbolt file that is made of it. */
+  /** Sends the database to the main thread, either as the LMDB file itself or converted to a bbolt file. */
   async #sendFile(transfer: Transfer, read: PinnedRead, file: PinnedFile | null): Promise<void> {
     const writer = new SnapshotFileWriter(read);
     if (file !== null) return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
@@ -204,7 +212,10 @@ export class SnapshotsJob {
     await this.#sendChunks(transfer, writer.stateOf(layout.fileBytes), writer.write(layout));
   }
 
-  /** Some are ahead of those that have been taken; null: nothing is complete yet. */
+  /**
+   * Sends chunks to the main thread as credits allow. A null in `chunks` means that no chunk is complete yet, and is an
+   * opportunity to yield.
+   */
   async #sendChunks(
     transfer: Transfer,
     state: SnapshotState,
@@ -242,7 +253,7 @@ export class SnapshotsJob {
       throw new TransferAbortedError("snapshot took too long");
   }
 
-  /** Sends the window that has been made, once the one before has been taken. */
+  /** Sends the prepared window once the client has consumed the previous one. */
   async #sendWindow(transfer: Transfer): Promise<void> {
     await this.#pause(transfer);
     await this.#waitForCredit(transfer);
@@ -274,7 +285,7 @@ export class SnapshotsJob {
   }
 }
 
-/** As etcd's logs have it: "20 kB". */
+/** Formats a size as etcd's log output does, such as "20 kB". */
 function humanSize(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];
   let unit = 0;

@@ -9,7 +9,7 @@ import { idOf, pathOf } from "./peer-client.js";
 /** Returns whether the process at one of these peer URLs confirms the claim. */
 type ConfirmAt = (peerUrls: readonly string[], claim: string) => Promise<boolean>;
 
-/** Anyone can make this member send a confirmation request, so their number is limited. */
+/** Maximum number of concurrent confirmation requests. Any caller can trigger one, so they must be limited. */
 const confirmationsMax = 16;
 /** How long a member may retry a replacement that removed it but failed to add its successor. */
 const replacementMsMax = 10 * 60_000;
@@ -19,7 +19,7 @@ const urlsKey = (peerUrls: readonly string[]): string => peerUrls.toSorted().joi
 export class CallerCheck {
   readonly #confirmAt: ConfirmAt;
   readonly #logger: Logger;
-  /** Deadlines of the replacements that have begun, by the member's peer URLs. */
+  /** Deadlines of the replacements in progress, by the member's peer URLs. */
   readonly #replacements = new Map<string, number>();
   #confirmations = 0;
 

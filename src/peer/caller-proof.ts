@@ -1,9 +1,9 @@
 /**
  * Proves that a request on the peer port comes from the member that it names, with or without TLS.
  *
- * The caller sends a random, single-use nonce with the request. The receiver asks the member's registered peer URL
- * whether it sent that nonce for that path. Only the process that listens there can confirm it, and that is the process
- * to which Raft would send the same data. etcd has no such exchange.
+ * The caller sends a random, single-use nonce with the request. The receiver then contacts the member's registered peer
+ * URL to confirm that it sent that nonce for that path. Only the process that listens there can confirm it, and that is
+ * the process to which Raft would send the same data. etcd has no such exchange.
  */
 import { randomBytes } from "node:crypto";
 import type { IncomingMessage, OutgoingHttpHeaders } from "node:http";

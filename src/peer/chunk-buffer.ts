@@ -1,17 +1,17 @@
 /**
- * Bytes that are written one after another and leave together, as one chunk of an HTTP/1.1 body and by one write. Their
- * memory is used again once it has left.
+ * Accumulates bytes and frames them as a single HTTP/1.1 chunk, so that they can be sent with one write. The buffer is
+ * reused after the chunk has been written.
  */
 const numberBytes = 8;
-/** The chunk's length in hex, with zeros before it, and a line break. */
+/** Size of the chunk header: the length as eight zero-padded hex digits, followed by CRLF. */
 const headBytes = 8 + 2;
 const tailBytes = 2;
 const bytesMin = 4 << 10;
-/** A larger buffer is given up after use. */
+/** Maximum size of a buffer that is kept for reuse. */
 const reusedBytesMax = 1 << 20;
 const [carriageReturn, lineFeed] = [0x0d, 0x0a];
 
-/** Returns the data of a chunk from `take`, without its HTTP/1.1 framing. */
+/** Returns the data of a chunk from `takeChunk`, without its HTTP/1.1 framing. */
 export const chunkData = (chunk: Uint8Array): Uint8Array => chunk.subarray(headBytes, chunk.length - tailBytes);
 
 export class ChunkBuffer {
@@ -19,7 +19,7 @@ export class ChunkBuffer {
   #length = headBytes;
   #spare: Buffer | null = null;
 
-  /** Bytes of the chunk's data. */
+  /** Number of data bytes in the current chunk. */
   get length(): number {
     return this.#length - headBytes;
   }
@@ -42,7 +42,9 @@ export class ChunkBuffer {
     this.#length += value.length;
   }
 
-  /** The whole chunk. It stays as it is until it is given back. */
+  /**
+   * Returns the framed chunk and starts a new one. The returned bytes stay valid until they are passed to `recycle`.
+   */
   takeChunk(): Uint8Array {
     const taken = this.#bytes;
     const end = this.#length;
@@ -57,7 +59,7 @@ export class ChunkBuffer {
     return taken.subarray(0, end + tailBytes);
   }
 
-  /** Nobody reads the chunk any more. */
+  /** Makes a chunk's buffer available for reuse. The caller must have finished reading it. */
   recycle({ buffer }: Uint8Array): void {
     if (buffer.byteLength <= reusedBytesMax) this.#spare = Buffer.from(buffer);
   }

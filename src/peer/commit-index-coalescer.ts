@@ -1,14 +1,16 @@
 /**
- * Appends that say nothing but how far the log is committed. A leader has such news for each follower after each write;
- * when the next write comes soon, its entries carry the news, and both members are spared a message and its answer.
- * A follower whose clients write or read through it waits for that news, and gets it at once.
+ * Delays empty MsgApp messages, whose only purpose is to advance a follower's commit index. A leader produces one for
+ * each follower after each write. If the next write follows soon, its MsgApp carries the commit index instead, which
+ * saves a message and its response. A follower that forwards proposals or reads for its own clients is waiting for the
+ * commit index, so it gets the message immediately.
+ *
  * Thread: main.
  */
 import { MessageType, type Message } from "../raft/index.js";
 
-/** So long news may wait for entries. */
+/** Maximum time that an empty append is held back. */
 const waitMs = 2;
-/** So long after a request that a follower has passed on, its clients are taken to be busy. */
+/** Time after a forwarded proposal or read during which a follower's appends are not delayed. */
 const busyMs = 1000;
 
 export class CommitIndexCoalescer {
@@ -17,30 +19,33 @@ export class CommitIndexCoalescer {
   #timer: NodeJS.Timeout | undefined;
   #lastForwardedMs = -Infinity;
 
-  /** `send` is given what has waited long enough, and must see to it that it leaves. */
+  /** `send` is called with a held message when it is due, and must also flush it. */
   constructor(send: (message: Message) => void) {
     this.#send = send;
   }
 
-  /** The other has sent `type`. */
+  /** Called for each message received from the follower. */
   noteReceived(type: MessageType): void {
     if (type === MessageType.Prop || type === MessageType.ReadIndex) this.#lastForwardedMs = performance.now();
   }
 
-  /** Whether `append` can wait. One that is sent now takes along what has waited, or follows on it. */
+  /**
+   * Holds `append` back if it can wait, and returns whether it did. Otherwise the caller must send it now. A previously
+   * held message is dropped if `append` supersedes it, and is sent first if not.
+   */
   tryHold(append: Message): boolean {
     if (this.#held !== null && !supersedes(append, this.#held)) this.#sendHeld();
     if (append.entries.length > 0 || performance.now() - this.#lastForwardedMs < busyMs) {
       this.#takeHeld();
       return false;
     }
-    // What takes the place of older news leaves as soon as that would have.
+    // A message that replaces a held one keeps the earlier deadline.
     if (this.#held === null) this.#timer = setTimeout(this.#sendHeld, waitMs);
     this.#held = append;
     return true;
   }
 
-  /** Sends what waits: it may be the news that the other is no member any more. */
+  /** Sends the held message, because it may tell the peer that its own removal is committed. */
   stop(): void {
     this.#sendHeld();
   }
@@ -58,7 +63,7 @@ export class CommitIndexCoalescer {
   }
 }
 
-/** Whoever takes `append` knows what `held` has to say. */
+/** Returns whether `append` conveys everything that `held` does. */
 function supersedes(append: Message, held: Message): boolean {
   return append.term === held.term && append.index >= held.index && append.commit >= held.commit;
 }

@@ -1,23 +1,23 @@
 /**
- * Entries between members: raftpb.Entry after raftpb.Entry, each behind its length. A batch goes to several followers at
- * once, and is put into that form once; memory is used again from turn to turn, since a megabyte for each would have V8
- * collect garbage all the time.
+ * Encodes and decodes Raft entries for peers, as a sequence of length-prefixed raftpb.Entry messages. A batch usually
+ * goes to several followers at once, so it is encoded only once. Buffers are reused across event loop turns, because
+ * allocating a megabyte per turn would keep V8's garbage collector busy.
  */
 import { ByteSlab, EntryBatch, EntryType } from "../platform/base/index.js";
 import { FieldCursor, writeVarint } from "../proto/index.js";
 
-/** Before each entry, here and in a stream of MsgApp: its length, as 64 bits in network order. */
+/** Size of each entry's length prefix, a big-endian uint64, both here and in a MsgApp stream. */
 export const entryLengthBytes = 8;
 const EntryTag = { Type: 0x08, Term: 0x10, Index: 0x18, Data: 0x22 } as const;
-/** Tags, type, term and index, and the data's length, at their longest. */
+/** Maximum overhead of an encoded entry: its length prefix, tags, type, term, index and data length. */
 const entryHeadBytesMax = entryLengthBytes + 2 + 11 + 11 + 6;
-/** Batches whose bytes are kept: the same ones go to each follower in one turn. */
+/** Maximum number of batches whose encoding is cached. The same batches go to every follower within one turn. */
 const cachedMax = 16;
 const bytesMin = 64 << 10;
-/** A larger buffer is given up after use. */
+/** Maximum size of a buffer that is kept for reuse. */
 const reusedBytesMax = 4 << 20;
 
-/** Writes the entries and returns where they end. Zeros are left out, as proto2 with presence does. */
+/** Encodes the entries at offset `at` and returns the end offset. Zero values are omitted, like unset proto2 fields. */
 function writeEntries(batch: EntryBatch, bytes: Buffer, at: number): number {
   const { term, firstIndex, types, ends, count } = batch;
   let start = 0;
@@ -48,20 +48,20 @@ function writeEntries(batch: EntryBatch, bytes: Buffer, at: number): number {
   return at;
 }
 
-/** The entries of batches in the form of the wire. */
+/** Encodes entry batches in wire format and caches the results. */
 export class EncodedEntries {
   readonly #cached: { readonly batch: EntryBatch; readonly bytes: Uint8Array }[] = [];
   #bytes = Buffer.allocUnsafeSlow(bytesMin);
   #length = 0;
 
-  /** To be copied before `clear`, after which the memory is used again. */
+  /** Returns the encoded entries. The caller must copy them before `clear`, which allows the buffer to be reused. */
   of(batch: EntryBatch): Uint8Array {
     const found = this.#cached.find((each) => each.batch === batch);
     if (found !== undefined) return found.bytes;
-    // Their memory stays as it is: a message of many batches holds it until it is written.
+    // Evict only the cache, not the bytes: a message with many batches still refers to them until it is written.
     if (this.#cached.length >= cachedMax) this.#cached.length = 0;
     const needed = batch.bytes.length + batch.count * entryHeadBytesMax;
-    // What has been handed out keeps the former memory alive.
+    // Views that were already returned keep the previous buffer alive.
     if (this.#length + needed > this.#bytes.length) this.#renew(Math.max(needed, 2 * this.#bytes.length));
     const end = writeEntries(batch, this.#bytes, this.#length);
     const bytes = this.#bytes.subarray(this.#length, end);
@@ -70,7 +70,7 @@ export class EncodedEntries {
     return bytes;
   }
 
-  /** Nothing more will be sent for now. */
+  /** Empties the cache and reuses the buffer. Called when all pending messages have been written. */
   clear(): void {
     this.#cached.length = 0;
     this.#length = 0;
@@ -83,7 +83,7 @@ export class EncodedEntries {
   }
 }
 
-/** An entry that was read as a message of its own. */
+/** A decoded raftpb.Entry. */
 interface DecodedEntry {
   readonly Type?: number | undefined;
   readonly Term?: number | undefined;
@@ -94,12 +94,12 @@ interface DecodedEntry {
 const noData = new Uint8Array(0);
 
 /**
- * Puts entries one after another into batches: those of one term that follow each other share one. Copies their data, so
- * that the bytes that they came in may be used again.
+ * Groups decoded entries into batches of consecutive entries of the same term. It copies their data, so that the input
+ * buffer can be reused.
  */
 export class EntryCollector {
   readonly #cursor = new FieldCursor();
-  /** A follower's log keeps thousands of short batches. */
+  /** Allocator for batch data, because a follower's Raft log retains thousands of small batches. */
   readonly #slab = new ByteSlab();
   readonly #batches: EntryBatch[] = [];
   #bytes = new Uint8Array(4 << 10);
@@ -108,10 +108,10 @@ export class EntryCollector {
   #length = 0;
   #count = 0;
   #term = 0;
-  /** 0 for proposals, which have no place yet. */
+  /** Index of the current batch's first entry; 0 for proposals, which have no index yet. */
   #firstIndex = 0;
 
-  /** Adds the entry that is `bytes[start, end)`. Throws ProtoError. */
+  /** Decodes and adds the entry in `bytes[start, end)`. Throws ProtoError. */
   read(bytes: Uint8Array, start: number, end: number): void {
     const cursor = this.#cursor;
     let [type, term, index, dataStart, dataEnd] = [0, 0, 0, 0, 0];
@@ -176,5 +176,8 @@ export class EntryCollector {
   }
 }
 
-/** A uint64 that was read as int64; what no number holds exactly becomes 2^53 − 1, which Raft refuses. */
+/**
+ * Converts a uint64 term or index that was read as int64. Values too large to represent exactly become 2^53 − 1, which
+ * Raft rejects.
+ */
 const position = (value: number): number => (value < 0 ? Number.MAX_SAFE_INTEGER : value);

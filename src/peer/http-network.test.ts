@@ -1,4 +1,4 @@
-/** Two and three members on real sockets: what one sends, the other hears, whatever happens to the connections between. */
+/** Tests of two or three members on real sockets: message delivery, connection failures, and peer RPCs. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer as createHttpServer, request, type IncomingMessage } from "node:http";
@@ -19,10 +19,10 @@ import type { PeerHandler, SnapshotBytes } from "./network.js";
 import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 const clusterId = 0xcdf818194e3a8c32n;
-/** Nobody's outgoing connection comes from this address, so that a port may be left and taken again. */
+/** No outgoing connection uses this address as its source, so a port that a test releases can be bound again. */
 const host = process.platform === "linux" ? "127.0.0.2" : "127.0.0.1";
 
-/** Calls `check` whenever something has been noted, until it is true. */
+/** Records events, and lets a test wait until they satisfy a condition. */
 class EventLog<T> {
   readonly all: T[] = [];
   #waiting: { until: (all: readonly T[]) => boolean; resolve: () => void }[] = [];
@@ -46,7 +46,7 @@ class EventLog<T> {
   }
 }
 
-/** A store of `count` pieces; it breaks off behind them if it is to. */
+/** Yields a database of `count` chunks. With `isCut`, it then throws. */
 async function* chunksOf(count: number, isCut = false): AsyncGenerator<Uint8Array> {
   for (let i = 0; i < count; i++) yield await Promise.resolve(Buffer.alloc(100_000, i));
   if (isCut) throw new Error("the disk failed");
@@ -135,7 +135,7 @@ const pair = async (): Promise<[TestMember, TestMember]> => {
   return [a, b];
 };
 const connected = async (a: TestMember, b: TestMember): Promise<void> => {
-  // Two in each direction: until then messages go by single requests.
+  // Wait for two streams in each direction. Until then, messages go through the pipeline.
   await a.lines.until(() => a.lines.count("established TCP streaming connection with remote peer") >= 4);
   a.network.send([heartbeat(a, b, 0)]);
   await b.received.until((all) => all.length > 0);
@@ -170,7 +170,7 @@ async function proxyTo(port: number, rewrite = (head: string): string => head) {
   };
 }
 
-/** A member without data: it listens, but is not attached. `at` lists it as a member. */
+/** Starts a member without data, which listens but is not attached. `at` lists it as a member. */
 async function startLost(id: bigint, at: TestMember): Promise<TestMember> {
   const lost = new TestMember(id);
   started.push(lost.network);
@@ -181,7 +181,7 @@ async function startLost(id: bigint, at: TestMember): Promise<TestMember> {
 
 const isAppend = ({ type }: Message): boolean => type === MessageType.App;
 
-/** As etcd says who it is. */
+/** The identity headers of an etcd member. */
 const etcdHeaders = {
   "X-Etcd-Cluster-ID": clusterId.toString(16),
   "X-Server-Version": "3.7.5",
@@ -272,7 +272,7 @@ describe("members on real sockets", () => {
     await connected(a, b);
     await b.network.close();
     await a.exitedIds.until((all) => all.length > 0);
-    // It listens nowhere, so that it has no streams.
+    // It does not listen, so no streams from it can be established.
     const restarted = new TestMember(2n, b.port);
     started.push(restarted.network);
     restarted.network.attach(restarted);
@@ -301,7 +301,7 @@ describe("members on real sockets", () => {
 
   test("bounds the memory for a peer that reads nothing, without affecting other peers", async () => {
     const [a, b] = await pair();
-    // Speaks no HTTP, and reads nothing.
+    // A server that accepts connections but never reads or responds.
     const mute = createServer((socket) => socket.pause()).listen(0, host);
     await once(mute, "listening");
     const { port } = mute.address() as AddressInfo;
@@ -346,7 +346,7 @@ describe("members on real sockets", () => {
     a.network.send([{ ...heartbeat(a, b, 1), to: missed.id }]);
     await a.unreachableIds.until((all) => all.includes(missed.id));
     assert.deepEqual([a.removals.all, b.received.all], [[], []]);
-    // As a member of etcd answers it.
+    // Respond as an etcd member does.
     const text = '{"message":"cannot process message to mismatch member"}';
     const etcd = createHttpServer((_request, response) => response.writeHead(403).end(text)).listen(0, host);
     t.after(() => etcd.close());
@@ -443,7 +443,7 @@ describe("members on real sockets", () => {
     assert.deepEqual(await get("/raft/stream/message/9", etcdHeaders), [404, "error sender not found\n"]);
     assert.deepEqual(await get(stream, { ...etcdHeaders, "X-Raft-To": "3" }), [412, "to field mismatch\n"]);
     assert.deepEqual(await get("/members/promote/zz", etcdHeaders, "POST"), [404, "member zz not found in cluster\n"]);
-    // 404: etcd's own members are heard until there is something that they do not know.
+    // etcd members pass the version check (and get the 404 above) until tenant settings exist.
     b.network.requireTenants(true);
     assert.deepEqual(await get("/raft/stream/message/9", etcdHeaders), [412, "incompatible version\n"]);
     const ours = { ...etcdHeaders, "X-Min-Cluster-Version": "99.0.0", "X-Etcd-Ts": "tenants" };
@@ -470,7 +470,7 @@ test("a member that lost its database fetches a peer's, completely or not at all
   );
   a.store = chunksOf(3, true);
   await assert.rejects(fetched());
-  // Two at a time, neither of which ends before both have begun.
+  // Two concurrent fetches, neither of which finishes before both have started.
   let opened = 0;
   let onBothOpened = (): void => {};
   const both = new Promise<void>((resolve) => (onBothOpened = resolve));

@@ -1,6 +1,6 @@
 /**
- * The network between members on real machines, in etcd's protocol (rafthttp): whoever speaks it, ours or etcd's, can
- * be a member. Knows each other member by its peer URLs, and what they send goes to the member that is attached.
+ * The production `PeerNetwork`. It speaks etcd's rafthttp protocol, so etcd-ts and etcd members can form one cluster.
+ * It reaches each peer by its peer URLs, and delivers incoming messages to the attached member.
  */
 import type { ServerResponse } from "node:http";
 import type { Logger } from "../platform/base/index.js";
@@ -24,22 +24,25 @@ import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
 
 interface HttpNetworkOptions {
-  /** This member's own, as it advertises them. */
+  /** This member's advertised peer URLs. */
   readonly peerUrls: readonly string[];
-  /** See `AskOptions`. */
+  /** See `PeerRpcOptions`. */
   readonly timeoutMs: number;
   readonly workTimeoutMs: number;
-  /** --raft-read-timeout. */
+  /** The value of --raft-read-timeout. */
   readonly idleTimeoutMs: number;
   readonly logger: Logger;
   readonly registry: Registry;
-  /** For https:// URLs. */
+  /** TLS certificates for https:// URLs. */
   readonly tls?: TlsFiles | null;
-  /** From where others are dialled, if it matters. */
+  /** Source address for outgoing connections. By default the OS chooses. */
   readonly localAddress?: string | undefined;
 }
 
-/** Strangers that are kept in mind: members to be, whom a leader must reach before this member has heard of them. */
+/**
+ * Maximum number of non-member peers (etcd's "remotes"). These are new members that this member must be able to reach
+ * before it has applied their addition.
+ */
 const nonMembersMax = 16;
 /** Maximum number of connections to one peer for requests other than Raft messages. */
 const requestConnectionsMax = 128;
@@ -79,7 +82,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     });
   }
 
-  /** Resolves with the port; rejects with the system's error. */
+  /** Resolves with the bound port. Rejects with the OS error. */
   listen(address: PeerAddress, isSecure = false): Promise<number> {
     return this.#server.listen(address, isSecure);
   }
@@ -106,7 +109,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     for (const message of messages) this.#peers.get(message.to)?.send(message);
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    // All that this turn sends leaves together.
+    // Flush once, so that all messages sent in this turn share one write per stream.
     queueMicrotask(() => this.#flush());
   }
 
@@ -169,7 +172,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     };
   }
 
-  /** null: the other member has taken both. */
+  /** Sends a snapshot. Resolves with null if the peer has accepted the message and the file, or with the error. */
   async #trySendSnapshot(message: Message, file: SnapshotBytes): Promise<Error | null> {
     const peer = this.#peers.get(message.to);
     if (peer === undefined) return new Error("member not found");
@@ -228,7 +231,10 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   }
 }
 
-/** Outside `answer`: what `done` throws is its own. */
+/**
+ * Calls `done` with the promise's result. It runs outside that promise, so an exception from `done` is not mistaken for
+ * a failed request.
+ */
 async function callWhenResolved<T>(promise: Promise<T>, done: (value: T) => void): Promise<void> {
   done(await promise);
 }

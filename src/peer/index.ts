@@ -1,13 +1,17 @@
 /**
- * Other members: the one door between a member and its network, and what passes through it.
- * Thread: main. Invariants: messages keep the order in which Raft made them; what waits for one peer is bounded.
+ * Communication with peers. `PeerNetwork` and `PeerHandler` are the only interface between a member and its network.
+ * `HttpNetwork` implements it with etcd's rafthttp protocol.
  *
- *   const network: PeerNetwork = …;          // stands first: who joins asks others who it is
- *   network.ask(seed, { topic: "members" }, (answer) => …);
+ * Thread: main.
+ *
+ * Invariants: messages are sent in the order in which Raft produced them, and the data queued for each peer is bounded.
+ *
+ *   const network: PeerNetwork = …;           // created first: a joining member queries peers for its identity
+ *   network.sendRequest(seed, { topic: "members" }, (response) => …);
  *   const core = new MemberCore({ …, network }, state);
- *   network.attach(new PeerService(core, …)); // from now on others are heard
- *   core.begin();
- *   await network.close();                   // and no longer
+ *   network.attach(new PeerService(core, …)); // start handling messages from peers
+ *   …
+ *   await network.close();
  */
 export { listenToPeers, PeerListenError } from "./listen.js";
 export { NoNetwork } from "./no-network.js";

@@ -1,4 +1,4 @@
-/** Peer addresses as options name them. */
+/** Tests of listening on the configured peer URLs. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-/** The network of a member that runs by its options: the peer port is open when it is there. */
+/** Creates a member's peer network from its configuration, and opens the peer listeners. */
 import { existsSync, rmSync } from "node:fs";
 import { systemReason, type Logger } from "../platform/base/index.js";
 import type { Registry } from "../platform/metrics/index.js";
@@ -6,7 +6,7 @@ import type { TlsFiles } from "../platform/tls/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerAddress } from "./peer-address.js";
 
-/** What the options say of it; URLs as src/platform/config has them. */
+/** The peer-related part of the configuration. URLs are in the form that src/platform/config parses them to. */
 interface PeerOptions {
   readonly listenPeerUrls: readonly PeerUrl[];
   readonly initialAdvertisePeerUrls: readonly PeerUrl[];
@@ -16,7 +16,7 @@ interface PeerOptions {
 
 interface PeerUrl {
   readonly scheme: string;
-  /** Of a unix socket, its path. */
+  /** The host name or, for a Unix socket, its path. */
   readonly hostname: string;
   readonly port: number;
   readonly text: string;
@@ -26,16 +26,16 @@ interface PeerDependencies {
   readonly logger: Logger;
   readonly registry: Registry;
   readonly tls: TlsFiles | null;
-  /** From where other members are dialled, if it matters. */
+  /** Source address for outgoing connections. By default the OS chooses. */
   readonly localAddress?: string | undefined;
 }
 
-/** A peer port that cannot be had, in Go's words. */
+/** Thrown when a peer address cannot be bound. The message uses Go's wording. */
 export class PeerListenError extends Error {
   override readonly name = "PeerListenError";
 }
 
-/** Throws PeerListenError. */
+/** Returns a network that listens on all of `listenPeerUrls`. Throws PeerListenError. */
 export async function listenToPeers(
   { listenPeerUrls, initialAdvertisePeerUrls, raftReadTimeout, electionTimeout }: PeerOptions,
   { logger, registry, tls, localAddress }: PeerDependencies,
@@ -55,7 +55,7 @@ export async function listenToPeers(
   for (const url of listenPeerUrls) {
     const address = addressOf(url);
     try {
-      // What stands at a socket's path, mostly one that a killed server has left there, goes.
+      // Remove any file at the socket's path, usually a stale socket left by a killed server.
       if ("path" in address) rmSync(address.path, { force: true });
       const port = await network.listen(address, url.scheme === "https");
       logger.info("serving peer traffic", {
@@ -75,7 +75,9 @@ function addressOf({ scheme, hostname, port }: PeerUrl): PeerAddress {
   return scheme === "unix" ? { path: hostname } : { host: hostOf(hostname), port };
 }
 
-/** As Go binds it: an address that stands for all is one of both families, and localhost is that of IPv4. */
+/**
+ * Returns the address to bind, as Go chooses it: a wildcard address binds both IPv4 and IPv6, and localhost binds IPv4.
+ */
 function hostOf(hostname: string): string {
   if (hostname === "localhost") return "127.0.0.1";
   if (hostname === "" || hostname === "0.0.0.0") return existsSync("/proc/self/net/if_inet6") ? "::" : "0.0.0.0";

@@ -1,7 +1,8 @@
 /**
- * raftpb.Message in bytes, as etcd's members send and read it.
- * Invariants: what is read shares no memory with the bytes it came in; positions beyond 2^53 are read as 2^53 − 1, which
- * Raft refuses.
+ * Encodes and decodes raftpb.Message, compatibly with etcd.
+ *
+ * Invariants: a decoded message shares no memory with its input. Terms and indexes beyond 2^53 are decoded as 2^53 − 1,
+ * which Raft rejects.
  */
 import {
   decodeRaftMessage,
@@ -20,7 +21,7 @@ const entriesTag = 0x3a;
 
 const omitZero = <T extends number | bigint>(value: T): T | undefined => (value ? value : undefined);
 
-/** Fields 1 to 6, before the entries. */
+/** Returns fields 1 to 6, which are encoded before the entries. */
 function headOf(m: Message): RaftMessageInit {
   return {
     type: m.type,
@@ -32,7 +33,7 @@ function headOf(m: Message): RaftMessageInit {
   };
 }
 
-/** Fields 8 to 12, behind the entries. */
+/** Returns fields 8 to 12, which are encoded after the entries. */
 function tailOf(m: Message): RaftMessageInit {
   return {
     commit: omitZero(m.commit),
@@ -87,7 +88,7 @@ function writeRepeated(entries: Uint8Array, bytes: Uint8Array, to: number): numb
   return to;
 }
 
-/** Throws ProtoError for bytes that are no such message. `entries` is used for its entries, and left empty. */
+/** Decodes a message. Throws ProtoError if it is malformed. `entries` is used as scratch space and left empty. */
 export function decodeMessage(
   bytes: Uint8Array,
   start = 0,
@@ -112,7 +113,7 @@ export function decodeMessage(
   });
 }
 
-/** A message without a snapshot may have an empty one, as older members write it. */
+/** Returns null for an absent or empty snapshot. Older etcd versions encode an empty one in every message. */
 function snapshotOf(snapshot: RaftMessage["snapshot"]): Snapshot | null {
   if (snapshot?.metadata?.index === undefined || snapshot.metadata.index === 0) return null;
   const { index, term, confState } = snapshot.metadata;

@@ -1,4 +1,4 @@
-/** etcd's metrics of the network between members, by the other's ID. */
+/** etcd's peer network metrics, labeled by peer ID. */
 import { memberIdText } from "../state/membership/index.js";
 import type { Registry } from "../platform/metrics/index.js";
 
@@ -38,6 +38,6 @@ export class PeerMetrics {
   }
 }
 
-/** Labels of what goes to a member, and of what comes from one. */
+/** Metric labels for traffic to and from a peer. */
 export const toLabel = (id: bigint): { To: string } => ({ To: memberIdText(id) });
 export const fromLabel = (id: bigint): { From: string } => ({ From: memberIdText(id) });

@@ -1,64 +1,76 @@
 /**
- * The one door between a member and its network. Both sides live on main; whoever is called by `done` is called at most
- * once, and later, never from within the call.
+ * The only interface between a member and its network. Both sides run on the main thread. Every `done` callback is
+ * called at most once, and never synchronously.
  */
 import type { Member } from "../state/membership/index.js";
 import type { Message, StepResult } from "../raft/index.js";
 import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
-/** The bytes of a snapshot's file (bbolt's, or LMDB's for who takes it), in order; to be read once. */
+/**
+ * The bytes of a snapshot file, in bbolt format or, for a peer that supports it, LMDB format. Can be iterated only
+ * once.
+ */
 export type SnapshotBytes = AsyncIterable<Uint8Array>;
 
-/** The other members, as the member sees them. */
+/** The member's interface to its peers. */
 export interface PeerNetwork {
   /**
-   * From now on others are listened to, in the name of `member`. Before, a member that joins may only `ask`: it learns
-   * who it is from the answers.
+   * Starts delivering messages and requests from peers to `member`. Before this, a joining member may only use
+   * `sendRequest`, through which it learns its own identity.
    */
   attach(member: PeerHandler): void;
-  /** Whom there is to be connected with; said at the start and after each change. */
+  /** Sets the peers to connect to. Called at startup and after each membership change. */
   setMembers(peers: readonly Member[]): void;
   /**
-   * Sends Raft's messages, all but MsgSnap, in this order. What cannot be carried is dropped, and `unreachable` says so.
-   * Nothing is kept of the array; messages are immutable.
+   * Sends Raft messages, other than MsgSnap, in order. Messages that cannot be sent are dropped and reported through
+   * `PeerHandler.unreachable`. The array is not retained, and the messages must not be modified.
    */
   send(messages: readonly Message[]): void;
-  /** Sends a MsgSnap and the file that it is about. null: the other member has taken both. */
+  /** Sends a MsgSnap with its snapshot file. `done` receives null if the peer has accepted both. */
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void;
-  /** Asks a member by its peer URLs; its ID may not be known yet. */
+  /** Sends a peer RPC to a member's peer URLs. The member's ID need not be known yet. */
   sendRequest<T extends PeerTopic>(member: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void;
-  /** The store of `from` as it is now, for a member that has lost its own. null: it gives none, as etcd's members. */
+  /**
+   * Fetches the current database of `from`, for a member that has lost its own. Resolves with null if the peer does not
+   * provide it, as etcd members never do.
+   */
   fetchStore(from: Member, localId: bigint): Promise<SnapshotBytes | null>;
-  /** Whether this member deals only with those that know tenants' settings, of which etcd's know nothing. */
+  /** Sets whether to reject peers that do not support tenant settings, such as etcd members. */
   requireTenants(isRequired: boolean): void;
-  /** Whether `id`, with whom there is a connection, takes LMDB's file as a snapshot. Members of etcd do not. */
+  /** Returns whether peer `id` is connected and accepts an LMDB file as a snapshot. etcd members do not. */
   acceptsLmdb(id: bigint): boolean;
-  /** Since when there is a connection with `id` without a break, in ms of `performance.now()`; null: there is none. */
+  /**
+   * Returns the `performance.now()` time since which peer `id` has been continuously connected, or null if it is not
+   * connected.
+   */
   activeSince(id: bigint): number | null;
-  /** Ends all connections: the member hears nothing more. Resolves when its port is free. */
+  /** Closes all connections, after which the member receives nothing more. Resolves when the peer port is released. */
   close(): Promise<void>;
 }
 
-/** The member, as its network sees it. */
+/** The network's interface to the local member. */
 export interface PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Takes a message of Raft's, all but MsgSnap; anything but "ok" is for the log. */
+  /** Handles a Raft message other than MsgSnap. A result other than "ok" is only for logging. */
   receive(message: Message): StepResult;
   /**
-   * Takes a MsgSnap and its file. Resolves once the file is on the disk and Raft has the message; rejects when the file
-   * is not what it should be, or there is no room: the sender may try again.
+   * Handles a MsgSnap and its file. Resolves once the file is on disk and Raft has received the message. Rejects if the
+   * file is invalid or the disk is full, and the sender may then retry.
    */
   receiveSnapshot(message: Message, file: SnapshotBytes): Promise<void>;
-  /** Opens the store as it is now, for a member that has lost its own. Rejects when that cannot be done. */
+  /** Opens the current database for a peer that has lost its own. Rejects if that is not possible. */
   openStore(): Promise<SnapshotBytes>;
-  /** Messages to `id` were lost: it cannot be reached, or what waits for it is too much. */
+  /** Called when messages to `id` were lost, because the peer is unreachable or its send buffer is full. */
   unreachable(id: bigint): void;
-  /** The process of `id` has ended: its connections were closed, and its port refuses new ones. */
+  /** Called when the process of peer `id` has exited: its connections are closed, and connecting to its port fails. */
   peerExited(id: bigint): void;
-  /** `id` was a member once. It is told so, and not listened to. */
+  /**
+   * Returns whether `id` was removed from the cluster. The network rejects such a peer's requests and notifies it of
+   * the removal.
+   */
   isRemoved(id: bigint): boolean;
-  /** Another member says that this one was removed from the cluster. */
+  /** Called when a peer reports that this member was removed from the cluster. */
   removed(): void;
   /** Handles a peer RPC, and calls `done` with the response. */
   handleRequest<T extends PeerTopic>(request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void;

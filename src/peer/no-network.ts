@@ -1,4 +1,4 @@
-/** The network of a member that is alone: nobody can be reached. */
+/** A `PeerNetwork` for a member that runs without networking. Every peer is unreachable. */
 import type { Logger } from "../platform/base/index.js";
 import { memberIdText, type Member } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";

@@ -1,11 +1,11 @@
-/** Where a member is reached: by a port, or by a unix socket. */
+/** Converts peer URLs to socket addresses: a host and port, or the path of a Unix socket. */
 import type { ClientRequestArgs } from "node:http";
 
 export type PeerAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 
-/** Throws TypeError for a URL that is none. */
+/** Parses a peer URL. Throws TypeError if it is invalid. */
 export function peerAddressOf(url: string): PeerAddress {
-  // A path may be relative, which is no URL's.
+  // Handled separately because a socket path may be relative, which a URL cannot express.
   if (url.startsWith("unix://")) return { path: url.slice("unix://".length) };
   const { protocol, hostname, port } = new URL(url);
   if (protocol !== "http:" && protocol !== "https:")
@@ -16,7 +16,7 @@ export function peerAddressOf(url: string): PeerAddress {
 
 export const isSecureUrl = (url: string): boolean => url.startsWith("https:");
 
-/** The address as a request of Node's has it. */
+/** Converts an address to options for Node's `http.request`. */
 export function requestAddress(address: PeerAddress): Pick<ClientRequestArgs, "host" | "port" | "socketPath"> {
   return "path" in address ? { socketPath: address.path } : address;
 }

@@ -1,6 +1,6 @@
 /**
- * Requests to another member's peer port: one of its URLs after the other, with the headers by which members know each
- * other. Nothing here waits: answers and errors come as events.
+ * HTTP requests to a peer's port: selects one of its URLs, and builds the headers by which members identify themselves.
+ * Nothing here waits; responses and errors arrive as events.
  */
 import {
   request,
@@ -15,30 +15,33 @@ import { memberIdText, serverVersionText } from "../state/membership/index.js";
 import { isSecureUrl, peerAddressOf, requestAddress } from "./peer-address.js";
 import type { PeerDialer } from "./peer-dialer.js";
 
-/** The oldest cluster that this server can be a member of. */
+/** The oldest cluster version that this server can join. */
 export const minClusterVersion = "3.0.0";
-/** Said in place of that while there are tenants' settings: members of etcd refuse whoever needs so new a cluster. */
+/**
+ * Advertised instead of `minClusterVersion` while tenant settings exist. etcd members reject a peer that requires such
+ * a new cluster version.
+ */
 export const minClusterVersionOfTenants = "99.0.0";
 
 /**
- * Members of this server say with all that they ask and answer what no etcd knows: tenants' settings, and snapshots that
- * are LMDB's files. Each has a header of its own, since members of earlier versions look for this very value of the first.
+ * Headers that etcd-ts adds to its requests and responses to advertise its extensions: tenant settings and LMDB
+ * snapshots. Each has its own header, because earlier etcd-ts versions compare the first header's value exactly.
  */
 export const extensionHeaders = { "X-Etcd-Ts": "tenants", "X-Etcd-Ts-Snapshot": "lmdb" } as const;
 export const advertisesTenants = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts"] === "tenants";
 export const advertisesLmdb = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-snapshot"] === "lmdb";
 
-/** Who asks. */
+/** The identity of the local member, as sent with its requests. */
 export interface LocalMember {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Its own, as it advertises them. */
+  /** The member's advertised peer URLs. */
   readonly peerUrls: readonly string[];
   /** See `PeerNetwork.requireTenants`. */
   requiresTenants: boolean;
 }
 
-/** What members say of themselves with each request. */
+/** Returns the headers that identify the local member in each request. */
 export function identityHeaders(local: LocalMember): OutgoingHttpHeaders {
   const { memberId, clusterId, peerUrls, requiresTenants } = local;
   return {
@@ -56,11 +59,11 @@ export interface PeerRequest {
   readonly path: string;
   readonly headers?: OutgoingHttpHeaders;
   readonly agent?: Agent;
-  /** Silence after which the connection is given up; none when not given. */
+  /** Inactivity timeout of the connection. Default: none. */
   readonly idleTimeoutMs?: number;
 }
 
-/** A member's peer URLs, of which the one that answered last is used. */
+/** A peer's URLs. Requests use the same URL until it fails, and then move to the next one. */
 export class PeerUrls {
   readonly #dialer: PeerDialer;
   #urls: readonly string[];
@@ -81,12 +84,12 @@ export class PeerUrls {
     return this.#urls[this.#picked] ?? "";
   }
 
-  /** `url` did not answer as it should: the next one is tried next time. */
+  /** Reports that `url` failed, so that the next request uses the next URL. */
   unreachable(url: string): void {
     if (url === this.picked) this.#picked = (this.#picked + 1) % Math.max(1, this.#urls.length);
   }
 
-  /** Begins a request; the caller ends it. Throws TypeError for a URL that is none. */
+  /** Starts a request, which the caller must end. Throws TypeError if the URL is invalid. */
   request({ method, path, headers, agent, idleTimeoutMs }: PeerRequest): ClientRequest {
     const url = this.picked;
     const address = peerAddressOf(url);
@@ -105,8 +108,8 @@ export class PeerUrls {
   }
 
   /**
-   * Sends a GET and gives what comes back to `take`, always in the same memory: to be read at once. Throws TypeError for
-   * a URL that is none.
+   * Sends a GET and passes the raw response bytes to `onData`, which must consume them synchronously because the buffer
+   * is reused. Throws TypeError if the URL is invalid.
    */
   stream(
     { path, headers = {}, idleTimeoutMs = 0 }: Omit<PeerRequest, "method">,
@@ -131,7 +134,7 @@ export function idOf(text: string | string[] | undefined): bigint | null {
   return typeof text === "string" && /^[0-9a-f]{1,16}$/i.test(text) ? BigInt(`0x${text}`) : null;
 }
 
-/** An answer of at most `bytesMax`, as a whole; rejects when it is cut short or longer. */
+/** Reads the whole body of a request or response. Rejects if it is truncated or longer than `bytesMax`. */
 export async function wholeBody(message: IncomingMessage, bytesMax: number): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let length = 0;

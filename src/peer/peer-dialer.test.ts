@@ -6,7 +6,7 @@ import { silentLogger } from "../platform/base/index.js";
 import { PeerDialer } from "./peer-dialer.js";
 import { PeerTls } from "./peer-tls.js";
 
-/** What a member hears that dials by TLS, and is answered so. */
+/** Returns the error that a TLS dial gets from a server that sends `response`. */
 async function dialErrorFor(response: string | Uint8Array): Promise<string> {
   const server = createServer((socket) => socket.on("error", () => {}).once("data", () => socket.end(response)));
   server.listen(0, "127.0.0.1");

@@ -1,4 +1,4 @@
-/** Connections to other members, by TLS where a URL says so. */
+/** Opens connections to peers, with TLS if the URL requires it. */
 import { Agent, type ClientRequestArgs } from "node:http";
 import { connect, isIP, type LookupFunction, type OnReadOpts, type Socket } from "node:net";
 import { callbackify } from "node:util";
@@ -6,7 +6,7 @@ import { resolveHost } from "../platform/native/index.js";
 import type { PeerAddress } from "./peer-address.js";
 import type { PeerTls } from "./peer-tls.js";
 
-/** Streams are read into it, one after another: whoever reads is done before the next one does. */
+/** Read buffer shared by all streams. This is safe because each read callback finishes before the next read starts. */
 const streamBuffer = Buffer.allocUnsafeSlow(256 << 10);
 
 /** Replaces Node's lookup, which shares two threads of libuv's pool among all names. */
@@ -25,7 +25,7 @@ export class PeerDialer {
   readonly #tls: PeerTls;
   readonly #localAddress: string | undefined;
 
-  /** `localAddress`: from where others are dialled; the system chooses when it is not given. */
+  /** `localAddress` is the source address for outgoing connections. By default the OS chooses. */
   constructor(tls: PeerTls, localAddress?: string) {
     this.#tls = tls;
     this.#localAddress = localAddress;
@@ -35,7 +35,9 @@ export class PeerDialer {
     return this.#dial(address, isSecure);
   }
 
-  /** Gives what comes to `take`, always in the same memory: to be read at once. */
+  /**
+   * Connects and passes received bytes to `onData`, which must consume them synchronously because the buffer is reused.
+   */
   stream(address: PeerAddress, isSecure: boolean, onData: (bytes: Uint8Array) => void): Socket {
     const callback = (length: number): boolean => {
       onData(streamBuffer.subarray(0, length));
@@ -44,7 +46,9 @@ export class PeerDialer {
     return this.#dial(address, isSecure, { buffer: streamBuffer, callback });
   }
 
-  /** Heartbeats are small and must not wait for more: nothing waits for it. */
+  /**
+   * Opens a connection with Nagle's algorithm disabled, because small messages such as heartbeats must not be delayed.
+   */
   #dial(address: PeerAddress, isSecure: boolean, onread?: OnReadOpts): Socket {
     const reading = onread && { onread };
     if ("path" in address) return connect({ ...address, ...reading });
@@ -55,9 +59,9 @@ export class PeerDialer {
   }
 }
 
-/** Keeps connections for further requests, whichever way they are made. */
+/** A connection pool that lets each request decide how its connection is created. */
 export class PeerAgent extends Agent {
-  /** As each request says how it is made. */
+  /** Delegates to the request's own `createConnection`. */
   override createConnection(options: ClientRequestArgs): Socket {
     return options.createConnection!(options, () => {}) as Socket;
   }

@@ -1,4 +1,4 @@
-/** Texts by which members refuse each other's requests; the other side goes by them, so that they are etcd's to the letter. */
+/** Error texts in responses between peers. The receiving side matches on them, so they must be identical to etcd's. */
 
 export const incompatibleVersion = "incompatible version";
 export const clusterMismatch = "cluster ID mismatch";

@@ -1,4 +1,4 @@
-/** Questions of other members as they come to the peer port, and the answers in etcd's form. */
+/** HTTP handlers for the peer RPCs. They pass each request to the member, and format the response as etcd does. */
 import type { IncomingMessage } from "node:http";
 import {
   ErrCompacted,
@@ -28,12 +28,12 @@ export interface PeerResponse {
   readonly status: number;
   readonly type?: string;
   readonly body: Uint8Array | string;
-  /** Methods that the path takes, for who used another. */
+  /** Value of the Allow header, for a request that used the wrong method. */
   readonly allow?: string;
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-/** As Go's http.Error. */
+/** Builds an error response like Go's http.Error. */
 export const errorResponse = (status: number, text: string): PeerResponse => ({ status, body: `${text}\n` });
 export const pathNotFound = errorResponse(404, "404 page not found");
 export const methodNotAllowed = (allow: string): PeerResponse => ({
@@ -41,7 +41,10 @@ export const methodNotAllowed = (allow: string): PeerResponse => ({
   allow,
 });
 
-/** Not 403, which etcd's members take to mean that they were removed. */
+/**
+ * Rejects a request whose sender could not be confirmed. The status is not 403, which etcd members interpret as their
+ * own removal.
+ */
 export function unconfirmedCaller(callers: CallerCheck, request: IncomingMessage): PeerResponse {
   callers.logRejection(request);
   return errorResponse(401, "no member has confirmed this request at its peer URL");
@@ -55,7 +58,10 @@ const internalError: PeerResponse = {
 const jsonBody = (text: string): PeerResponse => ({ status: 200, type: "application/json", body: text });
 const protobufBody = (body: Uint8Array): PeerResponse => ({ status: 200, type: "application/protobuf", body });
 
-/** All classes of errors look alike to the compiler, which `instanceof` would mislead. */
+/**
+ * Wraps `instanceof`. All error classes are structurally identical, so using it directly would narrow types
+ * incorrectly.
+ */
 const isA = (error: EtcdError, kind: EtcdErrorClass): boolean => error instanceof kind;
 
 function callHandler<T extends PeerTopic>(
@@ -76,7 +82,7 @@ async function version(member: PeerHandler): Promise<PeerResponse> {
   const result = await callHandler(member, { topic: "version" });
   if (result === null || "error" in result) return internalError;
   const { server, cluster, backsUp } = result.value;
-  // The storage follows the cluster's version.
+  // The storage version follows the cluster version.
   const storage = cluster === "not_decided" ? "unknown" : cluster;
   const response = jsonBody(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
   if (backsUp === undefined) return response;
@@ -104,7 +110,7 @@ async function hashKv(member: PeerHandler, request: IncomingMessage): Promise<Pe
     return errorResponse(400, result.error.message);
   }
   const { hash, compactRevision, currentRevision, revision: hashed } = result.value;
-  // Go leaves zeros out.
+  // Go's JSON encoding omits zero values.
   const fields = { hash, compact_revision: compactRevision, hash_revision: hashed };
   const nonZero = Object.entries(fields).filter(([, value]) => value !== 0);
   return jsonBody(JSON.stringify({ header: { revision: currentRevision }, ...Object.fromEntries(nonZero) }));
@@ -186,7 +192,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/leases/internal": ["POST", leaseTimeToLive],
 };
 
-/** Answers a question; never rejects. */
+/** Routes and handles a peer RPC. Never rejects. */
 export async function handlePeerRpc(
   member: PeerHandler,
   request: IncomingMessage,

@@ -1,4 +1,4 @@
-/** Questions to other members as requests to their peer port, and what the answers tell. */
+/** The client side of the peer RPCs: builds the HTTP requests and parses the responses. */
 import type { Agent, IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "node:http";
 import {
   ErrClusterIdMismatch,
@@ -31,25 +31,27 @@ import {
 import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 const responseBytesMax = 64 << 20;
-/** Another member may need so long before the first byte of a large store. */
+/**
+ * Inactivity timeout for fetching a database. A peer may need this long before it sends the first byte of a large one.
+ */
 const storeIdleTimeoutMs = 5 * 60_000;
 
 interface HttpResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
-  /** The body without its last line break. */
+  /** The body as text, without its trailing newline. */
   readonly text: string;
 }
 
-/** How one topic is asked over HTTP. */
+/** The HTTP encoding of one peer RPC. */
 interface RpcCodec<T extends PeerTopic> {
   readonly request: (rpc: PeerRpcRequest<T>) => RequestWithBody;
-  /** null: the member cannot tell. */
+  /** Parses the response. Returns null if the peer could not serve the request. */
   readonly read: (response: HttpResponse) => PeerRpcResponse<T>;
 }
 
-/** Go's JSON of a response, in which numbers are numbers. */
+/** Parses a response that Go's encoding/json wrote, in which 64-bit integers are numbers rather than strings. */
 const json = (body: Buffer): Record<string, unknown> => JSON.parse(body.toString()) as Record<string, unknown>;
 const protobuf = { "Content-Type": "application/protobuf" };
 const numberOf = (value: unknown): number => (typeof value === "number" ? value : 0);
@@ -154,19 +156,19 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
   },
 };
 
-/** Questions for whose answer the other member hashes its store, or waits for its log. */
+/** RPCs that get the longer timeout, because the peer must hash its store or wait for Raft. */
 const workTopics: ReadonlySet<PeerTopic> = new Set(["hashKv", "promote", "replaceMember", "downgradeEnabled"]);
 
 /** Requests that change the membership. They carry a proof of their sender, and are never repeated silently. */
 const membershipTopics: ReadonlySet<PeerTopic> = new Set(["promote", "replaceMember"]);
 
-/** Limits are those of each of the member's URLs, which are tried in turn. */
+/** Options for peer RPCs. The timeouts apply to each of the peer's URLs, which are tried in order. */
 export interface PeerRpcOptions {
-  /** Until there is a connection; most questions are answered in that time, too. */
+  /** Connection timeout, and the overall timeout of most RPCs. */
   readonly timeoutMs: number;
-  /** Until there is an answer that the other has to work for. */
+  /** Overall timeout of the RPCs in `workTopics`. */
   readonly workTimeoutMs: number;
-  /** Who asks; nothing yet from a member that does not know itself. */
+  /** The sender's identity headers. They omit the member and cluster IDs while a joining member does not know them. */
   readonly headers: OutgoingHttpHeaders;
   readonly dialer: PeerDialer;
   /** Keeps connections open, so that a request usually needs neither a name lookup nor a handshake. */
@@ -174,7 +176,7 @@ export interface PeerRpcOptions {
   readonly ownRequests: OwnRequests;
 }
 
-/** Resolves with null when there is no answer, or none that tells anything. */
+/** Sends a peer RPC. Resolves with null if no URL returns a usable response. */
 export async function callPeer<T extends PeerTopic>(
   peerUrls: readonly string[],
   rpc: PeerRpcRequest<T>,
@@ -198,7 +200,10 @@ export async function callPeer<T extends PeerTopic>(
   return null;
 }
 
-/** GET /members/snapshot, which no etcd knows: the member's store as a file. null: it gives none. */
+/**
+ * Downloads a peer's database file with GET /members/snapshot, an etcd-ts extension. Resolves with null if the peer
+ * does not provide it.
+ */
 export async function fetchStore(
   peerUrls: readonly string[],
   { headers, dialer, ownRequests }: PeerRpcOptions,
@@ -227,7 +232,10 @@ export async function fetchStore(
   return null;
 }
 
-/** Asks the process at one of these URLs whether it sent the request that `claim` describes; see caller-proof.ts. */
+/**
+ * Returns whether the process at one of these URLs confirms that it sent the request that `claim` describes. See
+ * caller-proof.ts.
+ */
 export async function confirmAt(
   peerUrls: readonly string[],
   claim: string,
@@ -241,7 +249,7 @@ export async function confirmAt(
   return responses.some((response) => response?.status === 204 && advertisesTenants(response.headers));
 }
 
-/** What another member sends may be anything. */
+/** Parses a response, and returns null if it is malformed. A peer's response is untrusted input. */
 function readOrNull<T extends PeerTopic>(codec: RpcCodec<T>, response: HttpResponse): PeerRpcResponse<T> {
   try {
     return codec.read(response);

@@ -1,55 +1,61 @@
 /**
- * What members ask each other beside Raft's messages: the questions that etcd's peer port answers, each with what it
- * says, what the answer tells, and its path there.
+ * The peer RPCs, which members send to each other's peer port in addition to Raft messages. For each RPC this file
+ * defines the request, the response and the HTTP path.
  */
 import type { EtcdError } from "../proto/errors/index.js";
 import type { Member } from "../state/membership/index.js";
 
-/** GET /version. */
+/** Response of GET /version. */
 interface MemberVersions {
-  /** "3.7.5". */
+  /** Server version, such as "3.7.5". */
   readonly server: string;
-  /** "3.7.0"; "not_decided" before there is one. */
+  /** Cluster version, such as "3.7.0", or "not_decided" before there is one. */
   readonly cluster: string;
-  /** It follows tenants' settings; no member of etcd does. */
+  /** Whether the member enforces tenant settings. etcd members do not. */
   readonly knowsTenants: boolean;
-  /** It makes backups while it leads. Absent for early builds of etcd-ts, which do not say. */
+  /**
+   * Whether the member makes backups while it is the leader. Absent for early builds of etcd-ts, which do not report
+   * it.
+   */
   readonly backsUp?: boolean;
 }
 
-/** GET /members, and the cluster's ID from the answer's head. */
+/** Response of GET /members, with the cluster ID from the response headers. */
 export interface ClusterMembers {
   readonly clusterId: bigint;
-  /** In order of ID. */
+  /** The members, sorted by ID. */
   readonly members: readonly Member[];
 }
 
-/** GET /members/hashkv: what a member's store hashes to up to a revision. */
+/** Response of GET /members/hashkv: the hash of a member's store up to a revision. */
 export interface PeerHash {
   readonly hash: number;
   readonly compactRevision: number;
-  /** Up to which it was hashed. */
+  /** The revision up to which the store was hashed. */
   readonly revision: number;
-  /** The member's own revision then. */
+  /** The member's current revision at that time. */
   readonly currentRevision: number;
 }
 
-/** POST /leases/internal: a lease as its leader sees it. */
+/** Response of POST /leases/internal: the state of a lease on the leader. */
 export interface LeaseStatus {
-  /** Seconds that are left. */
+  /** Remaining lifetime in seconds. */
   readonly ttl: number;
   readonly grantedTtl: number;
-  /** Empty unless they were asked for. */
+  /** The attached keys. Empty unless they were requested. */
   readonly keys: readonly Uint8Array[];
 }
 
-/** By topic: what the question says, and what its answer tells. */
+/** The request parameters and the response type of each peer RPC, by topic. */
 interface Topics {
   version: { readonly request: object; readonly response: MemberVersions };
   members: { readonly request: object; readonly response: ClusterMembers };
-  /** `revision` 0: the present one. Refused by ErrCompacted, ErrFutureRevision and ErrClusterIdMismatch. */
+  /** A `revision` of 0 means the current one. Can fail with ErrCompacted, ErrFutureRevision or ErrClusterIdMismatch. */
   hashKv: { readonly request: { readonly revision: number }; readonly response: PeerHash };
-  /** POST /members/promote/ID, at the leader: tells the members after it. `token`: that of whoever asks for it. */
+  /**
+   * POST /members/promote/ID, sent to the leader. Returns the members after the promotion. `token` is the auth token of
+   * the requesting client.
+   */
   promote: {
     readonly request: {
       readonly id: bigint;
@@ -59,31 +65,34 @@ interface Topics {
     };
     readonly response: readonly Member[];
   };
-  /** POST /leases, at the leader: tells the lease's TTL in seconds; null: there is no such lease (404). */
+  /**
+   * POST /leases, sent to the leader. Returns the lease's TTL in seconds, or null if the lease does not exist (404).
+   */
   renewLease: { readonly request: { readonly id: bigint }; readonly response: number | null };
-  /** At the leader; null: there is no such lease (404). */
+  /** Sent to the leader. Returns null if the lease does not exist (404). */
   leaseTimeToLive: {
     readonly request: { readonly id: bigint; readonly withKeys: boolean };
     readonly response: LeaseStatus | null;
   };
   /**
-   * POST /members/replace, which no etcd knows: the member with these URLs has lost its data. Tells the ID of the learner
-   * that takes its place.
+   * POST /members/replace, an etcd-ts extension. Reports that the member with these URLs has lost its data, and returns
+   * the ID of the learner that replaces it.
    */
   replaceMember: { readonly request: { readonly peerURLs: readonly string[] }; readonly response: bigint };
-  /** GET /downgrade/enabled, after a linearizable read. */
+  /** GET /downgrade/enabled. The peer responds after a linearizable read. */
   downgradeEnabled: { readonly request: object; readonly response: boolean };
 }
 export type PeerTopic = keyof Topics;
 
-/** A question of one topic, or of any: `{ topic: "hashKv", revision: 7 }`. */
+/** A request for topic `T`, or for any topic. For example: `{ topic: "hashKv", revision: 7 }`. */
 export type PeerRpcRequest<T extends PeerTopic = PeerTopic> = {
   [K in T]: { readonly topic: K } & Topics[K]["request"];
 }[T];
 
 /**
- * `error`: the member's own refusal, as final as a value. null: no answer came in the time of a request, or the member
- * cannot tell, as one that does not lead; somebody else, or the same one later, may.
+ * The outcome of a peer RPC. `error` is the peer's own rejection, and is as final as a value. Null means that the
+ * request timed out or that the peer could not serve it, for example because it is not the leader. Another peer, or a
+ * later retry, may then succeed.
  */
 export type PeerRpcResponse<T extends PeerTopic = PeerTopic> =
   | { readonly value: Topics[T]["response"] }

@@ -1,6 +1,7 @@
 /**
- * The peer port: what other members ask of this one, and their streams. It listens from the start, so that a port that
- * is taken is told at once; what comes before the member is attached waits.
+ * The HTTP server on the peer port, which serves Raft messages, streams, snapshots and peer RPCs. It listens from the
+ * start, so that a port conflict is reported immediately. Requests that arrive before the member is attached are
+ * queued.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -37,21 +38,21 @@ import { clusterMismatch, incompatibleVersion, removedSender, wrongReceiver } fr
 import { SnapshotBody } from "./snapshot-body.js";
 import type { StreamKind } from "./stream-codec.js";
 
-/** As etcd's ReadTimeout of this port. */
+/** Same as etcd's ReadTimeout for the peer port. */
 const requestMsMax = 5 * 60_000;
 const messageBytesMax = 512 << 20;
-/** Stores on their way to members that have lost theirs. */
+/** Maximum number of concurrent database downloads by peers that have lost their own. */
 const storesMax = 4;
 const claimBytesMax = 1024;
 
-/** What comes in goes there. */
+/** The server's interface to the set of peers, which receives the incoming streams. */
 export interface PeerStreams {
   isPeer(id: bigint): boolean;
   /** See `PeerNetwork.requireTenants`. */
   readonly requiresTenants: boolean;
-  /** A peer has asked for its messages. */
+  /** Called when a peer opens a stream to receive this member's messages. */
   attachStream(from: bigint, kind: StreamKind, response: ServerResponse): void;
-  /** Somebody who may become a member says where it is. */
+  /** Called when a sender, which may not be a known member yet, advertises its peer URLs. */
   notePeerUrls(from: bigint, peerUrls: readonly string[]): void;
 }
 
@@ -59,7 +60,7 @@ interface PeerServerOptions {
   readonly streams: PeerStreams;
   readonly logger: Logger;
   readonly metrics: PeerMetrics;
-  /** --raft-read-timeout: an idle connection is closed after it. */
+  /** The value of --raft-read-timeout, after which an idle connection is closed. */
   readonly idleTimeoutMs: number;
   readonly tls: PeerTls;
   readonly ownRequests: OwnRequests;
@@ -77,7 +78,7 @@ export class PeerServer {
     this.#options = options;
   }
 
-  /** Rejects with the system's error when the address cannot be had. Resolves with the port; a unix socket has none. */
+  /** Resolves with the bound port, or 0 for a Unix socket. Rejects with the OS error if the address cannot be bound. */
   async listen(address: PeerAddress, isSecure: boolean): Promise<number> {
     const server = createServer({ requestTimeout: requestMsMax, noDelay: true }, (request, httpResponse) => {
       // A member that is being repaired or is rejoining needs its requests confirmed before it is attached.
@@ -88,7 +89,7 @@ export class PeerServer {
     this.#servers.push(server);
     if (isSecure && "host" in address) {
       const port = this.#options.tls.listen(address, (socket) => server.emit("connection", socket));
-      // From then on Node looks for requests that take too long.
+      // Node starts enforcing the request timeout only after this event.
       server.emit("listening");
       return port;
     }
@@ -138,13 +139,13 @@ export class PeerServer {
               : await handlePeerRpc(member, request, this.#options.callers);
       if (response !== null) respond(httpResponse, response, member);
     } catch (error) {
-      // The other has gone in the midst of its request.
+      // The peer disconnected in the middle of its request.
       this.#options.logger.warn("failed to read Raft message", { error: (error as Error).message });
       httpResponse.destroy();
     }
   }
 
-  /** null: it is answered already, or a stream. */
+  /** Handles a request under /raft. Returns null if the response has already been started, as for a stream. */
   async #raft(
     member: PeerHandler,
     path: string,
@@ -162,7 +163,7 @@ export class PeerServer {
     return path === "/raft" ? this.#message(member, request) : this.#snapshot(member, request);
   }
 
-  /** Why the two cannot be of one cluster; null: they can. */
+  /** Returns the reason why the sender cannot be in the same cluster as this member, or null if it can. */
   #mismatch(member: PeerHandler, { headers }: IncomingMessage): string | null {
     const versionOf = (name: string) => parseVersion(String(headers[name] ?? "2.0.0")) ?? parseVersion("2.0.0")!;
     const [server, minCluster] = [versionOf("x-server-version"), versionOf("x-min-cluster-version")];
@@ -213,7 +214,7 @@ export class PeerServer {
       return errorResponse(410, "removed member");
     }
     if (!streams.isPeer(from)) {
-      // It belongs to another cluster, or has joined and this member has not applied that yet.
+      // The sender belongs to another cluster, or this member has not yet applied its addition.
       this.#recordPeerUrls(request, from);
       logger.warn("failed to find remote peer in cluster", fields);
       return errorResponse(404, "error sender not found");
@@ -274,7 +275,10 @@ export class PeerServer {
     return { status: 204, body: "" };
   }
 
-  /** Members of etcd take status 403 as the word that they were removed, whatever the text: nothing else may have it. */
+  /**
+   * Returns an error response if the sender was removed or the message is addressed to another member. Only the first
+   * case may use status 403, because etcd members interpret any 403 as their own removal.
+   */
   #checkAddressing(member: PeerHandler, { from, to }: Message): PeerResponse | null {
     const type = "application/json";
     if (member.isRemoved(from)) return { status: 403, type, body: removedSender };
@@ -310,7 +314,7 @@ export class PeerServer {
 const streamHeaders = ({ clusterId }: PeerHandler) => ({
   "X-Server-Version": serverVersionText,
   "X-Etcd-Cluster-Id": memberIdText(clusterId),
-  // nginx would otherwise hold messages back until its buffer is full.
+  // Without this header, nginx would hold messages back until its buffer is full.
   "X-Accel-Buffering": "no",
 });
 

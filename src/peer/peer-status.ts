@@ -1,4 +1,4 @@
-/** Whether another member can be reached, as its streams and requests tell; with etcd's log lines and metrics. */
+/** Tracks whether a peer is reachable, based on its streams and requests, with etcd's log messages and metrics. */
 import type { Logger } from "../platform/base/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import type { PeerMetrics } from "./metrics.js";
@@ -21,7 +21,7 @@ export class PeerStatus {
     this.#labels = { Local: memberIdText(options.localId), Remote: memberIdText(options.id) };
   }
 
-  /** Since when; null: it is not. */
+  /** The time at which the peer became active, or null if it is inactive. */
   get activeSince(): number | null {
     return this.#since;
   }
@@ -34,7 +34,7 @@ export class PeerStatus {
     logger.info("peer became active", { "peer-id": this.#labels.Remote });
   }
 
-  /** `action` failed on `source`: "write" on "pipeline". */
+  /** Marks the peer inactive because `action` failed on `source`, for example "write" on "pipeline". */
   deactivate(action: string, source: string, reason: string): void {
     const { logger } = this.#options;
     const fields = {
@@ -46,7 +46,7 @@ export class PeerStatus {
     this.#end();
   }
 
-  /** It is no member any more. */
+  /** Called when the peer is removed. */
   stop(): void {
     if (this.#since !== null) this.#end();
   }

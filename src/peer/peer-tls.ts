@@ -1,6 +1,6 @@
 /**
- * Connections with other members by TLS. Threads of the addon speak it, and shake hands; what is here are the plain ends.
- * They start with the first connection or listener.
+ * TLS connections with peers. Threads in the addon perform the handshakes and the encryption, and this module handles
+ * the plaintext ends. The threads start with the first connection or listener.
  */
 import { Socket, type OnReadOpts } from "node:net";
 import { assert, type Logger } from "../platform/base/index.js";
@@ -16,7 +16,7 @@ import {
 interface Destination {
   readonly host: string;
   readonly port: number;
-  /** From where, if it matters. */
+  /** Source address. By default the OS chooses. */
   readonly localAddress?: string;
 }
 
@@ -25,18 +25,24 @@ export class PeerTls {
   readonly #logger: Logger;
   #sockets: TlsSockets | null = null;
   #dialConfig: TlsDialConfig | null = null;
-  /** Who gets the clients of each listener. */
+  /** The callback for accepted connections, by listener index. */
   readonly #accept: ((socket: Socket) => void)[] = [];
-  /** Connections that this member has made, by their numbers. */
+  /** Outgoing connections, by dial number. */
   readonly #dialed = new Map<number, Socket>();
 
-  /** `files`: our peer certificate and the CAs that verify peers. If null, present none and use the system CAs. */
+  /**
+   * `files` holds our peer certificate and the CAs that verify peers. If null, present no certificate and use the
+   * system CAs.
+   */
   constructor(files: TlsFiles | null, logger: Logger) {
     this.#files = files;
     this.#logger = logger;
   }
 
-  /** The port. `accept` gets each connection that is let in. Throws EdgeListenError. */
+  /**
+   * Listens for TLS connections and returns the bound port. `accept` is called for each verified connection. Throws
+   * EdgeListenError.
+   */
   listen({ host, port }: { host: string; port: number }, accept: (socket: Socket) => void): number {
     assert(this.#files !== null, "peer: TLS without a certificate");
     const bound = this.#ensureStarted().listen(host, port, !this.#files.settings.skipsSanVerification);
@@ -44,7 +50,7 @@ export class PeerTls {
     return Number(bound.slice(bound.lastIndexOf(":") + 1));
   }
 
-  /** What is written waits until the handshake is over. */
+  /** Opens a TLS connection. Writes are buffered until the handshake completes. */
   dial({ host, port, localAddress }: Destination, onread?: OnReadOpts): Socket {
     try {
       const destination = { host, port, path: null, serverName: host, localAddress: localAddress ?? null };
@@ -53,7 +59,7 @@ export class PeerTls {
       this.#dialed.set(dial, socket);
       return socket.on("close", () => this.#dialed.delete(dial));
     } catch (error) {
-      // The system has no socket left: that comes as an event, as with any connection.
+      // For example, the process is out of sockets. Report it as an "error" event, like any other connection failure.
       return new Socket().destroy(error as Error);
     }
   }
@@ -84,7 +90,7 @@ export class PeerTls {
     for (const one of rejected) logRejected(this.#logger, "peer", one);
     for (const { fd, listener, remote } of accepted) {
       const socket = new Socket({ fd, readable: true, writable: true });
-      // Of a Unix socket Node knows none.
+      // The plaintext end is a Unix socket, for which Node knows no remote address.
       Object.defineProperty(socket, "remoteAddress", { value: remote.slice(0, remote.lastIndexOf(":")) });
       this.#accept[listener]!(socket);
     }

@@ -1,7 +1,8 @@
 /**
- * Single requests for what has no stream: each carries one message, and its answer says whether it was taken. Also the
- * way of a snapshot, whose message comes before the bytes of its file.
- * Bounds: `postsMax` requests at a time and `waitingMax` messages that wait.
+ * etcd's pipeline transport: sends each message in its own POST request while no stream is open, and the response says
+ * whether it was accepted. It also sends snapshots, as the message followed by the file.
+ *
+ * At most `postsMax` requests are in flight, and at most `waitingMax` messages are queued.
  */
 import type { Agent, ClientRequest, IncomingMessage } from "node:http";
 import { once } from "node:events";
@@ -17,11 +18,11 @@ import { removedSender } from "./peer-error-texts.js";
 const postsMax = 4;
 const waitingMax = 64;
 const responseBytesMax = 1 << 16;
-/** Silence of a connection that a request is on; the other may be writing a large snapshot to its disk. */
+/** Inactivity timeout of a snapshot request. It is long because the peer may be writing a large file to its disk. */
 const snapshotIdleTimeoutMs = 5 * 60_000;
 const lengthBytes = 8;
 
-/** The other side says that this member was removed. */
+/** Thrown when a peer reports that this member was removed from the cluster. */
 export class RemovedError extends Error {
   override readonly name = "RemovedError";
   override readonly message = "the member has been permanently removed from the cluster";
@@ -33,7 +34,7 @@ interface PipelineOptions {
   readonly urls: PeerUrls;
   readonly encoded: EncodedEntries;
   readonly idleTimeoutMs: number;
-  /** A message of so many bytes was taken, or (`error`) was not. */
+  /** Called when a message of `bytes` has been accepted, or has failed with `error`. */
   readonly done: (message: Message, bytes: number, error: Error | null) => void;
 }
 
@@ -47,7 +48,7 @@ export class Pipeline {
     this.#options = options;
   }
 
-  /** False: too many wait, and this one is dropped. */
+  /** Queues a message. Returns false, and drops it, if the queue is full. */
   add(message: Message): boolean {
     if (this.#waiting.length >= waitingMax) return false;
     this.#waiting.push(message);
@@ -82,14 +83,16 @@ export class Pipeline {
     this.#next();
   }
 
-  /** Resolves with the bytes that were sent, once the other has kept the file; rejects when it has not. */
+  /**
+   * Sends a snapshot. Resolves with the number of bytes sent once the peer has stored the file, and rejects otherwise.
+   */
   async sendSnapshot(message: Message, file: SnapshotBytes): Promise<number> {
     const head = encodeMessage(message, this.#options.encoded);
     const length = Buffer.alloc(lengthBytes);
     length.writeUInt32BE(head.length, 4);
     const request = this.#startRequest("/raft/snapshot", "application/octet-stream", snapshotIdleTimeoutMs);
     const response = responseOf(request);
-    // An answer may come before the end: the other has refused it.
+    // A response before the end of the upload means that the peer has rejected the snapshot.
     const earlyResponse = response.then(() => "answered" as const);
     earlyResponse.catch(() => {});
     let bytes = length.length + head.length;
@@ -117,7 +120,7 @@ export class Pipeline {
     const text = (await wholeBody(response, responseBytesMax)).toString().trimEnd();
     if (response.statusCode === 204) return;
     urls.unreachable(url);
-    // A member of etcd that has taken the place of another answers with the same status.
+    // Check the text too: an etcd member that has replaced the addressed peer also responds with 403.
     if (response.statusCode === 403 && text === removedSender) throw new RemovedError();
     if (response.statusCode === 412) throw new Error(text);
     throw new Error(`unexpected http status ${response.statusCode} while posting to ${memberIdText(id)}: ${text}`);

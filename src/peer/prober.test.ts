@@ -1,4 +1,4 @@
-/** Probes of a member whose peer URL leads somewhere else. */
+/** Tests of probing a peer whose URL leads to another kind of server. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -30,7 +30,7 @@ test("reports a peer as unhealthy if another server responds at its URL", async 
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const urls = new PeerUrls([url], new PeerDialer(new PeerTls(null, silentLogger)));
   const request = urls.request.bind(urls);
-  // That limit has no mocked timer.
+  // Socket timeouts do not use the mocked timers, so make this one long enough not to fire.
   urls.request = (options) => request({ ...options, idleTimeoutMs: 600_000 });
   const warnings: LogFields[] = [];
   const logger = { ...silentLogger, warn: (_message: string, fields: LogFields = {}) => void warnings.push(fields) };

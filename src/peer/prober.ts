@@ -1,4 +1,4 @@
-/** Asks another member now and then whether it is there: how long that takes, and how far the two clocks are apart. */
+/** Periodically probes a peer to measure its health, the round-trip time and the clock difference. */
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import type { Logger } from "../platform/base/index.js";
@@ -6,11 +6,11 @@ import { memberIdText } from "../state/membership/index.js";
 import type { Histogram } from "../platform/metrics/index.js";
 import { wholeBody, type PeerRequest, type PeerUrls } from "./peer-client.js";
 
-/** etcd's intervals: of the question, and of what is told while it goes well or badly. */
+/** etcd's intervals: between probes, and between status reports while the peer is healthy or unhealthy. */
 const probeMs = 4000;
 const healthyMs = 30_000;
 const unhealthyMs = 5000;
-/** The weight of a new time in the smoothed one. */
+/** Weight of a new sample in the smoothed round-trip time. */
 const weight = 0.125;
 const driftMsMax = 1000;
 const responseBytesMax = 1 << 12;
@@ -27,7 +27,7 @@ export class Prober {
   #driftMs = 0;
   #error: string | null = "no response yet";
 
-  /** `via` has the pool that other requests use, in which the probes keep one connection open. */
+  /** `via` holds the connection pool that peer RPCs use. The probes keep one of its connections open. */
   constructor(
     id: bigint,
     urls: PeerUrls,
@@ -65,7 +65,7 @@ export class Prober {
     }
   }
 
-  /** Anything may listen at a URL that is wrong: rejects unless it answers in JSON. */
+  /** Sends one probe. A wrong URL may lead to any kind of server, so this rejects unless the response is JSON. */
   async #sendProbe(url: string): Promise<{ OK: boolean; Now: string }> {
     const request = this.#urls.request({ ...this.#via, method: "GET", path: "/raft/probing", idleTimeoutMs: probeMs });
     request.end();

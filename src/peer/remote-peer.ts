@@ -1,6 +1,6 @@
 /**
- * One other member: the streams between it and this one, and the single requests for what has no stream. Each side asks
- * for the messages that the other sends, so that there are two streams in each direction: appends have their own.
+ * The connections to one peer: the streams, and the pipeline for when no stream is open. Each side dials the streams on
+ * which it receives. There are two in each direction, one for MsgApp and one for all other messages.
  */
 import type { Agent, ServerResponse } from "node:http";
 import type { Logger } from "../platform/base/index.js";
@@ -30,13 +30,18 @@ interface RemotePeerOptions {
   readonly agent: Agent;
   readonly logger: Logger;
   readonly metrics: PeerMetrics;
-  /** --raft-read-timeout: silence after which a connection is dead. */
+  /** The value of --raft-read-timeout: the inactivity after which a connection is considered dead. */
   readonly idleTimeoutMs: number;
-  /** It is no member that is known here, but one that may become one: messages reach it, nothing more. */
+  /**
+   * Whether the peer is not a known member yet. Such a peer is reachable through the pipeline only, without streams or
+   * probes.
+   */
   readonly isNonMember: boolean;
 }
 
-/** How long a refused connection counts as evidence. The stream readers retry twice as often. */
+/**
+ * Time for which ECONNREFUSED counts as evidence that the peer has exited. The stream readers retry twice within it.
+ */
 const connRefusedValidMs = 200;
 
 export class RemotePeer {
@@ -48,9 +53,9 @@ export class RemotePeer {
   readonly #readers: readonly StreamReader[];
   readonly #prober: Prober | null;
   #advertisesLmdb = false;
-  /** A stream from the other has opened since the last call of `PeerHandler.ended`. */
+  /** Whether a stream from the peer has opened since the last call of `PeerHandler.peerExited`. */
   #mayReportExit = false;
-  /** When the peer's port last refused a connection. */
+  /** Time of the last ECONNREFUSED from the peer's port. */
   #refusedAtMs = Number.NEGATIVE_INFINITY;
   readonly #commitCoalescer = new CommitIndexCoalescer((append) => {
     this.#route(append);
@@ -99,18 +104,21 @@ export class RemotePeer {
     this.#urls.set(urls);
   }
 
-  /** See `PeerNetwork`. Once its streams have ended, another program may have taken its place. */
+  /**
+   * See `PeerNetwork.acceptsLmdb`. False once the streams have closed, because another program may have replaced the
+   * peer.
+   */
   get acceptsLmdb(): boolean {
     return this.#advertisesLmdb && [...this.#writers.values()].some(({ isOpen }) => isOpen);
   }
 
-  /** The other has asked for this member's messages. */
+  /** Called when the peer opens a stream to receive this member's messages. */
   attach(kind: StreamKind, response: ServerResponse): void {
     this.#advertisesLmdb = advertisesLmdb(response.req.headers);
     this.#writers.get(kind)?.attach(response);
   }
 
-  /** Adds the message to what leaves at the next `flush`. */
+  /** Queues a message for the next `flush`. */
   send(message: Message): void {
     if (message.type === MessageType.App && this.#commitCoalescer.tryHold(message)) return;
     this.#route(message);
@@ -166,7 +174,7 @@ export class RemotePeer {
       "local-member-id": memberIdText(local.memberId),
       "remote-peer-id": memberIdText(id),
     };
-    // Three signs of life in the time after which the other gives up.
+    // Send three link heartbeats within the peer's read timeout.
     return new StreamWriter(kind, encoded, idleTimeoutMs / 3, {
       established: () => {
         this.#status.activate();
@@ -207,9 +215,10 @@ export class RemotePeer {
   }
 
   /**
-   * Reports that the peer's process has exited: its port refuses connections, and every stream is closed, including those
-   * that it dialled. A proxy in front of its port that restarts closes only the streams that this member dialled.
-   * It is reported once, because a leader that is still heard through single requests must not be forgotten repeatedly.
+   * Reports that the peer's process has exited if connecting to its port fails and every stream is closed, including
+   * those that the peer dialed. When a proxy in front of its port restarts, only the streams that this member dialed
+   * close. The exit is reported only once, so that a leader whose messages still arrive through the pipeline is not
+   * forgotten repeatedly.
    */
   #checkExited(): void {
     if (!this.#mayReportExit || performance.now() - this.#refusedAtMs > connRefusedValidMs) return;

@@ -1,6 +1,6 @@
 /**
- * An HTTP/1.1 answer, read in whatever pieces it comes. Its body goes on as views of what came: a stream between members
- * brings thousands of pieces a second, for each of which Node's own client makes objects and copies.
+ * Incrementally parses an HTTP/1.1 response from arbitrary chunks, and passes on the body as views of the input. A peer
+ * stream delivers thousands of chunks per second, and Node's HTTP client would allocate objects and copy data for each.
  */
 import { latin1Of } from "../platform/base/index.js";
 const headBytesMax = 64 << 10;
@@ -12,29 +12,29 @@ export class HttpResponseError extends Error {
 
 export interface ResponseHead {
   readonly status: number;
-  /** By their names in small letters. */
+  /** Headers by lowercase name. */
   readonly headers: Readonly<Record<string, string>>;
 }
 
 export class ResponseReader {
   #head: ResponseHead | null = null;
-  /** The head, or the line before a chunk, as far as it has come. */
+  /** The part of the response head, or of a chunk-size line, that has been received so far. */
   #text = "";
   #isChunked = false;
-  /** Bytes of the body, or of its chunk, that are still to come. */
+  /** Number of bytes remaining in the body or in the current HTTP chunk. */
   #remaining = 0;
   #isEnded = false;
 
-  /** null: not all of it has come. */
+  /** The status and headers, or null until they are complete. */
   get head(): ResponseHead | null {
     return this.#head;
   }
-  /** The body is whole. One whose length nobody has told ends with the connection. */
+  /** Whether the body is complete. A body of unspecified length ends only when the connection closes. */
   get isEnded(): boolean {
     return this.#isEnded;
   }
 
-  /** Gives what is of the body to `take`. Throws AnswerError. */
+  /** Parses `bytes` and passes the body data in them to `onData`. Throws HttpResponseError. */
   read(bytes: Uint8Array, onData: (data: Uint8Array) => void): void {
     let at = this.#head === null ? this.#readHead(bytes) : 0;
     while (at < bytes.length && !this.#isEnded) {
@@ -74,7 +74,7 @@ export class ResponseReader {
     return end + 4 - before;
   }
 
-  /** The line before a chunk, with the end of the chunk before it. */
+  /** Reads a chunk-size line, skipping the line break that ends the previous chunk. */
   #readLine(bytes: Uint8Array, at: number): number {
     const feed = bytes.indexOf(lineFeed, at);
     const end = feed === -1 ? bytes.length : feed + 1;

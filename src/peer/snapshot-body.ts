@@ -1,19 +1,19 @@
-/** The body of a snapshot's request: eight bytes that tell the message's length, the message, then the file to the end. */
+/** Parses the body of a snapshot request: an 8-byte message length, the Raft message, and then the snapshot file. */
 const lengthBytes = 8;
-/** Of the message alone; the file may be as large as it likes. */
+/** Maximum size of the Raft message. The file's size is unlimited. */
 const messageBytesMax = 64 << 20;
 
 export class SnapshotBody {
   readonly #chunks: AsyncIterator<Buffer>;
   #rest: Buffer = Buffer.alloc(0);
-  /** Read so far. */
+  /** Number of bytes read so far. */
   bytes = 0;
 
   constructor(body: AsyncIterable<Buffer>) {
     this.#chunks = body[Symbol.asyncIterator]();
   }
 
-  /** The message's bytes. Rejects when the body ends before, or the message is too long. */
+  /** Returns the encoded Raft message. Rejects if the body ends early or the message is too long. */
   async head(): Promise<Buffer> {
     const length = await this.#readExactly(lengthBytes);
     const size = length.readUInt32BE(0) * 2 ** 32 + length.readUInt32BE(4);
@@ -21,7 +21,7 @@ export class SnapshotBody {
     return this.#readExactly(size);
   }
 
-  /** The file, piece by piece. */
+  /** Yields the snapshot file in chunks. */
   async *file(): AsyncGenerator<Buffer> {
     if (this.#rest.length > 0) yield this.#rest;
     for (let next = await this.#next(); next !== null; next = await this.#next()) yield next;

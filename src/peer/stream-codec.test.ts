@@ -1,4 +1,4 @@
-/** The bytes are those that a real etcd 3.7 leader was seen to send. */
+/** Tests of the stream codec. The expected bytes were captured from a real etcd 3.7 leader. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { EntryBatch, EntryType, SeededPrng } from "../platform/base/index.js";
@@ -32,7 +32,7 @@ const streamOf = (kind: StreamKind, ...messages: Message[]): Buffer => {
   for (const each of messages) encoder.add(each);
   return contentOf(encoder.takeChunk());
 };
-/** A chunk's data, of which there are as many bytes as it says. */
+/** Returns the data of an HTTP/1.1 chunk, after checking its framing. */
 const contentOf = (chunk: Uint8Array): Buffer => {
   const text = Buffer.from(chunk);
   const content = text.subarray(10, -2);
@@ -48,7 +48,7 @@ const read = (kind: StreamKind, chunks: readonly Uint8Array[]): Message[] => {
   return received;
 };
 
-/** Entries one by one: how they are cut into batches does not matter. */
+/** Flattens a message's entries, so that comparisons ignore how they are batched. */
 const plain = (m: Message): object => ({
   ...m,
   entries: m.entries.flatMap((batch) =>
@@ -123,7 +123,7 @@ describe("streams between members", () => {
           ? []
           : [batchOf(term, index + 1, ...Array.from({ length: count }, () => "x".repeat(prng.uint32() % 300)))];
       sent.push(append(term, index, index, ...entries));
-      // Now and then a message is lost on its way to the stream.
+      // Occasionally simulate a message that was dropped before it reached the stream.
       index += prng.uint32() % 8 === 0 ? 1 : count;
     }
     for (const kind of ["msgapp", "message"] as const) {

@@ -1,13 +1,13 @@
 /**
- * What travels on the two long-lived streams between members.
+ * Encodes and decodes the two long-lived streams between peers.
  *
  *   message      8 bytes length, Message; …
- *   msgapp v2    0                                                           a sign of life
- *                1, 8 bytes count, (8 bytes length, Entry)…, 8 bytes commit   entries that follow on what was sent last
- *                2, 8 bytes length, Message                                  a whole MsgApp
+ *   msgapp v2    0                                                            a link heartbeat
+ *                1, 8 bytes count, (8 bytes length, Entry)…, 8 bytes commit   entries that continue the last append
+ *                2, 8 bytes length, Message                                   a complete MsgApp
  *
- * Both ends of a msgapp stream keep the term and index sent last, so that a run of appends carries entries alone.
- * Numbers are in network order. Throws StreamError for what is no such stream.
+ * Both ends of a msgapp stream remember the last term and index, so that consecutive appends need to carry only their
+ * entries. Numbers are big-endian. The decoder throws StreamError for malformed input.
  */
 import { ProtoError } from "../proto/index.js";
 import { message, MessageType, type Message } from "../raft/index.js";
@@ -18,7 +18,7 @@ import { decodeMessage, encodeMessage } from "./message-codec.js";
 export const StreamKind = { MsgApp: "msgapp", Message: "message" } as const;
 export type StreamKind = (typeof StreamKind)[keyof typeof StreamKind];
 
-/** As etcd names them in its log. */
+/** The names of the streams in etcd's log output. */
 export const streamNames: Readonly<Record<StreamKind, string>> = {
   msgapp: "stream MsgApp v2",
   message: "stream Message",
@@ -28,21 +28,21 @@ export class StreamError extends Error {
   override readonly name = "StreamError";
 }
 
-/** A message that is longer ends the stream, as in etcd. */
+/** Maximum message size. As in etcd, a larger message closes the stream. */
 const messageBytesMax = 512 << 20;
 const numberBytes = 8;
-/** More held memory than this is given up when a long frame has ended. */
+/** Maximum size of the reassembly buffer that is kept after a large frame has been decoded. */
 const reusedBytesMax = 1 << 20;
 const Frame = { LinkHeartbeat: 0, AppEntries: 1, MsgApp: 2 } as const;
-/** A message of type MsgHeartbeat from nobody to nobody. */
+/** The link heartbeat of a message stream: a MsgHeartbeat without sender or recipient. */
 const linkHeartbeat = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 8, 8);
 
-/** Puts messages into the form of one stream. What has gathered is taken once a turn. */
+/** Encodes the messages of one stream. The accumulated output is collected once per event loop turn. */
 export class StreamEncoder {
   readonly #kind: StreamKind;
   readonly #encoded: EncodedEntries;
   readonly #output = new ChunkBuffer();
-  /** Term and index of what was sent last. */
+  /** Term and index of the last append that was sent. */
   #term = 0;
   #index = 0;
 
@@ -51,7 +51,7 @@ export class StreamEncoder {
     this.#encoded = encoded;
   }
 
-  /** Bytes that wait to be taken. */
+  /** Number of buffered bytes. */
   get length(): number {
     return this.#output.length;
   }
@@ -70,7 +70,7 @@ export class StreamEncoder {
     this.#index = m.entries.at(-1)?.lastIndex ?? m.index;
   }
 
-  /** All that waits, as one chunk of an HTTP/1.1 body, until it is given back. */
+  /** Returns all buffered output as one HTTP/1.1 chunk, which stays valid until it is passed to `recycle`. */
   takeChunk(): Uint8Array {
     return this.#output.takeChunk();
   }
@@ -95,20 +95,20 @@ export class StreamEncoder {
   }
 }
 
-/** Who is at the two ends; a msgapp stream does not say it again. */
+/** The sender and recipient of a stream, which entries-only frames do not repeat. */
 interface StreamEnds {
   readonly from: bigint;
   readonly to: bigint;
 }
 
-/** The beginning of a frame whose end has not come yet. */
+/** Buffers the start of a frame until the rest of it arrives. */
 class PartialFrame {
   #bytes: Buffer = Buffer.alloc(0);
   #length = 0;
-  /** Bytes without which there is no sense in looking again. */
+  /** Minimum number of buffered bytes at which the frame could be complete. */
   #needed = 0;
 
-  /** What is held and `piece`, in one; null while it is known not to be enough. */
+  /** Appends `chunk` and returns all buffered bytes, or null if they are known to be too few for a frame. */
   append(chunk: Uint8Array): Buffer | null {
     if (this.#length === 0) return Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
     this.#reserve(chunk.length);
@@ -117,7 +117,7 @@ class PartialFrame {
     return this.#length < this.#needed ? null : this.#bytes.subarray(0, this.#length);
   }
 
-  /** Keeps `rest`, of which at least `needed` bytes make the next frame. */
+  /** Retains `rest`, the start of a frame that is at least `needed` bytes long. */
   keep(rest: Uint8Array, needed: number): void {
     this.#needed = needed;
     if (rest.length === 0) {
@@ -144,20 +144,20 @@ class PartialFrame {
   }
 }
 
-/** A length or a count. Throws StreamError for one that no member sends. */
+/** Reads a length or a count. Throws StreamError if it exceeds the limit. */
 function numberAt(bytes: Buffer, at: number): number {
   const value = bytes.readUInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4);
   if (value > messageBytesMax) throw new StreamError("error limit exceeded");
   return value;
 }
 
-/** Where a frame ends; `isWhole` is false, and `end` a lower bound, when not all of it is there. */
+/** The end offset of a frame. If the frame is incomplete, `isComplete` is false and `end` is a lower bound. */
 interface Extent {
   readonly end: number;
   readonly isComplete: boolean;
 }
 
-/** Reads messages out of a stream, in whatever pieces it comes. */
+/** Decodes messages from a stream that arrives in arbitrary chunks. */
 export class StreamDecoder {
   readonly #kind: StreamKind;
   readonly #ends: StreamEnds;
@@ -165,7 +165,10 @@ export class StreamDecoder {
   readonly #collected = new EntryCollector();
   #term = 0;
   #index = 0;
-  /** How far the lengths of a frame of entries have been followed: entries passed, and bytes behind its start. */
+  /**
+   * Progress of scanning an incomplete entries frame: the number of entries scanned, and their end offset relative to
+   * the frame's start.
+   */
   #scanned = { entries: 0, bytes: 0 };
 
   constructor(kind: StreamKind, ends: StreamEnds) {
@@ -173,7 +176,7 @@ export class StreamDecoder {
     this.#ends = ends;
   }
 
-  /** Gives each message that is whole by now to `take`. Nothing is kept of `piece`. */
+  /** Calls `onMessage` for each message that is now complete. Keeps no reference to `chunk`. */
   read(chunk: Uint8Array, onMessage: (m: Message) => void): void {
     const bytes = this.#partial.append(chunk);
     if (bytes === null) return;

@@ -1,6 +1,6 @@
 /**
- * The far end of a stream: asks another member for its messages, and again whenever the connection ends. A stream that
- * is silent for longer than the other's signs of life may take is given up.
+ * The receiving end of a stream. It dials a peer to receive its messages, and redials whenever the connection closes. A
+ * stream that stays silent past the read timeout, despite the peer's link heartbeats, is closed.
  */
 import type { Socket } from "node:net";
 import type { Logger } from "../platform/base/index.js";
@@ -12,7 +12,7 @@ import type { PeerStatus } from "./peer-status.js";
 import { clusterMismatch, incompatibleVersion } from "./peer-error-texts.js";
 import { StreamDecoder, streamNames, type StreamKind } from "./stream-codec.js";
 
-/** Between two attempts, as etcd's. */
+/** Minimum time between two dial attempts, as in etcd. */
 const retryMs = 100;
 const errorBodyBytesMax = 1 << 12;
 
@@ -27,13 +27,13 @@ interface StreamReaderOptions {
   readonly onMessage: (message: Message) => void;
   readonly received: (bytes: number) => void;
   readonly opened: () => void;
-  /** The other says that this member was removed. */
+  /** Called when the peer reports that this member was removed. */
   readonly removed: () => void;
-  /** Nobody listens where the other should be. */
+  /** Called when dialing fails with ECONNREFUSED. */
   readonly connectionRefused: () => void;
 }
 
-/** What one attempt brings: a stream, or the reason why there is none. */
+/** The response to one dial attempt: either a stream of messages or an error body. */
 class StreamResponse {
   readonly #reader = new ResponseReader();
   readonly #decoder: StreamDecoder;
@@ -147,7 +147,7 @@ export class StreamReader {
     if (!isOpen) return this.#handleRejection(head, errorBody);
     const fields = { ...this.#fields, error: error?.message ?? "EOF" };
     logger.warn("lost TCP streaming connection with remote peer", fields);
-    // A connection that the other side has closed says nothing about it: the next attempt will.
+    // A connection that the peer closed does not show whether the peer is down. The next attempt will.
     if (error === null || (error as NodeJS.ErrnoException).code === "ECONNRESET") this.#redial();
     else this.#failed("read", error);
   }
@@ -187,7 +187,8 @@ export class StreamReader {
   #redial(): void {
     this.#socket = null;
     const waitMs = this.#dialedMs + retryMs - performance.now();
-    // Where a leader's process has ended, each turn of this one until it knows is a turn without a leader.
+    // Redial synchronously if possible. If the peer was the leader and has exited, any delay in noticing prolongs the
+    // time without a leader.
     if (waitMs <= 0) this.#dial();
     else this.#retry = setTimeout(() => this.#dial(), waitMs);
   }

@@ -1,7 +1,8 @@
 /**
- * The near end of a stream to another member, who has asked for it: Raft's messages go out as the body of an answer that
- * never ends. What is added in one turn leaves in one write.
- * Bound: `waitingBytesMax` for what the other has not taken; beyond it messages are dropped, and Raft hears of it.
+ * The sending end of a stream that a peer has opened. Raft messages are written as the body of an HTTP response that
+ * never ends. All messages added in one event loop turn are sent with one write.
+ *
+ * At most `waitingBytesMax` unsent bytes are buffered. Beyond that, messages are dropped and Raft is notified.
  */
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -14,7 +15,7 @@ const waitingBytesMax = 32 << 20;
 
 interface StreamWriterHooks {
   readonly established: () => void;
-  /** The connection is gone. `unsent`: messages were lost with it. */
+  /** Called when the connection closes. `unsent` is true if buffered messages were lost with it. */
   readonly lost: (unsent: boolean) => void;
   readonly sent: (bytes: number) => void;
 }
@@ -24,7 +25,10 @@ export class StreamWriter {
   readonly #encoded: EncodedEntries;
   readonly #hooks: StreamWriterHooks;
   readonly #heartbeat: NodeJS.Timeout;
-  /** Its answer is under way: chunks are written here, without the objects that each would cost there. */
+  /**
+   * The socket of the open response. Chunks are written to it directly, which avoids ServerResponse's allocations per
+   * write.
+   */
   #socket: Socket | null = null;
   #encoder: StreamEncoder;
   /** False for an HTTP/1.0 request, as nginx sends by default: that body ends when the connection closes. */
@@ -39,12 +43,12 @@ export class StreamWriter {
     this.#heartbeat.unref();
   }
 
-  /** There is a connection: messages may be added. */
+  /** Whether a connection is attached, so that messages can be added. */
   get isOpen(): boolean {
     return this.#socket !== null;
   }
 
-  /** Messages go by this answer from now on, whose head has been sent; the one before ends. */
+  /** Switches the stream to this response, whose headers have already been sent, and closes the previous connection. */
   attach({ socket, chunkedEncoding }: ServerResponse): void {
     if (socket === null) return;
     this.#isChunked = chunkedEncoding;
@@ -60,14 +64,14 @@ export class StreamWriter {
     this.#hooks.established();
   }
 
-  /** False: the other takes too little, and the message is dropped. */
+  /** Buffers a message. Returns false, and drops it, if there is no connection or the peer is reading too slowly. */
   add(message: Message): boolean {
     if (this.#socket === null || this.#socket.writableLength + this.#encoder.length > waitingBytesMax) return false;
     this.#encoder.add(message);
     return true;
   }
 
-  /** Writes what was added. */
+  /** Writes the buffered messages. */
   flush(): void {
     if (this.#socket === null || this.#encoder.length === 0) return;
     const encoder = this.#encoder;

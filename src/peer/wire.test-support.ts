@@ -1,10 +1,10 @@
-/** Raft's messages as another member reads them: written to streams and read from these, as between real members. */
+/** Passes Raft messages through the real stream encoder and decoder, so that tests see them as a peer would. */
 import { MessageType, type Message } from "../raft/index.js";
 import { EncodedEntries } from "./entry-codec.js";
 import { decodeMessage, encodeMessage } from "./message-codec.js";
 import { StreamDecoder, StreamEncoder, StreamKind } from "./stream-codec.js";
 
-/** What a chunk of an HTTP/1.1 body has before and behind its data. */
+/** Size of the framing before and after the data of an HTTP/1.1 chunk. */
 const [chunkHeadBytes, chunkTailBytes] = [10, 2];
 
 interface Stream {
@@ -12,7 +12,7 @@ interface Stream {
   readonly decoder: StreamDecoder;
 }
 
-/** All streams on which one member sends. */
+/** The outgoing streams of one member. */
 export class Wire {
   readonly #encoded = new EncodedEntries();
   readonly #streams = new Map<string, Stream>();
@@ -28,7 +28,7 @@ export class Wire {
     return read[0]!;
   }
 
-  /** It travels before the snapshot's file, in the same request. */
+  /** Round-trips a MsgSnap, which is not sent on a stream but in the request that carries the snapshot file. */
   roundTripSnapshot(m: Message): Message {
     return decodeMessage(encodeMessage(m, this.#encoded));
   }

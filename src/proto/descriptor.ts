@@ -1,9 +1,9 @@
 /**
- * Descriptors: what a message's fields are, for code that works on any message (JSON gateway, validation).
- * The tables are in gen/. References are by thunk because messages refer to one another in cycles.
+ * Descriptors of messages and their fields, for code that works on any message (the JSON gateway, validation). The
+ * tables are generated into gen/. They refer to each other through thunks, because message types can be cyclic.
  */
 
-/** How a field is written. `…Number` are 64-bit fields that our code holds as `number`. */
+/** A field's protobuf type. The `…Number` types are 64-bit fields that are decoded as `number` instead of `bigint`. */
 export type FieldType =
   | "int32"
   | "uint32"
@@ -17,7 +17,7 @@ export type FieldType =
   | "enum"
   | "message";
 
-/** An enum's names; numbers without a name are legal in messages. */
+/** The names of an enum's values. A message may also contain numbers that have no name. */
 export interface EnumDescriptor {
   readonly name: string;
   readonly byName: ReadonlyMap<string, number>;
@@ -26,31 +26,31 @@ export interface EnumDescriptor {
 
 export interface FieldDescriptor {
   readonly number: number;
-  /** As declared: `range_end`. */
+  /** The name in the .proto file, such as `range_end`. */
   readonly name: string;
-  /** In lowerCamelCase, also the property of our interfaces: `rangeEnd`. */
+  /** The lowerCamelCase name, such as `rangeEnd`. It is also the property name in the generated interfaces. */
   readonly jsonName: string;
   readonly type: FieldType;
   readonly repeated: boolean;
-  /** The property of our interfaces that holds the oneof this field is of. */
+  /** If the field is part of a oneof, the property that holds the oneof in the generated interfaces. */
   readonly oneof: string | undefined;
-  /** A proto2 scalar: absent is not the same as zero. */
+  /** True for a proto2 scalar, for which absent differs from zero. */
   readonly presence: boolean;
   readonly message: MessageDescriptor | undefined;
   readonly enum: EnumDescriptor | undefined;
 }
 
 export interface MessageDescriptor {
-  /** With its package: `etcdserverpb.PutRequest`. */
+  /** The fully qualified name, such as `etcdserverpb.PutRequest`. */
   readonly name: string;
-  /** In order of field numbers. */
+  /** Sorted by field number. */
   readonly fields: readonly FieldDescriptor[];
   readonly byNumber: ReadonlyMap<number, FieldDescriptor>;
-  /** Under both names of each field. */
+  /** Indexed by both `name` and `jsonName`. */
   readonly byName: ReadonlyMap<string, FieldDescriptor>;
 }
 
-/** What a service's method is, in the order of the .proto files. */
+/** An RPC method. The generated method table is in the order of the .proto files. */
 export interface MethodDescriptor {
   /** "/etcdserverpb.KV/Put" */
   readonly path: string;
@@ -62,7 +62,7 @@ export interface MethodDescriptor {
   readonly response: MessageDescriptor;
 }
 
-/** A field in the generated tables: number, name, type, and what is not the usual. */
+/** A field in the generated tables: its number, name and type, and any non-default attributes. */
 type FieldRow = readonly [
   number: number,
   name: string,
@@ -75,17 +75,17 @@ type FieldRow = readonly [
   },
 ];
 
-/** "range_end" → "rangeEnd": protobuf's rule for JSON names. */
+/** Converts a field name by protobuf's rule for JSON names: "range_end" becomes "rangeEnd". */
 export function lowerCamelCase(name: string): string {
   return name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()).replaceAll("_", "");
 }
 
-/** Makes a message's descriptor. Its tables are made at first use: a start needs few of them. */
+/** Creates a message descriptor. Its tables are built on first use, because startup needs few of them. */
 export function describeMessage(name: string, rows: () => readonly FieldRow[]): MessageDescriptor {
   return new Message(name, rows);
 }
 
-/** Makes an enum's descriptor from its table of values. */
+/** Creates an enum descriptor from its table of values. */
 export function describeEnum(name: string, values: Readonly<Record<string, number>>): EnumDescriptor {
   const entries = Object.entries(values);
   return { name, byName: new Map(entries), byNumber: new Map(entries.map(([key, value]) => [value, key])) };

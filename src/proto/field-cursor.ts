@@ -1,8 +1,9 @@
 /**
- * Walks the fields of a message in place: no object a field, none a message. Reads what Go's parser reads and refuses
- * what it refuses (see wire.ts), but looks into no field: whoever knows the message does.
- * A caller compares `tag` (field number << 3 | wire type), so a known field with another wire type is passed over,
- * as Go's parser does with what it takes for an unknown field.
+ * Iterates over the fields of a message in place, without allocating. It accepts and rejects the same wire format as
+ * Go's parser (see wire.ts), but does not interpret field contents; that is up to the caller.
+ *
+ * Callers compare `tag` (field number << 3 | wire type). A known field with an unexpected wire type is therefore
+ * skipped, just as Go's parser treats it as an unknown field.
  */
 import { fieldNumberMax, invalidWireFormat, ProtoError, skipField, WireType } from "./wire.js";
 
@@ -19,25 +20,25 @@ export class FieldCursor {
   /** A length-delimited field's bytes are `bytes[start, end)`. */
   start = 0;
   end = 0;
-  /** A varint field's value in two halves, signed as `| 0` leaves them. */
+  /** The low and high 32 bits of a varint field's value, each as a signed integer. */
   low = 0;
   high = 0;
   #at = 0;
   #stop = 0;
 
-  /** Starts over on the message `bytes[start, end)`. */
+  /** Starts reading the message `bytes[start, end)`. */
   reset(bytes: Uint8Array, start: number, end: number): void {
     this.bytes = bytes;
     this.#at = start;
     this.#stop = end;
   }
 
-  /** Where the next field begins. */
+  /** Offset of the next field. */
   get position(): number {
     return this.#at;
   }
 
-  /** Moves to the next field; false at the message's end. Throws ProtoError. */
+  /** Advances to the next field. Returns false at the end of the message. Throws ProtoError. */
   next(): boolean {
     if (this.#at >= this.#stop) return false;
     const first = this.bytes[this.#at]!;
@@ -74,7 +75,7 @@ export class FieldCursor {
     return (this.low | this.high) !== 0;
   }
 
-  /** A tag of more than one byte, or one that is none. */
+  /** Reads a multi-byte tag, and rejects an invalid one. */
   #longTag(): void {
     this.#varint();
     const tag = this.low >>> 0;
@@ -117,7 +118,7 @@ export class FieldCursor {
         high = (byte & 0x7f) >>> 4;
       } else high |= (byte & 0x7f) << (shift - 32);
       if (byte < 0x80) {
-        // The tenth byte holds one bit.
+        // The tenth byte may contain only one bit.
         if (shift === 63 && byte > 1) break;
         this.low = low | 0;
         this.high = high | 0;

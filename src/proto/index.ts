@@ -1,22 +1,25 @@
 /**
- * The protocol: messages as they travel and are stored, and the few plain types that all of the server shares.
+ * Protobuf messages as they are sent and stored, and a few plain types that the whole server shares.
  *
- * Any thread. Invariants: what is read is what Go's parser reads, and what it refuses is refused; a decoded message's
- * bytes are views of the bytes it was read from; what a log or a peer may hold keeps its numbers for ever.
+ * Thread: any.
  *
- * Codecs, generated from the .proto files beside this one into gen/. Absent sub-messages and absent proto2 scalars are
- * undefined; other absent scalars are zero, and zeros are not written:
+ * Invariants: decoding accepts and rejects the same input as Go's parser. The bytes fields of a decoded message are
+ * views of the input. Field numbers that can appear in a Raft log or be sent to a peer never change.
  *
- *   const bytes = encodePutRequest({ key, value });                // any field may be left out
+ * The codecs in gen/ are generated from the .proto files in this directory. Absent sub-messages and absent proto2
+ * scalars are undefined. Other absent scalars are zero, and zeros are not encoded.
+ *
+ *   const bytes = encodePutRequest({ key, value });                // every field is optional
  *   const put = decodePutRequest(bytes, start, end);               // also newX, mergeX, sizeX, writeX, XDescriptor
- *   const text = validate(PutRequestDescriptor, bytes);            // undefined, or why Go's parser refuses it
+ *   const text = validate(PutRequestDescriptor, bytes);            // undefined, or the error of Go's parser
  *
- * On the hot path requests are read in place, by objects that are used again, and no object is made:
+ * Hot paths read requests in place with reusable reader objects, which do not allocate:
  *
- *   entry.read(bytes, start, end);                                 // RaftRequestFields: what an entry asks for
+ *   entry.read(bytes, start, end);                                 // RaftRequestFields: finds the entry's request
  *   if (entry.field === RequestField.Put) put.read(bytes, entry.start, entry.end);  // PutFields: offsets into bytes
  *
- * Raft's own messages have Raft before their names (RaftConfState); without it they are plain data (`raft-state.ts`).
+ * The raftpb messages have the prefix Raft (`RaftConfState`). The names without it are the plain types of
+ * `raft-state.ts`.
  */
 export * from "./gen/index.js";
 export {

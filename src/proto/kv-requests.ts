@@ -1,6 +1,6 @@
 /**
- * KV requests read in place: each class holds one request's fields, bytes as offsets into the buffer that was given.
- * Instances are reused; they are valid as long as that buffer is.
+ * Reads KV requests in place. Each class holds the fields of one request, with bytes fields as offsets into the input
+ * buffer. Instances are reusable, and their contents are valid only as long as that buffer is.
  */
 import { SortOrder, SortTarget } from "./gen/rpc.js";
 import { FieldCursor } from "./field-cursor.js";
@@ -14,7 +14,7 @@ export class PutFields {
   keyEnd = 0;
   valueStart = 0;
   valueEnd = 0;
-  /** The lease's int64 in two unsigned halves; 0, 0: none. */
+  /** The low and high 32 bits of the lease ID, unsigned. Both are 0 if there is no lease. */
   leaseLow = 0;
   leaseHigh = 0;
   prevKv = false;
@@ -34,7 +34,7 @@ export class PutFields {
     return (this.leaseLow | this.leaseHigh) !== 0;
   }
 
-  /** The previous record is needed before the put. */
+  /** Whether applying the put requires reading the key's previous record. */
   get needsPrevious(): boolean {
     return this.prevKv || this.ignoreValue || this.ignoreLease;
   }
@@ -156,14 +156,14 @@ export class RangeFields {
     );
   }
 
-  /** The order in which the store yields keys is taken for the wanted one when the limit is applied. */
+  /** Whether the limit can be applied in key order, as the store returns the keys, before any sorting. */
   get defaultOrder(): boolean {
     return (
       this.sortOrder === SortOrder.NONE || (this.sortTarget === SortTarget.KEY && this.sortOrder === SortOrder.ASCEND)
     );
   }
 
-  /** The records must be put in another order: also when the order is NONE, but the target is not the key. */
+  /** Whether the records must be sorted. This includes the sort order NONE with a target other than the key. */
   get needsSort(): boolean {
     return this.sortTarget !== SortTarget.KEY || this.sortOrder === SortOrder.DESCEND;
   }
@@ -252,7 +252,7 @@ export class CompareFields {
     return this.endStart === this.endEnd;
   }
 
-  // The operand of the target; zero or empty when the union holds another target's.
+  // Whether the union holds the operand for `target`. If it does not, the operand reads as zero or empty.
 
   get #hasOperand(): boolean {
     return this.#unionTag === unionTagOfTarget[this.target];
@@ -266,7 +266,7 @@ export class CompareFields {
   get operandLow(): number {
     return this.#hasOperand ? this.#operandLow >>> 0 : 0;
   }
-  /** Signed. */
+  /** The operand's high 32 bits, signed. */
   get operandHigh(): number {
     return this.#hasOperand ? this.#operandHigh : 0;
   }

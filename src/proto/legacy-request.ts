@@ -1,6 +1,7 @@
 /**
- * Requests that etcd 3.5 and older wrote into the log for the v2 store, which is no more (etcd's legacyv2.go). Two kinds
- * still come along with an upgraded cluster: a member's attributes and the cluster's version.
+ * Reads the v2 store requests that etcd 3.5 and older wrote to the Raft log (etcd's legacyv2.go). The v2 store no
+ * longer exists, but the Raft log of an upgraded cluster can still contain two kinds: member attribute updates and
+ * cluster version updates.
  */
 import { FieldCursor } from "./field-cursor.js";
 
@@ -14,7 +15,7 @@ export interface LegacyRequest {
   readonly path: string;
 }
 
-/** Throws ProtoError. */
+/** Decodes the v2 request in `bytes[start, end)`. Throws ProtoError. */
 export function readLegacyRequest(bytes: Uint8Array, start: number, end: number): LegacyRequest {
   const cursor = new FieldCursor();
   cursor.reset(bytes, start, end);
@@ -30,7 +31,10 @@ export function readLegacyRequest(bytes: Uint8Array, start: number, end: number)
   return { id, method, path };
 }
 
-/** What it says is known by other means now, so that it may be dropped. */
+/**
+ * Returns whether the request updates member attributes or the cluster version. These can be dropped, because the same
+ * information is now recorded by other means.
+ */
 export function isMembershipUpdate({ method, path }: LegacyRequest): boolean {
   const isMemberPath = path.includes("/members/");
   return method === "PUT" && path.endsWith(isMemberPath ? "/attributes" : "/version");

@@ -1,4 +1,4 @@
-/** The codecs by examples; test/fuzz/ holds them against Go's parser. */
+/** Example-based tests of the codecs. test/fuzz/ compares them with Go's parser. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {

@@ -1,10 +1,10 @@
 /**
- * InternalRaftRequest, which is what an entry of the log holds, read in place: which request it is, and where its
- * message lies. Once made, an entry's number for a request never changes: logs of etcd have it, too.
+ * Reads an InternalRaftRequest, the payload of a Raft entry, in place: it finds the request's type and the offsets of
+ * its message. The field numbers are persisted and shared with etcd, so they must never change.
  */
 import { FieldCursor } from "./field-cursor.js";
 
-/** Fields of InternalRaftRequest: the header, and one for each kind of request. */
+/** Field numbers of InternalRaftRequest: the header, and one for each request type. */
 export const RequestField = {
   None: 0,
   Range: 3,
@@ -38,31 +38,33 @@ export const RequestField = {
   ClusterMemberAttrSet: 1301,
   DowngradeInfoSet: 1302,
   DowngradeVersionTest: 9900,
-  /** Not etcd's: its members take the empty LeaseCheckpoint that stands before it, which does nothing. */
+  /**
+   * An etcd-ts extension. It is preceded by an empty LeaseCheckpoint, which an etcd member applies as a no-op instead.
+   */
   TenantChange: 50000,
 } as const;
 
 /** Tags of RequestHeader's fields. */
 export const RequestHeaderTag = { Id: 0x08, Username: 0x12, AuthRevision: 0x18 } as const;
 
-/** Field 1 of entries by an etcd before 3.0: the ID without a header. */
+/** Tag of field 1, in which etcd before 3.0 stored the request ID instead of in a header. */
 const idTag = 0x08;
-/** A request for the v2 store, which is another message, has its method here. */
+/** A v2 store request, which is a different message type, has its method in this field. */
 const legacyField = 2;
 
 export class RaftRequestFields {
   readonly #cursor = new FieldCursor();
-  /** The request's field number; 0: none was found. */
+  /** The request's field number, or 0 if none was found. */
   field = 0;
-  /** Its message. */
+  /** Bounds of the request's message. */
   start = 0;
   end = 0;
-  /** It says whose request it is: field 1, or a header. */
+  /** Whether the entry has a request ID, either in field 1 or in a header. */
   hasId = false;
-  /** The RequestHeader, if there is one; empty else. */
+  /** Bounds of the RequestHeader. They are equal if there is none. */
   headerStart = 0;
   headerEnd = 0;
-  /** It is no InternalRaftRequest but a request for the v2 store: see `readLegacyRequest`. */
+  /** Whether the entry is a v2 store request instead of an InternalRaftRequest. See `readLegacyRequest`. */
   isLegacy = false;
 
   read(bytes: Uint8Array, start: number, end: number): void {

@@ -1,21 +1,21 @@
 /**
- * What Raft, the log, the store and the members say to each other about a cluster's state. All are plain, immutable
- * data under raftpb's names; on the wire and on disk they are the messages RaftConfState, RaftHardState, … of gen/.
+ * The Raft state types shared by Raft, the WAL, the store and the server. They are plain, immutable data with raftpb's
+ * names. On the wire and on disk they are encoded as the messages in gen/ (RaftConfState, RaftHardState and so on).
  */
 
-/** What must be on disk before any message that depends on it is sent (paper, figure 2: persistent state). */
+/** State that must be durable before any message that depends on it is sent (paper, figure 2: persistent state). */
 export interface HardState {
   readonly term: number;
   readonly vote: bigint;
-  /** Need not be durable: it is found again from the log and the leader. */
+  /** Need not be durable, because it can be recovered from the Raft log and the leader. */
   readonly commit: number;
 }
 
 /**
- * The members and their parts. Joint while `votersOutgoing` is not empty (thesis §4.3).
- * Invariants: every list is sorted and without duplicates; no learner is a voter of either half;
- * `learnersNext` is a part of `votersOutgoing`; a configuration that is not joint has neither
- * `learnersNext` nor `autoLeave`.
+ * The cluster's members and their roles. The configuration is joint while `votersOutgoing` is not empty (thesis §4.3).
+ *
+ * Invariants: every list is sorted and has no duplicates. No learner is an incoming or outgoing voter. `learnersNext`
+ * is a subset of `votersOutgoing`. A configuration that is not joint has neither `learnersNext` nor `autoLeave`.
  */
 export interface ConfState {
   readonly voters: readonly bigint[];
@@ -37,7 +37,9 @@ export const emptyConfState: ConfState = Object.freeze({
 export const ConfChangeType = { AddNode: 0, RemoveNode: 1, UpdateNode: 2, AddLearnerNode: 3 } as const;
 export type ConfChangeType = (typeof ConfChangeType)[keyof typeof ConfChangeType];
 
-/** Entries up to `index`, the last of `term`, are in a state whose members are `confState`. */
+/**
+ * Identifies a snapshot: the index and term of the last entry that it includes, and the configuration at that point.
+ */
 export interface SnapshotMark {
   readonly index: number;
   readonly term: number;

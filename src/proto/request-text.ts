@@ -1,7 +1,9 @@
 /**
- * KV's requests as text, as etcd's log has them: keys are shown, of values only the sizes. etcd writes puts and compares
- * of values in one style of Go's protobuf packages and the rest in another, which differ in how bytes are quoted.
- * A request may be there in part: what is missing at its end is left out.
+ * Formats KV requests as they appear in etcd's log output: keys are shown, but values only by size. etcd formats puts
+ * and value compares with one Go protobuf package and everything else with another, and the two quote bytes
+ * differently.
+ *
+ * The input may be a truncated request, in which case the missing fields are omitted.
  */
 import { isUtf8 } from "node:buffer";
 import type { FieldDescriptor, MessageDescriptor } from "./descriptor.js";
@@ -16,7 +18,7 @@ import {
 import { validate } from "./validate.js";
 import { ProtoError, WireReader } from "./wire.js";
 
-/** Transactions within transactions are shown down to this depth; etcd refuses far fewer. */
+/** Maximum depth of nested transactions that is printed. etcd rejects transactions at a far smaller depth. */
 const txnDepthMax = 32;
 
 const requests: Readonly<Record<string, MessageDescriptor>> = {
@@ -32,7 +34,7 @@ const valueField = CompareDescriptor.byName.get("value")!.number;
 const successField = TxnRequestDescriptor.byName.get("success")!.number;
 const failureField = TxnRequestDescriptor.byName.get("failure")!.number;
 
-/** One field as it was sent: where its bytes are, or its number. */
+/** One field as it appears on the wire: the bounds of its bytes, or its numeric value. */
 interface WireField {
   readonly field: FieldDescriptor;
   readonly start: number;
@@ -40,14 +42,20 @@ interface WireField {
   readonly number: bigint;
 }
 
-/** Whether a whole request, of a kind that is shown, is none that its method takes. */
+/**
+ * Returns whether the request fails to parse. Always false for truncated requests and for methods that are not
+ * formatted.
+ */
 export function isMalformed(path: string, request: Uint8Array, length: number): boolean {
   const descriptor = requests[path];
   if (descriptor === undefined || request.length < length) return false;
   return validate(descriptor, request, 0, length) !== undefined;
 }
 
-/** The text of the request, `length` bytes long, whose beginning is `request`; "" for methods outside KV. */
+/**
+ * Formats a request of `length` bytes, of which `request` may hold only a prefix. Returns "" for methods other than
+ * Range, Put, DeleteRange and Txn.
+ */
 export function requestText(path: string, request: Uint8Array, length: number): string {
   const descriptor = requests[path];
   if (descriptor === undefined) return "";
@@ -56,15 +64,18 @@ export function requestText(path: string, request: Uint8Array, length: number): 
   return messageText(descriptor, request, 0, length);
 }
 
-/** How much of a long request apply's log lines are made of. */
+/** Maximum number of request bytes that are formatted for the apply thread's log lines. */
 const loggedBytesMax = 4 << 10;
 
-/** For apply's log: the KV request at `bytes[start, end)`, a long one as far as it is shown. */
+/** Formats the KV request in `bytes[start, end)` for the apply thread's log lines, truncating a large one. */
 export function loggedRequest(path: string, bytes: Uint8Array, start: number, end: number): string {
   return requestText(path, bytes.subarray(start, Math.min(end, start + loggedBytesMax)), end - start);
 }
 
-/** Bytes of the ops of a transaction's branch; of a request that is there in part, all its bytes. */
+/**
+ * Returns the total size of the operations in a transaction's executed branch, or the whole length if the request is
+ * truncated.
+ */
 export function txnOpBytes(request: Uint8Array, length: number, succeeded: boolean): number {
   if (request.length < length) return length;
   const branch = succeeded ? successField : failureField;
@@ -73,7 +84,10 @@ export function txnOpBytes(request: Uint8Array, length: number, succeeded: boole
     .reduce((sum, { start, end }) => sum + end - start, 0);
 }
 
-/** Whether a transaction, as far as it is there, has ranges alone in both branches; whether the branch taken puts. */
+/**
+ * Returns whether both branches of a transaction contain only ranges, and whether the executed branch contains a put.
+ * For a truncated request, only the available part is considered.
+ */
 export function txnKinds(
   request: Uint8Array,
   length: number,
@@ -90,7 +104,7 @@ export function txnKinds(
   return kinds;
 }
 
-/** The known fields in the order sent, as far as they are there. */
+/** Returns the known fields in wire order, stopping where the input is truncated or malformed. */
 function wireFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): WireField[] {
   const found: WireField[] = [];
   const reader = new WireReader(bytes, start);
@@ -114,7 +128,7 @@ function wireFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: num
   return found;
 }
 
-/** The fields that count, in order of their numbers: the last of each, and the last of a oneof. */
+/** Returns the fields that are set, sorted by number. The last occurrence of a field, or of a oneof, wins. */
 export function setFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): WireField[] {
   const last = new Map<string, WireField>();
   for (const wireField of wireFields(descriptor, bytes, start, end))
@@ -129,7 +143,7 @@ function scalarText({ field, number }: WireField): string {
   return field.enum?.byNumber.get(Number(number)) ?? String(number);
 }
 
-/** As prototext writes a message on one line. */
+/** Formats a message on one line, as Go's prototext does. */
 function messageText(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): string {
   const texts = setFields(descriptor, bytes, start, end).map((wireField) => {
     const { field } = wireField;
@@ -140,7 +154,7 @@ function messageText(descriptor: MessageDescriptor, bytes: Uint8Array, start: nu
   return texts.join(" ");
 }
 
-/** As etcd writes what has a value: the value's size in its place, and a space after each field. */
+/** Formats a message that has a value as etcd does: `value_size` replaces the value, and a space follows each field. */
 function redactedText(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): string {
   const texts = setFields(descriptor, bytes, start, end).map((wireField) => {
     const { field } = wireField;
@@ -187,7 +201,7 @@ const shortEscapes: Readonly<Record<string, string>> = {
 };
 const hex = (code: number, digits: number): string => code.toString(16).padStart(digits, "0");
 
-/** Text as prototext quotes it, bytes that are no UTF-8 as \xNN. */
+/** Escapes bytes as Go's prototext does. Bytes that are not valid UTF-8 become \xNN. */
 function quoted(bytes: Uint8Array): string {
   if (isUtf8(bytes)) return escaped(Buffer.from(bytes).toString());
   let text = "";
@@ -200,7 +214,7 @@ function quoted(bytes: Uint8Array): string {
   return text;
 }
 
-/** Bytes of the character that starts here; 0 when none does. */
+/** Returns the length of the UTF-8 sequence at `at`, or 0 if it is invalid. */
 function sequenceLength(bytes: Uint8Array, at: number): number {
   const first = bytes[at]!;
   const length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
@@ -215,7 +229,7 @@ function escaped(text: string): string {
   });
 }
 
-/** As the older package quotes bytes: what is not printable ASCII in octal. */
+/** Escapes bytes as Go's older protobuf package does: anything but printable ASCII becomes octal. */
 function octalQuoted(bytes: Uint8Array): string {
   return Buffer.from(bytes)
     .toString("latin1")

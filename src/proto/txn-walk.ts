@@ -1,13 +1,13 @@
 /**
- * Walks a TxnRequest in place: its compares, and the ops of one branch.
- * Nested transactions are walked by the same cursors, one a depth.
+ * Helpers for iterating over a TxnRequest in place: its compares, and the operations of one branch. Nested transactions
+ * use reusable cursors, one per depth.
  */
 import { decodeTxnRequest, encodeTxnRequest } from "./gen/rpc.js";
 import { FieldCursor } from "./field-cursor.js";
 
 /** Tags within a TxnRequest. */
 export const TxnTag = { Compare: 0x0a, Success: 0x12, Failure: 0x1a } as const;
-/** A RequestOp's variant, by its tag; None: it has none. */
+/** The tag of each RequestOp variant. None means that no variant is set. */
 export const OpKind = { None: 0, Range: 0x0a, Put: 0x12, DeleteRange: 0x1a, Txn: 0x22 } as const;
 export type OpKind = (typeof OpKind)[keyof typeof OpKind];
 
@@ -15,11 +15,14 @@ export type OpKind = (typeof OpKind)[keyof typeof OpKind];
 export class OpReader {
   readonly #cursor = new FieldCursor();
   kind: OpKind = OpKind.None;
-  /** The variant's message. */
+  /** Bounds of the variant's message. */
   start = 0;
   end = 0;
 
-  /** False: the variant was given more than once, and its messages would have to be merged. */
+  /**
+   * Returns false if more than one variant field is present. The caller must then normalize the request with
+   * `mergeVariants`.
+   */
   read(bytes: Uint8Array, start: number, end: number): boolean {
     this.kind = OpKind.None;
     this.start = this.end = start;
@@ -38,13 +41,13 @@ export class OpReader {
   }
 }
 
-/** Moves to the next field with this tag; false: there is none. */
+/** Advances to the next field with this tag. Returns false if there is none. */
 export function nextField(cursor: FieldCursor, tag: number): boolean {
   while (cursor.next()) if (cursor.tag === tag) return true;
   return false;
 }
 
-/** Cursors of nested walks: each depth has one of its own. */
+/** Provides one reusable cursor per nesting depth. */
 export class CursorStack {
   readonly #cursors: FieldCursor[] = [];
 
@@ -53,7 +56,7 @@ export class CursorStack {
   }
 }
 
-/** The same transaction with every RequestOp's variant given once, as Go's parser merges them. */
+/** Re-encodes a transaction so that every RequestOp has a single variant, merged as Go's parser would merge it. */
 export function mergeVariants(bytes: Uint8Array, start: number, end: number): Uint8Array {
   return encodeTxnRequest(decodeTxnRequest(bytes, start, end));
 }

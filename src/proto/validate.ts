@@ -1,9 +1,11 @@
 /**
- * Says whether Go's parser (protobuf-go 1.36) would take some bytes as a message, and with which text it refuses them.
- * An entry that another member cannot parse would end that member, so nothing unparsable may be proposed; and clients
- * see the text. Fuzzed against the Go parser in test/fuzz/.
- * Works without recursion and without objects a message: clients choose how deep messages nest.
- * Any thread; not reentrant.
+ * Checks whether Go's parser (protobuf-go 1.36) would accept bytes as a given message, and returns its error message if
+ * not. An entry that a peer cannot parse would crash that peer, so nothing unparsable may be proposed. Clients see the
+ * error message. test/fuzz/ compares this with Go's parser.
+ *
+ * Clients control the nesting depth, so the check uses no recursion and allocates no object per message.
+ *
+ * Thread: any. Not reentrant.
  */
 import { isUtf8 } from "node:buffer";
 import type { FieldDescriptor, MessageDescriptor } from "./descriptor.js";
@@ -20,7 +22,10 @@ import {
 
 const Kind = { Unknown: 0, Varint: 1, Varints: 2, Bytes: 3, String: 4, Message: 5 } as const;
 
-/** What the loop needs of a message type: kinds by field number, and sub-messages' plans made when first met. */
+/**
+ * Lookup tables for one message type: the kind of each field by number, and the plans of sub-messages, built on first
+ * use.
+ */
 interface Plan {
   readonly dense: Uint8Array;
   readonly descriptor: MessageDescriptor;
@@ -29,7 +34,7 @@ interface Plan {
 
 const denseNumberMax = 127;
 const plans = new Map<MessageDescriptor, Plan>();
-/** Ends and plans of the messages that are open around the innermost one. */
+/** Parallel stacks with the end offsets and plans of the messages that enclose the current one. */
 const ends: number[] = [];
 const open: Plan[] = [];
 let deepest = 0;
@@ -67,7 +72,7 @@ function subPlan(plan: Plan, number: number): Plan {
   return created;
 }
 
-/** Undefined when `bytes[start, end)` parses as `descriptor`; else the parser's text. */
+/** Returns undefined if `bytes[start, end)` parses as `descriptor`, and otherwise the error message of Go's parser. */
 export function validate(
   descriptor: MessageDescriptor,
   bytes: Uint8Array,
@@ -81,7 +86,7 @@ export function validate(
   return `proto: ${text}`;
 }
 
-/** How many messages deep the message validated last was; 1 without sub-messages. */
+/** Returns the nesting depth of the last validated message. It is 1 if there were no sub-messages. */
 export function validatedDepth(): number {
   return deepest;
 }
@@ -124,7 +129,7 @@ function walk(plan: Plan, bytes: Uint8Array, at: number, end: number): string | 
   }
 }
 
-/** The tag at `at` as an unsigned 32-bit number; -1 when it is malformed. */
+/** Returns the tag at `at` as an unsigned 32-bit number, or -1 if it is malformed. */
 function readTag(bytes: Uint8Array, at: number, end: number): number {
   const first = bytes[at]!;
   if (first < 0x80) return first < 8 ? -1 : first;

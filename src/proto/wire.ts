@@ -1,30 +1,32 @@
 /**
- * The protobuf wire format: what the generated codecs in gen/ stand on.
- * Reading accepts what Go's parser accepts (protobuf-go 1.36): the last value wins, sub-messages merge, a known field
- * with another wire type is an unknown field, packed and unpacked lists are the same. Unknown fields are dropped:
- * nothing here is decoded and sent on; requests travel as the bytes they came in.
- * Any thread; no state but the reader's.
+ * Protobuf wire format primitives, used by the generated codecs in gen/.
+ *
+ * Decoding follows Go's parser (protobuf-go 1.36): the last value wins, sub-messages are merged, a known field with an
+ * unexpected wire type counts as unknown, and packed and unpacked lists are equivalent. Unknown fields are dropped.
+ * That is safe because requests are forwarded as their original bytes instead of being re-encoded.
+ *
+ * Thread: any. The only state is in the reader.
  */
 import { isUtf8 } from "node:buffer";
 
-/** The bytes are not a protobuf message of the wanted type. */
+/** The bytes are not a valid protobuf message of the expected type. */
 export class ProtoError extends Error {
   override readonly name = "ProtoError";
 }
 
-/** protobuf-go's texts. */
+/** Error messages of protobuf-go. */
 export const invalidWireFormat = "cannot parse invalid wire-format data";
 export const invalidUtf8 = "string field contains invalid UTF-8";
 export const recursionTooDeep = "exceeded maximum recursion depth";
 
-/** How deep messages (and, apart from them, groups) may nest, as in protobuf-go. */
+/** Maximum nesting depth of messages and, counted separately, of groups. The same as in protobuf-go. */
 export const depthMax = 10_000;
 export const fieldNumberMax = 2 ** 29 - 1;
 const safeMax = Number.MAX_SAFE_INTEGER;
 
 export const WireType = { Varint: 0, Fixed64: 1, Bytes: 2, StartGroup: 3, EndGroup: 4, Fixed32: 5 } as const;
 
-/** Made for the first text: that takes a command a tenth of the time that it has. */
+/** Created on first use, because creating it takes a tenth of a CLI command's time budget. */
 let decoder: InstanceType<typeof TextDecoder> | undefined;
 const encoder = new TextEncoder();
 
@@ -33,23 +35,21 @@ function malformed(): never {
 }
 
 /**
- * A cursor over one message's bytes; sub-messages are read by the same cursor with a nearer end.
- * 64-bit values are read into `lo` and `hi`, so that no bigint is made for a field that is a number.
+ * A cursor over the bytes of a message. Sub-messages are read with the same cursor and a smaller `end`. 64-bit values
+ * are read into `lo` and `hi`, so that fields decoded as `number` need no bigint.
  */
 export class WireReader {
   #bytes: Uint8Array;
   at: number;
-  /** The value read last by `varint`: its low and high 32 bits, signed. */
+  /** The low and high 32 bits, signed, of the last value read by `varint`. */
   lo = 0;
   hi = 0;
-  /** Where the value read last by `span` starts. */
+  /** Start offset of the last value read by `span`. */
   spanStart = 0;
   #depth: number;
   readonly #skipsTooDeep: boolean;
 
-  /**
-   * `depth` bounds how deep messages may nest. What is deeper is an error or, if `skipsTooDeep`, read as an empty message.
-   */
+  /** `depth` limits the nesting of messages. A deeper message is an error or, with `skipsTooDeep`, is read as empty. */
   constructor(bytes: Uint8Array, start: number, depth = depthMax, skipsTooDeep = false) {
     this.#bytes = bytes;
     this.at = start;
@@ -57,13 +57,13 @@ export class WireReader {
     this.#skipsTooDeep = skipsTooDeep;
   }
 
-  /** Starts over on other bytes: for readers that are kept. */
+  /** Points a reused reader at new bytes. */
   reset(bytes: Uint8Array, start: number): void {
     this.#bytes = bytes;
     this.at = start;
   }
 
-  /** A field's tag, number << 3 | wire type, as an unsigned 32-bit value. Groups' ends are refused here. */
+  /** Reads a tag (field number << 3 | wire type) as an unsigned 32-bit value. Rejects end-group tags. */
   tag(end: number): number {
     const first = this.#bytes[this.at]!;
     if (first < 0x80 && first >= 8) {
@@ -78,7 +78,7 @@ export class WireReader {
     return tag;
   }
 
-  /** int32 and enums: the low 32 bits. */
+  /** Reads an int32 or an enum, keeping the low 32 bits. */
   int32(end: number): number {
     this.varint(end);
     return this.lo | 0;
@@ -118,7 +118,7 @@ export class WireReader {
     return this.hi === 0 ? BigInt(this.lo >>> 0) : (BigInt(this.hi >>> 0) << 32n) | BigInt(this.lo >>> 0);
   }
 
-  /** A length; returns where its bytes end, which is not beyond `end`. */
+  /** Reads a length prefix and returns the end offset of the value. Throws if that exceeds `end`. */
   length(end: number): number {
     this.varint(end);
     const stop = this.at + (this.lo >>> 0);
@@ -126,7 +126,7 @@ export class WireReader {
     return stop;
   }
 
-  /** Passes over length-delimited bytes: they are [spanStart, what is returned). */
+  /** Skips a length-delimited value, sets `spanStart` to its start, and returns its end. */
   span(end: number): number {
     const stop = this.length(end);
     this.spanStart = this.at;
@@ -134,7 +134,7 @@ export class WireReader {
     return stop;
   }
 
-  /** A view of the field's bytes: it shares the message's memory. */
+  /** Reads a bytes field as a view that shares the message's memory. */
   bytes(end: number): Uint8Array {
     const stop = this.length(end);
     const start = this.at;
@@ -142,7 +142,7 @@ export class WireReader {
     return this.#bytes.subarray(start, stop);
   }
 
-  /** A string; bytes that are no UTF-8 are refused, as in proto3. */
+  /** Reads a string. As proto3 requires, invalid UTF-8 is rejected. */
   string(end: number): string {
     const bytes = this.bytes(end);
     if (bytes.length === 0) return "";
@@ -151,7 +151,7 @@ export class WireReader {
     return decoder.decode(bytes);
   }
 
-  /** Enters a sub-message: counts its depth and returns its end. `leave` must follow. */
+  /** Enters a sub-message and returns its end offset. Must be paired with `leave`, which restores the depth. */
   enter(end: number): number {
     const stop = this.length(end);
     if (--this.#depth <= 0) {
@@ -165,7 +165,7 @@ export class WireReader {
     this.#depth++;
   }
 
-  /** Passes over the value of an unknown field. */
+  /** Skips the value of an unknown field. */
   skip(tag: number, end: number): void {
     this.at = skipField(this.#bytes, this.at, end, tag);
     if (this.at < 0) malformed();
@@ -203,7 +203,7 @@ export class WireReader {
   }
 }
 
-/** Where the varint at `at` ends; -1 when it is cut off or longer than 64 bits. */
+/** Returns the end offset of the varint at `at`, or -1 if it is truncated or exceeds 64 bits. */
 export function skipVarint(bytes: Uint8Array, at: number, end: number): number {
   for (let count = 0; count < 10; count++, at++) {
     if (at >= end) return -1;
@@ -213,7 +213,7 @@ export function skipVarint(bytes: Uint8Array, at: number, end: number): number {
   return -1;
 }
 
-/** Where the length-delimited value at `at` ends; -1 when it does not end by `end`. */
+/** Returns the end offset of the length-delimited value at `at`, or -1 if it extends past `end`. */
 export function skipBytes(bytes: Uint8Array, at: number, end: number): number {
   const start = skipVarint(bytes, at, end);
   if (start < 0) return -1;
@@ -222,7 +222,7 @@ export function skipBytes(bytes: Uint8Array, at: number, end: number): number {
   return start + length > end ? -1 : start + length;
 }
 
-/** Where the value of the field with `tag` ends, its tag being read already; -1 when it is malformed. */
+/** Returns the end offset of a field's value, or -1 if it is malformed. `at` is the offset just after `tag`. */
 export function skipField(bytes: Uint8Array, at: number, end: number, tag: number): number {
   switch (tag & 7) {
     case WireType.Varint:
@@ -240,7 +240,10 @@ export function skipField(bytes: Uint8Array, at: number, end: number, tag: numbe
   }
 }
 
-/** Groups may nest; their open field numbers are kept on a stack of our own, since a client chooses the depth. */
+/**
+ * Skips a group. Nested groups are tracked on an explicit stack instead of by recursion, because the client controls
+ * the depth.
+ */
 function skipGroup(bytes: Uint8Array, at: number, end: number, field: number): number {
   const open = [field];
   while (open.length > 0) {
@@ -264,9 +267,10 @@ function skipGroup(bytes: Uint8Array, at: number, end: number, field: number): n
   return at;
 }
 
-// Writing. Sizes first, then bytes into a buffer that is large enough: `at` in, the new `at` out.
+// Encoding. The caller computes the size first and provides a large enough buffer. Each write function takes the offset
+// `at` and returns the offset after what it wrote.
 
-/** Bytes of a varint of a non-negative safe integer or, for a negative one, of its 64-bit two's complement. */
+/** Returns the varint size of a safe integer. A negative value is encoded as its 64-bit two's complement. */
 export function sizeVarint(value: number): number {
   if (value < 0) return 10;
   if (value < 0x80) return 1;
@@ -336,5 +340,5 @@ export function writeString(value: string, bytes: Uint8Array, at: number): numbe
   return at + length;
 }
 
-/** The value of an absent bytes field. Shared: never written to. */
+/** The value of an absent bytes field. It is shared and must not be modified. */
 export const emptyBytes = new Uint8Array(0);

@@ -1,6 +1,6 @@
 /**
- * The receiver's half of replication: appends, heartbeats and snapshots from the term's leader
- * (paper figure 2: AppendEntries, receiver implementation; §7: InstallSnapshot).
+ * The follower's side of log replication: handles appends, heartbeats and snapshots from the current leader (paper,
+ * figure 2: AppendEntries receiver implementation; §7: InstallSnapshot).
  */
 import { fail } from "../platform/base/index.js";
 import { restoreConfState } from "./conf-change.js";
@@ -9,7 +9,10 @@ import { MessageType, type Message } from "./message.js";
 import type { Raft, StepResult } from "./raft.js";
 import { none, Role, type Snapshot } from "./types.js";
 
-/** Appends what is new, if the entry before is here; else says where the logs may agree. */
+/**
+ * Appends the new entries if the log contains the preceding entry. Otherwise rejects them, with a hint at where the
+ * logs may match.
+ */
 export function handleAppend(raft: Raft, m: Message): StepResult {
   const { log } = raft;
   if (m.index < log.committed) {
@@ -22,7 +25,7 @@ export function handleAppend(raft: Raft, m: Message): StepResult {
   }
   const conflict = log.findConflict(m.entries);
   if (conflict !== 0) {
-    // The entries follow on from m.index, so none that is committed is replaced whatever the leader sends (§5.4).
+    // The entries start after m.index, so no message from a leader can replace a committed entry (§5.4).
     if (conflict <= log.committed) fail("conflict with a committed entry", { conflict, committed: log.committed });
     if (conflict <= log.lastIndex) raft.logger.info("replacing conflicting entries", { index: conflict });
     log.append(m.entries, conflict);
@@ -34,8 +37,9 @@ export function handleAppend(raft: Raft, m: Message): StepResult {
 }
 
 /**
- * The leader's log has terms up to `logTerm` before its probe, so entries of higher terms here cannot be in it:
- * the hint is the last entry here that may be (paper §5.3 on reducing rejected appends).
+ * Rejects an append, with a hint at the last local entry that may match the leader's log. The leader's entries up to
+ * `m.index` have terms of at most `m.logTerm`, so local entries with a higher term cannot match (paper §5.3, on
+ * reducing rejected appends).
  */
 function rejectAppend(raft: Raft, m: Message): void {
   const { log } = raft;
@@ -51,9 +55,10 @@ function rejectAppend(raft: Raft, m: Message): void {
   });
 }
 
-/** Takes the commit index over and answers; the context goes back unchanged (thesis §6.4). */
+/** Advances the commit index and responds, echoing the context for ReadIndex (thesis §6.4). */
 export function handleHeartbeat(raft: Raft, m: Message): StepResult {
-  // The leader only sends what this member has acknowledged. Whoever lost that must not vote or answer again.
+  // The leader only sends a commit index that this member has acknowledged. A member that has lost acknowledged entries
+  // must not vote or respond again.
   if (m.commit > raft.log.lastIndex) return "commitBeyondLog";
   raft.log.commitTo(m.commit);
   raft.send({ type: MessageType.HeartbeatResp, to: m.from, context: m.context });
@@ -69,7 +74,10 @@ export function handleSnapshot(raft: Raft, m: Message): StepResult {
   return "ok";
 }
 
-/** Replaces the log and the configuration by the snapshot's, unless this member is as far. */
+/**
+ * Replaces the log and the configuration with the snapshot's, unless the log already covers the snapshot. Returns
+ * whether it did.
+ */
 function restore(raft: Raft, snapshot: Snapshot): boolean {
   const { log } = raft;
   if (snapshot.index <= log.committed) return false;
@@ -78,19 +86,19 @@ function restore(raft: Raft, snapshot: Snapshot): boolean {
     return false;
   }
   const { voters, learners, votersOutgoing } = snapshot.confState;
-  // Much assumes that this member is in its own configuration.
+  // Much of the code assumes that this member is part of its own configuration.
   if (![voters, learners, votersOutgoing].some((ids) => ids.includes(raft.id))) {
     raft.logger.warn("ignoring a snapshot whose configuration does not include this member", { index: snapshot.index });
     return false;
   }
   if (log.matches(snapshot.index, snapshot.term)) {
-    // The log already holds all that the snapshot does (paper §7).
+    // The log already contains every entry that the snapshot covers (paper §7).
     log.commitTo(snapshot.index);
     return false;
   }
   const confState = restoreConfState(snapshot.confState);
   log.restore(snapshot);
-  // Everyone starts anew: what was known of them belongs to another log.
+  // Reset the progress of every member, because it referred to the replaced log.
   const fresh = new Set([...voters, ...learners, ...votersOutgoing]);
   switchToConf(raft, { confState, fresh });
   raft.confIndex = snapshot.index;

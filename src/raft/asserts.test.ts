@@ -1,6 +1,7 @@
 /**
- * Every assertion of this folder fires when its rule is broken, at its own place. Most cannot be reached from outside,
- * as messages are validated first: then the part that asserts is called by itself, as a fault elsewhere would.
+ * Checks that every assertion in this directory fires, from the expected file, when its rule is violated. Most cannot
+ * be triggered through the public API, because messages are validated first. Those cases call the asserting component
+ * directly, as a bug elsewhere would.
  */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
@@ -61,7 +62,7 @@ function config(initialState: Partial<InitialState> = {}, rest: Partial<RawNodeC
   };
 }
 
-/** Member 1 of three, in term 1, with two entries, of which one is committed and applied. */
+/** Returns member 1 of three in term 1, with two entries, the first of which is committed and applied. */
 function raftWith(rest: Partial<RawNodeConfig> = {}): Raft {
   const hardState = { term: 1, vote: 0n, commit: 1 };
   return new Raft(config({ hardState, entries: [entries(1, 1, 2)], applied: 1 }, rest));
@@ -74,7 +75,7 @@ function leader(rest: Partial<RawNodeConfig> = {}): Raft {
   return raft;
 }
 
-/** Two entries, the first of which is committed; none is applied. */
+/** Returns a log with two entries. The first is committed, and neither is applied. */
 function log(applyingSizeMax = Number.POSITIVE_INFINITY): RaftLog {
   const raftLog = new RaftLog({ prevIndex: 0, prevTerm: 0, applyingSizeMax });
   raftLog.load([entries(1, 1, 2)]);
@@ -82,14 +83,14 @@ function log(applyingSizeMax = Number.POSITIVE_INFINITY): RaftLog {
   return raftLog;
 }
 
-/** Entries 3 and 4; those before are compacted. */
+/** Returns a deque with entries 3 and 4. Earlier entries are compacted. */
 function deque(): EntryDeque {
   const result = new EntryDeque(2, 2);
   result.push(entries(2, 3, 2));
   return result;
 }
 
-/** A leader whose log begins behind entry 2 sends `snapshot` to a follower that lacks all. */
+/** Makes a leader whose log starts after entry 2 send `snapshot` to a follower with an empty log. */
 function sendSnapshot(snapshot: Snapshot): void {
   const hardState = { term: 1, vote: 0n, commit: 3 };
   const state = { hardState, prevIndex: 2, prevTerm: 1, entries: [entries(1, 3, 2)], applied: 3 };
@@ -112,7 +113,7 @@ function progress(next: number): Progress {
 
 const unboundedReads = { from: 1n, request: [], index: 1 };
 
-/** File and rule, and what breaks it. */
+/** Maps "file: assertion message" to a function that violates the assertion. */
 const violations: Readonly<Record<string, () => unknown>> = {
   "append: conflict with a committed entry": () => {
     const fields = { to: 1n, from: 2n, term: 1, index: 1, logTerm: 1, entries: [entries(2, 1)] };
@@ -202,13 +203,13 @@ const violations: Readonly<Record<string, () => unknown>> = {
   "tracker: configuration: ": () => new Tracker(limits).switchTo({ confState: invalidConf, fresh: new Set() }, 0),
 };
 
-/** Rules that hold by what is written a few lines away, and are asserted for whoever changes that. */
+/** Assertions that cannot be violated because nearby code guarantees them. They guard against future changes. */
 const unreachable: Readonly<Record<string, string>> = {
   "raft: a leader has its own vote":
     "only becomeCandidate creates a candidate, and it votes for itself; castVote never changes a vote",
 };
 
-/** File and rule of each assertion in the compiled code. */
+/** Returns "file: assertion message" for each assertion in the compiled code. */
 function assertions(): string[] {
   const found: string[] = [];
   for (const file of readdirSync(import.meta.dirname)) {
@@ -236,7 +237,7 @@ for (const [name, act] of Object.entries(violations)) {
     assert.throws(act, (error) => {
       assert.ok(error instanceof AssertionError, String(error));
       assert.ok(error.message.startsWith(rule), error.message);
-      // Behind the message and `assert` or `fail` itself: whoever asserts.
+      // The first line is the message and the second is `assert` or `fail`, so the third is the asserting code.
       assert.match(error.stack!.split("\n")[2]!, new RegExp(`/raft/${file}\\.[jt]s:`));
       return true;
     });

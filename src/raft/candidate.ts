@@ -1,6 +1,6 @@
 /**
- * The candidate and the pre-candidate (paper §5.2; thesis §9.6): they count votes, and yield to whoever leads
- * the term.
+ * Message handling for candidates and pre-candidates (paper §5.2; thesis §9.6). They count votes, and become followers
+ * when they receive a message from the term's leader.
  */
 import { handleAppend, handleHeartbeat, handleSnapshot } from "./append.js";
 import { campaign, CampaignType } from "./election.js";
@@ -34,7 +34,7 @@ export function stepCandidate(raft: Raft, m: Message): StepResult {
   }
 }
 
-/** Counts an answer to the present campaign, and acts when it decides. */
+/** Records a vote in the current campaign, and acts on the result once the election is decided. */
 function countVote(raft: Raft, m: Message): void {
   raft.tracker.recordVote(m.from, !m.reject);
   raft.logger.info("received vote", { from: m.from.toString(16), granted: !m.reject, term: raft.term });
@@ -44,7 +44,7 @@ function countVote(raft: Raft, m: Message): void {
       else startLeading(raft);
       return;
     case VoteResult.Lost:
-      // A granted pre-vote carries the term asked for; the own one has not changed.
+      // Use our own term, not the message's: a granted pre-vote carries the future term that we campaigned for.
       raft.becomeFollower(raft.term, none);
       return;
     case VoteResult.Pending:

@@ -1,15 +1,15 @@
 /**
- * Reads just as much of an encoded configuration change as a leader must know before it appends one.
- * The full codec is proto/'s; these bytes come from clients and peers, so a fault is a result, not an assert.
+ * Decodes only as much of a configuration change as the leader needs before appending it. The full codec is in proto/.
+ * The bytes come from clients and peers, so malformed input is reported by the return value instead of an assertion.
  */
 import { EntryType } from "../platform/base/index.js";
 
-/** ConfChangeV2.changes. */
+/** Field number of ConfChangeV2.changes. */
 const changesField = 2;
 
 /**
- * Whether the change has no elements, which asks to leave a joint configuration. Null when `data` is no message.
- * A version 1 change always has its one element.
+ * Returns whether the change is empty, which requests leaving a joint configuration, or null if `data` is malformed. A
+ * version 1 change is never empty.
  */
 export function isEmptyConfChange(type: EntryType, data: Uint8Array): boolean | null {
   let empty = true;
@@ -18,7 +18,7 @@ export function isEmptyConfChange(type: EntryType, data: Uint8Array): boolean | 
     if (key < 0) return null;
     const field = data[at]! >>> 3;
     const wireType = data[at]! & 7;
-    // No known field needs a key of more than one byte; longer ones are unknown fields.
+    // All known fields have one-byte keys, so a longer key is an unknown field.
     if (key === at + 1 && field === changesField && wireType === 2) empty = false;
     at = fieldEnd(data, key, wireType);
     if (at < 0 || at > data.length) return null;
@@ -26,7 +26,7 @@ export function isEmptyConfChange(type: EntryType, data: Uint8Array): boolean | 
   return type === EntryType.ConfChangeV2 && empty;
 }
 
-/** Where the varint at `at` ends, -1 when it does not. */
+/** Returns the end offset of the varint at `at`, or -1 if it is unterminated. */
 function varintEnd(data: Uint8Array, at: number): number {
   for (let i = at; i < data.length && i < at + 10; i++) {
     if (data[i]! < 0x80) return i + 1;
@@ -34,7 +34,7 @@ function varintEnd(data: Uint8Array, at: number): number {
   return -1;
 }
 
-/** Where the value at `at` ends, -1 when it does not or has a type that does not exist. */
+/** Returns the end offset of the value at `at`, or -1 if it is malformed or has an unsupported wire type. */
 function fieldEnd(data: Uint8Array, at: number, wireType: number): number {
   switch (wireType) {
     case 0:

@@ -1,18 +1,18 @@
 /**
- * How a configuration follows from another: simple changes of one voter, joint consensus in two steps
- * (thesis §4.1, §4.3), and learners (thesis §4.2.1). Pure functions from a ConfState to the next.
+ * Applies configuration changes, as pure functions from one ConfState to the next. Covers simple changes of one voter,
+ * two-step joint consensus (thesis §4.1, §4.3), and learners (thesis §4.2.1).
  */
 import { assert } from "../platform/base/index.js";
 import { compareIds, none } from "./types.js";
 import { ConfChangeType, type ConfState } from "../proto/index.js";
 
-/** raftpb.ConfChangeTransition: Auto is joint only when several members change. */
+/** raftpb.ConfChangeTransition. Auto uses joint consensus only if there is more than one change. */
 export const ConfChangeTransition = { Auto: 0, JointImplicit: 1, JointExplicit: 2 } as const;
 export type ConfChangeTransition = (typeof ConfChangeTransition)[keyof typeof ConfChangeTransition];
 
 export interface ConfChangeSingle {
   readonly type: ConfChangeType;
-  /** 0 makes the change do nothing: a host that refuses a committed change applies it so. */
+  /** An ID of 0 makes the change a no-op. The host applies a committed change that way if it rejects it. */
   readonly nodeId: bigint;
 }
 
@@ -22,12 +22,12 @@ export interface ConfChangeV2 {
   readonly changes: readonly ConfChangeSingle[];
 }
 
-/** A configuration change, or a configuration from elsewhere, that cannot be. */
+/** A configuration change, or a configuration from an external source, is invalid. */
 export class ConfChangeError extends Error {
   override readonly name = "ConfChangeError";
 }
 
-/** A configuration, and whose progress starts anew with it. */
+/** A new configuration. `fresh` has the members whose replication progress must be reset. */
 export interface ChangedConf {
   readonly confState: ConfState;
   readonly fresh: ReadonlySet<bigint>;
@@ -37,7 +37,7 @@ export function isJoint(confState: ConfState): boolean {
   return confState.votersOutgoing.length > 0;
 }
 
-/** Why `confState` breaks an invariant of ConfState, or null. */
+/** Returns a description of the ConfState invariant that `confState` violates, or null if it is valid. */
 export function confStateError(confState: ConfState): string | null {
   const { voters, learners, votersOutgoing, learnersNext } = confState;
   for (const ids of [voters, learners, votersOutgoing, learnersNext]) {
@@ -53,7 +53,10 @@ export function confStateError(confState: ConfState): string | null {
   return null;
 }
 
-/** A configuration from elsewhere, in order. Throws ConfChangeError when it is none. */
+/**
+ * Sorts and validates a configuration from an external source, such as a snapshot. Throws ConfChangeError if it is
+ * invalid.
+ */
 export function restoreConfState(confState: ConfState): ConfState {
   const sorted: ConfState = {
     voters: confState.voters.toSorted(compareIds),
@@ -67,7 +70,7 @@ export function restoreConfState(confState: ConfState): ConfState {
   return sorted;
 }
 
-/** The configuration after `change`. Throws ConfChangeError when the change does not fit. */
+/** Returns the configuration after `change`. Throws ConfChangeError if the change cannot be applied. */
 export function changeConf(confState: ConfState, change: ConfChangeV2): ChangedConf {
   if (leavesJoint(change)) return leaveJoint(confState);
   if (change.transition !== ConfChangeTransition.Auto || change.changes.length > 1) {
@@ -77,12 +80,12 @@ export function changeConf(confState: ConfState, change: ConfChangeV2): ChangedC
   return simple(confState, change.changes);
 }
 
-/** Whether `change` is the one that ends a joint configuration. */
+/** Returns whether `change` is the empty change that leaves a joint configuration. */
 function leavesJoint(change: ConfChangeV2): boolean {
   return change.transition === ConfChangeTransition.Auto && change.changes.length === 0;
 }
 
-/** Changes at most one voter; any two majorities before and after then overlap (thesis §4.1). */
+/** Changes at most one voter, so that every old majority overlaps every new majority (thesis §4.1). */
 export function simple(confState: ConfState, changes: readonly ConfChangeSingle[]): ChangedConf {
   if (isJoint(confState)) throw new ConfChangeError("can't apply simple config change in joint config");
   const editor = new ConfEditor(confState);
@@ -96,7 +99,10 @@ export function simple(confState: ConfState, changes: readonly ConfChangeSingle[
   return changed;
 }
 
-/** Keeps the voters as outgoing ones and changes the incoming: C(old,new) of thesis §4.3. */
+/**
+ * Enters C(old,new) of thesis §4.3: the current voters become the outgoing voters, and the changes apply to the
+ * incoming ones.
+ */
 export function enterJoint(
   confState: ConfState,
   changes: readonly ConfChangeSingle[],
@@ -109,7 +115,7 @@ export function enterJoint(
   return editor.finish(autoLeave);
 }
 
-/** Drops the outgoing voters; staged learners become learners: C(new) of thesis §4.3. */
+/** Enters C(new) of thesis §4.3: the outgoing voters are dropped, and staged learners become learners. */
 export function leaveJoint(confState: ConfState): ChangedConf {
   if (!isJoint(confState)) throw new ConfChangeError("can't leave a non-joint config");
   const editor = new ConfEditor({
@@ -121,7 +127,7 @@ export function leaveJoint(confState: ConfState): ChangedConf {
   return editor.finish(false);
 }
 
-/** Edits the incoming half of a configuration; the outgoing half stays. */
+/** Edits the incoming half of a configuration. The outgoing half is not changed. */
 class ConfEditor {
   readonly #voters: Set<bigint>;
   readonly #learners: Set<bigint>;
@@ -186,7 +192,7 @@ class ConfEditor {
     if (this.#learners.has(id)) return;
     if (!this.#isMember(id)) this.#fresh.add(id);
     this.#voters.delete(id);
-    // Whoever still votes in the outgoing half becomes a learner when that half goes.
+    // An outgoing voter cannot be a learner yet. It is staged, and becomes one when the joint configuration is left.
     if (this.#outgoing.includes(id)) this.#learnersNext.add(id);
     else this.#learners.add(id);
   }

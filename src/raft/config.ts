@@ -1,80 +1,95 @@
-/**
- * What a RawNode is made from: limits and switches, and the state that the disk holds.
- */
+/** The configuration of a `RawNode`: its limits and options, and the initial state read from disk. */
 import type { EntryBatch, Logger, Prng } from "../platform/base/index.js";
 import { localApplyThread, localAppendThread } from "./message.js";
 import { none, type Snapshot } from "./types.js";
 import type { ConfState, HardState } from "../proto/index.js";
 
-/** What a member finds on its disk. A new member has none of it. */
+/** The state that a member reads from disk at startup. It is empty for a new member. */
 export interface InitialState {
   readonly hardState: HardState | null;
-  /** The configuration after `applied`. */
+  /** The configuration as of entry `applied`. */
   readonly confState: ConfState;
-  /** The entry before the first of `entries`: where the log was compacted. 0 for a whole log. */
+  /** Index of the entry before the first of `entries`, which is where the log was compacted. 0 if it never was. */
   readonly prevIndex: number;
   readonly prevTerm: number;
-  /** Consecutive, from `prevIndex + 1` on. All of them are durable. */
+  /** Consecutive entries, starting at `prevIndex + 1`. All of them are durable. */
   readonly entries: readonly EntryBatch[];
-  /** What the state machine holds. Such entries are committed even where `hardState` does not say so yet. */
+  /**
+   * Index of the last entry applied to the state machine. Entries up to it are committed even if the commit index in
+   * `hardState` is lower.
+   */
   readonly applied: number;
 }
 
 export interface RawNodeConfig {
   readonly id: bigint;
-  /** A follower that hears nothing for this many ticks, and up to as many more by chance, campaigns (§5.2). */
+  /**
+   * Election timeout. A follower campaigns after this many ticks without a message from its leader, plus a random
+   * number of up to as many again (§5.2).
+   */
   readonly electionTicks: number;
-  /** A leader sends heartbeats once in this many ticks. */
+  /** Number of ticks between a leader's heartbeats. */
   readonly heartbeatTicks: number;
   readonly preVote: boolean;
   readonly checkQuorum: boolean;
-  /** Encoded bytes of entries in one append; a larger single entry goes alone. */
+  /** Maximum encoded size in bytes of the entries in one append. A single larger entry is sent by itself. */
   readonly maxSizePerMessage: number;
-  /** Appends to one follower that are not acknowledged. */
+  /** Maximum number of unacknowledged appends per follower. */
   readonly maxInflightMessages: number;
-  /** As `maxInflightMessages`, in bytes of data. Infinity when not given. */
+  /** Maximum payload bytes in unacknowledged appends per follower. Default: unlimited. */
   readonly maxInflightBytes?: number;
-  /** Bytes of data in the uncommitted part of a leader's log; proposals beyond are dropped. */
+  /** Maximum payload bytes in the uncommitted part of a leader's log. Proposals over the limit are dropped. */
   readonly maxUncommittedSize: number;
-  /** Encoded bytes of entries that are being applied. `maxSizePerMessage` when not given, as in etcd. */
+  /**
+   * Maximum encoded size in bytes of the entries being applied at one time. Default: `maxSizePerMessage`, as in etcd.
+   */
   readonly maxApplyingSize?: number;
-  /** The production mode: work for storage comes as messages, whose responses are stepped back when it is done. */
+  /**
+   * Hand out storage work as messages, whose responses the host steps back in once the work is done. Production runs in
+   * this mode.
+   */
   readonly asyncStorageWrites: boolean;
-  /** Followers drop proposals instead of passing them on. */
+  /** Make followers drop proposals instead of forwarding them to the leader. */
   readonly disableProposalForwarding?: boolean;
-  /** A leader takes configuration changes although one is not applied yet. Only for hosts that check them. */
+  /**
+   * Let a leader accept a configuration change while another is still unapplied. Only for hosts that validate changes
+   * themselves.
+   */
   readonly disableConfChangeValidation?: boolean;
   /**
-   * "safe", when not given: a read waits until a quorum has said that it still follows (thesis §6.4). "leaseBased": a
-   * leader counts on its quorum for an election timeout, which holds only where all clocks run alike (§6.4.1); needs
-   * `checkQuorum`. etcd's server reads safely, and so does this one.
+   * How a leader confirms linearizable reads.
+   * - "safe" (default): a read waits until a quorum confirms the leadership (thesis §6.4). etcd's server and this one
+   *   use this mode.
+   * - "leaseBased": the leader assumes that it keeps its quorum for an election timeout. This holds only if all clocks
+   *   run at the same rate (§6.4.1). Requires `checkQuorum`.
    */
   readonly readOnlyOption?: "safe" | "leaseBased";
   /**
-   * The followers of a leader that has fallen silent stand one after another, not by lot, so that two of them do not split
-   * the votes and wait anew. Needs `preVote`: who stands in vain must not hold up the others. etcd draws lots.
+   * When a leader goes silent, its followers campaign one after another in ID order, instead of after random timeouts
+   * as in etcd. This avoids split votes, each of which costs another timeout. Requires `preVote`, so that a follower
+   * that cannot win does not delay the rest.
    */
   readonly staggerElections?: boolean;
-  /** A leader that is removed or made a learner gives leadership up at once. etcd leaves it off. */
+  /** Make a leader step down as soon as it is removed or demoted to learner. etcd leaves this off. */
   readonly stepDownOnRemoval?: boolean;
   readonly prng: Prng;
   readonly initialState: InitialState;
-  /** A snapshot for a follower that needs compacted entries; null when there is none now. */
+  /** Returns a snapshot for a follower that needs compacted entries, or null if none is available right now. */
   readonly snapshot: () => Snapshot | null;
   readonly logger?: Logger;
 }
 
-/** A configuration that cannot work. */
+/** Thrown for an invalid `RawNodeConfig`. */
 export class RaftConfigError extends Error {
   override readonly name = "RaftConfigError";
 }
 
-/** State read from disk that cannot be: entries or durable promises are missing. */
+/** Thrown when the state read from disk is inconsistent: entries or persisted Raft state are missing. */
 export class RaftStateError extends Error {
   override readonly name = "RaftStateError";
 }
 
-/** Throws RaftConfigError unless `config` can work. */
+/** Throws `RaftConfigError` if `config` is invalid. */
 export function checkConfig(config: RawNodeConfig): void {
   const require = (holds: boolean, problem: string): void => {
     if (!holds) throw new RaftConfigError(problem);

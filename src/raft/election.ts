@@ -1,45 +1,53 @@
 /**
- * Elections: when a member stands, how it asks, and how it answers (paper §5.2, §5.4.1; thesis §3.10, §9.6).
+ * Leader election: when a member campaigns, how it requests votes, and how it responds to vote requests (paper §5.2,
+ * §5.4.1; thesis §3.10, §9.6).
  */
 import { MessageType, type Message } from "./message.js";
 import type { Raft } from "./raft.js";
 import { none, Role } from "./types.js";
 
-/** PreElection asks without a term; Transfer skips that and overrides leases, because the leader wants it. */
+/**
+ * PreElection requests pre-votes without incrementing the term. Transfer skips the pre-vote and overrides the leader's
+ * lease, because the leader itself requested the election.
+ */
 export const CampaignType = { PreElection: 0, Election: 1, Transfer: 2 } as const;
 export type CampaignType = (typeof CampaignType)[keyof typeof CampaignType];
 
-/** Between the turns of two followers whose leader has ended, or is silent. */
+/** Number of ticks between the campaigns of consecutive followers after their leader has exited or gone silent. */
 const staggerTicks = 2;
 
-/** Marks votes that a leadership transfer asks for; the text is etcd's. */
+/** The context of vote requests that result from a leadership transfer. The text is the same as in etcd. */
 const transferContext = new TextEncoder().encode("CampaignTransfer");
 
-/** Whether a vote was asked for in a leadership transfer. */
+/** Returns whether a vote request's context marks it as part of a leadership transfer. */
 function isTransfer(context: Uint8Array | null): boolean {
   if (context === null || context.length !== transferContext.length) return false;
   return context.every((byte, i) => byte === transferContext[i]);
 }
 
-/** The voters but the leader, by their IDs: the order of their turns. */
+/** Returns the voters other than the leader, sorted by ID. This is the order in which they campaign. */
 function campaignOrder({ lead, tracker }: Raft): bigint[] {
   return tracker.voterIds().filter((id) => id !== lead);
 }
 
-/** After how many ticks without a word of a leader this member stands. Whoever has stood in vain draws lots. */
+/**
+ * Returns the number of ticks without a message from a leader after which this member campaigns. A member that knows no
+ * leader, as after a failed campaign, uses the randomized timeout.
+ */
 export function electionTimeout(raft: Raft): number {
   const { config, id, lead } = raft;
   if (config.staggerElections !== true || lead === none) return raft.randomizedElectionTimeout;
-  // The first turn comes when the others' wait is over, too, though their ticks fall at other times.
+  // Even the first follower waits `staggerTicks` extra, so that the leader's lease has also expired on its peers, whose
+  // ticks are not aligned with its own.
   return config.electionTicks + staggerTicks * (1 + campaignOrder(raft).indexOf(id));
 }
 
-/** Stands for election, by pre-vote where that is configured. */
+/** Starts a campaign, with a pre-vote phase if that is configured. */
 export function startCampaign(raft: Raft): void {
   hup(raft, raft.config.preVote ? CampaignType.PreElection : CampaignType.Election);
 }
 
-/** Stands for election if this member may. */
+/** Starts a campaign if this member is eligible. */
 export function hup(raft: Raft, type: CampaignType): void {
   const fields = { member: raft.id.toString(16), term: raft.term };
   if (raft.role === Role.Leader) return;
@@ -47,7 +55,7 @@ export function hup(raft: Raft, type: CampaignType): void {
     raft.logger.warn("cannot campaign: unpromotable", fields);
     return;
   }
-  // A change that is committed counts for whoever leads next, so it must be in force first (thesis §4.1).
+  // A committed configuration change affects the next election, so it must be applied first (thesis §4.1).
   if (raft.log.hasUnappliedConfChange()) {
     raft.logger.warn("cannot campaign: configuration changes are pending", fields);
     return;
@@ -57,10 +65,13 @@ export function hup(raft: Raft, type: CampaignType): void {
 }
 
 /**
- * The leader's process has ended: whoever knows need not wait for the election timeout. Its followers stand one after
- * another by their IDs, two ticks apart (the first of which may be short), so that they do not split the votes. The first
- * one stands at once. Whoever was asked for a pre-vote before it knew of the end answers now, as if the request had been
- * late, and stands last. Without pre-votes a member that is wrong about the end would unseat a leader that lives.
+ * Called when the leader's process has exited, so that followers need not wait for the election timeout.
+ *
+ * To avoid split votes, the followers campaign one after another in ID order, two ticks apart (the first tick may be
+ * short). The first follower campaigns immediately. A follower that ignored a pre-vote request before it noticed the
+ * exit responds now, as if the request had been delayed, and campaigns last.
+ *
+ * Does nothing without pre-vote, because a member that is wrong about the exit would then depose a live leader.
  */
 export function leaderExited(raft: Raft): void {
   const { config, ignoredPreVote, lead, log } = raft;
@@ -79,7 +90,10 @@ export function leaderExited(raft: Raft): void {
   raft.electionElapsed = raft.randomizedElectionTimeout - staggerTicks * (rank > 0 ? rank : order.length);
 }
 
-/** Becomes (pre-)candidate and asks every voter. The vote for itself waits for the disk like any other. */
+/**
+ * Becomes a candidate or pre-candidate and requests a vote from every voter. The member's own vote, like any other,
+ * counts only once it is durable.
+ */
 export function campaign(raft: Raft, type: CampaignType): void {
   const pre = type === CampaignType.PreElection;
   if (pre) raft.becomePreCandidate();
@@ -98,8 +112,8 @@ export function campaign(raft: Raft, type: CampaignType): void {
 }
 
 /**
- * Whether a vote of a higher term is ignored, because a leader was heard from within the election timeout:
- * members that were removed or cut off then do not disturb the others (paper §6, thesis §4.2.3).
+ * Returns whether to ignore a vote request with a higher term because this member has heard from a leader within the
+ * election timeout. This keeps removed or partitioned members from disrupting the cluster (paper §6, thesis §4.2.3).
  */
 export function isVoteBlockedByLease(raft: Raft, m: Message): boolean {
   if (m.type !== MessageType.Vote && m.type !== MessageType.PreVote) return false;
@@ -107,7 +121,7 @@ export function isVoteBlockedByLease(raft: Raft, m: Message): boolean {
   return raft.lead !== none && raft.electionElapsed < raft.config.electionTicks;
 }
 
-/** Answers Vote and PreVote. Learners vote, too: who asks may know that they have been promoted. */
+/** Responds to Vote and PreVote. Learners vote too, because the candidate may already know that they were promoted. */
 export function handleVote(raft: Raft, m: Message): void {
   const pre = m.type === MessageType.PreVote;
   const type = pre ? MessageType.PreVoteResp : MessageType.VoteResp;
@@ -118,10 +132,12 @@ export function handleVote(raft: Raft, m: Message): void {
     return;
   }
   raft.logger.info("cast vote", { candidate: m.from.toString(16), term: m.term });
-  // The term asked for, not the own one: a pre-candidate would take the own one for old.
+  // Respond with the request's term, not the local one. A pre-candidate would discard a response with the local term as
+  // stale.
   raft.sendAfterAppend({ type, to: m.from, term: m.term });
   if (pre) {
-    // Of two who ask at the same time one goes on: both would win the pre-votes, and split the votes.
+    // If two members request pre-votes at the same time, the one with the higher ID yields. Otherwise both would win
+    // the pre-vote and then split the vote.
     const yields = raft.role === Role.PreCandidate && raft.config.staggerElections === true && m.from < raft.id;
     if (yields) raft.becomeFollower(raft.term, none);
     return;

@@ -1,15 +1,16 @@
 /**
- * The entries since the last compaction, all in memory, as a deque of batches.
- * Invariants: batches follow each other without gap; terms never go back; `prevIndex` is the entry before
- * the first, whose term is still known; a batch whose first entries are compacted is kept whole.
+ * Holds all entries since the last compaction in memory, as a deque of batches.
+ *
+ * Invariants: batches are contiguous; terms never decrease; `prevIndex` is the entry before the first one, and its term
+ * is still known; a partly compacted batch is kept whole.
  */
 import { type EntryBatch, fail } from "../platform/base/index.js";
 import { SizeBudget } from "./entry-size.js";
 
-/** The term of an entry that is compacted or not there yet. */
+/** The term reported for an entry that is compacted or does not exist yet. */
 export const unknownTerm = -1;
 
-/** Of its objects on the heap, which short entries are smaller than. */
+/** Estimated heap overhead of a batch's objects. For short entries it exceeds the payload. */
 const batchOverheadBytes = 512;
 const heldBytes = (batch: EntryBatch): number => batch.bytes.length + batchOverheadBytes;
 
@@ -21,7 +22,7 @@ export class EntryDeque {
   #prevTerm: number;
   #lastIndex: number;
   #lastTerm: number;
-  /** That all batches hold. */
+  /** Memory held by all batches, including their overhead. */
   #bytes = 0;
 
   constructor(prevIndex: number, prevTerm: number) {
@@ -43,7 +44,7 @@ export class EntryDeque {
     return this.#lastTerm;
   }
 
-  /** Forgets all; the log goes on after a snapshot. */
+  /** Discards all entries. The log continues after the snapshot at `prevIndex`. */
   reset(prevIndex: number, prevTerm: number): void {
     this.#batches = [];
     this.#bytes = 0;
@@ -54,7 +55,7 @@ export class EntryDeque {
     this.#lastTerm = prevTerm;
   }
 
-  /** The term of entry `index`, or `unknownTerm`. */
+  /** Returns the term of entry `index`, or `unknownTerm`. */
   termAt(index: number): number {
     if (index === this.#lastIndex) return this.#lastTerm;
     if (index === this.#prevIndex) return this.#prevTerm;
@@ -99,17 +100,21 @@ export class EntryDeque {
     const oldHead = this.#head;
     this.#head = this.#batches[position]!.lastIndex === index ? position + 1 : position;
     for (let dropped = oldHead; dropped < this.#head; dropped++) this.#bytes -= heldBytes(this.#batches[dropped]!);
-    // Moving the rest costs as much as was dropped, so that compaction is cheap in the long run.
+    // Copy the remaining batches only once at least as many have been dropped, so that compaction has constant
+    // amortized cost.
     if (this.#head * 2 >= this.#batches.length) {
       this.#batches = this.#batches.slice(this.#head);
       this.#head = 0;
     } else {
-      // Dropped batches must not keep their bytes alive.
+      // Overwrite the dropped slots so that their batches can be garbage collected.
       this.#batches.fill(this.#batches.at(-1)!, oldHead, this.#head);
     }
   }
 
-  /** The last entry that is not among the newest `bytes` of the log, what holds them included; batches stay whole. */
+  /**
+   * Returns the index up to which to compact so that at most `bytes` of the log remain, including per-batch overhead.
+   * Batches are not split.
+   */
   indexBeforeNewest(bytes: number): number {
     let index = this.#prevIndex;
     let excess = this.#bytes - bytes;
@@ -121,7 +126,10 @@ export class EntryDeque {
     return index;
   }
 
-  /** The entries `first..last` that fit into `bytesMax`, at least one; batches are shared. */
+  /**
+   * Returns as many of the entries `first..last` as fit into `bytesMax`, and at least one. The batches are shared, not
+   * copied.
+   */
   slice(first: number, last: number, bytesMax: number): EntryBatch[] {
     if (first <= this.#prevIndex || last > this.#lastIndex) {
       fail("log slice out of range", { first, last, prevIndex: this.#prevIndex, lastIndex: this.#lastIndex });
@@ -142,8 +150,8 @@ export class EntryDeque {
   }
 
   /**
-   * The first of the given entries that is not in this log with the same term, 0 when all are (paper §5.3).
-   * The entry before them is in this log.
+   * Returns the index of the first given entry that is not in this log with the same term, or 0 if all are (paper
+   * §5.3). The entry that precedes them must be in this log.
    */
   findConflict(entries: readonly EntryBatch[]): number {
     for (const batch of entries) {
@@ -158,9 +166,9 @@ export class EntryDeque {
   }
 
   /**
-   * The highest index up to `index` where a log that has `term` at `index` may agree with this one:
-   * the term there is not above `term`, or is not known. Jumps a whole term run at a time (paper §5.3, last but
-   * two paragraphs: one rejected append a conflicting term).
+   * Returns the highest index, at most `index`, at which this log may match another log that has `term` at `index`.
+   * That is where the local term is at most `term`, or unknown. Skips a run of entries with the same term at a time
+   * (the optimization near the end of paper §5.3: one rejected append per conflicting term).
    */
   findConflictByTerm(index: number, term: number): number {
     let at = index;
@@ -173,7 +181,7 @@ export class EntryDeque {
     return at;
   }
 
-  /** Whether any entry of `first..last` satisfies the test on its type. */
+  /** Returns whether the type of any entry in `first..last` satisfies `matches`. */
   hasType(first: number, last: number, matches: (type: number) => boolean): boolean {
     for (let index = first; index <= last;) {
       const batch = this.#batches[this.#positionOf(index)]!;
@@ -185,11 +193,11 @@ export class EntryDeque {
     return false;
   }
 
-  /** The position of the batch that holds entry `index`, which must be in the log. */
+  /** Returns the position of the batch that holds entry `index`, which must be in the log. */
   #positionOf(index: number): number {
     let lo = this.#head;
     let hi = this.#batches.length - 1;
-    // Most look-ups are for the newest entries.
+    // Most lookups are for the newest entries.
     if (hi >= lo && this.#batches[hi]!.firstIndex <= index) return hi;
     while (lo < hi) {
       const middle = (lo + hi + 1) >>> 1;

@@ -1,9 +1,10 @@
 /**
- * The size of entries as raftpb encodes them, by which etcd limits messages and what is being applied.
+ * Computes the size of entries in raftpb's encoding. etcd uses this size to limit messages and the entries being
+ * applied.
  */
 import { EntryType, type EntryBatch } from "../platform/base/index.js";
 
-/** Bytes that `value` takes as a varint. */
+/** Returns the size in bytes of `value` as a varint. */
 function varintSize(value: number): number {
   if (value < 0x80) return 1;
   if (value < 0x4000) return 2;
@@ -14,7 +15,10 @@ function varintSize(value: number): number {
   return size;
 }
 
-/** Bytes of the entry at position `i` of the batch: term, index, the type when not normal, the data when there is any. */
+/**
+ * Returns the encoded size of the entry at position `i` of the batch: term, index, type (unless normal) and data
+ * (unless empty).
+ */
 function entrySize(batch: EntryBatch, i: number): number {
   const length = batch.ends[i]! - (i === 0 ? 0 : batch.ends[i - 1]!);
   const data = length === 0 ? 0 : 1 + varintSize(length) + length;
@@ -22,7 +26,7 @@ function entrySize(batch: EntryBatch, i: number): number {
   return 2 + varintSize(batch.term) + varintSize(batch.firstIndex + i) + type + data;
 }
 
-/** Encoded bytes of all entries of `batches`. */
+/** Returns the total encoded size of the entries in `batches`. */
 export function encodedSize(batches: readonly EntryBatch[]): number {
   let size = 0;
   for (const batch of batches) {
@@ -31,21 +35,21 @@ export function encodedSize(batches: readonly EntryBatch[]): number {
   return size;
 }
 
-/** Bytes of data alone, by which proposals are limited. */
+/** Returns the total size of the entries' data alone. The limit on proposals uses this size. */
 export function payloadSize(batches: readonly EntryBatch[]): number {
   let size = 0;
   for (const batch of batches) size += batch.bytes.length;
   return size;
 }
 
-/** How many entries there are in `batches`. */
+/** Returns the number of entries in `batches`. */
 export function entryCount(batches: readonly EntryBatch[]): number {
   let count = 0;
   for (const batch of batches) count += batch.count;
   return count;
 }
 
-/** Takes entries in order until `bytesMax` is used up; the first is always taken, whatever its size. */
+/** Admits entries in order until `bytesMax` is used up. The first entry is always admitted, whatever its size. */
 export class SizeBudget {
   #bytesLeft: number;
   #hasAdmittedEntry = false;
@@ -54,7 +58,10 @@ export class SizeBudget {
     this.#bytesLeft = bytesMax;
   }
 
-  /** Takes from entry `first` to at most `last`; returns the last one that fits, `first - 1` for none. */
+  /**
+   * Admits the entries from `first` up to at most `last`. Returns the index of the last one that fits, or `first - 1`
+   * if none does.
+   */
   admitEntries(batch: EntryBatch, first: number, last: number): number {
     if (this.#bytesLeft === Number.POSITIVE_INFINITY) return last;
     for (let index = first; index <= last; index++) {

@@ -1,5 +1,6 @@
 /**
- * The follower (paper §5.2): it answers its leader, passes requests on to it, and stands when it hears nothing.
+ * The follower role (paper §5.2): responds to the leader and forwards requests to it. A follower campaigns when the
+ * leader goes silent.
  */
 import { handleAppend, handleHeartbeat, handleSnapshot } from "./append.js";
 import { CampaignType, hup } from "./election.js";
@@ -23,18 +24,20 @@ export function stepFollower(raft: Raft, m: Message): StepResult {
     case MessageType.TransferLeader:
       return forwardTransfer(raft, m);
     case MessageType.TimeoutNow:
-      // The leader asks for it, so there is no partition to be careful about: no pre-vote (thesis §3.10).
+      // The leader requested this election, so the member is not recovering from a partition and can skip the pre-vote
+      // (thesis §3.10).
       hup(raft, CampaignType.Transfer);
       return "ok";
     case MessageType.ReadIndex:
-      // Without a leader it is dropped; the asker repeats it.
+      // Without a leader the request is dropped, and the requester retries.
       if (raft.lead !== none) raft.send({ ...m, to: raft.lead });
       return "ok";
     case MessageType.ReadIndexResp:
       raft.readStates.push({ index: m.index, context: m.entries[0]!.bytes });
       return "ok";
     case MessageType.ForgetLeader:
-      // A vote for another within the lease would let two leaders answer reads (thesis §6.4.1).
+      // With lease-based reads, voting for another member during the lease would let two leaders serve reads (thesis
+      // §6.4.1).
       if (raft.config.readOnlyOption !== "leaseBased") raft.lead = none;
       return "ok";
     default:

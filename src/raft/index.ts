@@ -1,19 +1,26 @@
 /**
- * Raft as a pure state machine: messages, proposals and ticks in, work out (`RawNode`). Paper: Ongaro and
- * Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended); thesis: Ongaro, "Consensus:
- * Bridging Theory and Practice". Wire-compatible with go.etcd.io/raft 3.7.
+ * Raft as a pure state machine. `RawNode` takes messages, proposals and ticks, and returns the work for its host to do.
+ * It keeps the members agreed on one log of EntryBatches, despite network, disk and member failures. It is
+ * wire-compatible with go.etcd.io/raft 3.7.
  *
- * Thread: main. Purpose: agree on one log of EntryBatches, whatever the network, disks and members do.
- * Invariants (asserted where they are kept): one leader a term; logs that agree on an entry agree on all before it;
- * committed entries never change; nothing is promised to others before it is durable here.
- * No I/O, clock, promise or randomness of its own: time is `tick()`, chance a passed `Prng`.
+ * In comments, "paper" is Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended
+ * version), and "thesis" is Ongaro, "Consensus: Bridging Theory and Practice".
+ *
+ * Thread: main. There is no I/O, clock, promise or randomness here: time comes from `tick()`, and random numbers from
+ * the `Prng` that is passed in.
+ *
+ * Invariants, each asserted where it is maintained:
+ * - There is at most one leader per term.
+ * - If two logs agree on an entry, they agree on all earlier entries.
+ * - Committed entries never change.
+ * - Nothing is acknowledged to a peer before it is durable on this member.
  *
  *   const node = new RawNode({ id, electionTicks: 10, heartbeatTicks: 1, prng, … });
- *   node.tick(); node.propose(batch); node.step(message);          // what happens, in any order
+ *   node.tick(); node.propose(batch); node.step(message);          // inputs, in any order
  *   while (node.hasReady()) {
  *     const { append, apply, messages } = node.ready();
  *     send(messages);
- *     // once `append` is durable, and once `apply` is applied: each of its responses to this member
+ *     // Once `append` is durable, and once `apply` is applied, step each of its responses to this member:
  *     node.stepStorageResponse(response);
  *   }
  */

@@ -1,6 +1,7 @@
 /**
- * The append messages to one follower that have not been acknowledged: a sliding window, each message
- * known by its last index. Bounded by a number of messages and, when asked for, of bytes.
+ * A sliding window of the unacknowledged append messages to one follower. Each message is identified by the index of
+ * its last entry. The window is bounded by a message count and, optionally, by bytes.
+ *
  * Invariant: indexes in the window never decrease.
  */
 import { assert, fail } from "../platform/base/index.js";
@@ -10,14 +11,14 @@ const initialCapacity = 16;
 export class Inflights {
   readonly #countMax: number;
   readonly #bytesMax: number;
-  // A ring; it grows by doubling, because most followers never fill it.
+  // A ring buffer. It grows on demand by doubling, because most followers never fill the window.
   #indexes = new Float64Array(0);
   #sizes = new Float64Array(0);
   #start = 0;
   #count = 0;
   #bytes = 0;
 
-  /** `bytesMax` is soft: a message that crosses it is let through. */
+  /** `bytesMax` is a soft limit: the message that crosses it is still allowed. */
   constructor(countMax: number, bytesMax: number) {
     if (countMax <= 0) fail("inflights: the message limit must be positive", { countMax });
     this.#countMax = countMax;
@@ -32,7 +33,7 @@ export class Inflights {
     return this.#count === this.#countMax || this.#bytes >= this.#bytesMax;
   }
 
-  /** Notes a message that ends with entry `index`. */
+  /** Records a message whose last entry is `index`. */
   add(index: number, bytes: number): void {
     assert(!this.full, "inflights: add to a full window");
     if (this.#count === this.#indexes.length) this.#grow();
@@ -44,7 +45,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** Forgets every message that ends at or before `index`. */
+  /** Frees every message whose last entry is at or before `index`. */
   freeTo(index: number): void {
     while (this.#count > 0 && this.#indexes[this.#start]! <= index) {
       this.#bytes -= this.#sizes[this.#start]!;

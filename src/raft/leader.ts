@@ -1,6 +1,6 @@
 /**
- * The leader (paper §5.2, §5.3): it takes proposals and reads, replicates, counts acknowledgements, and steps down
- * when no quorum answers.
+ * The leader role (paper §5.2, §5.3): accepts proposals and reads, replicates entries, counts acknowledgments, and
+ * steps down when it loses contact with a quorum.
  */
 import { EntryBatch, EntryType } from "../platform/base/index.js";
 import { MessageType, type Message } from "./message.js";
@@ -12,7 +12,10 @@ import { acknowledgeReads, handleReadIndex, readPosition, releaseEarlyReads } fr
 import { broadcastAppend, maybeSendAppend } from "./replication.js";
 import { none } from "./types.js";
 
-/** A candidate that has won: the term's first entry commits those of earlier terms with it (paper §5.4.2, §8). */
+/**
+ * Called when a candidate has won. Appends the term's first entry; committing it also commits the entries of earlier
+ * terms (paper §5.4.2, §8).
+ */
 export function startLeading(raft: Raft): void {
   raft.becomeLeader();
   raft.appendAsLeader([EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: new Uint8Array(0) })]);
@@ -37,7 +40,7 @@ export function stepLeader(raft: Raft, m: Message): StepResult {
   }
 }
 
-/** The messages that are about one member's progress. */
+/** Handles the messages that concern one member's progress. */
 function stepMember(raft: Raft, m: Message): StepResult {
   const member = raft.tracker.progressOf(m.from);
   if (member === undefined) return "ok";
@@ -50,7 +53,7 @@ function stepMember(raft: Raft, m: Message): StepResult {
       handleSnapshotStatus(member, m);
       return "ok";
     case MessageType.Unreachable:
-      // An append on its way was most likely lost, so ask again where the logs meet.
+      // An in-flight append was probably lost, so probe again for the index where the logs match.
       if (member.state === ProgressState.Replicate) member.becomeProbe();
       return "ok";
     default:
@@ -60,7 +63,7 @@ function stepMember(raft: Raft, m: Message): StepResult {
 }
 
 function handleAppendResponse(raft: Raft, member: Progress, m: Message): StepResult {
-  // Nobody can hold more of this term's log than its leader.
+  // No member can hold more of this term's log than its leader.
   if (!m.reject && m.index > raft.log.lastIndex) return "invalidMessage";
   member.recentActive = true;
   if (m.reject) handleAppendRejection(raft, member, m);
@@ -69,8 +72,8 @@ function handleAppendResponse(raft: Raft, member: Progress, m: Message): StepRes
 }
 
 /**
- * The follower lacks the entry before the append. Its hint is the last of its entries that may be in this log;
- * of those, the ones whose term here is higher than the hint's cannot match either (paper §5.3).
+ * Called when the follower lacks the entry that precedes the append. Its hint is its last entry that may match this
+ * log. Entries whose term in this log is higher than the hint's term cannot match either, and are skipped (paper §5.3).
  */
 function handleAppendRejection(raft: Raft, member: Progress, m: Message): void {
   let hint = m.rejectHint;
@@ -81,10 +84,10 @@ function handleAppendRejection(raft: Raft, member: Progress, m: Message): void {
   maybeSendAppend(raft, member, true);
 }
 
-/** The follower's log, or this leader's own on disk, equals this log up to `index`. */
+/** Called when the follower's log, or the leader's own log on disk, matches this log up to `index`. */
 function handleAppendAcknowledgement(raft: Raft, member: Progress, index: number): void {
   const advanced = member.maybeUpdate(index);
-  // A probe's answer may tell nothing new and still shows that the logs meet there.
+  // The response to a probe may not advance `match`, but it still confirms that the logs match at that index.
   if (!advanced && !(member.match === index && member.state === ProgressState.Probe)) return;
   advanceState(raft, member, index);
   if (raft.maybeCommit()) {
@@ -94,9 +97,9 @@ function handleAppendAcknowledgement(raft: Raft, member: Progress, index: number
     maybeSendAppend(raft, member, true);
   }
   if (member.id === raft.id) return;
-  // What was freed may have room for several appends.
+  // The acknowledgment may have freed enough of the window for several appends.
   while (maybeSendAppend(raft, member, false)) {
-    // The next one.
+    // Keep sending until the follower is paused or has been sent everything.
   }
   if (member.id === raft.leadTransferee && member.match === raft.log.lastIndex) sendTimeoutNow(raft, member);
 }
@@ -107,7 +110,7 @@ function advanceState(raft: Raft, member: Progress, index: number): void {
       member.becomeReplicate();
       return;
     case ProgressState.Snapshot:
-      // However the follower got there: from here on the log will do.
+      // Resume replication once the follower can be served from the log, no matter how it caught up.
       if (member.match + 1 < raft.log.firstIndex) return;
       member.becomeProbe();
       member.becomeReplicate();
@@ -123,7 +126,7 @@ function handleHeartbeatResponse(raft: Raft, member: Progress, m: Message): Step
   if (position < 0) return "invalidMessage";
   member.recentActive = true;
   member.msgAppFlowPaused = false;
-  // Probes lost on the way are repeated so, and windows whose appends were all lost are found out.
+  // This resends lost probes, and detects a window whose appends were all lost.
   if (member.match < raft.log.lastIndex || member.state === ProgressState.Probe) {
     maybeSendAppend(raft, member, true);
   }
@@ -133,21 +136,21 @@ function handleHeartbeatResponse(raft: Raft, member: Progress, m: Message): Step
 
 function handleSnapshotStatus(member: Progress, m: Message): void {
   if (member.state !== ProgressState.Snapshot) return;
-  // After a failure the log goes on from what is known to match.
+  // After a failure, resume from the last index known to match.
   if (m.reject) member.pendingSnapshot = 0;
   member.becomeProbe();
-  // Arrived: wait for the follower's answer. Failed: wait for a heartbeat before the next try.
+  // If the snapshot arrived, wait for the follower's response. If it failed, wait for a heartbeat before retrying.
   member.msgAppFlowPaused = true;
 }
 
-/** Hands leadership over: the target is brought up to date, then told to stand at once (thesis §3.10). */
+/** Transfers leadership: brings the target up to date, then tells it to campaign immediately (thesis §3.10). */
 function handleTransfer(raft: Raft, member: Progress): void {
   if (member.isLearner) return;
   if (raft.leadTransferee === member.id) return;
   raft.leadTransferee = none;
   if (member.id === raft.id) return;
   raft.logger.info("starting leadership transfer", { to: member.id.toString(16), term: raft.term });
-  // It must be done within one election timeout.
+  // The transfer must finish within one election timeout.
   raft.electionElapsed = 0;
   raft.leadTransferee = member.id;
   if (member.match === raft.log.lastIndex) sendTimeoutNow(raft, member);
@@ -159,7 +162,7 @@ function sendTimeoutNow(raft: Raft, member: Progress): void {
   raft.send({ type: MessageType.TimeoutNow, to: member.id });
 }
 
-/** Steps down unless a quorum has been heard from since the last check (thesis §6.2). */
+/** Steps down unless a quorum has been active since the last check (thesis §6.2). */
 export function checkQuorum(raft: Raft): void {
   if (raft.tracker.quorumActive() !== VoteResult.Won) {
     raft.logger.warn("stepped down: quorum is not active", { term: raft.term });

@@ -32,7 +32,7 @@ function emptyLog(applyingSizeMax = Number.POSITIVE_INFINITY): RaftLog {
   return new RaftLog({ prevIndex: 0, prevTerm: 0, applyingSizeMax });
 }
 
-/** A log whose terms are given by their runs. */
+/** Builds a log from runs of entries with the same term. */
 function logOf(...runs: [term: number, count: number][]): RaftLog {
   const log = emptyLog();
   for (const [term, count] of runs) {
@@ -41,7 +41,7 @@ function logOf(...runs: [term: number, count: number][]): RaftLog {
   return log;
 }
 
-/** The log as an array of entries, for comparison. */
+/** A reference model of the log, as a plain array of entries. */
 class PlainLog {
   prevIndex = 0;
   prevTerm = 0;
@@ -68,7 +68,7 @@ class PlainLog {
   }
 }
 
-/** Random batches after `index`, whose terms go up from `term`. */
+/** Returns random batches that follow entry `index`, with non-decreasing terms that start at `term`. */
 function randomBatches(prng: Prng, index: number, term: number): EntryBatch[] {
   const batches: EntryBatch[] = [];
   let next = index + 1;
@@ -140,7 +140,7 @@ function compare(prng: Prng, log: RaftLog, model: PlainLog): void {
 }
 
 test("encoded sizes match raftpb", () => {
-  // 08 type is left out for a normal entry; 10 term, 18 index, 22 length data.
+  // Field tags: 0x08 type (omitted for a normal entry), 0x10 term, 0x18 index, 0x22 length and data.
   assert.equal(encodedSize([batchOf(1, 1, [""])]), 4);
   assert.equal(encodedSize([batchOf(1, 1, ["abc"])]), 9);
   assert.equal(encodedSize([batchOf(300, 20_000, ["a".repeat(200)])]), 3 + 4 + 3 + 200);

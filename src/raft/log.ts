@@ -1,10 +1,12 @@
 /**
- * The Raft log: what is in memory, how much of it is durable here, committed, and applied (paper §5.3).
- * Entries since the last compaction all stay in memory, so that storage is only written.
+ * The Raft log: the entries in memory, and how far they are durable on this member, committed and applied (paper §5.3).
+ * All entries since the last compaction stay in memory, so Raft only writes to storage and never reads from it.
  *
- * Invariants: prevIndex <= applied <= applying <= committed <= lastIndex, save that `applying` may trail a
- * snapshot that is being installed; stable <= inProgress <= lastIndex; entries up to `stable` are on this
- * member's disk and no write under way will replace them.
+ * Invariants:
+ * - prevIndex <= applied <= applying <= committed <= lastIndex, except that `applying` may trail a snapshot that is
+ *   being installed.
+ * - stable <= inProgress <= lastIndex.
+ * - Entries up to `stable` are on this member's disk, and no in-flight write will replace them.
  */
 import { type EntryBatch, EntryType, fail } from "../platform/base/index.js";
 import { EntryDeque, unknownTerm } from "./entry-deque.js";
@@ -24,7 +26,10 @@ export class RaftLog {
   #applyingSize = 0;
   #applyingPaused = false;
 
-  /** A log that starts after a compacted entry and holds nothing yet; all of it counts as applied. */
+  /**
+   * Creates an empty log that starts after the compacted entry `prevIndex`. Everything up to that entry counts as
+   * applied.
+   */
   constructor(fields: { prevIndex: number; prevTerm: number; applyingSizeMax: number }) {
     this.#entries = new EntryDeque(fields.prevIndex, fields.prevTerm);
     this.#committed = fields.prevIndex;
@@ -35,7 +40,7 @@ export class RaftLog {
     this.#applyingSizeMax = fields.applyingSizeMax;
   }
 
-  /** The last compacted entry. */
+  /** Index of the last compacted entry. */
   get prevIndex(): number {
     return this.#entries.prevIndex;
   }
@@ -60,35 +65,41 @@ export class RaftLog {
     return this.#applied;
   }
 
-  /** The highest entry known to be on this member's disk. */
+  /** Index of the last entry known to be on this member's disk. */
   get stable(): number {
     return this.#stable;
   }
 
-  /** Adds entries that were read from this member's disk, before anything else happens. */
+  /** Adds the entries that were read from this member's disk. Must be called before any other operation. */
   load(entries: readonly EntryBatch[]): void {
     for (const batch of entries) this.#entries.push(batch);
     this.#stable = this.lastIndex;
     this.#inProgress = this.lastIndex;
   }
 
-  /** The term of entry `index`, 0 when it is compacted or not there yet. */
+  /** Returns the term of entry `index`, or 0 if the entry is compacted or does not exist yet. */
   termOrZero(index: number): number {
     const term = this.#entries.termAt(index);
     return term === unknownTerm ? 0 : term;
   }
 
-  /** Whether the term of `index` is known, so that an append after it can be sent. */
+  /** Returns whether the term of entry `index` is known. An append that follows the entry needs it. */
   hasTerm(index: number): boolean {
     return this.#entries.termAt(index) !== unknownTerm;
   }
 
-  /** Whether entry `index` is here with `term`; by the Log Matching Property all before it match, too (§5.3). */
+  /**
+   * Returns whether this log has entry `index` with `term`. If so, all earlier entries match too, by the Log Matching
+   * Property (§5.3).
+   */
   matches(index: number, term: number): boolean {
     return this.#entries.termAt(index) === term;
   }
 
-  /** Whether a log that ends so may win this member's vote (paper §5.4.1). */
+  /**
+   * Returns whether a log with the given last entry is at least as up to date as this one, as a candidate's must be to
+   * win this member's vote (paper §5.4.1).
+   */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);
   }
@@ -101,7 +112,10 @@ export class RaftLog {
     return this.#entries.findConflictByTerm(index, term);
   }
 
-  /** Adds entries from `from` on, where they start or further in; what was there from `from` on is replaced. */
+  /**
+   * Appends those of `entries` whose index is at least `from`, replacing any existing entries from that index on.
+   * `entries` may start before `from`.
+   */
   append(entries: readonly EntryBatch[], from: number): void {
     if (from <= this.#committed) fail("committed entries never change (§5.4)", { from, committed: this.#committed });
     if (from > this.lastIndex + 1) fail("log gap", { from, lastIndex: this.lastIndex });
@@ -114,31 +128,31 @@ export class RaftLog {
     }
   }
 
-  /** The entries from `first` on that fit into `bytesMax`, at least one if there is any. */
+  /** Returns as many entries from `first` on as fit into `bytesMax`, and at least one if any exists. */
   entriesFrom(first: number, bytesMax: number): EntryBatch[] {
     return this.#entries.slice(first, this.lastIndex, bytesMax);
   }
 
-  /** The last entry that is not among the newest `bytes`. */
+  /** Returns the index up to which to compact so that at most `bytes` of the log remain. */
   indexBeforeNewest(bytes: number): number {
     return this.#entries.indexBeforeNewest(bytes);
   }
 
-  /** Moves the commit index forward; never back. */
+  /** Advances the commit index. A lower index is ignored. */
   commitTo(index: number): void {
     if (index <= this.#committed) return;
     if (index > this.lastIndex) fail("commit index beyond the log", { index, lastIndex: this.lastIndex });
     this.#committed = index;
   }
 
-  /** Whether a configuration change is committed and not applied yet. */
+  /** Returns whether a configuration change is committed but not yet applied. */
   hasUnappliedConfChange(): boolean {
     return this.#entries.hasType(this.#applied + 1, this.#committed, (type) => type !== EntryType.Normal);
   }
 
-  // Durability: what is handed out for writing, and what is known to be written.
+  // Durability: which entries have been handed out for writing, and which are known to be durable.
 
-  /** Whether some entries are not known to be on disk, written out or not. */
+  /** Whether any entry is not yet known to be durable, including entries already handed out for writing. */
   get hasUnstable(): boolean {
     return this.lastIndex > this.#stable;
   }
@@ -147,7 +161,7 @@ export class RaftLog {
     return this.lastIndex > this.#inProgress;
   }
 
-  /** The entries that have not been handed out for writing. */
+  /** Returns the entries that have not yet been handed out for writing. */
   nextUnstable(): EntryBatch[] {
     return this.#entries.slice(this.#inProgress + 1, this.lastIndex, Number.POSITIVE_INFINITY);
   }
@@ -160,15 +174,16 @@ export class RaftLog {
     return this.#snapshot !== null;
   }
 
-  /** All that `nextUnstable` and `nextUnstableSnapshot` return is now being written. */
+  /** Marks everything that `nextUnstable` and `nextUnstableSnapshot` return as being written. */
   acceptUnstable(): void {
     this.#inProgress = this.lastIndex;
     this.#snapshotInProgress = this.#snapshot !== null;
   }
 
   /**
-   * Everything up to (index, term) is on disk. False when this is about entries that were replaced meanwhile.
-   * The caller has checked that the term has not changed since the write was handed out.
+   * Marks the entries up to (index, term) as durable. Returns false if the acknowledgment is stale, for example because
+   * those entries have since been replaced. The caller must have checked that the term has not changed since the write
+   * was handed out.
    */
   stableTo(index: number, term: number): boolean {
     if (index <= this.#stable || index > this.lastIndex) return false;
@@ -184,7 +199,7 @@ export class RaftLog {
     this.#snapshotInProgress = false;
   }
 
-  /** Replaces the whole log by a snapshot (paper §7). */
+  /** Replaces the whole log with a snapshot (paper §7). */
   restore(snapshot: Snapshot): void {
     const { index, term } = snapshot;
     if (index <= this.#committed)
@@ -197,9 +212,9 @@ export class RaftLog {
     this.#snapshotInProgress = false;
   }
 
-  // Application.
+  // Applying committed entries.
 
-  /** The last entry that may be applied now. A snapshot goes first. */
+  /** Returns the index of the last entry that may be applied now. A pending snapshot must be installed first. */
   #appliableTo(allowUnstable: boolean): number {
     return allowUnstable ? this.#committed : Math.min(this.#committed, this.#stable);
   }
@@ -209,25 +224,26 @@ export class RaftLog {
     return this.#applying < this.#appliableTo(allowUnstable);
   }
 
-  /** The committed entries to apply next, as far as the limit on what is being applied lets them go. */
+  /** Returns the next committed entries to apply, within the size limit on entries being applied. */
   nextCommitted(allowUnstable: boolean): EntryBatch[] {
     const room = this.#applyingSizeMax - this.#applyingSize;
     if (room <= 0) fail("log: applying although the limit is reached", { applying: this.#applying, room });
     return this.#entries.slice(this.#applying + 1, this.#appliableTo(allowUnstable), room);
   }
 
-  /** `entries` are being applied. */
+  /** Marks `entries` as being applied. */
   acceptApplying(entries: readonly EntryBatch[], allowUnstable: boolean): void {
     const index = entries.at(-1)!.lastIndex;
     if (index > this.#committed)
       fail("only committed entries are applied (§5.3)", { index, committed: this.#committed });
     this.#applying = index;
     this.#applyingSize += encodedSize(entries);
-    // Paused at the limit, and when the next entry would cross it: then fewer were handed out than could be.
+    // Pause at the limit, and also if the next entry would have crossed it, which shows as fewer entries handed out
+    // than were available.
     this.#applyingPaused = this.#applyingSize >= this.#applyingSizeMax || index < this.#appliableTo(allowUnstable);
   }
 
-  /** Everything up to `index` has been applied; `size` bytes of it were handed out by `acceptApplying`. */
+  /** Marks everything up to `index` as applied, and releases `size` bytes that `acceptApplying` counted. */
   appliedTo(index: number, size: number): void {
     if (index < this.#applied || index > this.#committed) {
       fail("applied index out of range", { index, applied: this.#applied, committed: this.#committed });
@@ -238,7 +254,10 @@ export class RaftLog {
     this.#applyingPaused = this.#applyingSize >= this.#applyingSizeMax;
   }
 
-  /** Forgets the entries up to `index`, which are applied and durable. Slower followers will need a snapshot. */
+  /**
+   * Discards the entries up to `index`, which must be applied and durable. Followers that still need them will get a
+   * snapshot.
+   */
   compact(index: number): void {
     if (index > this.#applied) fail("compaction of entries that are not applied", { index, applied: this.#applied });
     if (index > this.#stable) fail("compaction of entries that are not durable", { index, stable: this.#stable });

@@ -1,5 +1,6 @@
 /**
- * Puts configurations in force (paper §6, thesis §4). A change acts when it is applied, not when it is appended.
+ * Activates cluster configurations (paper §6, thesis §4). A change takes effect when it is applied, not when it is
+ * appended.
  */
 import { changeConf, type ChangedConf, type ConfChangeV2 } from "./conf-change.js";
 import type { Raft } from "./raft.js";
@@ -7,13 +8,16 @@ import { broadcastAppend, maybeSendAppend } from "./replication.js";
 import { none, Role } from "./types.js";
 import type { ConfState } from "../proto/index.js";
 
-/** Applies a committed change. Throws ConfChangeError, with nothing changed, when it does not fit. */
+/**
+ * Applies a committed change. If it is invalid for the current configuration, throws `ConfChangeError` and changes
+ * nothing.
+ */
 export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
   switchToConf(raft, changeConf(raft.tracker.confState, change));
   return raft.tracker.confState;
 }
 
-/** Makes a configuration the active one, and acts on what that changes for a leader. */
+/** Activates a configuration. A leader also updates its commit index and its replication to match. */
 export function switchToConf(raft: Raft, changed: ChangedConf): void {
   const { tracker, log } = raft;
   tracker.switchTo(changed, log.lastIndex);
@@ -21,13 +25,13 @@ export function switchToConf(raft: Raft, changed: ChangedConf): void {
   if (raft.role !== Role.Leader) return;
   const own = tracker.progressOf(raft.id);
   if (own === undefined || own.isLearner) {
-    // A leader goes on until its own removal is known to be committed (paper §6, thesis §4.2.2).
+    // A leader keeps leading until its own removal is known to be committed (paper §6, thesis §4.2.2).
     if (raft.config.stepDownOnRemoval === true) raft.becomeFollower(raft.term, none);
     return;
   }
   if (tracker.confState.voters.length === 0) return;
   if (raft.maybeCommit()) {
-    // A smaller quorum may have committed more.
+    // With a smaller quorum, more entries may now be committed.
     broadcastAppend(raft);
   } else {
     for (const member of tracker.members) {

@@ -1,7 +1,8 @@
 /**
- * Raft's messages: between members, and between Raft and its storage.
- * A message is immutable once made, and all messages have the same fields in the same order, so that
- * the code that reads them stays fast. Entries travel as batches that are shared with the log, never copied.
+ * Raft's messages, both between members and between Raft and its storage.
+ *
+ * Messages are immutable. All of them have the same fields in the same order, so that the code that reads them stays
+ * monomorphic and fast. Entries are carried as batches that are shared with the log, never copied.
  */
 import type { EntryBatch } from "../platform/base/index.js";
 import type { Snapshot } from "./types.js";
@@ -39,15 +40,15 @@ const names: ReadonlyMap<number, string> = new Map(
   Object.entries(MessageType).map(([name, type]) => [type, `Msg${name}`]),
 );
 
-/** As etcd's log names it: "MsgApp". */
+/** Returns a message type's name as etcd logs it, such as "MsgApp". */
 export const messageName = (type: MessageType): string => names.get(type) ?? String(type);
 
-/** The addressee of StorageAppend: whoever writes the log. */
+/** The recipient of StorageAppend: the thread that writes the WAL. */
 export const localAppendThread = 0xffff_ffff_ffff_ffffn;
-/** The addressee of StorageApply: whoever applies committed entries. */
+/** The recipient of StorageApply: the thread that applies committed entries. */
 export const localApplyThread = 0xffff_ffff_ffff_fffen;
 
-/** raftpb.Message. What a field means depends on the type; unset is 0, empty, false or null. */
+/** raftpb.Message. The meaning of a field depends on the type. An unset field is 0, empty, false or null. */
 export interface Message {
   readonly type: MessageType;
   readonly to: bigint;
@@ -57,7 +58,7 @@ export interface Message {
   readonly logTerm: number;
   /** App: the entry before `entries`. Vote: the last entry. AppResp: the last matching entry. */
   readonly index: number;
-  /** Consecutive batches. In Prop, ReadIndex and ReadIndexResp they have no place yet: term 0, index 0. */
+  /** Consecutive batches. In Prop, ReadIndex and ReadIndexResp they have no log position, so term and index are 0. */
   readonly entries: readonly EntryBatch[];
   readonly commit: number;
   readonly snapshot: Snapshot | null;
@@ -66,22 +67,22 @@ export interface Message {
   readonly context: Uint8Array | null;
   /** StorageAppend only. */
   readonly vote: bigint;
-  /** StorageAppend and StorageApply: what to deliver, in order, once the work is durable or done. */
+  /** StorageAppend and StorageApply: the messages to deliver, in order, once the entries are durable or applied. */
   readonly responses: readonly Message[];
 }
 
 export const noEntries: readonly EntryBatch[] = Object.freeze([]);
 export const noMessages: readonly Message[] = Object.freeze([]);
 
-/** The fields of a message that are set; the rest is empty. */
+/** The fields to set in a message. Omitted fields are left unset. */
 export type MessageFields = Partial<Message> & { readonly type: MessageType; readonly to: bigint };
 
-/** A message with the given fields set. */
+/** Creates a message with the given fields. */
 export function message(fields: MessageFields & { readonly from: bigint }): Message {
   return messageFrom(fields.from, 0, fields);
 }
 
-/** A message from `from` of term `term`, unless the fields say otherwise. */
+/** Creates a message with the given fields. `from` and `term` are used unless `fields` sets them. */
 export function messageFrom(from: bigint, term: number, fields: MessageFields): Message {
   return {
     type: fields.type,
@@ -101,7 +102,7 @@ export function messageFrom(from: bigint, term: number, fields: MessageFields): 
   };
 }
 
-/** Types that must never come from the network. */
+/** Returns whether a message type is local, and so must never arrive from the network. */
 export function isLocalType(type: MessageType): boolean {
   switch (type) {
     case MessageType.Hup:
@@ -119,7 +120,9 @@ export function isLocalType(type: MessageType): boolean {
   }
 }
 
-/** Answers of a peer, which make no sense from one that is not in the configuration. */
+/**
+ * Returns whether a message type is a peer's response. Responses are accepted only from members of the configuration.
+ */
 export function isResponseType(type: MessageType): boolean {
   switch (type) {
     case MessageType.AppResp:

@@ -1,34 +1,38 @@
 /**
- * What a leader knows of one member's log, and how it sends to it (paper §5.3: nextIndex, matchIndex).
- * Invariants: match < next; in Snapshot, next = pendingSnapshot + 1; a paused progress gets no entries.
+ * Tracks what a leader knows about one member's log, and controls how it replicates to that member (paper §5.3:
+ * nextIndex, matchIndex).
+ *
+ * Invariants: match < next; in the Snapshot state, next = pendingSnapshot + 1; a paused member is sent no entries.
  */
 import { fail } from "../platform/base/index.js";
 import { Inflights } from "./inflights.js";
 
 /**
- * Probe: where the logs meet is not known, one append at a time. Replicate: appends are pipelined.
- * Snapshot: nothing is sent until the snapshot is known to have arrived or to have failed.
+ * How the leader replicates to a member.
+ * - Probe: the index where the logs match is unknown, so one append is sent at a time.
+ * - Replicate: appends are pipelined.
+ * - Snapshot: nothing is sent until the snapshot is known to have arrived or failed.
  */
 export const ProgressState = { Probe: 0, Replicate: 1, Snapshot: 2 } as const;
 export type ProgressState = (typeof ProgressState)[keyof typeof ProgressState];
 
-/** etcd's names of the states, by number. */
+/** etcd's names for the states, indexed by `ProgressState`. */
 export const progressStateNames = ["StateProbe", "StateReplicate", "StateSnapshot"] as const;
 
 export class Progress {
   readonly id: bigint;
-  /** The highest entry known to be equal on both sides. */
+  /** Highest index at which the member's log is known to match the leader's. */
   match = 0;
-  /** The next entry to send; those between `match` and `next` are on their way. */
+  /** Index of the next entry to send. Entries between `match` and `next` are in flight. */
   next: number;
-  /** The highest commit index on its way to the follower. */
+  /** Highest commit index sent to the follower. */
   sentCommit = 0;
   state: ProgressState = ProgressState.Probe;
-  /** In Snapshot: the index of the snapshot that was sent. */
+  /** In the Snapshot state, the index of the snapshot that was sent. */
   pendingSnapshot = 0;
-  /** Heard from since the last quorum check. */
+  /** Whether the member has responded since the last quorum check. */
   recentActive = false;
-  /** One append is out and must be answered, or a heartbeat be, before the next. */
+  /** Whether appends are paused until the member responds to an in-flight append or to a heartbeat. */
   msgAppFlowPaused = false;
   isLearner = false;
   readonly inflights: Inflights;
@@ -40,7 +44,7 @@ export class Progress {
     this.inflights = new Inflights(fields.inflightMessagesMax, fields.inflightBytesMax);
   }
 
-  /** Forgets everything, at a change of term or leader. */
+  /** Resets all replication state. Called when the term or the leader changes. */
   reset(next: number): void {
     this.match = 0;
     this.next = next;
@@ -57,7 +61,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // A snapshot that has arrived is where the follower's log now ends.
+    // If a snapshot was delivered, the follower's log now ends at its index.
     const pending = this.state === ProgressState.Snapshot ? this.pendingSnapshot : 0;
     this.#enter(ProgressState.Probe);
     this.next = Math.max(this.match, pending) + 1;
@@ -76,7 +80,7 @@ export class Progress {
     this.sentCommit = index;
   }
 
-  /** Notes that an append with `count` entries from `next` on has been sent. */
+  /** Records that an append with `count` entries, starting at `next`, has been sent. */
   sentEntries(count: number, bytes: number): void {
     switch (this.state) {
       case ProgressState.Replicate:
@@ -94,12 +98,12 @@ export class Progress {
     }
   }
 
-  /** Whether sending commit index `index` could move the follower's. */
+  /** Returns whether sending the commit index `index` could advance the follower's commit index. */
   canBumpCommit(index: number): boolean {
     return index > this.sentCommit && this.sentCommit < this.next - 1;
   }
 
-  /** The follower has acknowledged `index`. False when this is old news. */
+  /** Records that the follower has acknowledged `index`. Returns false if the acknowledgment is stale. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -109,8 +113,8 @@ export class Progress {
   }
 
   /**
-   * The follower has rejected an append after entry `rejected`, and proposes to try after `hint`.
-   * False when this is old news. Paper §5.3: decrement nextIndex and retry.
+   * Records that the follower has rejected an append that followed entry `rejected`, and suggests retrying after
+   * `hint`. Returns false if the rejection is stale. Paper §5.3: decrement nextIndex and retry.
    */
   maybeDecrementTo(rejected: number, hint: number): boolean {
     if (this.state === ProgressState.Replicate) {
@@ -119,7 +123,7 @@ export class Progress {
       this.sentCommit = Math.min(this.sentCommit, this.next - 1);
       return true;
     }
-    // One append at a time was sent, so a rejection of another one is late.
+    // Only one append is sent at a time, so a rejection of any other append is stale.
     if (this.next - 1 !== rejected) return false;
     this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1);
     this.sentCommit = Math.min(this.sentCommit, this.next - 1);

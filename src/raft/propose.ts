@@ -1,6 +1,6 @@
 /**
- * How a leader takes proposals (paper §5.3), and what it checks before a configuration change enters the log
- * (thesis §4.1: one at a time).
+ * How a leader accepts proposals (paper §5.3), and how it validates a configuration change before appending it (thesis
+ * §4.1: one change at a time).
  */
 import { copyOf, EntryBatch, EntryType } from "../platform/base/index.js";
 import { isEmptyConfChange } from "./conf-change-codec.js";
@@ -21,8 +21,8 @@ function propose(raft: Raft, proposed: readonly EntryBatch[]): StepResult {
   const before = raft.pendingConfIndex;
   const entries = checkConfChanges(raft, proposed);
   const size = payloadSize(entries);
-  // Whatever its size, a proposal is taken when nothing is uncommitted; an empty one always, since leaving a joint
-  // configuration must not fail.
+  // A proposal of any size is accepted when nothing is uncommitted. An empty proposal is always accepted, because
+  // leaving a joint configuration must not fail.
   const exceedsLimit = raft.uncommittedSize + size > raft.config.maxUncommittedSize;
   if (raft.uncommittedSize > 0 && size > 0 && exceedsLimit) {
     raft.pendingConfIndex = before;
@@ -34,7 +34,7 @@ function propose(raft: Raft, proposed: readonly EntryBatch[]): StepResult {
   return "ok";
 }
 
-/** The batches, with refused configuration changes replaced by empty entries. */
+/** Returns the batches with rejected configuration changes replaced by empty entries. */
 function checkConfChanges(raft: Raft, proposed: readonly EntryBatch[]): readonly EntryBatch[] {
   let checked: EntryBatch[] | null = null;
   let next = raft.log.lastIndex + 1;
@@ -57,7 +57,10 @@ function hasConfChange(batch: EntryBatch): boolean {
   return false;
 }
 
-/** The positions in `batch` of the changes that may not enter the log now. Notes the last that may. */
+/**
+ * Returns the positions in `batch` of the configuration changes that must not be appended now. Sets `pendingConfIndex`
+ * to the last accepted change.
+ */
 function rejectedChanges(raft: Raft, batch: EntryBatch, firstIndex: number): number[] {
   const rejected: number[] = [];
   for (let i = 0; i < batch.count; i++) {
@@ -83,7 +86,7 @@ function confChangeRejectionReason(raft: Raft, leavesJoint: boolean): string | n
   return null;
 }
 
-/** `batch` with the entries at the given positions made empty and normal. */
+/** Returns a copy of `batch` in which the entries at the given positions are empty normal entries. */
 function withoutEntries(batch: EntryBatch, positions: readonly number[]): EntryBatch {
   const types = copyOf(batch.types);
   const ends = new Uint32Array(batch.count);

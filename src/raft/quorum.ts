@@ -1,19 +1,19 @@
 /**
- * What a majority, or two majorities at once, have agreed on (paper §5.3, thesis §4.3).
- * Pure functions over one value a voter; who the voters are is the tracker's business.
+ * Quorum arithmetic for one majority, or for the two majorities of a joint configuration (paper §5.3, thesis §4.3).
+ * These are pure functions over one value per voter; the tracker knows who the voters are.
  */
 
-/** Whether a vote has been decided. */
+/** The outcome of a vote so far. */
 export const VoteResult = { Pending: 1, Lost: 2, Won: 3 } as const;
 export type VoteResult = (typeof VoteResult)[keyof typeof VoteResult];
 
-/** A voter's answer; undefined while there is none. */
+/** A voter's response, or undefined if it has not responded yet. */
 export type Ballot = boolean | undefined;
 
 /**
- * The highest index that a majority has acknowledged, given one index a voter (0 when it has not answered).
- * Sorts `indexes` in place. No voters at all agree on everything, so that the empty half of a joint
- * configuration does not hold the other back.
+ * Returns the highest index that a majority has acknowledged, given one index per voter (0 if it has not responded).
+ * Sorts `indexes` in place. Returns Infinity for no voters, so that the empty half of a joint configuration does not
+ * hold back the other half.
  */
 export function majorityIndex(indexes: number[]): number {
   const count = indexes.length;
@@ -29,12 +29,15 @@ export function majorityIndex(indexes: number[]): number {
   return indexes[count - (Math.floor(count / 2) + 1)]!;
 }
 
-/** The highest index acknowledged by a majority of both halves. Sorts both in place. */
+/** Returns the highest index acknowledged by a majority of both halves. Sorts both arrays in place. */
 export function jointIndex(incoming: number[], outgoing: number[]): number {
   return Math.min(majorityIndex(incoming), majorityIndex(outgoing));
 }
 
-/** Whether a majority has said yes, can no longer say yes, or neither. No voters at all have said yes. */
+/**
+ * Returns Won if a majority has voted yes, Lost if that is no longer possible, and Pending otherwise. An empty set of
+ * voters wins.
+ */
 export function majorityVote(ballots: readonly Ballot[]): VoteResult {
   if (ballots.length === 0) return VoteResult.Won;
   const needed = Math.floor(ballots.length / 2) + 1;
@@ -48,7 +51,7 @@ export function majorityVote(ballots: readonly Ballot[]): VoteResult {
   return granted + missing >= needed ? VoteResult.Pending : VoteResult.Lost;
 }
 
-/** Both halves must win; one lost half decides. */
+/** Returns the result of a joint vote. It is won if both halves are won, and lost if either half is lost. */
 export function jointVote(incoming: readonly Ballot[], outgoing: readonly Ballot[]): VoteResult {
   const first = majorityVote(incoming);
   const second = majorityVote(outgoing);

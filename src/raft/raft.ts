@@ -1,9 +1,9 @@
 /**
- * The state of one member's Raft, and the transitions between its roles (paper figure 4).
- * What each role does with a message is in follower.ts, candidate.ts and leader.ts; this file only keeps the
- * state whole. Nothing here waits, reads a clock or does I/O.
+ * The Raft state of one member, and the transitions between its roles (paper figure 4). Message handling for each role
+ * is in follower.ts, candidate.ts and leader.ts; this file only keeps the state consistent. Nothing here blocks, reads
+ * a clock or does I/O.
  *
- * Invariants: the term never goes back; the vote is cast once a term; a leader's log only grows.
+ * Invariants: the term never decreases; a member votes at most once per term; a leader's log only grows.
  */
 import { assert, fail, silentLogger, type EntryBatch, type Logger, type Prng } from "../platform/base/index.js";
 import { restoreConfState } from "./conf-change.js";
@@ -15,26 +15,32 @@ import { Tracker } from "./tracker.js";
 import { none, Role, roleNames, type ReadState, type SoftState } from "./types.js";
 import type { HardState } from "../proto/index.js";
 
-/** What became of a message or proposal. Everything but "ok" and "commitBeyondLog" left the state as it was. */
+/**
+ * The outcome of stepping a message or proposal. Every result except "ok" and "commitBeyondLog" leaves the state
+ * unchanged.
+ */
 export type StepResult =
   | "ok"
-  /** A proposal and no leader to take it. */
+  /** The proposal was dropped because no leader is known. */
   | "noLeader"
-  /** A proposal at a leader that is no longer in the configuration. */
+  /** The proposal was dropped because the leader is no longer in the configuration. */
   | "notMember"
-  /** A proposal while leadership is being handed over. */
+  /** The proposal was dropped because a leadership transfer is in progress. */
   | "leaderTransfer"
-  /** A proposal beyond the limit on uncommitted data. */
+  /** The proposal was dropped because it exceeds the limit on uncommitted data. */
   | "uncommittedLimit"
-  /** A proposal at a follower that does not pass proposals on. */
+  /** The proposal was dropped because this follower is configured not to forward proposals. */
   | "forwardingDisabled"
-  /** A type that must not come from the network. */
+  /** A local-only message arrived from the network. */
   | "localMessage"
-  /** An answer from a member that is not in the configuration. */
+  /** A response arrived from a member that is not in the configuration. */
   | "unknownPeer"
-  /** Fields that contradict each other or the type. */
+  /** The message's fields contradict each other or its type. */
   | "invalidMessage"
-  /** The leader believes that this member holds entries which it does not: its disk has lost some. It must stop. */
+  /**
+   * The leader believes that this member has entries that it does not have, so its disk has lost data. The member must
+   * stop.
+   */
   | "commitBeyondLog";
 
 export class Raft {
@@ -51,24 +57,36 @@ export class Raft {
   #role: Role = Role.Follower;
   lead = none;
 
-  /** May be sent at once, before anything is durable. Never to this member. */
+  /**
+   * Outgoing messages that may be sent immediately, before anything is durable. They are never addressed to this
+   * member.
+   */
   messages: Message[] = [];
-  /** May be sent when all that is unstable now is durable (paper §5.1; thesis §3.8, §10.2.1). */
+  /**
+   * Outgoing messages that may be sent only once all currently unstable state is durable (paper §5.1; thesis §3.8,
+   * §10.2.1).
+   */
   messagesAfterAppend: Message[] = [];
   readStates: ReadState[] = [];
   /** ReadIndex requests that wait for this leader's first commit (thesis §6.4, step 1). */
   earlyReads: Message[] = [];
 
-  /** To whom leadership is being handed (thesis §3.10). */
+  /** The target of the leadership transfer in progress, or `none` (thesis §3.10). */
   leadTransferee = none;
-  /** No configuration change above this index is in the log, so none may be proposed until it is applied. */
+  /**
+   * Upper bound on the index of the last configuration change in the log. No other change may be proposed until this
+   * index is applied.
+   */
   pendingConfIndex = 0;
-  /** The configuration in force holds all changes up to this entry. */
+  /** The index up to which the active configuration includes all changes. */
   confIndex = 0;
-  /** About how many bytes of data of this leader's log are not applied yet. */
+  /** Approximate payload bytes in this leader's log that are not applied yet. */
   uncommittedSize = 0;
 
-  /** The last pre-vote that was ignored for the leader's sake, and for how many ticks its sender still waits. */
+  /**
+   * The last pre-vote request that was ignored because of the leader's lease, and the number of ticks for which its
+   * sender still waits for a response.
+   */
   ignoredPreVote: { readonly message: Message; ticksLeft: number } | null = null;
 
   electionElapsed = 0;
@@ -116,7 +134,7 @@ export class Raft {
     if (applied < log.prevIndex) {
       throw new RaftStateError(`applied to ${applied}, but the log starts after ${log.prevIndex}`);
     }
-    // What is applied was committed, even if the commit index on disk is older: it is written lazily.
+    // Applied entries were committed. The commit index on disk may be lower, because it is written lazily.
     const commit = Math.max(hardState?.commit ?? 0, applied, log.prevIndex);
     if (commit > log.lastIndex) {
       throw new RaftStateError(`committed to ${commit}, but the log ends at ${log.lastIndex}`);
@@ -148,13 +166,16 @@ export class Raft {
     return { term: this.#term, vote: this.#vote, commit: this.log.committed };
   }
 
-  /** Whether this member may become leader: a voter that holds its state. */
+  /** Whether this member may become leader: it is a voter and is not installing a snapshot. */
   get promotable(): boolean {
     const own = this.tracker.progressOf(this.id);
     return own !== undefined && !own.isLearner && !this.log.hasPendingSnapshot;
   }
 
-  /** Whether an entry of this term is committed, so that the commit index is the cluster's (§5.4.2, thesis §6.4). */
+  /**
+   * Whether an entry of the current term is committed. Only then is the local commit index known to be up to date
+   * (§5.4.2, thesis §6.4).
+   */
   get committedInTerm(): boolean {
     return this.log.termOrZero(this.log.committed) === this.#term;
   }
@@ -166,7 +187,7 @@ export class Raft {
     this.#logRole("became follower");
   }
 
-  /** Asks who would vote, without a new term (thesis §9.6). */
+  /** Enters the pre-vote phase, which polls the voters without starting a new term (thesis §9.6). */
   becomePreCandidate(): void {
     assert(this.#role !== Role.Leader, "leader cannot become pre-candidate");
     this.tracker.resetVotes();
@@ -184,12 +205,12 @@ export class Raft {
     this.#logRole("became candidate");
   }
 
-  /** The log may hold a configuration change that is not applied: a leader takes no other one. */
+  /** Whether the log may hold an unapplied configuration change. While it does, a leader accepts no other change. */
   get hasPendingConfChange(): boolean {
     return this.pendingConfIndex > this.log.applied;
   }
 
-  /** The caller appends the empty entry of the new term (thesis §6.4). */
+  /** Becomes leader. The caller must append the new term's empty entry (thesis §6.4). */
   becomeLeader(): void {
     if (this.#role !== Role.Candidate) fail("only a candidate becomes leader (§5.2)", { role: roleNames[this.#role] });
     if (this.#vote !== this.id) fail("a leader has its own vote", { vote: this.#vote.toString(16) });
@@ -200,8 +221,8 @@ export class Raft {
     assert(own !== undefined, "a leader is a member");
     own.becomeReplicate();
     own.recentActive = true;
-    // There may be a configuration change in the part of the log that is not applied. Looking for it could take
-    // long, and to wait for the whole part does no harm.
+    // The unapplied part of the log may hold a configuration change. Scanning for one could be slow, and it is harmless
+    // to wait until all of it is applied.
     this.pendingConfIndex = this.log.lastIndex;
     this.#logRole("became leader");
   }
@@ -210,7 +231,7 @@ export class Raft {
     this.logger.info(text, { member: this.id.toString(16), term: this.#term });
   }
 
-  /** Forgets what belongs to a term or role. */
+  /** Resets the state that belongs to one term or role. */
   #reset(term: number): void {
     if (term < this.#term) fail("the term never goes back (§5.1)", { term, currentTerm: this.#term });
     if (term !== this.#term) {
@@ -234,7 +255,10 @@ export class Raft {
     this.earlyReads = [];
   }
 
-  /** In [electionTicks, 2 * electionTicks - 1], so that votes are seldom split (paper §5.2). */
+  /**
+   * Picks a random election timeout in [electionTicks, 2 * electionTicks - 1], so that split votes are rare (paper
+   * §5.2).
+   */
   resetRandomizedElectionTimeout(): void {
     this.randomizedElectionTimeout = this.config.electionTicks + this.#prng.below(this.config.electionTicks);
   }
@@ -246,21 +270,25 @@ export class Raft {
     this.#vote = candidate;
   }
 
-  /** A message of this term that may go out at once. */
+  /** Queues a message of the current term that may be sent immediately. */
   send(fields: MessageFields): void {
     assert(fields.to !== this.id, "message addressed to this member itself");
     this.messages.push(messageFrom(this.id, this.#term, fields));
   }
 
   /**
-   * A vote or acknowledgement: it promises what must not be forgotten, so it waits for the disk (paper §5.1;
-   * thesis §3.8). Rejections wait, too, since they may rest on what is not durable yet. May go to this member.
+   * Queues a vote or acknowledgment. It promises state that must survive a crash, so it is sent only after that state
+   * is durable (paper §5.1; thesis §3.8). Rejections wait too, because they may depend on state that is not durable
+   * yet. The recipient may be this member.
    */
   sendAfterAppend(fields: MessageFields): void {
     this.messagesAfterAppend.push(messageFrom(this.id, this.#term, fields));
   }
 
-  /** Entries of this leader's own; it acknowledges them to itself when they are durable (thesis §10.2.1). */
+  /**
+   * Appends entries as the leader, assigning their term and index. The leader acknowledges them to itself once they are
+   * durable (thesis §10.2.1).
+   */
   appendAsLeader(batches: readonly EntryBatch[]): void {
     if (this.#role !== Role.Leader) fail("only a leader appends new entries", { role: roleNames[this.#role] });
     const stamped: EntryBatch[] = [];
@@ -273,12 +301,16 @@ export class Raft {
     this.sendAfterAppend({ type: MessageType.AppResp, to: this.id, index: this.log.lastIndex });
   }
 
-  /** Moves a leader's commit index as far as a quorum and its own term let it (paper §5.3, §5.4.2). */
+  /**
+   * Advances a leader's commit index to the highest entry of its term that a quorum has. Returns whether it advanced
+   * (paper §5.3, §5.4.2).
+   */
   maybeCommit(): boolean {
     if (this.#role !== Role.Leader) fail("only a leader counts acknowledgements", { role: roleNames[this.#role] });
     const index = this.tracker.committedIndex();
     if (index <= this.log.committed) return false;
-    // Counting copies never commits an entry of an earlier term: such entries are committed with a later one.
+    // An entry of an earlier term is never committed by counting replicas. It is committed indirectly, with a later
+    // entry of this term.
     if (!this.log.matches(index, this.#term)) return false;
     this.log.commitTo(index);
     return true;

@@ -1,13 +1,17 @@
 /**
- * What the host of a Raft member sees: it passes messages, proposals and ticks in, and takes work out by `ready()`.
+ * The interface between Raft and its host, the server that embeds it. The host passes in messages, proposals and ticks,
+ * and collects the resulting work with `ready()`.
  *
- * With asynchronous storage writes (the way production runs) a Ready hands out `append` and `apply` messages. The
- * host works them off in order, each kind on its own; when the work of one is done (for `append`: durable), it
- * delivers its responses in order: those to this member through `stepStorageResponse`, others over the network.
- * Meanwhile it goes on calling `ready()`. Without them, the host persists `hardState`, `entries` and `snapshot`,
- * sends `messages`, applies `committed`, and calls `advance()` before the next `ready()`.
+ * With asynchronous storage writes, as in production, a Ready carries `append` and `apply` messages. The host processes
+ * each kind in order, independently of the other kind. When a message's work is done (for `append`: durable), the host
+ * delivers its responses in order: those for this member through `stepStorageResponse`, the rest over the network. It
+ * keeps calling `ready()` in the meantime.
  *
- * Thread: one; nothing here is reentrant. Arrays and batches in a Ready are the host's to keep, not to change.
+ * With synchronous writes, the host persists `hardState`, `entries` and `snapshot`, sends `messages`, applies
+ * `committed`, and calls `advance()` before the next `ready()`.
+ *
+ * Thread: a single one; nothing here is reentrant. The host may keep the arrays and batches of a Ready, but must not
+ * modify them.
  */
 import { assert, EntryBatch, EntryType, fail } from "../platform/base/index.js";
 import { checkConfig, type RawNodeConfig } from "./config.js";
@@ -22,30 +26,39 @@ import { none, Role, type ReadState, type Snapshot, type SoftState } from "./typ
 import { validateMessage } from "./validate.js";
 import { ConfChangeType, type ConfState, type HardState } from "../proto/index.js";
 
-/** What there is to do. Everything is handed out once. */
+/** The work that the host must do. Each item is handed out only once. */
 export interface Ready {
-  /** Set when the leader or the role changed. */
+  /** The new soft state if the leader or the role changed, otherwise null. */
   readonly softState: SoftState | null;
-  /** Set when it changed. */
+  /** The new hard state if it changed, otherwise null. */
   readonly hardState: HardState | null;
   readonly readStates: readonly ReadState[];
-  /** To append to this member's log on disk; what is there from the first of them on is replaced. */
+  /** Entries to append to the WAL. They replace any existing entries from their first index on. */
   readonly entries: readonly EntryBatch[];
-  /** To install in place of state machine and log. */
+  /** A snapshot to install in place of the state machine and the log. */
   readonly snapshot: Snapshot | null;
-  /** To apply, in order. */
+  /** Committed entries to apply, in order. */
   readonly committed: readonly EntryBatch[];
-  /** For other members. Asynchronous: to send at once. Synchronous: after the rest is durable. */
+  /**
+   * Messages for peers. In asynchronous mode, send them immediately. In synchronous mode, send them after the rest is
+   * durable.
+   */
   readonly messages: readonly Message[];
-  /** Asynchronous: the work for the log, `hardState`, `entries` and `snapshot` with its responses. */
+  /**
+   * Asynchronous mode only: the WAL write. It carries `hardState`, `entries`, `snapshot` and the responses to deliver
+   * afterward.
+   */
   readonly append: Message | null;
-  /** Asynchronous: `committed` with its response. */
+  /** Asynchronous mode only: carries `committed` and the response to deliver once those entries are applied. */
   readonly apply: Message | null;
-  /** Whether a durable write is needed: entries, term or vote; a new commit index alone needs none. */
+  /**
+   * Whether the write must be synced to disk. True for entries, a new term or a new vote, but not for a new commit
+   * index alone.
+   */
   readonly mustSync: boolean;
 }
 
-/** A member at one moment, for status and tests. */
+/** A member's Raft state at one moment, for status requests and tests. */
 export interface Status {
   readonly id: bigint;
   readonly hardState: HardState;
@@ -53,7 +66,10 @@ export interface Status {
   readonly applied: number;
   readonly leadTransferee: bigint;
   readonly confState: ConfState;
-  /** What a leader knows of every member, by ascending ID; empty otherwise. Live: read it before the next call. */
+  /**
+   * On a leader, every member's progress by ascending ID; otherwise empty. The objects are live, so read them before
+   * the next call to the node.
+   */
   readonly progress: readonly Progress[];
 }
 
@@ -65,10 +81,10 @@ export class RawNode {
   readonly #async: boolean;
   #lastSoftState: SoftState;
   #lastHardState: HardState;
-  /** Synchronous: what `advance` steps. */
+  /** Synchronous mode only: the messages that `advance` will step. */
   #onAdvance: readonly Message[] = noMessages;
 
-  /** Throws RaftConfigError for a config that cannot work, RaftStateError for state that cannot be. */
+  /** Throws `RaftConfigError` if the config is invalid, and `RaftStateError` if the initial state is inconsistent. */
   constructor(config: RawNodeConfig) {
     checkConfig(config);
     this.#raft = new Raft(config);
@@ -78,8 +94,8 @@ export class RawNode {
   }
 
   /**
-   * First start of a new cluster: the given entries, one configuration change a voter, are its first ones, all of
-   * term 1 and committed by decree. The log is empty before. They are applied like any others later.
+   * Initializes the empty log on the first start of a new cluster. `entries` holds one configuration change per voter,
+   * all in term 1. They are marked committed without a vote, and are later applied like any other entries.
    */
   bootstrap(entries: EntryBatch, voters: readonly bigint[]): void {
     const raft = this.#raft;
@@ -102,33 +118,41 @@ export class RawNode {
     tick(this.#raft);
   }
 
-  /** Stands for election now. */
+  /** Starts a campaign immediately. */
   campaign(): void {
     startCampaign(this.#raft);
   }
 
-  /** The leader's process has ended, as far as this member can tell. */
+  /** Reports that the leader's process appears to have exited, so that an election can start early. */
   leaderExited(): void {
     leaderExited(this.#raft);
   }
 
-  /** Proposes entries that have no place yet (term 0, index 0). A follower passes them on. */
+  /** Proposes entries that have no log position yet (term 0, index 0). A follower forwards them to the leader. */
   propose(batch: EntryBatch): StepResult {
     return this.#stepLocal(MessageType.Prop, [batch]);
   }
 
-  /** Proposes an encoded configuration change. A leader replaces it by an empty entry while another one is pending. */
+  /**
+   * Proposes an encoded configuration change. If another change is pending, the leader replaces this one with an empty
+   * entry.
+   */
   proposeConfChange(type: EntryType, data: Uint8Array): StepResult {
     assert(type !== EntryType.Normal, "not a configuration change");
     return this.propose(EntryBatch.single({ term: 0, index: 0, type, data }));
   }
 
-  /** This member leads, and would replace a configuration change by an empty entry now. */
+  /**
+   * Whether this member is the leader and would currently replace a proposed configuration change with an empty entry.
+   */
   get hasPendingConfChange(): boolean {
     return this.#raft.hasPendingConfChange;
   }
 
-  /** Asks for an index from which reads are linearizable; the answer is a ReadState with this context, or none. */
+  /**
+   * Requests an index at which reads are linearizable. The result is a `ReadState` with this context, unless the
+   * request is dropped.
+   */
   readIndex(context: Uint8Array): void {
     this.#stepLocal(MessageType.ReadIndex, [
       EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: context }),
@@ -139,7 +163,7 @@ export class RawNode {
     return step(this.#raft, message({ type, to: none, from: this.#raft.id, entries }));
   }
 
-  /** Takes a message from another member. */
+  /** Validates and processes a message from a peer. */
   step(m: Message): StepResult {
     const result = validateMessage(this.#raft, m);
     if (result === "ok") return step(this.#raft, m);
@@ -149,7 +173,7 @@ export class RawNode {
     return result;
   }
 
-  /** Takes a response of an `append` or `apply` message that is for this member. */
+  /** Processes one of the responses of an `append` or `apply` message. It must be addressed to this member. */
   stepStorageResponse(m: Message): StepResult {
     const raft = this.#raft;
     if (m.to !== raft.id) fail("response for another member", { to: m.to.toString(16), id: raft.id.toString(16) });
@@ -162,22 +186,25 @@ export class RawNode {
     return step(raft, m);
   }
 
-  /** The network lost messages to `id`. */
+  /** Reports that messages to `id` were lost. */
   reportUnreachable(id: bigint): void {
     step(this.#raft, message({ type: MessageType.Unreachable, to: this.#raft.id, from: id }));
   }
 
-  /** The snapshot for `id` has been handed over, or not. */
+  /** Reports whether the snapshot for `id` was delivered. */
   reportSnapshot(id: bigint, delivered: boolean): void {
     step(this.#raft, message({ type: MessageType.SnapStatus, to: this.#raft.id, from: id, reject: !delivered }));
   }
 
-  /** Asks the leader to hand leadership over to `to`. */
+  /** Asks the leader to transfer leadership to `to`. */
   transferLeader(to: bigint): void {
     step(this.#raft, message({ type: MessageType.TransferLeader, to: this.#raft.id, from: to }));
   }
 
-  /** A leader leads no longer, in the same term: its host cannot do a leader's work. Nothing for others. */
+  /**
+   * Makes a leader step down within the same term, because its host cannot do a leader's work. Does nothing in other
+   * roles.
+   */
   stepDown(): void {
     const raft = this.#raft;
     if (raft.role !== Role.Leader) return;
@@ -185,20 +212,21 @@ export class RawNode {
     raft.becomeFollower(raft.term, none);
   }
 
-  /** A follower no longer counts on its leader, so that it may vote for another at once. */
+  /** Makes a follower forget its leader, so that it may vote for another member immediately. */
   forgetLeader(): void {
     step(this.#raft, message({ type: MessageType.ForgetLeader, to: this.#raft.id, from: this.#raft.id }));
   }
 
   /**
-   * Puts the committed change of entry `index` in force; to be called for every one, in order. A host that refuses a
-   * change calls it with node IDs 0. Throws ConfChangeError, with nothing changed, when the change does not fit.
+   * Applies the committed configuration change of entry `index`. Must be called for every change, in order. A host that
+   * rejects a change passes it with node IDs set to 0. If the change is invalid for the current configuration, throws
+   * `ConfChangeError` and changes nothing.
    */
   applyConfChange(change: ConfChangeV2, index: number): ConfState {
     const raft = this.#raft;
     const { committed } = raft.log;
     if (index > committed) fail("only committed changes are applied", { index, committed });
-    // A snapshot has arrived while this was being applied; its configuration is newer.
+    // A snapshot arrived while this entry was being applied, and its configuration is newer.
     if (index <= raft.confIndex) return raft.tracker.confState;
     const confState = applyConfChange(raft, change);
     raft.confIndex = index;
@@ -206,14 +234,14 @@ export class RawNode {
   }
 
   /**
-   * Entries up to `index` are applied, and the changes among them in force. Others that one Ready has handed out with
-   * them may take long: the next change does not wait for these.
+   * Reports that the entries up to `index` are applied, including their configuration changes. The next change can then
+   * be proposed without waiting for the remaining entries of the same Ready, which may be slow to apply.
    */
   confChangesApplied(index: number): void {
     if (index >= this.#raft.pendingConfIndex) this.#raft.pendingConfIndex = 0;
   }
 
-  /** Forgets the log up to `index`, which must be applied and durable. */
+  /** Discards the log up to `index`, which must be applied and durable. */
   compact(index: number): void {
     this.#raft.log.compact(index);
   }
@@ -245,7 +273,7 @@ export class RawNode {
     return this.#raft.term !== this.#lastHardState.term || this.#raft.vote !== this.#lastHardState.vote;
   }
 
-  /** All the work there is now. */
+  /** Returns all pending work and marks it as handed out. */
   ready(): Ready {
     if (this.#onAdvance.length > 0) fail("ready() again without advance()", { messages: this.#onAdvance.length });
     const raft = this.#raft;
@@ -279,7 +307,7 @@ export class RawNode {
     return { softState, hardState, readStates, entries, snapshot, committed, messages, ...work, mustSync };
   }
 
-  /** Marks what `ready` hands out as handed out. */
+  /** Marks the work that `ready` returns as handed out. */
   #accept(ready: Pick<Ready, "softState" | "hardState" | "committed">): void {
     const raft = this.#raft;
     if (ready.softState !== null) this.#lastSoftState = ready.softState;
@@ -310,9 +338,10 @@ export class RawNode {
   }
 
   /**
-   * What tells that everything unstable now is durable. It names the end of the whole log and the present term, not
-   * just what this Ready hands out: if a term change makes an earlier answer count for nothing, this one makes up
-   * for it. After yet another change it counts for nothing itself, since a write under way may replace the entries.
+   * Builds the response that reports all currently unstable entries as durable. It carries the last index of the whole
+   * log and the current term, not only what this Ready hands out, so that it makes up for any earlier response that a
+   * term change invalidated. If the term changes again, this response is ignored as well, because an in-flight write
+   * may replace the entries.
    */
   #storageAppendResponse(snapshot: Snapshot | null): Message | null {
     const { log, term, id } = this.#raft;
@@ -334,7 +363,7 @@ export class RawNode {
     return message({ type: MessageType.StorageApply, to: localApplyThread, from, entries, responses: [response] });
   }
 
-  /** Synchronous: the last Ready's work is durable and applied. */
+  /** Synchronous mode only: reports that the last Ready's work is durable and applied. */
   advance(): void {
     assert(!this.#async, "advance() with asynchronous storage writes");
     const steps = this.#onAdvance;
@@ -350,7 +379,7 @@ export class RawNode {
     return this.#raft.role;
   }
 
-  /** The leader, 0 when none is known. */
+  /** The leader's ID, or 0 if no leader is known. */
   get lead(): bigint {
     return this.#raft.lead;
   }
@@ -367,7 +396,7 @@ export class RawNode {
     return this.#raft.tracker.confState;
   }
 
-  /** The entry, or the snapshot, that the configuration is of. */
+  /** Index of the entry or snapshot that the active configuration comes from. */
   get confIndex(): number {
     return this.#raft.confIndex;
   }
@@ -388,12 +417,12 @@ export class RawNode {
     return this.#raft.log.lastIndex;
   }
 
-  /** The term of an entry in the log or the last compacted one; 0 for others. */
+  /** Returns the term of an entry in the log or of the last compacted entry, and 0 for any other index. */
   termOf(index: number): number {
     return this.#raft.log.termOrZero(index);
   }
 
-  /** The last entry that is not among the newest `bytes` of the log. */
+  /** Returns the index up to which to compact so that at most `bytes` of the log remain. */
   indexBeforeNewest(bytes: number): number {
     return this.#raft.log.indexBeforeNewest(bytes);
   }
@@ -411,7 +440,10 @@ export class RawNode {
     };
   }
 
-  /** Sets the election time-out until it is next drawn; scenario tests choose so who campaigns. */
+  /**
+   * Overrides the election timeout until it is next randomized. Scenario tests use this to choose which member
+   * campaigns.
+   */
   setRandomizedElectionTimeout(ticks: number): void {
     this.#raft.randomizedElectionTimeout = ticks;
   }

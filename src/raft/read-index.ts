@@ -1,6 +1,6 @@
 /**
- * Linearizable reads without log entries (thesis §6.4): the leader notes its commit index and hears from a quorum
- * before the asker may rely on it.
+ * Linearizable reads without log entries (ReadIndex, thesis §6.4). The leader records its commit index, and returns it
+ * to the requester once a quorum has confirmed its leadership.
  */
 import type { EntryBatch } from "../platform/base/index.js";
 import { MessageType, type Message } from "./message.js";
@@ -8,10 +8,11 @@ import type { Raft } from "./raft.js";
 import { decodePosition, pendingReadsMax } from "./read-only.js";
 import { broadcastHeartbeat } from "./replication.js";
 
-/** A read asked for by this member or passed on by a follower. */
+/** Handles a read request that this member made or that a follower forwarded. */
 export function handleReadIndex(raft: Raft, m: Message): void {
-  // Until an entry of this term is committed, the commit index may be behind what was acknowledged to clients.
-  // etcd lets a single voter answer even then; after a crash that lost the commit index it reads stale data.
+  // Until an entry of this term is committed, the commit index may be lower than writes already acknowledged to
+  // clients. etcd lets a single voter respond even then, and so serves stale data after a crash that lost the commit
+  // index.
   if (!raft.committedInTerm) {
     if (raft.earlyReads.length < pendingReadsMax) raft.earlyReads.push(m);
     return;
@@ -19,7 +20,7 @@ export function handleReadIndex(raft: Raft, m: Message): void {
   startRead(raft, m);
 }
 
-/** The first commit of this term: reads that waited for it go on. */
+/** Resumes the reads that were waiting for the first commit of this term. */
 export function releaseEarlyReads(raft: Raft): void {
   if (raft.earlyReads.length === 0 || !raft.committedInTerm) return;
   const early = raft.earlyReads;
@@ -39,14 +40,20 @@ function startRead(raft: Raft, m: Message): void {
   broadcastHeartbeat(raft);
 }
 
-/** Which reads a heartbeat's answer acknowledges: all up to this position, 0 for none, -1 for one never sent. */
+/**
+ * Returns the position up to which a heartbeat response acknowledges reads: 0 if it acknowledges none, -1 if the
+ * position is malformed or was never sent.
+ */
 export function readPosition(raft: Raft, m: Message): number {
   if (m.context === null || m.context.length === 0) return 0;
   const position = decodePosition(m.context);
   return position > raft.readOnly.position ? -1 : position;
 }
 
-/** `from` still follows this leader, as of the read at `position`: releases what a quorum has acknowledged. */
+/**
+ * Records that `from` still follows this leader as of the read at `position`, and responds to the reads that a quorum
+ * has now acknowledged.
+ */
 export function acknowledgeReads(raft: Raft, from: bigint, position: number): void {
   const { readOnly } = raft;
   readOnly.acknowledge(from, position);

@@ -1,30 +1,33 @@
 /**
- * Reads that wait until the leader is known to lead still (thesis §6.4).
- * Each read has a position: how many reads this leader was asked for before and with it. Heartbeats carry the
- * newest position, eight bytes little-endian, as etcd 3.7 sends them; whoever answers one acknowledges every
- * read up to it, and a quorum's acknowledgement releases these reads in order.
+ * The queue of reads that wait for a quorum to confirm the leadership (thesis §6.4).
+ *
+ * Each read has a position: its sequence number among this leader's reads, starting at 1. Heartbeats carry the newest
+ * position as eight little-endian bytes, as in etcd 3.7. A heartbeat response acknowledges every read up to that
+ * position, and reads are released in order once a quorum has acknowledged them.
  */
 import type { EntryBatch } from "../platform/base/index.js";
 import { assert, fail } from "../platform/base/index.js";
 
-/** A read that waits. */
+/** A read that waits for confirmation. */
 interface PendingRead {
-  /** Who asked: this member, or a follower that gets a ReadIndexResp. */
+  /** The requester: this member, or a follower that will get a ReadIndexResp. */
   readonly from: bigint;
-  /** One entry whose data is the asker's context. */
+  /** A single entry whose data is the requester's context. */
   readonly request: readonly EntryBatch[];
-  /** The commit index when the read was asked for. */
+  /** The commit index at the time of the request. */
   readonly index: number;
 }
 
 const contextLength = 8;
 
-/** Reads that may wait at once. At the bound a request is dropped; the asker repeats it as it does after any loss. */
+/**
+ * Maximum number of waiting reads. Further requests are dropped, and the requester retries as after any lost message.
+ */
 export const pendingReadsMax = 65_536;
 
 export class ReadOnly {
   readonly #waiting: PendingRead[] = [];
-  /** How many reads have been released. */
+  /** Number of reads released so far. */
   #confirmed = 0;
   readonly #acknowledged = new Map<bigint, number>();
 
@@ -46,7 +49,7 @@ export class ReadOnly {
     this.#waiting.push(read);
   }
 
-  /** `id` has acknowledged every read up to `position`. */
+  /** Records that member `id` has acknowledged every read up to `position`. */
   acknowledge(id: bigint, position: number): void {
     if (position > this.position) fail("read-only: position that was never sent", { position, sent: this.position });
     if (position > this.acknowledgedBy(id)) this.#acknowledged.set(id, position);
@@ -65,14 +68,14 @@ export class ReadOnly {
     return released;
   }
 
-  /** A new leader, or none: whoever asked must ask again. */
+  /** Drops all waiting reads when leadership changes. Requesters must retry. */
   reset(): void {
     this.#waiting.length = 0;
     this.#confirmed = 0;
     this.#acknowledged.clear();
   }
 
-  /** What heartbeats carry now: the newest position, or nothing when no read waits. */
+  /** Returns the context for the next heartbeat: the newest position, or null if no read is waiting. */
   heartbeatContext(): Uint8Array | null {
     return this.hasWaiting ? encodePosition(this.position) : null;
   }
@@ -86,7 +89,7 @@ function encodePosition(position: number): Uint8Array {
   return context;
 }
 
-/** The position in a heartbeat's answer; -1 when it is none. */
+/** Decodes the position in a heartbeat response. Returns -1 if the context is malformed. */
 export function decodePosition(context: Uint8Array): number {
   if (context.length !== contextLength) return -1;
   const view = new DataView(context.buffer, context.byteOffset, contextLength);

@@ -1,6 +1,6 @@
 /**
- * How a leader's log reaches the followers: appends, commit indexes, heartbeats and snapshots
- * (paper §5.3, §7; flow control by Progress).
+ * Replicates a leader's log to its followers with appends, commit indexes, heartbeats and snapshots (paper §5.3, §7).
+ * `Progress` provides the flow control.
  */
 import { fail } from "../platform/base/index.js";
 import { entryCount, payloadSize } from "./entry-size.js";
@@ -9,15 +9,17 @@ import { ProgressState, type Progress } from "./progress.js";
 import type { Raft } from "./raft.js";
 
 /**
- * Sends the next append to a member unless it is paused. An empty one, which only carries the commit index, goes
- * out if `sendIfEmpty`. Falls back to a snapshot when the entries are compacted. Returns whether anything was sent.
+ * Sends the next append to a member unless it is paused. An empty append, which only carries the commit index, is sent
+ * only if `sendIfEmpty` is set. Falls back to a snapshot if the entries are compacted. Returns whether anything was
+ * sent.
  */
 export function maybeSendAppend(raft: Raft, to: Progress, sendIfEmpty: boolean): boolean {
   if (to.paused) return false;
   const { log } = raft;
   const index = to.next - 1;
   if (!log.hasTerm(index)) return maybeSendSnapshot(raft, to);
-  // A full window gets an empty append now and then: were all appends in it lost, nothing else would show it.
+  // A member with a full window still gets an occasional empty append. Otherwise the leader would never notice if all
+  // in-flight appends were lost.
   const throttled = to.state === ProgressState.Replicate && to.inflights.full;
   const upToDate = to.next > log.lastIndex;
   const entries = throttled || upToDate ? noEntries : log.entriesFrom(to.next, raft.config.maxSizePerMessage);
@@ -50,19 +52,19 @@ function maybeSendSnapshot(raft: Raft, to: Progress): boolean {
   return true;
 }
 
-/** Sends to every other member what it lacks, at least the commit index. */
+/** Sends every peer the entries that it lacks, or at least the commit index. */
 export function broadcastAppend(raft: Raft): void {
   for (const member of raft.tracker.members) {
     if (member.id !== raft.id) maybeSendAppend(raft, member, true);
   }
 }
 
-/** Sends a heartbeat to every other member, with the newest position of the reads that wait (thesis §6.4). */
+/** Sends every peer a heartbeat that carries the position of the newest waiting read (thesis §6.4). */
 export function broadcastHeartbeat(raft: Raft): void {
   const context = raft.readOnly.heartbeatContext();
   for (const member of raft.tracker.members) {
     if (member.id === raft.id) continue;
-    // Only what the follower is known to hold: its log may differ beyond (paper §5.3).
+    // Cap the commit index at what the follower is known to have, because its log may differ beyond that (paper §5.3).
     const commit = Math.min(member.match, raft.log.committed);
     raft.send({ type: MessageType.Heartbeat, to: member.id, commit, context });
     member.sentCommit = commit;

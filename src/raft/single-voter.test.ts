@@ -1,5 +1,6 @@
 /**
- * A cluster of one goes the way of any other: election, log, disk, commit, apply.
+ * Tests that a single-member cluster goes through the same steps as any other: election, append, disk write, commit and
+ * apply.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -64,7 +65,7 @@ const bootstrapEntry = EntryBatch.single({
   data: text.encode("not read by raft"),
 });
 
-/** A disk and a state machine that do everything at once when told. */
+/** A fake disk and state machine. Each step runs synchronously when the test calls it. */
 class Host {
   readonly node: RawNode;
   hardState: HardState | null = null;
@@ -116,7 +117,7 @@ class Host {
   }
 }
 
-/** A new cluster of one, elected, with everything so far applied. */
+/** Returns a new single-member cluster with an elected leader and all entries applied. */
 function started(): Host {
   const host = new Host(new RawNode(config()));
   host.node.bootstrap(bootstrapEntry, [id]);
@@ -243,7 +244,7 @@ test("a restart applies only the entries that the state machine lacks", () => {
   const entries = [bootstrapEntry, batch("").at(2, 2), batch("x", "y", "z").at(2, 3)];
   const confState = { ...emptyConfState, voters: [id] };
   const hardState = { term: 2, vote: id, commit: 2 };
-  // The state machine is ahead of the commit index on disk: what it holds was committed.
+  // The state machine is ahead of the commit index on disk. Entries that it has applied must have been committed.
   const host = new Host(new RawNode(config({ hardState, confState, entries, applied: 4 })));
   assert.equal(host.node.commitIndex, 4);
   host.settle();

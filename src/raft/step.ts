@@ -1,6 +1,6 @@
 /**
- * Every message goes through here: terms first (paper §5.1), then votes and storage, then the role.
- * Time goes through here, too, as ticks.
+ * The entry point for all messages and ticks. A message's term is checked first (paper §5.1). Votes and storage
+ * responses are then handled here, and all other messages by the current role.
  */
 import { EntryBatch, EntryType } from "../platform/base/index.js";
 import { stepCandidate } from "./candidate.js";
@@ -13,7 +13,10 @@ import type { Raft, StepResult } from "./raft.js";
 import { broadcastHeartbeat } from "./replication.js";
 import { none, Role } from "./types.js";
 
-/** Takes one message. It is valid, or this member's own. Term 0 belongs to none and is taken in any. */
+/**
+ * Processes one message, which must be validated or come from this member. A message with term 0 has no term and is
+ * accepted in any term.
+ */
 export function step(raft: Raft, m: Message): StepResult {
   if (m.term > raft.term) {
     if (isVoteBlockedByLease(raft, m)) {
@@ -55,33 +58,40 @@ function stepRole(raft: Raft, m: Message): StepResult {
   }
 }
 
-/** Whoever hears of a newer term follows in it (paper §5.1). Pre-votes only ask about one (thesis §9.6). */
+/**
+ * Becomes a follower in the message's higher term (paper §5.1). Pre-votes are exempt, because they only propose a term
+ * (thesis §9.6).
+ */
 function handleHigherTerm(raft: Raft, m: Message): void {
   if (m.type === MessageType.PreVote) return;
-  // A granted pre-vote carries the term that was asked for; a rejection carries a term that exists.
+  // A granted pre-vote carries the proposed future term. A rejection carries the sender's actual term.
   if (m.type === MessageType.PreVoteResp && !m.reject) return;
   const fromLeader = m.type === MessageType.App || m.type === MessageType.Heartbeat || m.type === MessageType.Snap;
   raft.logger.info("received a message with higher term", { type: m.type, term: raft.term, "new-term": m.term });
   raft.becomeFollower(m.term, fromLeader ? m.from : none);
 }
 
-/** Old messages are ignored (paper §5.1), unless silence would leave the sender stuck. */
+/**
+ * Handles a message with a lower term. It is ignored (paper §5.1), unless the lack of a response would leave a member
+ * stuck.
+ */
 function handleLowerTerm(raft: Raft, m: Message): void {
   switch (m.type) {
     case MessageType.Heartbeat:
     case MessageType.App:
-      // This member was cut off and campaigned up to a higher term. Its votes are ignored while the others have a
-      // leader, and it ignores that leader; only hearing of the term makes the leader step down and frees it.
+      // This member was partitioned and raised its term by campaigning. Its peers ignore its vote requests while they
+      // have a leader, and it ignores that leader. Responding with the higher term makes the leader step down, which
+      // lets this member rejoin.
       if (raft.config.checkQuorum || raft.config.preVote)
         raft.sendAfterAppend({ type: MessageType.AppResp, to: m.from });
       return;
     case MessageType.PreVote:
-      // A candidate of an old term with a longer log may be the only one who can win: tell it the term.
+      // A candidate with an old term but a longer log may be the only member that can win, so tell it the current term.
       raft.sendAfterAppend({ type: MessageType.PreVoteResp, to: m.from, reject: true });
       return;
     case MessageType.StorageAppendResp:
-      // Entries written under an older term may be overwritten by a write under way: they count as durable only
-      // with the answer to a write of this term. A snapshot is committed state and counts whatever the term.
+      // Entries written in an older term may be overwritten by an in-flight write, so they count as durable only with
+      // the response to a write of this term. A snapshot is committed state and counts in any term.
       handleSnapshotInstalled(raft, m);
       return;
     default:
@@ -89,14 +99,14 @@ function handleLowerTerm(raft: Raft, m: Message): void {
   }
 }
 
-/** A snapshot has been installed and is durable. */
+/** Records that the snapshot in `m`, if any, is installed and durable. */
 function handleSnapshotInstalled(raft: Raft, m: Message): void {
   if (m.snapshot === null) return;
   raft.log.stableSnapshotTo(m.snapshot.index);
   appliedTo(raft, m.snapshot.index, 0);
 }
 
-/** The entries of `m` have been applied. */
+/** Records that the entries of `m` have been applied. */
 function handleEntriesApplied(raft: Raft, m: Message): void {
   const last = m.entries.at(-1);
   if (last === undefined) return;
@@ -109,14 +119,14 @@ function appliedTo(raft: Raft, index: number, size: number): void {
   log.appliedTo(Math.max(index, log.applied), size);
   const { autoLeave } = raft.tracker.confState;
   if (!autoLeave || raft.role !== Role.Leader || log.applied < raft.pendingConfIndex) return;
-  // Nothing that this leader has proposed is in the way, so the joint configuration can end (thesis §4.3).
-  // If the proposal is dropped in a leadership transfer, the next applied entry or the next leader repeats it.
+  // No configuration change is pending, so the leader can leave the joint configuration (thesis §4.3). If the proposal
+  // is dropped during a leadership transfer, it is retried at the next applied entry or by the next leader.
   const leave = EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChangeV2, data: new Uint8Array(0) });
   const result = step(raft, message({ type: MessageType.Prop, to: none, from: raft.id, entries: [leave] }));
   raft.logger.info("leaving the joint configuration", { result });
 }
 
-/** Time passes by one tick. */
+/** Advances Raft's logical clock by one tick. */
 export function tick(raft: Raft): void {
   if (raft.role === Role.Leader) tickLeader(raft);
   else tickElection(raft);
@@ -137,7 +147,7 @@ function tickLeader(raft: Raft): void {
   if (raft.electionElapsed >= raft.config.electionTicks) {
     raft.electionElapsed = 0;
     if (raft.config.checkQuorum) checkQuorum(raft);
-    // A transfer that has not succeeded by now is given up (thesis §3.10).
+    // Abort a leadership transfer that has not finished by now (thesis §3.10).
     raft.leadTransferee = none;
   }
   if (raft.role !== Role.Leader) return;

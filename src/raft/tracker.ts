@@ -1,6 +1,7 @@
 /**
- * The active configuration, what is known of each of its members, and the votes of the present election.
- * Invariant: there is exactly one Progress for every voter of either half and every learner.
+ * Tracks the active configuration, the progress of each of its members, and the votes of the current election.
+ *
+ * Invariant: there is exactly one `Progress` for every learner and for every voter in either half of the configuration.
  */
 import { assert } from "../platform/base/index.js";
 import { confStateError, isJoint, type ChangedConf } from "./conf-change.js";
@@ -18,12 +19,12 @@ export class Tracker {
   readonly #limits: TrackerLimits;
   #confState: ConfState = emptyConfState;
   #progress = new Map<bigint, Progress>();
-  /** All of `#progress`, by ascending ID. */
+  /** The values of `#progress`, by ascending ID. */
   #ordered: readonly Progress[] = [];
   #incoming: readonly Progress[] = [];
   #outgoing: readonly Progress[] = [];
   #votes = new Map<bigint, boolean>();
-  // Reused by every count, so that counting allocates nothing.
+  // Scratch arrays, reused so that `committedIndex` allocates nothing.
   readonly #incomingIndexes: number[] = [];
   readonly #outgoingIndexes: number[] = [];
 
@@ -44,7 +45,7 @@ export class Tracker {
     return this.#progress.get(id);
   }
 
-  /** Whether `id` is the only voter. A leader that was removed is not, although one voter may be left. */
+  /** Returns whether `id` is the only voter. False for a removed leader, even if only one voter remains. */
   isOnlyVoter(id: bigint): boolean {
     return this.#outgoing.length === 0 && this.#incoming.length === 1 && this.#incoming[0]!.id === id;
   }
@@ -53,13 +54,13 @@ export class Tracker {
     return this.#confState.voters.includes(id) || this.#confState.votersOutgoing.includes(id);
   }
 
-  /** The voters of both halves, by ascending ID. */
+  /** Returns the voters of both halves of the configuration, by ascending ID. */
   voterIds(): bigint[] {
     const { voters, votersOutgoing } = this.#confState;
     return [...new Set([...voters, ...votersOutgoing])].sort(compareIds);
   }
 
-  /** Puts a configuration in force. New members are probed from `lastIndex`. */
+  /** Activates a configuration. New members are probed starting at `lastIndex`. */
   switchTo(changed: ChangedConf, lastIndex: number): void {
     const { confState, fresh } = changed;
     const problem = confStateError(confState);
@@ -82,19 +83,19 @@ export class Tracker {
 
   #newProgress(id: bigint, lastIndex: number): Progress {
     const member = new Progress({ id, next: Math.max(lastIndex, 1), ...this.#limits });
-    // Otherwise a quorum check before it could answer would count it as lost.
+    // Otherwise a quorum check that runs before the new member can respond would count it as inactive.
     member.recentActive = true;
     return member;
   }
 
-  /** The highest index that a quorum has (paper §5.3, figure 2: leaders). */
+  /** Returns the highest index that a quorum has (paper §5.3, figure 2: leaders). */
   committedIndex(): number {
     const incoming = fillMatches(this.#incomingIndexes, this.#incoming);
     if (!isJoint(this.#confState)) return majorityIndex(incoming);
     return jointIndex(incoming, fillMatches(this.#outgoingIndexes, this.#outgoing));
   }
 
-  /** The highest of the given numbers, one a voter, that a quorum has reached. */
+  /** Returns the highest value that a quorum has reached, given one value per voter. */
   quorumValue(valueOf: (id: bigint) => number): number {
     return jointIndex(
       this.#incoming.map((member) => valueOf(member.id)),
@@ -102,7 +103,7 @@ export class Tracker {
     );
   }
 
-  /** Whether a quorum has been heard from since the last check (thesis §6.2). */
+  /** Returns Won if a quorum has been active since the last check (thesis §6.2). */
   quorumActive(): VoteResult {
     const active = (member: Progress): Ballot => member.recentActive;
     return jointVote(this.#incoming.map(active), this.#outgoing.map(active));
@@ -112,7 +113,7 @@ export class Tracker {
     this.#votes.clear();
   }
 
-  /** The first answer counts; a repeated or contradicting one does not (paper §5.2). */
+  /** Records a vote. Only a voter's first response counts; duplicate or contradictory ones are ignored (paper §5.2). */
   recordVote(id: bigint, granted: boolean): void {
     if (!this.#votes.has(id)) this.#votes.set(id, granted);
   }

@@ -1,26 +1,26 @@
 /**
- * The values that pass between Raft and its host alone: roles, soft state, snapshots. All are plain, immutable data;
- * what log and store need of Raft's state, too, is in proto/ (HardState, ConfState).
+ * The types that only Raft and its host exchange: roles, soft state and snapshots. All are plain, immutable data. Types
+ * that the WAL and the store also need (`HardState`, `ConfState`) are in proto/.
  */
 import type { ConfState } from "../proto/index.js";
 
-/** "No member": no leader known, no vote cast. */
+/** The member ID that means "no member": no leader is known, or no vote was cast. */
 export const none = 0n;
 
-/** What a member is at present. Numbers as in etcd's metrics and logs. */
+/** A member's current role. The numbers are the same as in etcd's metrics and logs. */
 export const Role = { Follower: 0, Candidate: 1, Leader: 2, PreCandidate: 3 } as const;
 export type Role = (typeof Role)[keyof typeof Role];
 
-/** etcd's names of the roles, by number. */
+/** etcd's names for the roles, indexed by `Role`. */
 export const roleNames = ["StateFollower", "StateCandidate", "StateLeader", "StatePreCandidate"] as const;
 
-/** What is only known in memory and need not survive a restart. */
+/** Volatile state, which need not survive a restart. */
 export interface SoftState {
   readonly lead: bigint;
   readonly role: Role;
 }
 
-/** A state machine's image that replaces the log up to `index`. `data` is the host's business. */
+/** An image of the state machine that replaces the log up to `index`. `data` is opaque to Raft. */
 export interface Snapshot {
   readonly index: number;
   readonly term: number;
@@ -28,14 +28,17 @@ export interface Snapshot {
   readonly data: Uint8Array;
 }
 
-/** The answer to a ReadIndex: whoever has applied `index` may serve the read (thesis §6.4). */
+/** The result of a ReadIndex request. A member may serve the read once it has applied `index` (thesis §6.4). */
 export interface ReadState {
   readonly index: number;
   /** The context that was given with the request. */
   readonly context: Uint8Array;
 }
 
-/** Terms and indexes above this are refused on arrival, so that adding to them stays exact. */
+/**
+ * Upper bound on terms and indexes. Messages with larger values are rejected on arrival, so that arithmetic on them
+ * stays exact.
+ */
 export const positionMax = 2 ** 52;
 
 /** Orders IDs as unsigned numbers. */

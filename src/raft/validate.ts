@@ -1,6 +1,6 @@
 /**
- * What a message from a peer must be before anything is done with it. Its bytes come from another process, so
- * every fault is a result and none an assertion; after this the rest of raft/ may rely on what is checked here.
+ * Validates a message from a peer before Raft processes it. The message comes from another process, so every problem is
+ * reported as a result and never as a failed assertion. The rest of raft/ may rely on what is checked here.
  */
 import { EntryType, type EntryBatch } from "../platform/base/index.js";
 import { isEmptyConfChange } from "./conf-change-codec.js";
@@ -19,7 +19,7 @@ import { none, positionMax, type Snapshot } from "./types.js";
 
 const knownTypes: ReadonlySet<number> = new Set(Object.values(MessageType));
 
-/** Whether Raft can take `m` from the network: "ok", or why not. */
+/** Returns "ok" if Raft can accept `m` from the network, or else the reason to reject it. */
 export function validateMessage(raft: Raft, m: Message): StepResult {
   if (isLocalType(m.type) || m.from === localAppendThread || m.from === localApplyThread) return "localMessage";
   if (!knownTypes.has(m.type) || m.to !== raft.id || m.from === none) return "invalidMessage";
@@ -30,7 +30,10 @@ export function validateMessage(raft: Raft, m: Message): StepResult {
   return isWellFormed(m) ? "ok" : "invalidMessage";
 }
 
-/** Requests that are passed on under the asker's ID, so that they can reach the asker again. */
+/**
+ * Returns whether a message of this type is forwarded under the original sender's ID, and so may be routed back to that
+ * sender.
+ */
 function isForwardable(type: MessageType): boolean {
   return type === MessageType.Prop || type === MessageType.ReadIndex || type === MessageType.TransferLeader;
 }
@@ -61,7 +64,10 @@ function isWellFormed(m: Message): boolean {
   }
 }
 
-/** Configuration changes are read when they are proposed, so they must be readable. */
+/**
+ * Returns whether all entries have a known type and all configuration changes can be decoded, which the leader does
+ * when they are proposed.
+ */
 function isProposable(batch: EntryBatch): boolean {
   for (let i = 0; i < batch.count; i++) {
     const type = batch.types[i]!;
@@ -72,7 +78,10 @@ function isProposable(batch: EntryBatch): boolean {
   return true;
 }
 
-/** Whether the entries follow (index, logTerm) without gap, and no term goes back or is above the leader's. */
+/**
+ * Returns whether the entries follow (index, logTerm) without a gap, and their terms neither decrease nor exceed the
+ * leader's.
+ */
 function hasContiguousEntries(m: Message): boolean {
   let index = m.index;
   let term = m.logTerm;

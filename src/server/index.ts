@@ -1,7 +1,12 @@
 /**
- * One member: the Ready loop, proposals and those who wait for them, linearizable reads, the data folder.
- * Thread: main. Invariants: an answer leaves only after its entry is durable here and committed; what cannot go
- * on ends the process; nothing that was acknowledged is dropped.
+ * The server side of one member: Raft's Ready loop, proposals and the calls that wait for them, linearizable reads, and
+ * the data directory. `EtcdServer.start` starts a member on a real disk and network; `MemberCore` holds the logic,
+ * which the simulation also runs.
+ *
+ * Thread: main.
+ *
+ * Invariants: a write is acknowledged only after its entry is committed and durable on this member; an unrecoverable
+ * error makes the process exit; an acknowledged write is never lost.
  */
 export { BackupStateBuilder } from "./backup/apply-log.js";
 export {

@@ -1,34 +1,40 @@
-/** Random changes of users and roles, and random calls of every kind, for servers with auth on. */
+/** Generates random user and role changes, and random RPCs of every kind, for servers with authentication enabled. */
 import { base64, type JsonObject, type Prng } from "../support/index.js";
 
-/** One call, made by a user with its last token, by nobody (null), or with a token that nobody has. */
+/**
+ * One RPC and its caller. `by` is a user name (the call carries that user's latest token), null (no token), or
+ * `invalidTokenUser` (a token that was never issued).
+ */
 export interface AuthCall {
   readonly by: string | null;
-  /** With its package, unless that is etcdserverpb. */
+  /** Service name. Includes the package unless that is etcdserverpb. */
   readonly service: string;
   readonly method: string;
   readonly request: JsonObject;
 }
 
 export const users = ["root", ...Array.from({ length: 9 }, (_, i) => `user${i}`)];
-/** Whose token is made up. */
+/** Pseudo-user whose token was never issued by the server. */
 export const invalidTokenUser = "stranger";
 const roles = ["root", "r1", "r2", "r3", "r4", "r5"];
 const passwords = ["one", "two", ""];
 const keys = ["a", "ab", "b", "ba", "c", "d", "e"];
-/** An open end, no end, ends before their begin, and others. */
+/**
+ * Range ends to choose from: none (a single key), open-ended, and ordinary ones, which may sort before the start key.
+ */
 const rangeEnds = ["", "", "", "\0", "b", "bb", "c", "f", "a"];
 const leases = ["1", "2", "3"];
 
-/** What may be called, as "Service/Method". */
+/** An RPC, written as "Service/Method", and its request. */
 type CallSpec = readonly [path: string, request: JsonObject];
 type WeightedCallSpec = readonly [weight: number, ...CallSpec];
 
 const z = base64("z");
 const leadership = { name: z, key: z, rev: "1", lease: "1" };
-/** What the random calls leave out: root would get a member that is not there, or wait for a lock. */
+/** RPCs that the random sequence omits, because as root they would add a nonexistent member or block on a lock. */
 const nonRootCalls: readonly CallSpec[] = [
-  // Others may be empty, and then anybody's; and a new member's URLs are judged before its caller.
+  // Txn and MemberAdd also occur in the random sequence, but may not reach a permission check there: a random Txn may
+  // be empty, which any caller may send, and MemberAdd validates the URLs before it authorizes the caller.
   ["KV/Txn", { success: [{ request_range: { key: z } }] }],
   ["Cluster/MemberAdd", { peerURLs: ["http://127.0.0.1:1"] }],
   ["v3lockpb.Lock/Lock", { name: z, lease: "1" }],
@@ -47,7 +53,7 @@ const callBy = (by: string | null, [path, request]: CallSpec): AuthCall => {
 
 export const randomPassword = (prng: Prng): string => prng.pick(passwords);
 
-/** What makes a random call. */
+/** Generator of random calls. */
 export class AuthCalls {
   readonly #prng: Prng;
 
@@ -58,13 +64,14 @@ export class AuthCalls {
   next(): AuthCall {
     const prng = this.#prng;
     const isChange = prng.below(100) < 35;
-    // Most changes should happen, and most other calls be judged by ranges.
+    // Changes are mostly made by root, so that they succeed. Other calls are mostly made by ordinary users, so that key
+    // range permissions are checked.
     const by = prng.below(100) < (isChange ? 85 : 8) ? "root" : this.#randomCaller();
     const [, ...kind] = this.#weighted(isChange ? this.#changes() : this.#otherCalls());
     return callBy(by, kind);
   }
 
-  /** Every kind of call once, by somebody who is not root and may not touch the key "z". */
+  /** Returns one call of every kind. The caller `by` must not be root and must have no permission on the key "z". */
   ofEachKind(by: string | null): readonly AuthCall[] {
     const kinds = [...this.#changes(), ...this.#otherCalls()].map(([, ...kind]): CallSpec => kind);
     return [...kinds, ...nonRootCalls].map((kind) => callBy(by, kind));
@@ -85,7 +92,7 @@ export class AuthCalls {
     return { pick: (list) => this.#prng.pick(list) };
   }
 
-  /** Of users and roles. */
+  /** Returns the weighted choices among changes to users and roles. */
   #changes(): readonly WeightedCallSpec[] {
     const prng = this.#prng;
     const [user, role] = [prng.pick(prng.oneIn(8) ? users : users.slice(1)), prng.pick(roles)];
@@ -151,7 +158,7 @@ export class AuthCalls {
     return { key: base64(prng.pick(keys)), value: base64("v"), lease, prev_kv: prng.oneIn(3) };
   }
 
-  /** A transaction with others in it, `depth` deep at most. */
+  /** Returns a transaction with nested transactions, at most `depth` levels deep. */
   #txn(depth: number): JsonObject {
     const prng = this.#prng;
     const op = (): JsonObject => {

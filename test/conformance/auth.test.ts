@@ -1,7 +1,8 @@
 /**
- * Users and roles on a real etcd and on ours: random changes and random calls by ten users, over gRPC and JSON, each
- * allowed, denied and answered alike, before and after a restart; and the same by each member of a cluster. SEED=<n>
- * replays a run, OPERATIONS=<n> sets how many calls it has.
+ * Compares authentication and authorization between a real etcd and etcd-ts. Ten users make random changes and random
+ * calls over gRPC and the JSON gateway. Both servers must allow or deny each call and return the same response, before
+ * and after a restart. The same is checked on every member of a cluster.
+ * SEED=<n> replays a run, and OPERATIONS=<n> sets the number of calls.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test, type TestContext } from "node:test";
@@ -30,7 +31,7 @@ const skip = cache.kind === "skipped" ? cache.reason : false;
 const seed = chooseSeed();
 const operations = Number(process.env["OPERATIONS"] ?? 1200);
 
-/** What is each server's own. */
+/** Response fields that legitimately differ between servers and are not compared. */
 const serverSpecificFields = [
   "token",
   "dbSize",
@@ -47,7 +48,7 @@ const serverSpecificFields = [
 
 const comparable = (message: JsonObject): JsonObject => {
   const { header, range_response: part, ...rest } = message;
-  // Clusters have IDs of their own.
+  // Cluster and member IDs differ between clusters, so only the header's revision is compared.
   const { revision } = (header ?? {}) as JsonObject;
   return reduced({
     header: { revision: revision ?? "0" },
@@ -56,21 +57,21 @@ const comparable = (message: JsonObject): JsonObject => {
   });
 };
 
-/** Streams are compared over gRPC alone. */
+/** Streaming RPCs, which are compared over gRPC only. */
 const streams: readonly string[] = ["Watch", "LeaseKeepAlive", "Snapshot", "RangeStream"];
-/** The JSON gateway's path of a call. */
+/** Returns the JSON gateway path of a call, or undefined if the call is not compared through the gateway. */
 const pathOf = ({ service, method }: AuthCall): string | undefined =>
   streams.includes(method)
     ? undefined
     : Object.entries(gatewayRoutes).find(([, call]) => call === `/${fullName(service)}/${method}`)?.[0];
 
-/** Whom the next call asks: etcd's side first. */
+/** The two servers that receive the next call. `sides` lists etcd first. */
 interface ComparedServers {
   readonly sides: readonly [Side, Side];
   failureMessage(what: string): string;
 }
 
-/** Two clusters of three: each call asks one member, of the same place in both. */
+/** Two three-member clusters. Each call goes to the member with the same index in both. */
 class Clusters implements ComparedServers {
   readonly #clusters: readonly Cluster[];
   readonly #memberPairs: readonly (readonly [Side, Side])[];
@@ -95,7 +96,10 @@ class Clusters implements ComparedServers {
     return `SEED=${seed}, on clusters: ${what}`;
   }
 
-  /** The seed chooses who is asked next, once all have applied what is committed: a linearizable read waits for that. */
+  /**
+   * Picks the members that receive the next call. First waits, with a linearizable read, until every member has applied
+   * all committed entries.
+   */
   async choose(): Promise<void> {
     await Promise.all(this.#memberPairs.flat().map((side) => side.call("KV", "Range", { key: base64("x") })));
     this.sides = this.#prng.pick(this.#memberPairs);
@@ -107,7 +111,7 @@ class Clusters implements ComparedServers {
   }
 }
 
-/** The two servers, and the tokens that each has given out. */
+/** The two servers and the tokens that each has issued. */
 class Pair {
   readonly both: ComparedServers;
   readonly #tokens = new Map<string, readonly [string, string]>([[invalidTokenUser, ["abc.1", "abc.1"]]]);
@@ -129,7 +133,10 @@ class Pair {
       );
   }
 
-  /** Makes the call on both, over gRPC or by this path of the JSON gateway, and wants the same of both. */
+  /**
+   * Makes the call on both servers and asserts that the responses are equal. Uses the JSON gateway if `path` is given,
+   * and gRPC otherwise.
+   */
   async call({ by, service, method, request }: AuthCall, step = 0, path?: string): Promise<RpcResult> {
     const tokens = by === null ? undefined : this.#tokens.get(by);
     const [etcd, ours] = (await Promise.all(
@@ -146,7 +153,7 @@ class Pair {
     return etcd;
   }
 
-  /** What a watch by WebSocket is told first, on both the same. */
+  /** Opens a watch over WebSocket on both servers, asserts that the first responses are equal, and returns etcd's. */
   async watchBySocket(by: string, request: JsonObject): Promise<JsonObject> {
     const firstResponse = async ({ port }: Side, token: string): Promise<JsonObject> => {
       const socket = new WebSocket(`ws://127.0.0.1:${port}/v3/watch`, ["Bearer", token]);
@@ -164,7 +171,7 @@ class Pair {
     return etcd!;
   }
 
-  /** Whether the answer tells of the server more than of what it holds. */
+  /** Returns whether the response describes the server itself rather than its data, and so cannot be compared. */
   #isServerSpecific(method: string): boolean {
     return method === "Snapshot" || (this.both instanceof Clusters && ["Status", "MemberList"].includes(method));
   }
@@ -173,7 +180,7 @@ class Pair {
     return this.call({ by: "root", service: "Auth", method, request });
   }
 
-  /** Auth is on, with some users who may do something. */
+  /** Creates a few users and roles with permissions, enables authentication and logs the users in. */
   async prepare(): Promise<void> {
     await this.asRoot("UserAdd", { name: "root", password: "one" });
     await this.asRoot("UserGrantRole", { user: "root", role: "root" });
@@ -191,7 +198,7 @@ class Pair {
 
 const userWithoutRole = "user4";
 
-/** What a watch stream answers to a further request, or to a change. */
+/** Sends a create request on the watch stream, if one is given, and returns the stream's next response. */
 async function nextWatchResponse(stream: GrpcStream, request?: JsonObject): Promise<JsonObject> {
   if (request !== undefined) stream.send(encodeMessage("etcdserverpb.WatchRequest", { create_request: request }));
   const [message] = await stream.next();
@@ -224,7 +231,7 @@ describe("enabling authentication", { skip }, () => {
     assert.ok((await expectSameResponse())["events"]);
   });
 
-  // CVE-2026-33413: lists of members, alarms, leases and compactions were open to everybody.
+  // CVE-2026-33413: listing members, alarms and leases, and compaction, required no authorization.
   test("every RPC checks its caller", async () => {
     const calls = new AuthCalls(new Prng(seed));
     const made = new Set<string>();
@@ -234,7 +241,7 @@ describe("enabling authentication", { skip }, () => {
         made.add(`/${fullName(call.service)}/${call.method}`);
       }
     }
-    // Logins and health checks are for everybody, and etcd knows no tenants: tenants.test.ts asks for them.
+    // Authenticate and health checks are open to all callers. etcd has no tenant service, so tenants.test.ts covers it.
     const others = methods.map(({ path }) => path).filter((path) => !/\/(grpc\.health|tenantspb)\./.test(path));
     assert.deepEqual(
       others.filter((path) => !made.has(path)),
@@ -242,7 +249,7 @@ describe("enabling authentication", { skip }, () => {
     );
   });
 
-  // GHSA-xg4h-6gfc-h4m8: who might read one key could watch all behind it.
+  // GHSA-xg4h-6gfc-h4m8: a user with read permission on one key could watch all keys after it.
   test("a watch is limited to the keys that its user may read, over gRPC and WebSocket", async () => {
     const [by, role, key] = [userWithoutRole, "one-key", base64("a")];
     await pair.asRoot("RoleAdd", { name: role });
@@ -260,7 +267,10 @@ describe("enabling authentication", { skip }, () => {
   });
 });
 
-/** Random changes and calls; `before` is told of each step. How many calls were refused. */
+/**
+ * Runs random changes and calls on both servers, calling `before` ahead of each step. Returns the number of rejected
+ * calls.
+ */
 async function compareCalls(
   pair: Pair,
   prng: Prng,
@@ -274,7 +284,8 @@ async function compareCalls(
     if (prng.oneIn(8))
       await pair.logIn(prng.oneIn(3) ? "root" : prng.pick(users), prng.oneIn(3) ? randomPassword(prng) : "one");
     const call = calls.next();
-    // Root stays able to change things; and only a leader moves itself.
+    // Keep root's password, so that root can still log in. Skip MoveLeader on clusters, because only the leader accepts
+    // it.
     if (call.request["name"] === "root" && call.method === "UserChangePassword") continue;
     if (call.method === "MoveLeader" && pair.both instanceof Clusters) continue;
     if ((await pair.call(call, step, prng.oneIn(3) ? pathOf(call) : undefined)).status !== 0) denied++;

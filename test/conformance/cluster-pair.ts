@@ -1,6 +1,7 @@
 /**
- * Two clusters of three, etcd's and ours, of which each call asks a member that the seed chooses. Before each call all
- * members have applied what is committed, so that an answer depends on the calls before it and not on time.
+ * Runs operations against two three-member clusters, one of etcd and one of etcd-ts. The seed chooses the member that
+ * receives each call. Before each call, every member has applied all committed entries, so a response depends only on
+ * the preceding calls and not on timing.
  */
 import {
   Cluster,
@@ -23,7 +24,7 @@ const size = 3;
 
 const read = encodeMessage("etcdserverpb.RangeRequest", { key: "eA==" });
 
-/** One member, as the conversation sees it. */
+/** One member and the clients connected to it. */
 interface Endpoint {
   readonly id: string;
   readonly member: ClusterMember;
@@ -35,7 +36,7 @@ const idOf = (status: JsonObject): string => String((status["header"] as JsonObj
 
 class ComparedCluster {
   readonly #cluster: Cluster;
-  /** In the order of their IDs, in which members are listed. */
+  /** Sorted by member ID, which is the order that MemberList uses. */
   #endpoints: readonly Endpoint[] = [];
   #normalizer!: OutcomeNormalizer;
   #term = "";
@@ -59,7 +60,7 @@ class ComparedCluster {
     return this.#endpoints.map(({ id }) => id);
   }
 
-  /** kill -9 of all, and a start on what they hold. */
+  /** Kills all members with SIGKILL and restarts them on their data directories. */
   async restart(leaderIndex: number): Promise<void> {
     this.#disconnect();
     await Promise.all(this.#cluster.members.map(({ member }) => member!.kill()));
@@ -72,7 +73,7 @@ class ComparedCluster {
     return this.#normalizer.normalize(await this.#endpoints[memberIndex]!.target.run(operation));
   }
 
-  /** No other member has come to lead since the start. */
+  /** Returns whether there has been no election since the cluster was last started. */
   async hasKeptLeader(): Promise<boolean> {
     const { raftTerm } = await this.#endpoints[0]!.member.callWithRetry("Maintenance/Status");
     return raftTerm === this.#term;
@@ -94,7 +95,7 @@ class ComparedCluster {
     }
   }
 
-  /** Returns once member `leads` leads, and nothing more comes into the log by itself. */
+  /** Waits until the member at `leaderIndex` is the leader and the cluster proposes no more entries on its own. */
   async #settle(leaderIndex: number): Promise<void> {
     const { members } = this.#cluster;
     await Promise.all(members.map(({ clientPort }) => waitForStorageVersion(clientPort)));
@@ -108,7 +109,7 @@ class ComparedCluster {
     const { id, member } = this.#endpoints[leaderIndex]!;
     await until(async () => {
       const leader = await this.#cluster.leader();
-      // A member that has just started to follow may not be taken yet.
+      // The transfer may fail if the target has only just become a follower. It is then retried.
       if (leader !== member) await leader.call("Maintenance/MoveLeader", { targetID: id }).catch(() => {});
       return leader === member;
     }, `${member.name} is the leader`);
@@ -130,7 +131,10 @@ class ComparedCluster {
     return [[clusterId, "cluster ID"], ...ofMembers];
   }
 
-  /** A linearizable read is answered, or refused by an alarm, when all that is committed is applied there. */
+  /**
+   * Waits until the member has applied all committed entries. That is the case once a linearizable read succeeds or is
+   * rejected because of a CORRUPT alarm.
+   */
   async #catchUp({ client }: Endpoint): Promise<void> {
     await until(async () => {
       const { status, message } = await client.unary("/etcdserverpb.KV/Range", read);
@@ -153,7 +157,7 @@ export class ClusterPair implements ComparedPair {
     this.#prng = prng;
   }
 
-  /** `seed` chooses who leads and who is asked. */
+  /** `seed` chooses the leader and the member that receives each call. */
   static async start(etcd: readonly string[], other: readonly string[], seed: number): Promise<ClusterPair> {
     const prng = new Prng(seed);
     const leaderIndex = prng.below(size);
@@ -167,7 +171,10 @@ export class ClusterPair implements ComparedPair {
     throw [first, second].find((side) => side.status === "rejected")?.reason;
   }
 
-  /** An ID of a member, as operations are to have it. */
+  /**
+   * Returns a random member ID to use in operations. It is an ID from etcd's cluster; `run` translates it for the other
+   * cluster.
+   */
   memberId(): Promise<string> {
     return Promise.resolve(this.#prng.pick(this.#etcd.ids));
   }
@@ -179,7 +186,8 @@ export class ClusterPair implements ComparedPair {
       return { etcd: null, differences: [] };
     }
     const chosen = this.#prng.below(size);
-    // Each member has watches that stay, and each compacts in its own time.
+    // Polls of long-lived watches and compaction barriers go to every member, because each member has its own watches
+    // and compacts at its own pace.
     const goesToAllMembers = (operation.kind === "live" && operation.creates.length === 0) || isBarrier(operation);
     const differences: Difference[] = [];
     let last: Outcome | null = null;
@@ -195,7 +203,7 @@ export class ClusterPair implements ComparedPair {
     return { etcd: last, differences };
   }
 
-  /** Whether both are led as they were; if not, answers may differ for that. */
+  /** Returns whether both clusters have kept their leaders. If not, the election may explain a difference. */
   async haveKeptLeaders(): Promise<boolean> {
     return (await this.#etcd.hasKeptLeader()) && (await this.#other.hasKeptLeader());
   }

@@ -1,6 +1,7 @@
 /**
- * The same random requests to a cluster of three real etcd members and to one of three of ours, each to a member that the
- * seed chooses, every field of every answer compared. SEED=<n> replays a run, OPERATIONS=<n> sets its length.
+ * Sends the same random requests to a three-member etcd cluster and a three-member etcd-ts cluster, and compares every
+ * field of every response. The seed chooses the member that receives each request.
+ * SEED=<n> replays a run, and OPERATIONS=<n> sets its length.
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
@@ -14,7 +15,10 @@ const triesMax = 3;
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 
-/** What differed; null: a leader was lost meanwhile, which tells nothing. */
+/**
+ * Returns a report of the mismatches, which is empty if there are none. Returns null if the run is inconclusive because
+ * a leader changed.
+ */
 async function compare(t: TestContext, seed: number): Promise<string | null> {
   if (cache.kind === "skipped") throw new Error(cache.reason);
   const pair = await ClusterPair.start([cache.binaries.etcd], ourCommand(), seed);

@@ -1,10 +1,10 @@
 /**
- * Compactions on a real etcd and on ours: after each, every revision is read and hashed on both, cached hashes of
- * compactions included; then both are killed, and read again. And RangeStream: the same messages from both.
- * SEED=<n> replays a run.
+ * Compares compaction between a real etcd and etcd-ts. After each compaction, every revision is read and hashed on
+ * both, including the hashes cached by compactions. At random, both are then killed, restarted and read again. Also
+ * checks that RangeStream sends the same messages on both. SEED=<n> replays a run.
  *
- * Never a delete and a put of one key in one transaction: real etcd 3.7.4 ends at the next read of such a key when a
- * compaction was at exactly that revision.
+ * No transaction deletes and puts the same key: after a compaction at exactly that revision, etcd 3.7.4 crashes on the
+ * next read of the key.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -21,7 +21,7 @@ const putOp = (prng: Prng, key: string): JsonObject => ({
   request_put: { key: base64(key), value: prng.bytes(prng.below(40)).toString("base64") },
 });
 
-/** A put, a delete of a range, or a transaction on different keys. */
+/** Makes a random write: a put, a range delete, or a transaction on distinct keys. */
 const write = async (both: ServerPair, prng: Prng): Promise<void> => {
   const key = keyOf(prng);
   const kind = prng.weighted({ put: 5, delete: 2, txn: 2 });
@@ -38,7 +38,7 @@ const write = async (both: ServerPair, prng: Prng): Promise<void> => {
   }
 };
 
-/** Every revision, one below and one above included. */
+/** Reads and hashes every revision, including one below the first and one above the current revision. */
 const readAll = async (both: ServerPair, revision: number): Promise<void> => {
   for (let at = 1; at <= revision + 1; at++) {
     await both.call("KV", "Range", { key: base64("\0"), range_end: base64("\0"), revision: at });
@@ -62,7 +62,8 @@ test(`compactions at random revisions (seed ${seed})`, { skip }, async () => {
       );
       const compacted = prng.between(-1, revision + 1);
       await both.call("KV", "Compact", { revision: compacted, physical: prng.oneIn(2) });
-      // Answered once all compactions before it are done; else the cached hashes would be a matter of time.
+      // This request returns only after all earlier compactions have finished. Without it, the cached hashes would
+      // depend on timing.
       await both.call("KV", "Compact", { revision: 1, physical: true });
       await readAll(both, revision);
       if (!prng.oneIn(4)) continue;
@@ -77,7 +78,10 @@ test(`compactions at random revisions (seed ${seed})`, { skip }, async () => {
 const plainOf = (message: JsonObject | undefined): JsonObject => (message?.["range_response"] ?? {}) as JsonObject;
 const kvsOf = (response: JsonObject): readonly Json[] => (response["kvs"] ?? []) as readonly Json[];
 
-/** A stream is a range in pieces, all but the last of keys alone. */
+/**
+ * Checks that RangeStream returns the result of Range in chunks, all but the last of which contain only `kvs`. Returns
+ * the number of chunks.
+ */
 const checkStream = async (both: ServerPair, request: JsonObject): Promise<number> => {
   const streamed = await both.call("KV", "RangeStream", request);
   const whole = await both.call("KV", "Range", request);
@@ -118,7 +122,8 @@ test(
       }
       await both.call("KV", "Compact", { revision: 300, physical: true });
       for (const revision of [299, 300, 0]) await checkStream(both, { ...all, revision });
-      // Each message sorted by a target without an order: revisions, and values of no more keys than Go sorts stably.
+      // With a sort target but no sort order, each message is sorted separately. Sorting by value is tested only with
+      // as few keys as Go sorts stably.
       for (const sorted of [
         { sort_target: 2 },
         { sort_target: 3, keys_only: true },

@@ -1,4 +1,4 @@
-/** The comparison itself: it must see what differs and nothing else. */
+/** Tests of the comparison itself: it must report real differences and nothing else. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Json, JsonObject } from "../support/index.js";

@@ -1,6 +1,6 @@
 /**
- * Compares two outcomes of one operation. Everything must be equal but the order of ties in a
- * sorted range: Go's sort is unstable, so keys whose sort key is equal are compared as a set.
+ * Compares the two outcomes of one operation. Everything must be equal except the order of ties in a sorted range: Go's
+ * sort is unstable, so keys with an equal sort key are compared as a set.
  */
 import {
   hangMs,
@@ -13,7 +13,7 @@ import {
 } from "../support/index.js";
 import type { Outcome, RequestOperation } from "./operation.js";
 
-/** One difference: where, what etcd answered, what the other did. */
+/** One difference: the path of the field, etcd's value, and the other server's value. */
 export interface Difference {
   readonly path: string;
   readonly etcd: Json;
@@ -54,8 +54,9 @@ const sortField = (request: JsonObject): (typeof sortFields)[number] | null => {
 const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
 
 /**
- * Puts each group of ties in a range's answer into one order. The last group of a cut answer may
- * hold any of its ties, and values that were dropped cannot be told apart: those keep only their count.
+ * Puts each group of ties in a range response into a canonical order. In a response truncated by a limit, the last
+ * group may contain any of the tied keys, so only its size is kept. With `keys_only`, a sort by value leaves no way to
+ * identify the groups, so all keys are treated as one group.
  */
 const withoutTieOrder = (request: JsonObject, response: JsonObject): JsonObject => {
   const field = sortField(request);
@@ -66,7 +67,7 @@ const withoutTieOrder = (request: JsonObject, response: JsonObject): JsonObject 
     const texts = kvs.map((kv) => JSON.stringify(kv)).toSorted(compareText);
     return { ...response, kvs: isTruncated ? kvs.length : texts };
   }
-  // A map keeps the order in which its keys came first: a group out of place stays out of place.
+  // A Map preserves insertion order, so a misplaced group is still detected.
   const groups = new Map<string, string[]>();
   for (const kv of kvs) {
     const value = String(kv[field] ?? "");
@@ -99,9 +100,10 @@ const normalizeTxn = (request: JsonObject, response: JsonObject): JsonObject => 
 };
 
 /**
- * What a watch is told of history is one list of events: etcd cuts it after 1,000 revisions, ours at 256 KiB as well, so
- * that no reader is owed more; such short ones need no fragments. (watch.test.ts compares the responses of short
- * histories and of changes as they come.)
+ * Merges consecutive responses that replay history into one list of events, because the servers split them differently.
+ * etcd splits after 1,000 revisions. etcd-ts also splits at 256 KiB, which bounds what it buffers for a reader, and
+ * such small responses need no fragmentation. watch.test.ts compares the exact responses for short histories and for
+ * live changes.
  */
 const joinHistory = (responses: readonly Json[]): Json => {
   const joined: JsonObject[] = [];
@@ -121,7 +123,7 @@ const joinHistory = (responses: readonly Json[]): Json => {
   return joined;
 };
 
-/** One watch's responses, or several watches' by their IDs. */
+/** Normalizes the responses of one watch, or of several watches keyed by watch ID. */
 const normalizeWatch = (body: Json): Json =>
   isJsonObject(body)
     ? Object.fromEntries(Object.entries(body).map(([watch, responses]) => [watch, normalizeWatch(responses)]))
@@ -135,7 +137,7 @@ const normalizeBody = (rpc: string, request: JsonObject, body: Json): Json => {
   return rpc === "etcdserverpb.KV/Txn" ? normalizeTxn(request, body) : body;
 };
 
-/** What a raw operation asked for, if it asked for anything readable. */
+/** Returns the decoded request of a raw operation, or an empty object if it cannot be decoded. */
 const rawRequest = (rpc: string, body: string): JsonObject => {
   const [service = "", method = ""] = rpc.split("/");
   try {
@@ -168,10 +170,13 @@ const normalize = (operation: RequestOperation, outcome: Outcome): JsonObject =>
   };
 };
 
-/** Seconds by which the two may differ in what is left of a lease: they take unlike times to start. */
+/** Maximum difference in a lease's remaining TTL, in seconds. The two servers take different times to start. */
 const ttlToleranceSeconds = hangMs / 1000;
 
-/** A lease's TTL in our answer is etcd's when it is near it; -1 says that there is no such lease. */
+/**
+ * Replaces the TTL in our response with etcd's if it is within the tolerance. A TTL of -1 means that the lease does not
+ * exist, and must match exactly.
+ */
 const withNearTtl = (etcd: Json, ours: Json): Json => {
   if (isJsonList(etcd) && isJsonList(ours)) return ours.map((message, i) => withNearTtl(etcd[i] ?? null, message));
   if (!isJsonObject(etcd) || !isJsonObject(ours) || etcd["TTL"] === undefined) return ours;
@@ -183,10 +188,10 @@ const withNearTtl = (etcd: Json, ours: Json): Json => {
 const isTimeToLive = (operation: RequestOperation): boolean =>
   operation.kind !== "http" && operation.rpc === "etcdserverpb.Lease/LeaseTimeToLive";
 
-/** All differences between what etcd and ours answered; empty when they agree. */
+/** Returns the differences between etcd's outcome and ours. The list is empty if they agree. */
 export const compareOutcomes = (operation: RequestOperation, etcd: Outcome, ours: Outcome): Difference[] => {
   const differences: Difference[] = [];
-  // Where etcd's own bytes are not in the usual form (a map), ours are free as well.
+  // If etcd's own encoding is not canonical (the message contains a map), ours need not be either.
   if (etcd.canonical && !ours.canonical) differences.push({ path: "(order of the fields)", etcd: true, ours: false });
   const comparable = isTimeToLive(operation) ? { ...ours, body: withNearTtl(etcd.body, ours.body) } : ours;
   diff("", normalize(operation, etcd), normalize(operation, comparable), differences);

@@ -1,7 +1,7 @@
 /**
- * The same random requests to a real etcd 3.7.5 and to ours, every field of every answer compared.
- * SEED=<n> replays a run, OPERATIONS=<n> sets its length (10,000), OURS=<command> compares another
- * program than ours: the real etcd against itself is this suite's own test.
+ * Sends the same random requests to a real etcd 3.7.5 and to etcd-ts, and compares every field of every response.
+ * SEED=<n> replays a run, and OPERATIONS=<n> sets its length (default 10,000). OURS=<command> tests another program in
+ * place of etcd-ts. Comparing the real etcd with itself in this way tests the suite.
  */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -45,7 +45,7 @@ const withPair = async <T>(body: (pair: Pair) => Promise<T>, flags: readonly str
 
 const readSeeds = (): RegressionSeed[] => JSON.parse(readFileSync(seedsFile, "utf8")) as RegressionSeed[];
 
-/** Keeps a seed that ours failed: it runs first from now on. */
+/** Saves a seed on which etcd-ts failed, so that later runs replay it first. */
 const keepSeed = (seed: number, operations: number): void => {
   if (process.env["OURS"] !== undefined) return;
   const seeds = readSeeds().filter((one) => one.seed !== seed);
@@ -73,7 +73,7 @@ const checkSeed = async (t: TestContext, seed: number, operations: number): Prom
   assert.fail(`SEED=${seed} OPERATIONS=${operations}: ${result.mismatches.length} distinct mismatches, listed above`);
 };
 
-/** Writes over the quota of one byte, by every path, with the alarm that they raise and its end. */
+/** Returns operations that exceed a one-byte quota through every write path, raise the NOSPACE alarm and disarm it. */
 const quotaOperations = async (pair: Pair): Promise<Operation[]> => {
   const memberID = await pair.memberId();
   const call = (rpc: RpcName, request: JsonObject): Operation => ({ kind: "grpc", rpc, request });
@@ -102,7 +102,7 @@ const quotaOperations = async (pair: Pair): Promise<Operation[]> => {
     get("/health?exclude=NOSPACE"),
   ];
   const disarm = call("etcdserverpb.Maintenance/Alarm", { action: 2, memberID, alarm: 1 });
-  // Whoever is refused finds the alarm on at once.
+  // A client whose write is rejected must see the alarm immediately.
   const rejected = [call("etcdserverpb.KV/Put", { key }), call("etcdserverpb.Lease/LeaseGrant", { ID: 5, TTL: 60 })];
   const raised = rejected.flatMap((write) => [disarm, write, call("etcdserverpb.Maintenance/Status", {})]);
   const repeated = [...raised, ...raised, ...raised];

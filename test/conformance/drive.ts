@@ -1,7 +1,6 @@
 /**
- * Drives a pair through a sequence, gathers what differs, and shrinks a failing sequence to a
- * short one. A sequence goes on after a harmless difference, so that one run reports them all;
- * it ends when the stores themselves have come apart.
+ * Runs a sequence of operations on a pair of servers, collects the differences, and shrinks a failing sequence. A run
+ * continues after a harmless difference, so that it reports all of them. It stops when the two stores have diverged.
  */
 import { isJsonList, isJsonObject } from "../support/index.js";
 import type { Difference } from "./compare.js";
@@ -9,27 +8,30 @@ import { defaultLimits, Generator, openingOperations, type Limits } from "./gene
 import { describe, type Operation, type Outcome } from "./operation.js";
 import { Pair, type ComparedPair, type Mismatch } from "./session.js";
 
-/** What a run found. */
+/** Result of a run. */
 export interface RunResult {
   readonly executed: number;
-  /** Distinct ones: of many alike only the first is kept. */
+  /** Distinct mismatches. Only the first of several similar ones is kept. */
   readonly mismatches: readonly Mismatch[];
   readonly operations: readonly Operation[];
   readonly counts: Readonly<Record<string, number>>;
-  /** How often etcd gave each status: shows that every refusal came up. */
+  /** Number of times that etcd returned each status. Shows whether the run covered every kind of error. */
   readonly statuses: Readonly<Record<string, number>>;
 }
 
 const mismatchesMax = 30;
 
-/** Both members are killed and started again after so many operations: what they then hold is compared on. */
+/**
+ * Number of operations between restarts. Both members are killed and restarted, and the comparison continues on the
+ * recovered data.
+ */
 const restartEvery = 2500;
 
 const status: Operation = { kind: "grpc", rpc: "etcdserverpb.Maintenance/Status", request: {} };
 
 const hashKv: Operation = { kind: "grpc", rpc: "etcdserverpb.Maintenance/HashKV", request: {} };
 
-/** The store's revision as an answer's header tells it; 0 when it has none. */
+/** Returns the store revision from a response header, or 0 if there is none. */
 const headerRevision = (outcome: Outcome): number => {
   const body = isJsonList(outcome.body) ? outcome.body[0] : outcome.body;
   const header = isJsonObject(body) ? body["header"] : undefined;
@@ -63,7 +65,7 @@ const failed = (error: unknown): Difference => ({
   ours: error instanceof Error ? error.message : String(error),
 });
 
-/** One operation; a side that gives no answer at all is a difference too. */
+/** Runs one operation. A server that does not respond at all also counts as a difference. */
 const step = async (
   pair: ComparedPair,
   operation: Operation,
@@ -87,14 +89,17 @@ class Findings {
   }
 }
 
-/** The operations that chance does not choose: restarts with a look at the store, and the last hash. */
+/**
+ * Returns the fixed operation scheduled at index `i`, if any: periodic restarts, each followed by HashKV and Status,
+ * and a final HashKV.
+ */
 const operationAt = (i: number, count: number): Operation | null => {
   if (i > 0 && i % restartEvery === 0) return { kind: "restart" };
   if (i === count - 1 || (i > 1 && i % restartEvery === 1)) return hashKv;
   return i > 2 && i % restartEvery === 2 ? status : null;
 };
 
-/** Runs the fixed opening and then random operations until `count` were executed. */
+/** Runs the fixed opening operations and then random ones, `count` in total. */
 export const runSeed = async (
   pair: ComparedPair,
   seed: number,
@@ -130,7 +135,7 @@ export const runSeed = async (
 
 const haveDiverged = async (pair: ComparedPair): Promise<boolean> => (await step(pair, hashKv)).differences.length > 0;
 
-/** Runs given operations to their end. */
+/** Runs all of the given operations and returns the mismatches. */
 export const runOperations = async (pair: ComparedPair, operations: readonly Operation[]): Promise<Mismatch[]> => {
   const findings = new Findings();
   for (const [index, operation] of operations.entries()) {
@@ -146,7 +151,10 @@ export interface Programs {
   readonly other: readonly string[];
 }
 
-/** False when the time is over, too: with operations left out, a watch may wait for a revision that never comes. */
+/**
+ * Returns whether the last operation produces a difference on a fresh pair. Returns false if the deadline `endMs`
+ * passes first: with operations removed, a watch may wait for a revision that is never reached.
+ */
 const failsAtEnd = async (programs: Programs, operations: readonly Operation[], endMs: number): Promise<boolean> => {
   const pair = await Pair.start(programs.etcd, programs.other);
   let closed: Promise<void> | undefined;
@@ -156,15 +164,16 @@ const failsAtEnd = async (programs: Programs, operations: readonly Operation[], 
     if (closed === undefined) fails = (await step(pair, operation)).differences.length > 0;
   }
   clearTimeout(timer);
-  // Once more, for a restart that was under way.
+  // Close a second time, in case a restart was in flight during the first close.
   await closed;
   await pair.close();
   return fails && closed === undefined;
 };
 
 /**
- * Drops operations before the failing last one for as long as it still fails, within a time budget:
- * first tries the last one alone, then halves, quarters and so on of what is before it.
+ * Shrinks a sequence whose last operation fails, within a time budget. It first tries the last operation alone. It then
+ * removes halves, quarters and so on of the preceding operations, keeping each removal after which the sequence still
+ * fails.
  */
 export const shrink = async (
   programs: Programs,
@@ -186,7 +195,7 @@ export const shrink = async (
   return [...before, ...culprit];
 };
 
-/** A mismatch as text: request, etcd's answer, ours. */
+/** Formats a mismatch: the request, etcd's response and ours. */
 export const report = ({ index, operation, differences }: Mismatch): string => {
   const lines = differences.map(
     ({ path, etcd, ours }) => `    ${path}\n      etcd: ${JSON.stringify(etcd)}\n      ours: ${JSON.stringify(ours)}`,

@@ -1,6 +1,6 @@
 /**
- * Requests that end a real etcd 3.7.4 in a panic. Ours refuses them, goes on, and does nothing by
- * halves; there is nothing to compare with.
+ * Requests that make etcd 3.7.4 panic, so there is no response to compare with. etcd-ts must reject them, keep serving,
+ * and not apply them partially.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

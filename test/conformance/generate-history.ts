@@ -1,8 +1,8 @@
 /**
- * Random leases, compactions and watches of history, for the same sequence as all else.
+ * Generates random lease calls, compactions and watches of history for the conformance sequence.
  *
- * Leases last longer than any run. A compaction is never at
- * a revision that a transaction made: real etcd 3.7.4 ends at the next read of a key that was deleted and put in it.
+ * Lease TTLs are longer than any run. A compaction is never at a revision created by a transaction, because etcd 3.7.4
+ * then crashes on the next read of a key that the transaction deleted and put.
  */
 import { base64, type JsonObject, type Prng } from "../support/index.js";
 import type { Operation, RpcName, WatchOperation } from "./operation.js";
@@ -12,10 +12,10 @@ const call = (rpc: RpcName, request: JsonObject): Operation => ({ kind: "grpc", 
 
 const everyKey = base64(Buffer.of(0));
 
-/** Each its own, so that the order of leases is clear. */
+/** TTLs that are far apart, so that the expiry order of leases is unambiguous. */
 const ttls = ["3000", "4000", "5000", "6000", "9000000000", "9000000001", "9223372036854775807"];
 
-/** A call about leases, or one that puts several keys on one. */
+/** Returns a random lease RPC, or a transaction that attaches several keys to one lease. */
 export const someLeaseCall = (prng: Prng): [RpcName, JsonObject] => {
   const ID = prng.pick(leaseIds);
   switch (prng.weighted({ grant: 8, revoke: 2, keepAlive: 3, list: 2, attach: 4, timeToLive: 6 })) {
@@ -36,11 +36,11 @@ export const someLeaseCall = (prng: Prng): [RpcName, JsonObject] => {
   }
 };
 
-/** What every lease holds. */
+/** Returns operations that list the keys attached to each lease. */
 export const everyTimeToLive = (): Operation[] =>
   leaseIds.map((ID) => call("etcdserverpb.Lease/LeaseTimeToLive", { ID, keys: true }));
 
-/** A watch from now or from a revision that has been, with every option. */
+/** Returns a watch with random options that starts at the current or a past revision. */
 export const someWatch = (prng: Prng, current: number): WatchOperation => ({
   kind: "watch",
   rpc: "etcdserverpb.Watch/Watch",
@@ -63,10 +63,13 @@ const live = (creates: readonly JsonObject[]): Operation => ({
   creates,
 });
 
-/** What the watches that stay have been told. */
+/** Operation that collects the responses that the long-lived watches have received. */
 export const pollWatches = live([]);
 
-/** Watches that stay: of everything, so that progress is always answered, and of ranges from now or from the past. */
+/**
+ * Returns an operation that opens long-lived watches. One covers all keys, so that progress requests always get a
+ * response. The others cover random ranges from the current or a past revision.
+ */
 export const someLiveWatches = (prng: Prng, current: number): Operation => {
   const flags = (): JsonObject => ({ prev_kv: prng.oneIn(2), fragment: prng.oneIn(2) });
   const ranges = Array.from({ length: 3 }, (): JsonObject => {
@@ -77,13 +80,13 @@ export const someLiveWatches = (prng: Prng, current: number): Operation => {
   return live([{ key: everyKey, range_end: everyKey, ...flags() }, ...ranges]);
 };
 
-/** Which revisions a compaction may be at, as the store grows. */
+/** Tracks the revisions at which it is safe to compact. */
 export class CompactionPoints {
-  /** Revisions that a put or a delete made alone; the newest last. */
+  /** Revisions created by a plain put or delete, oldest first. */
   readonly #points: number[] = [];
   #current = 1;
 
-  /** What `operation` brought the store to. */
+  /** Records that the store is at revision `current` after `operation`. */
   noteRevision(operation: Operation | null, current: number): void {
     const isPlain =
       (operation?.kind === "grpc" || operation?.kind === "gateway") && /\/(Put|DeleteRange)$/.test(operation.rpc);
@@ -92,7 +95,10 @@ export class CompactionPoints {
     if (this.#points.length > 1000) this.#points.splice(0, 500);
   }
 
-  /** A compaction, and one that is refused once that one is done: until then hashes are a matter of time. */
+  /**
+   * Returns a compaction followed by a barrier: a second compaction, which is rejected only after the first has
+   * finished. Until then, hashes depend on timing.
+   */
   randomCompaction(prng: Prng): Operation[] {
     const revision = prng.oneIn(8)
       ? prng.pick([0, -1, this.#current + 1, 1])

@@ -1,6 +1,6 @@
 /**
- * Bad and odd input over HTTP/1.1: malformed JSON, wrong types, wrong methods and paths, and the
- * plain endpoints with their parameters.
+ * Generates invalid and unusual HTTP/1.1 requests: malformed JSON, wrong types, wrong methods and paths, and the plain
+ * HTTP endpoints with their parameters.
  */
 import type { Prng } from "../support/index.js";
 import type { Context } from "./generate-kv.js";
@@ -17,7 +17,7 @@ const http = (
 const rangePath = "/v3/kv/range";
 const putPath = "/v3/kv/put";
 
-/** Bodies for a range of key "a" ("YQ=="), most of them wrong in one way. */
+/** Request bodies for a range of the key "a" ("YQ=="). Most have exactly one defect. */
 const rangeBodies: readonly string[] = [
   "",
   "null",
@@ -135,7 +135,7 @@ const badJson = (prng: Prng): HttpOperation => {
   return http("range body", "POST", path, body);
 };
 
-/** A good body with one character changed, removed or doubled. */
+/** Returns a request whose valid body has one character replaced or removed. */
 const corruptedJson = (prng: Prng): HttpOperation => {
   const body = '{"key":"YQ==","range_end":"eg==","limit":"3","sort_order":"DESCEND","keys_only":true}';
   const at = prng.below(body.length);
@@ -207,7 +207,7 @@ const headerVariants: readonly (readonly [string, Readonly<Record<string, string
   ["method override", { "X-HTTP-Method-Override": "GET" }],
 ];
 
-/** The same body in chunks, right and wrong. */
+/** The same body in various chunked encodings, and an empty one. */
 const chunkedBodies: readonly (readonly [string, string])[] = [
   ["one chunk", 'e\r\n{"key":"YQ=="}\r\n0\r\n\r\n'],
   ["three chunks", '3\r\n{"k\r\n8\r\ney":"YQ=\r\n3\r\n="}\r\n0\r\n\r\n'],
@@ -230,7 +230,7 @@ const oddPath = (prng: Prng): HttpOperation => {
   return http("path", method, path, body, prng.oneIn(6) ? { Origin: "http://elsewhere" } : {});
 };
 
-/** Some bad or odd input over HTTP. */
+/** Returns a random invalid or unusual HTTP request. */
 export const someHttp = ({ prng }: Context): HttpOperation => {
   switch (prng.weighted({ json: 55, damaged: 15, path: 25, headers: 8 })) {
     case "json":
@@ -244,7 +244,7 @@ export const someHttp = ({ prng }: Context): HttpOperation => {
   }
 };
 
-/** Each HTTP operation once: what a random run may miss. */
+/** Returns every listed HTTP operation once, since a random run may miss some. */
 export const everyHttp = (): HttpOperation[] => [
   ...rangeBodies.map((body) => http("range body", "POST", rangePath, body)),
   ...txnBodies.map((body) => http("txn body", "POST", "/v3/kv/txn", body)),

@@ -1,6 +1,6 @@
 /**
- * Random requests to KV, as plain messages. Most are valid, and every option and every refusal of
- * one comes up. `current` is the store's revision, so that revisions of the past and future are near it.
+ * Generates random KV requests as plain messages. Most are valid, but every option and every validation error occurs.
+ * `current` is the store's revision, which keeps the generated past and future revisions close to it.
  */
 import { base64, isJsonList, isJsonObject, type Json, type JsonObject, type Prng } from "../support/index.js";
 import {
@@ -17,7 +17,7 @@ import {
 
 const openEnd = base64(Buffer.of(0));
 
-/** What random requests depend on. */
+/** Inputs from which random requests are generated. */
 export interface Context {
   readonly prng: Prng;
   readonly current: number;
@@ -31,7 +31,7 @@ const someFilter = ({ prng, current }: Context): JsonObject => {
 const sortOrder = (prng: Prng): number => (prng.oneIn(60) ? prng.pick([3, -1, 99]) : prng.below(3));
 const sortTarget = (prng: Prng): number => (prng.oneIn(60) ? prng.pick([5, -1, 99]) : prng.below(5));
 
-/** A RangeRequest. */
+/** Returns a random RangeRequest. */
 export const someRange = (context: Context): JsonObject => {
   const { prng, current } = context;
   const base: JsonObject = prng.oneIn(80) ? { range_end: someKey(prng) } : { ...someInterval(prng) };
@@ -48,7 +48,7 @@ export const someRange = (context: Context): JsonObject => {
   ]);
 };
 
-/** A PutRequest to `key`, or to any. */
+/** Returns a random PutRequest for `key`, which defaults to a random key. */
 export const somePut = ({ prng }: Context, key = someKey(prng)): JsonObject => {
   const keepsValue = prng.oneIn(12);
   const value = keepsValue && !prng.oneIn(6) ? "" : someValue(prng);
@@ -62,7 +62,7 @@ export const somePut = ({ prng }: Context, key = someKey(prng)): JsonObject => {
   ]);
 };
 
-/** A DeleteRangeRequest; whole-store ones are rare, or nothing would ever grow. */
+/** Returns a random DeleteRangeRequest. Open-ended deletes are rare, or the store would never grow. */
 export const someDelete = ({ prng }: Context): JsonObject => {
   const interval = someInterval(prng);
   const isWide = interval.range_end === base64(Buffer.of(0)) && !prng.oneIn(10);
@@ -100,7 +100,7 @@ const times = <T>(count: number, make: () => T): T[] => Array.from({ length: cou
 const someCount = (prng: Prng): number =>
   prng.oneIn(150) ? prng.between(126, 130) : prng.pick([0, 1, 1, 1, 2, 2, 3, 5]);
 
-/** Keys that no put of this branch has used yet, mostly: a txn may put each key once. */
+/** Returns a key that, in most cases, no put in this branch has used yet. A txn may put each key only once. */
 const freshKey = (prng: Prng, used: Set<string>): string => {
   let key = someKey(prng);
   for (let tries = 0; used.has(key) && tries < 8 && !prng.oneIn(12); tries++) key = someKey(prng);
@@ -123,7 +123,10 @@ const someTxnOp = (context: Context, depth: number, used: Set<string>): JsonObje
   }
 };
 
-/** Inside a txn most revisions must be good, or every txn would be refused. */
+/**
+ * Returns a range for use inside a txn. It rarely sets a revision, because invalid revisions would get nearly every txn
+ * rejected.
+ */
 const someTxnRange = (context: Context): JsonObject => {
   const { revision, ...rest } = someRange(context) as { revision?: Json } & JsonObject;
   return revision === undefined || !context.prng.oneIn(3) ? rest : { ...rest, revision };
@@ -147,17 +150,21 @@ const someTxnBody = (context: Context, depth: number, used: Set<string>): JsonOb
   };
 };
 
-/** Many puts at once, so that ranges, and what a lease holds, get long enough to be read in parts. */
+/**
+ * Returns a txn with many puts, so that ranges and the key lists of leases grow long enough to be read in several
+ * slices.
+ */
 export const bulkTxn = ({ prng }: Context, operationsMax: number): JsonObject => {
   const from = prng.below(3000);
   const value = someValue(prng);
   const base = { value, ...(prng.oneIn(4) ? { lease: someLease(prng) } : {}) };
-  // As JSON no longer than what the gateway looks at (8 MiB): of a longer body ours tells another length than etcd.
+  // Keep the JSON below the 8 MiB that the gateway inspects. For a longer body, etcd-ts reports a different length than
+  // etcd.
   const count = Math.min(prng.between(operationsMax >> 1, operationsMax), Math.floor(7_000_000 / (value.length + 100)));
   return { success: times(count, () => ({})).map((_op, i) => ({ request_put: { key: bulkKey(from + i), ...base } })) };
 };
 
-/** Whether any delete of a txn has an open end: etcd's check for duplicate keys overlooks those. */
+/** Returns whether a txn contains an open-ended delete. etcd's duplicate key check overlooks those. */
 const hasOpenDelete = (value: Json): boolean => {
   if (isJsonList(value)) return value.some(hasOpenDelete);
   if (!isJsonObject(value)) return false;
@@ -174,8 +181,8 @@ const withoutIgnore = (value: Json): Json => {
 };
 
 /**
- * A TxnRequest, nested up to three deep. A put that keeps the value of a key which the same txn has
- * deleted ends the real etcd in a panic (its checks look at the state before): such are not made.
+ * Returns a random TxnRequest, nested up to three levels deep. It never contains a put that keeps the value or lease of
+ * a key that the same txn has deleted. That makes etcd panic, because its checks use the state before the txn.
  */
 export const someTxn = (context: Context): JsonObject => {
   const txn = someTxnBody(context, context.prng.pick([0, 1, 2, 3]), new Set());

@@ -1,6 +1,6 @@
 /**
- * Bad and odd input over gRPC: broken protobuf, broken frames, compressed messages, bad headers and
- * unknown methods. Everything here must be refused, or read, just as etcd does it.
+ * Generates invalid and unusual gRPC requests: malformed protobuf, malformed frames, compressed messages, bad headers
+ * and unknown methods. etcd-ts must accept or reject each of them exactly as etcd does.
  */
 import { gzipSync } from "node:zlib";
 import { base64, encodeMessage, frame, type JsonObject, type Prng } from "../support/index.js";
@@ -24,7 +24,7 @@ const raw = (
 
 const rangePath = "/etcdserverpb.KV/Range";
 
-/** A request that reads one key: harmless, whatever is done to its envelope. */
+/** Returns a request that reads one key, which is harmless however its framing or headers are altered. */
 const smallRead = (): Buffer => encodeMessage("etcdserverpb.RangeRequest", { key: base64("a") });
 
 interface Target {
@@ -59,7 +59,10 @@ const field = (number: number, wireType: number, ...rest: readonly Buffer[]): Bu
 const lengthDelimited = (number: number, bytes: Buffer): Buffer =>
   field(number, 2, varint(BigInt(bytes.length)), bytes);
 
-/** Changes that leave a message readable, by Go's rules, or break it: which of the two is etcd's to say. */
+/**
+ * Mutations of an encoded message. Some leave it valid under Go's decoding rules and some do not; etcd's response
+ * decides which.
+ */
 const mutations: Readonly<Record<string, (prng: Prng, message: Buffer) => Buffer>> = {
   truncated: (prng, m) => m.subarray(0, prng.below(m.length + 1)),
   "one byte changed": (prng, m) => {
@@ -107,7 +110,7 @@ const oddMessage = (context: Context): RawOperation => {
   return raw(`${note} in ${target.message}`, `/${target.rpc}`, frame(bytes), {}, target.rpc);
 };
 
-/** A put that carries broken text or depth inside a txn: the parser must look into every part. */
+/** Returns a txn with a deeply nested put that may be truncated, to check that the parser validates every level. */
 const oddTxn = ({ prng }: Context): RawOperation => {
   const put = encodeMessage("etcdserverpb.PutRequest", { key: base64("a"), value: base64("deep") });
   let op = lengthDelimited(2, prng.oneIn(2) ? put.subarray(0, put.length - 1) : put);
@@ -115,7 +118,7 @@ const oddTxn = ({ prng }: Context): RawOperation => {
   for (let i = 0; i < depth; i++) op = lengthDelimited(4, lengthDelimited(2, op));
   const compare = lengthDelimited(1, lengthDelimited(3, Buffer.from("a")));
   const parts = [prng.oneIn(2) ? compare : Buffer.alloc(0), lengthDelimited(2, op)];
-  // The same oneof twice: messages of one kind merge, another kind replaces.
+  // Set the same oneof twice: messages of the same variant are merged, and a different variant replaces the first.
   if (prng.oneIn(3)) parts.push(lengthDelimited(2, Buffer.concat([op, lengthDelimited(1, smallRead())])));
   if (prng.oneIn(3))
     parts.push(lengthDelimited(2, Buffer.concat([lengthDelimited(2, put), lengthDelimited(2, put.subarray(3))])));
@@ -182,7 +185,10 @@ const oddHeaders = ({ prng }: Context): RawOperation => {
   return raw(note, rangePath, frame(smallRead()), headers, "etcdserverpb.KV/Range");
 };
 
-/** etcd's server has gzip registered: such messages are read, and refused if they are none. */
+/**
+ * Returns a request flagged as compressed. etcd registers the gzip codec, so it accepts valid gzip data and rejects
+ * anything else.
+ */
 const compressed = ({ prng }: Context): RawOperation => {
   const read = smallRead();
   const variants: readonly (readonly [string, Buffer, string])[] = [
@@ -216,7 +222,7 @@ const unknownPaths = [
   "/etcdserverpb.KV/%50ut",
 ];
 
-/** A write whose deadline has passed must not be done. */
+/** Returns a put whose deadline has already passed. It must not be applied. */
 const lateWrite = (context: Context): RawOperation => {
   const body = frame(encodeMessage("etcdserverpb.PutRequest", somePut(context)));
   return raw("deadline has passed", "/etcdserverpb.KV/Put", body, { "grpc-timeout": "0n" }, "etcdserverpb.KV/Put");
@@ -236,7 +242,7 @@ const twoMessages = (): RawOperation =>
     "etcdserverpb.KV/Range",
   );
 
-/** Some bad or odd input over gRPC. */
+/** Returns a random invalid or unusual gRPC request. */
 export const someRaw = (context: Context): RawOperation => {
   switch (
     context.prng.weighted({ message: 50, txn: 8, frame: 10, headers: 20, compressed: 4, path: 10, late: 2, two: 1 })
@@ -260,7 +266,7 @@ export const someRaw = (context: Context): RawOperation => {
   }
 };
 
-/** Each kind of raw operation once: what a random run may miss. */
+/** Returns every kind of raw operation once, since a random run may miss some. */
 export const everyRaw = (context: Context): RawOperation[] => {
   const messages = Object.entries(mutations).flatMap(([note, change]) =>
     targets.map(({ rpc, message, make }) =>

@@ -1,6 +1,6 @@
 /**
- * The random sequence of one run. What it makes depends on the seed and on the store's revision
- * alone, so a seed gives the same requests again for as long as etcd answers the same.
+ * Generates the random operation sequence of one run. The sequence depends only on the seed and the store's revision,
+ * so a seed reproduces the same requests as long as etcd returns the same responses.
  */
 import { base64, Prng, type Json, type JsonObject } from "../support/index.js";
 import { someHttp } from "./generate-http.js";
@@ -43,10 +43,13 @@ export interface Limits {
 /** etcd's defaults. */
 export const defaultLimits: Limits = { requestBytes: 1_572_864, txnOps: 128 };
 
-/** What gRPC receives above the limit of a request. */
+/** Number of bytes by which gRPC's receive limit exceeds the request size limit. */
 const receiveExtraBytes = 524_288;
 
-/** So often the watches that stay are looked at: few enough operations that real etcd keeps what those gave rise to. */
+/**
+ * Number of operations between polls of the long-lived watches. It is small enough that etcd can buffer the resulting
+ * events.
+ */
 const watchPollEvery = 20;
 
 interface AlarmPair {
@@ -55,8 +58,8 @@ interface AlarmPair {
 }
 
 /**
- * A range to be streamed. Without an order but with a target, real etcd 3.7.4 sorts each message and goes on behind the
- * key that is then last: keys are lost, or come for ever. Ours streams in the order of keys.
+ * Returns a RangeStream request, never with a sort target but no sort order. In that case etcd 3.7.4 sorts each message
+ * and resumes after the key that sorted last, so it skips keys or repeats them forever. etcd-ts streams in key order.
  */
 const someStreamed = (context: Context): JsonObject => {
   const { sort_target, ...rest } = someRange(context) as JsonObject & { sort_target?: Json };
@@ -64,7 +67,7 @@ const someStreamed = (context: Context): JsonObject => {
   return hasOrder && sort_target !== undefined ? { ...rest, sort_target } : rest;
 };
 
-/** Makes one operation after another. */
+/** Generates operations one at a time. */
 export class Generator {
   readonly #prng: Prng;
   readonly #memberId: string;
@@ -72,21 +75,21 @@ export class Generator {
   readonly #activeAlarms: AlarmPair[] = [];
   #sinceAlarm = 0;
   readonly #compactions = new CompactionPoints();
-  /** Operations that are to follow the last one. */
+  /** Operations to return before generating new ones. */
   #queued: Operation[] = [];
   #last: Operation | null = null;
-  /** The members have just been started. */
+  /** Whether the members have just been started or restarted. */
   #justStarted = true;
   #sinceWatchPoll = 0;
 
-  /** `memberId`: the member's ID, for alarms about itself. */
+  /** `memberId` is the ID of the member under test, for use in Alarm requests. */
   constructor(seed: number, memberId: string, limits: Limits) {
     this.#limits = limits;
     this.#prng = new Prng(seed);
     this.#memberId = memberId;
   }
 
-  /** The next operation, for a store at revision `current`. */
+  /** Returns the next operation for a store at revision `current`. */
   next(current: number): Operation {
     this.#compactions.noteRevision(this.#last, current);
     if (this.#justStarted) this.#queued = [...everyTimeToLive(), someLiveWatches(this.#prng, current)];
@@ -95,7 +98,7 @@ export class Generator {
     return this.#last;
   }
 
-  /** `operation`, which is none of this one's, has been run meanwhile. */
+  /** Notifies the generator that the caller has run an operation that the generator did not produce. */
   noteExternalOperation(operation: Operation): void {
     this.#last = null;
     this.#justStarted ||= operation.kind === "restart";
@@ -103,7 +106,7 @@ export class Generator {
 
   #choose(current: number): Operation {
     const context: Context = { prng: this.#prng, current };
-    // Alarms refuse most writes: the time under one is short.
+    // Most writes are rejected while an alarm is active, so disarm it soon.
     if (this.#activeAlarms.length > 0 && this.#sinceAlarm++ > 12) return this.#disarm();
     if (this.#sinceWatchPoll++ >= watchPollEvery) return this.#pollWatches();
     switch (
@@ -145,7 +148,7 @@ export class Generator {
       case "lease":
         return this.#call(...someLeaseCall(this.#prng));
       case "compaction":
-        // With prev_kv a watch is told less once its revisions are compacted.
+        // Poll the watches first: a watch with prev_kv loses previous values once their revisions are compacted.
         this.#queued = this.#compactions.randomCompaction(this.#prng);
         return this.#pollWatches();
       case "watch":
@@ -177,7 +180,7 @@ export class Generator {
     }
   }
 
-  /** Over gRPC, or, one time in three, through the gateway. */
+  /** Returns the call as a gRPC operation or, one time in three, as a JSON gateway operation. */
   #call(rpc: RpcName, request: JsonObject): Operation {
     const path = gatewayPaths[rpc];
     if (path === undefined || !this.#prng.oneIn(3)) return { kind: "grpc", rpc, request };
@@ -220,14 +223,17 @@ export class Generator {
     }
   }
 
-  /** With alarms of two kinds /health names one of them by chance: then it is not asked. */
+  /**
+   * Replaces a /health request with Status while alarms of two kinds are active, because /health then reports either
+   * one at random.
+   */
   #withoutAmbiguousHealth(operation: Operation): Operation {
     const kinds = new Set(this.#activeAlarms.map(({ alarm }) => alarm));
     const isHealth = operation.kind === "http" && operation.path.startsWith("/health");
     return isHealth && kinds.size > 1 ? this.#call("etcdserverpb.Maintenance/Status", {}) : operation;
   }
 
-  /** Values around the limit of a request and of what gRPC receives, and far beyond. */
+  /** Returns a put whose value size is close to the request limit, close to gRPC's receive limit, or far above both. */
   #oversize(): Operation {
     const prng = this.#prng;
     const requestLimit = this.#limits.requestBytes;
@@ -246,7 +252,7 @@ export class Generator {
   }
 }
 
-/** Each call of the Auth service that is served, over gRPC and through the gateway. */
+/** Returns the Auth calls that are compared with authentication disabled, each over gRPC and through the gateway. */
 const authCalls = (): Operation[] => {
   const calls: readonly (readonly [RpcName, path: string, request: JsonObject])[] = [
     ["etcdserverpb.Auth/Authenticate", "/v3/auth/authenticate", { name: "root", password: "x" }],
@@ -261,7 +267,10 @@ const authCalls = (): Operation[] => {
   ]);
 };
 
-/** A few fixed operations that every run starts with: the empty store, the ends of int64, and auth that is off. */
+/**
+ * Returns the fixed operations that start every run. They cover the empty store, the int64 limits, and Auth calls with
+ * authentication disabled.
+ */
 export const openingOperations = (): Operation[] => {
   const range = (request: JsonObject): Operation => ({ kind: "grpc", rpc: "etcdserverpb.KV/Range", request });
   const all = base64(Buffer.of(0));

@@ -1,7 +1,7 @@
 /**
- * The many JSON spellings of one message that the gateway accepts: either name of a field, numbers
- * or strings, standard or URL-safe base64 with or without padding, enum names or numbers, nulls,
- * unknown fields, any whitespace. All of them mean the same request.
+ * Encodes a message in one of the many equivalent JSON forms that the gateway accepts: either field name, numbers or
+ * strings, standard or URL-safe base64 with or without padding, enum names or numbers, nulls, unknown fields, and any
+ * whitespace.
  */
 import { isJsonList, isJsonObject, type Json, type JsonObject, type Prng } from "../support/index.js";
 
@@ -27,7 +27,7 @@ const styleBytes = (prng: Prng, text: string): string => {
 
 const styleInteger = (prng: Prng, text: string): string => {
   if (!prng.oneIn(3)) return JSON.stringify(text);
-  // Written by hand: JSON.stringify would round what does not fit a double.
+  // Build the number as text, because JSON.stringify would round values that do not fit in a double.
   if (prng.oneIn(8)) return `${text}.0`;
   if (prng.oneIn(8)) return `${text}e0`;
   return text;
@@ -60,5 +60,5 @@ const styleObject = (prng: Prng, object: JsonObject): string => {
   return `{${fields.join(",")}${space}}`;
 };
 
-/** One spelling of `request`. */
+/** Returns `request` as JSON in a randomly chosen style. */
 export const toRandomJson = (prng: Prng, request: JsonObject): string => styleObject(prng, request);

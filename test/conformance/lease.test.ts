@@ -1,7 +1,7 @@
 /**
- * Leases on a real etcd and on ours: random grants, puts, deletes, revokes and questions with chosen IDs, answered
- * alike; both killed now and then and started on what they hold. Remaining times are compared within a tolerance.
- * SEED=<n> replays a run.
+ * Compares leases between a real etcd and etcd-ts. Random grants, puts, deletes, revokes and queries with client-chosen
+ * lease IDs must get the same responses. Both servers are occasionally killed and restarted on their data. Remaining
+ * TTLs are compared with a tolerance. SEED=<n> replays a run.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -21,10 +21,13 @@ import { ServerPair, type RpcResult, type Side } from "./server-pair.js";
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 const seed = chooseSeed();
-/** Seconds by which remaining times may differ: the two have their grants one after the other, on a busy machine. */
+/**
+ * Maximum difference in remaining TTL, in seconds. On a busy machine the two servers process a grant at different
+ * times.
+ */
 const ttlToleranceSeconds = hangMs / 1000;
 
-/** Without the raft term; attached keys come in any order. */
+/** Removes the Raft term, and sorts the attached keys, which may be returned in any order. */
 const comparable = (message: JsonObject): JsonObject => {
   const { header, keys, ...rest } = message;
   const { raft_term: _, ...headerRest } = (header ?? {}) as JsonObject;
@@ -34,7 +37,7 @@ const comparable = (message: JsonObject): JsonObject => {
 
 const start = (): Promise<ServerPair> => ServerPair.start({ etcd: cache, seed, comparable });
 
-/** The same, but for the time that is left. */
+/** Calls LeaseTimeToLive on both servers and asserts that the responses are equal, allowing a tolerance for the TTL. */
 const timeToLive = async (both: ServerPair, request: JsonObject): Promise<RpcResult> => {
   const [etcd, ours] = await both.callEach("Lease", "LeaseTimeToLive", request);
   const [left, ourLeft] = [etcd, ours].map(({ messages }) => Number(messages[0]?.["TTL"]));
@@ -57,12 +60,12 @@ const timeToLive = async (both: ServerPair, request: JsonObject): Promise<RpcRes
 
 const ids = ["1", "2", "3", "7587862094604697347", "9223372036854775807", "-1", "-9223372036854775808", "4294967296"];
 
-/** Each lease gets a time of its own, so that none ends by itself and their order is clear. */
+/** TTLs that are long and far apart, so that no lease expires and the expiry order is unambiguous. */
 const ttls = ["3000", "4000", "5000", "6000", "9000000000", "9000000001", "9223372036854775807"];
 
 const runRandomSteps = async (both: ServerPair, prng: Prng, steps: number): Promise<void> => {
   const pick = <T>(list: readonly T[]): T => list[prng.below(list.length)]!;
-  // Some of the names are long.
+  // Some keys are long.
   const key = (): string => base64(`k${prng.below(12)}`.padEnd(prng.below(8) === 0 ? 1500 : 0, "x"));
   const lease = (): string => (prng.below(4) === 0 ? "0" : pick(ids));
   const put = (): JsonObject => ({ key: key(), value: base64(`v${prng.below(99)}`), lease: lease() });
@@ -85,7 +88,8 @@ const runRandomSteps = async (both: ServerPair, prng: Prng, steps: number): Prom
     } else if (roll < 57) await both.call("KV", "DeleteRange", { key: key(), range_end: base64("k3") });
     else if (roll < 65) await both.call("Lease", "LeaseRevoke", { ID: pick(ids) });
     else if (roll < 75) {
-      // Several at once may be renewed at one time here, and then have no order: only where none is looked at.
+      // etcd-ts may renew several leases at the same instant, which leaves their order undefined. So send several only
+      // after a restart, when the order is no longer compared.
       const requests = Array.from({ length: restarted ? 1 + prng.below(6) : 1 }, () => ({ ID: lease() }));
       await both.call("Lease", "LeaseKeepAlive", ...requests);
     } else if (roll < 88) await timeToLive(both, { ID: lease(), keys: prng.below(2) === 0 });
@@ -117,7 +121,7 @@ test("an expired lease deletes its keys and no others", { skip }, async () => {
   const both = await start();
   try {
     const startMs = performance.now();
-    // The second lease lasts two seconds: its keys come all at once.
+    // The second lease expires after two seconds, so its keys are put in a single txn.
     for (const [id, TTL] of [
       ["12", "600"],
       ["11", "-5"],
@@ -135,7 +139,7 @@ test("an expired lease deletes its keys and no others", { skip }, async () => {
       return performance.now() - startMs;
     };
     const [etcd, ours] = await Promise.all(both.sides.map(waitForExpiry));
-    // How much later than after the shortest time of a lease depends on the machine.
+    // Check only the minimum TTL. How much later the lease expires depends on the machine.
     for (const ms of [etcd!, ours!]) assert.ok(ms >= 2000, `etcd: ${etcd} ms, ours: ${ours} ms`);
     const { messages } = await both.call("KV", "Range", { key: base64("1"), range_end: base64("2") });
     assert.equal(messages[0]?.["count"], "6");

@@ -1,6 +1,7 @@
 /**
- * Watches that stay open on one server, all on one stream, while other operations change its store. What they were told
- * is taken up to a progress answer, which comes only when every watch of the stream has all there is.
+ * Long-lived watches on one server. They share one stream, which stays open while other operations change the store.
+ * Their responses are collected up to a progress notification, which the server sends only when every watch on the
+ * stream is synced.
  */
 import {
   decodeMessage,
@@ -16,7 +17,7 @@ import {
 import type { Outcome } from "./operation.js";
 import { reduced } from "./reduced.js";
 
-/** A progress request is dropped, not kept, while a watch is read up: so often it is made again. */
+/** Interval at which a progress request is repeated. The server drops the request while any watch is unsynced. */
 const progressRetryMs = 60;
 
 const asObject = (value: Json | undefined): JsonObject => (isJsonObject(value) ? value : {});
@@ -24,8 +25,9 @@ const asObject = (value: Json | undefined): JsonObject => (isJsonObject(value) ?
 const revisionOf = (message: JsonObject): number => Number(asObject(message["header"])["revision"]);
 
 /**
- * A watch that fell behind is read up, and then told the revision of that time: with events the header's must only not be
- * before them. (watch.test.ts compares it where none falls behind.)
+ * Replaces the header revision of a response with events by a flag that says whether it is lower than the last event's.
+ * A watch that catches up from history gets the revision at the time of catching up, which depends on timing.
+ * watch.test.ts compares the exact revision for synced watches.
  */
 const withoutLag = (response: JsonObject): JsonObject => {
   const events = response["events"];
@@ -35,23 +37,26 @@ const withoutLag = (response: JsonObject): JsonObject => {
   return { ...response, header: { ...header, isBefore: revisionOf(response) < last } };
 };
 
-/** Responses by watch, in order: watches of one stream may be served in any order. */
+/**
+ * Groups responses by watch ID, preserving their order within each watch. Different watches on one stream may be served
+ * in any order.
+ */
 const byWatch = (responses: readonly JsonObject[]): JsonObject => {
   const groups: Record<string, JsonObject[]> = {};
   for (const response of responses) (groups[String(response["watch_id"] ?? "0")] ??= []).push(response);
   return groups;
 };
 
-/** The watches of one server. */
+/** The long-lived watches of one server. */
 export class LiveWatches {
   readonly #port: number;
   readonly #client: GrpcClient;
   #stream: GrpcStream | null = null;
   #responses: JsonObject[] = [];
   #isCanonical = true;
-  /** The latest revision of a progress answer. */
+  /** Highest revision seen in a progress notification. */
   #progress = 0;
-  /** Cancels that are not answered yet. */
+  /** Number of cancel requests that have had no response yet. */
   #canceling = 0;
 
   constructor(port: number, client: GrpcClient) {
@@ -59,23 +64,24 @@ export class LiveWatches {
     this.#client = client;
   }
 
-  /** Opens watches in the place of those that are open; what they are told of history is the answer. */
+  /** Replaces the open watches with new ones. The outcome contains their create responses and replayed history. */
   async open(creates: readonly JsonObject[]): Promise<Outcome> {
     this.close();
     const stream = new GrpcStream(this.#port, "/etcdserverpb.Watch/Watch");
     this.#stream = stream;
     for (const create_request of creates) this.#send(stream, { create_request });
-    // Real etcd may answer a progress request before a create that it has read earlier.
+    // Wait for the create responses first. etcd may respond to a progress request before a create request that it
+    // received earlier.
     const created = (): number => this.#responses.filter((response) => response["created"] === true).length;
     await this.#until(stream, { isOver: () => created() === creates.length, requestsProgress: false });
     return this.poll();
   }
 
-  /** What the watches have been told since the last look; nothing when none are open. */
+  /** Returns the responses received since the last poll. There are none if no watches are open. */
   async poll(): Promise<Outcome> {
     const stream = this.#stream;
     if (stream !== null) {
-      // An answer to an earlier request may come late: it must tell of all that has been done by now.
+      // The response to an earlier progress request may arrive late, so wait for one that covers the current revision.
       const current = await this.#currentRevision();
       await this.#until(stream, {
         isOver: () => this.#progress >= current && this.#canceling === 0,
@@ -132,7 +138,7 @@ export class LiveWatches {
     }
     this.#responses.push(withoutLag(reduced(plain)));
     if (plain["compact_revision"] !== undefined) {
-      // Such a watch holds up every progress answer of its stream until it is canceled.
+      // A compacted watch blocks all progress notifications on its stream until it is canceled.
       this.#canceling++;
       this.#send(stream, { cancel_request: { watch_id: plain["watch_id"] ?? "0" } });
     } else if (plain["canceled"] === true && !isCreated) this.#canceling--;

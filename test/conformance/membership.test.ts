@@ -1,8 +1,9 @@
 /**
- * Changes of membership on a real etcd and on ours, each a cluster of one: random calls, good and bad, over gRPC and the
- * gateway, answered alike; then downgrades; then the loss of the quorum, and what is answered without one.
- * IDs that MemberAdd makes depend on the time, so each side's are named by the order in which they came.
- * SEED=<n> replays a run.
+ * Compares membership changes between a real etcd and etcd-ts, each a single-member cluster. Random valid and invalid
+ * calls, over gRPC and the gateway, must get the same responses. Also compares downgrades and the responses after
+ * quorum is lost.
+ * The IDs that MemberAdd generates depend on the time, so each ID is replaced by a slot number, assigned in order of
+ * first appearance. SEED=<n> replays a run.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -39,14 +40,14 @@ interface RpcResult {
   readonly message: Json;
 }
 
-/** Stands for the ID of slot n in a request; the answer's IDs come back as the same. */
+/** Returns the placeholder for the member ID in a slot. It is used in requests and replaces the ID in responses. */
 const slotName = (slot: number): string => `member ${slot}`;
 
 class Side {
   readonly member: Member;
   readonly client: GrpcClient;
   readonly http: HttpClient;
-  /** IDs by slot: 0 is the member itself, 1 is nobody's. */
+  /** Member IDs by slot. Slot 0 is this member, and slot 1 is an ID that no member has. */
   readonly ids: string[];
 
   constructor(member: Member, ownId: string) {
@@ -65,7 +66,7 @@ class Side {
     return side;
   }
 
-  /** An ID that this side has not told of yet gets the next slot. */
+  /** Returns the placeholder for an ID. An ID that this server has not returned before gets the next free slot. */
   #slotOf(id: string): string {
     if (!this.ids.includes(id)) this.ids.push(id);
     return slotName(this.ids.indexOf(id));
@@ -103,7 +104,7 @@ class Side {
     );
   }
 
-  /** The answer as both sides should give it: IDs by slot, members sorted by it, no term. */
+  /** Normalizes a result for comparison: replaces IDs by slots, sorts members by slot, and zeroes the term. */
   comparable({ status, text, message }: RpcResult): Json {
     return { status, text, message: this.#normalize(message, "") };
   }
@@ -167,7 +168,7 @@ async function expectSame(
   return etcd!;
 }
 
-/** URLs that are refused, some, and some that Go takes. */
+/** Unusual URLs. Some are rejected, and others are accepted by Go's parser. */
 const oddUrls = [
   "",
   "127.0.0.1:1",
@@ -199,20 +200,20 @@ const oddUrls = [
 class CallGenerator {
   readonly #prng: Prng;
   #next = 0;
-  /** Slots in use so far, on both sides alike. */
+  /** Number of slots in use, which is the same on both servers. */
   slots = 2;
 
   constructor(prng: Prng) {
     this.#prng = prng;
   }
 
-  /** Mostly new ones, so that they are taken. */
+  /** Returns peer URLs, mostly unused valid ones, so that most requests are accepted. */
   urls(): string[] {
     if (this.#prng.below(5) === 0) return Array.from({ length: this.#prng.below(3) }, () => this.#prng.pick(oddUrls));
     return this.goodUrls();
   }
 
-  /** For an update: an etcd that is given anything else ends by a panic. */
+  /** Returns valid peer URLs. MemberUpdate needs these, because etcd panics on an invalid one. */
   goodUrls(): string[] {
     if (this.#prng.below(8) === 0) return ["http://127.0.0.1:7"];
     const port = 1000 + this.#next++;

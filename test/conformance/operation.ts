@@ -1,6 +1,6 @@
 /**
- * One step of a conformance run, as plain JSON: a failing run is stored, shrunk and replayed from it.
- * The generator makes operations, the runner sends them, the comparison reads the request again.
+ * Types for one step of a conformance run. Operations are plain JSON, so that a failing run can be stored, shrunk and
+ * replayed. The generator creates them, the runner sends them, and the comparison inspects their requests.
  */
 import type { Json, JsonObject } from "../support/index.js";
 
@@ -36,11 +36,11 @@ export interface GrpcOperation {
   readonly rpc: RpcName;
   readonly request: JsonObject;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Put: the value is so many bytes "x", which are not worth storing. */
+  /** For a put, the value is this many "x" bytes. They are generated when sending, to keep stored operations small. */
   readonly padValue?: number;
 }
 
-/** A call through the JSON gateway; `json` is the body, `request` what it means. */
+/** A call through the JSON gateway. `json` is the body that is sent, and `request` is the message that it encodes. */
 export interface GatewayOperation {
   readonly kind: "gateway";
   readonly rpc: RpcName;
@@ -50,7 +50,7 @@ export interface GatewayOperation {
   readonly padValue?: number;
 }
 
-/** Anything over HTTP/2, well-formed or not. */
+/** An arbitrary HTTP/2 request, which may be malformed. */
 export interface RawOperation {
   readonly kind: "raw";
   readonly path: string;
@@ -59,11 +59,11 @@ export interface RawOperation {
   readonly headers: Readonly<Record<string, string | null>>;
   /** Decode the reply as this RPC's response. */
   readonly rpc?: RpcName;
-  /** What went wrong on purpose, for reports. */
+  /** Description of the deliberate defect, for reports. */
   readonly note: string;
 }
 
-/** Anything over HTTP/1.1. */
+/** An arbitrary HTTP/1.1 request. */
 export interface HttpOperation {
   readonly kind: "http";
   readonly method: string;
@@ -74,7 +74,7 @@ export interface HttpOperation {
   readonly note: string;
 }
 
-/** A watch on a stream of its own; its answer is all that it is told until it has all there is, or is canceled. */
+/** A watch on its own stream. Its outcome is every response that it receives until it is synced or canceled. */
 export interface WatchOperation {
   readonly kind: "watch";
   readonly rpc: "etcdserverpb.Watch/Watch";
@@ -83,22 +83,22 @@ export interface WatchOperation {
 }
 
 /**
- * Watches on one stream that stays: its answer, by watch, is what the open ones have been told since the last such
- * operation. A restart ends them.
+ * Opens or polls long-lived watches on one stream. The outcome contains, for each watch, the responses received since
+ * the previous operation of this kind. A restart closes the watches.
  */
 interface LiveWatchesOperation {
   readonly kind: "live";
   readonly rpc: "etcdserverpb.Watch/Watch";
-  /** WatchCreateRequests: these take the place of the open ones; none: those go on. */
+  /** WatchCreateRequests that replace the open watches. If empty, the open watches are kept. */
   readonly creates: readonly JsonObject[];
 }
 
-/** Both members are killed with -9 and started again on their data. */
+/** Kills both members with SIGKILL and restarts them on their data directories. */
 interface RestartOperation {
   readonly kind: "restart";
 }
 
-/** What is sent to a member. */
+/** An operation that is sent to a member. */
 export type RequestOperation =
   | GrpcOperation
   | GatewayOperation
@@ -107,10 +107,10 @@ export type RequestOperation =
   | WatchOperation
   | LiveWatchesOperation;
 
-/** One step. */
+/** One step of a run. */
 export type Operation = RequestOperation | RestartOperation;
 
-/** What one server answered, after what no test may compare was taken out. */
+/** One server's response, without the parts that cannot be compared. */
 export interface Outcome {
   /** gRPC status or HTTP status. */
   readonly status: number;
@@ -118,13 +118,13 @@ export interface Outcome {
   readonly message: string;
   readonly httpStatus: number;
   readonly headers: JsonObject;
-  /** The decoded reply, or text that is not one. */
+  /** The decoded response, or the raw text if it cannot be decoded. */
   readonly body: Json;
-  /** gRPC: replies hold no unknown fields and are in Go's order. */
+  /** For gRPC, whether the responses have no unknown fields and use Go's field order. */
   readonly canonical: boolean;
 }
 
-/** An operation without the parts that only matter to the wire, for reports. */
+/** Formats an operation for reports, as JSON truncated to 1,500 characters. */
 export const describe = (operation: Operation): string => {
   const text = JSON.stringify(operation);
   return text.length > 1500 ? `${text.slice(0, 1500)}… (${text.length} characters)` : text;

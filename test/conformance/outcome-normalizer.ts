@@ -1,6 +1,7 @@
 /**
- * What an answer says of the very cluster that gave it: IDs, URLs and terms. For the comparison each becomes what it is
- * at the other as well, such as "the first member's ID" or the term after that in which it began.
+ * Normalizes the cluster-specific parts of a response so that two clusters can be compared. IDs and URLs become
+ * placeholders, such as "ID 0" for the first member's ID, and terms become relative to the term in which the run
+ * started.
  */
 import type { JsonObject } from "../support/index.js";
 import type { Outcome } from "./operation.js";
@@ -12,20 +13,23 @@ export class OutcomeNormalizer {
   readonly #placeholders: readonly (readonly [text: string, name: string])[];
   readonly #term: number;
 
-  /** `term`: that of its first leader. `names`: by the text that stands for each. */
+  /**
+   * `term` is the term of the cluster's initial leader. `placeholders` pairs each cluster-specific string with its
+   * replacement.
+   */
   constructor(term: number, placeholders: readonly (readonly [text: string, name: string])[]) {
     this.#placeholders = placeholders;
     this.#term = term;
   }
 
-  /** The outcome with names. */
+  /** Returns the outcome with placeholders and relative terms. */
   normalize(outcome: Outcome): Outcome {
     let text = JSON.stringify(outcome);
     for (const [own, name] of this.#placeholders) text = text.replaceAll(own, name);
     const named = JSON.parse(text, (field, value: unknown) =>
       termFields.has(field) ? Number(value) - this.#term : value,
     ) as Outcome;
-    // What is listed in no order was put in that of the IDs.
+    // Unordered lists were sorted by the real IDs, so sort them again by the placeholders.
     return { ...named, body: reducedAgain(named.body) };
   }
 }

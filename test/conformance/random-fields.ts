@@ -1,6 +1,6 @@
 /**
- * The words that random requests are made of: few keys, so that operations meet on them, yet every
- * kind of key; numbers at and around every bound.
+ * Random values for request fields. There are few keys, so that operations overlap, but they cover every kind of key.
+ * Numbers cluster at and around every boundary.
  */
 import { base64, type JsonObject, type Prng } from "../support/index.js";
 
@@ -46,10 +46,10 @@ const zero = base64(bytes(0));
 
 const bulkCount = 3000;
 
-/** One of many keys that only bulk writes make: long ranges are read over them. */
+/** Returns one of the many keys that only bulk writes create. They provide the data for large range reads. */
 export const bulkKey = (n: number): string => base64(`bulk/${String(n % bulkCount).padStart(4, "0")}`);
 
-/** One key; an odd one now and then, one that does not exist yet rarely. */
+/** Returns a random key. It is occasionally an unusual one, and rarely one that does not exist yet. */
 export const someKey = (prng: Prng): string => {
   if (prng.oneIn(40)) return base64(`new/${prng.below(1000)}`);
   return base64(prng.oneIn(5) ? prng.pick(oddKeys) : prng.pick(plainKeys));
@@ -66,7 +66,7 @@ const prefixEnd = (key: Buffer): Buffer => {
   return bytes(0);
 };
 
-/** A key and a range_end of every form: single, prefix, two keys in either order, open, all. */
+/** Returns a key and a range_end in any form: single key, prefix, two keys in either order, open-ended, or all keys. */
 export const someInterval = (prng: Prng): { key: string; range_end?: string } => {
   const key = someKey(prng);
   switch (prng.weighted({ single: 30, prefix: 20, two: 25, open: 8, all: 14, equal: 2, random: 2, bulk: 2 })) {
@@ -92,7 +92,7 @@ export const someInterval = (prng: Prng): { key: string; range_end?: string } =>
   }
 };
 
-/** A value: mostly one of a few, so that value compares and sorts meet equal ones. */
+/** Returns a random value. It often comes from a small set, so that comparisons and sorts encounter equal values. */
 export const someValue = (prng: Prng): string => {
   switch (prng.weighted({ few: 60, unique: 20, empty: 6, binary: 10, large: 3, huge: 1 })) {
     case "few":
@@ -115,7 +115,7 @@ export const int64Min = "-9223372036854775808";
 
 const extremes = [int64Max, int64Min, "9007199254740993", "-9007199254740993", "4294967296", "2147483648"] as const;
 
-/** A revision: the latest, the past, just ahead, far ahead, negative, extreme. */
+/** Returns a random revision: current, past, just ahead, far ahead, negative or extreme. */
 export const someRevision = (prng: Prng, current: number): string => {
   switch (prng.weighted({ zero: 20, recent: 40, old: 20, now: 6, next: 5, ahead: 3, negative: 4, extreme: 2 })) {
     case "zero":
@@ -137,21 +137,21 @@ export const someRevision = (prng: Prng, current: number): string => {
   }
 };
 
-/** A number to compare a version or revision with, or to filter by. */
+/** Returns a number to compare a version or revision with, or to filter by. */
 export const someOperand = (prng: Prng, current: number): string =>
   prng.oneIn(3) ? String(prng.below(6)) : someRevision(prng, current);
 
-/** The leases of a run. */
+/** Lease IDs used in a run. */
 export const leaseIds = ["1", "7587895622486700000", "-1", int64Max, int64Min] as const;
 
-/** A lease that may be there. */
+/** Returns the ID of a lease that may or may not exist. */
 export const someLease = (prng: Prng): string => prng.pick(leaseIds);
 
-/** A limit. */
+/** Returns a random range limit, usually a small one. */
 export const someLimit = (prng: Prng): string =>
   prng.oneIn(12) ? prng.pick([int64Max, int64Min, "-1", "4294967297", "1000000"]) : String(prng.between(1, 6));
 
-/** Adds the fields that `chance` lets through: a request grows from its base by options. */
+/** Returns `base` extended by the fields of each option whose flag is true. */
 export const withOptions = (
   base: JsonObject,
   options: readonly (readonly [boolean, () => JsonObject])[],

@@ -1,10 +1,13 @@
-/** What of a decoded message every server must answer alike. */
+/** Reduces a decoded message to the parts that must be the same on every server. */
 import { isJsonList, isJsonObject, type Json, type JsonObject } from "../support/index.js";
 
-/** Left out of the comparison: each server stores data in its own way. */
+/** Fields that are not compared, because each server has its own storage format. */
 const ignoredFields = new Set(["dbSize", "dbSizeInUse"]);
 
-/** How many entries have led to a state is a server's own affair, but all of them must have been applied. */
+/**
+ * Replaces the Raft indexes by their difference. Servers may need different numbers of entries to reach a state, but
+ * must have applied all of them.
+ */
 const withIndexes = (message: JsonObject): JsonObject => {
   const { raftIndex, raftAppliedIndex, ...others } = message;
   return raftIndex === undefined
@@ -12,7 +15,7 @@ const withIndexes = (message: JsonObject): JsonObject => {
     : { ...others, unappliedEntries: Number(raftIndex) - Number(raftAppliedIndex) };
 };
 
-/** Whether reduced messages, or one, tell of entries that are not applied yet. */
+/** Returns whether a reduced message, or any in a list, reports unapplied entries. */
 export const isApplying = (body: Json): boolean =>
   isJsonList(body) ? body.some(isApplying) : isJsonObject(body) && Number(body["unappliedEntries"] ?? 0) > 0;
 
@@ -23,10 +26,13 @@ const withoutIgnored = (value: Json): Json => {
   return Object.fromEntries(kept.map(([name, field]) => [name, withoutIgnored(field)]));
 };
 
-/** Go's text form of a message has one space or two between fields, by a hash of the program. */
+/** Go's protobuf text format puts one or two spaces between fields, depending on a hash of the binary. */
 const collapseSpaces = (text: Json): Json => (typeof text === "string" ? text.replace(/ {2,}/g, " ") : text);
 
-/** Alarms and the keys of a lease come in Go's random map order, and so do leases after a restart. */
+/**
+ * Sorts unordered lists. etcd returns alarms and a lease's keys in Go's random map order, and also leases after a
+ * restart.
+ */
 const sortedLists = (body: JsonObject): JsonObject => {
   const sorted = (list: Json | undefined): Json =>
     isJsonList(list) ? list.toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1)) : [];
@@ -41,5 +47,5 @@ const sortedLists = (body: JsonObject): JsonObject => {
   };
 };
 
-/** A message without what differs from run to run, its unordered lists in order. */
+/** Returns the message without the fields that vary between runs, and with its unordered lists sorted. */
 export const reduced = (body: JsonObject): JsonObject => sortedLists(withoutIgnored(body) as JsonObject);

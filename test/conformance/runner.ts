@@ -1,6 +1,4 @@
-/**
- * Sends one operation to one server and reduces the answer to what every server must answer alike.
- */
+/** Sends one operation to one server and reduces the response to the parts that must be the same on every server. */
 import {
   base64,
   decodeMessage,
@@ -28,7 +26,7 @@ import type {
 import { LiveWatches } from "./live-watches.js";
 import { isApplying, reduced } from "./reduced.js";
 
-/** Headers that are the transport's own business; a server chooses freely whether it compresses. */
+/** Transport-level headers, which are not compared. A server is also free to choose whether it compresses. */
 const ignoredHeaders = new Set([
   "date",
   "content-length",
@@ -60,8 +58,8 @@ const keptHeaders = (headers: Readonly<Record<string, string>>): JsonObject =>
   );
 
 /**
- * protobuf-go picks between a space and a no-break space by a hash of the program; how far a decoder
- * came with damaged gzip data is its own affair.
+ * Removes the parts of an error message that may differ. protobuf-go chooses between a space and a no-break space by a
+ * hash of the binary, and the details of a gzip error depend on the decoder.
  */
 const comparableMessage = (message: string): string =>
   message
@@ -107,10 +105,10 @@ const httpOutcome = (reply: HttpReply): Outcome => {
 const gatewayBody = ({ json, padValue }: GatewayOperation): string =>
   padValue === undefined ? json : json.replace('"PAD"', JSON.stringify(base64(Buffer.alloc(padValue, "x"))));
 
-/** A progress request is dropped, not kept, while a watch is read up: so often it is made again. */
+/** Interval at which a progress request is repeated. The server drops the request while the watch is unsynced. */
 const progressRetryMs = 60;
 
-/** All that a watch is told until it has all there is, or is canceled; then what it was told of progress is left out. */
+/** Opens a watch and collects its responses until it is synced or canceled. Progress notifications are omitted. */
 const watchOutcome = async (port: number, { request }: WatchOperation): Promise<Outcome> => {
   const stream = new GrpcStream(port, "/etcdserverpb.Watch/Watch");
   const send = (message: JsonObject): void => stream.send(encodeMessage("etcdserverpb.WatchRequest", message));
@@ -130,7 +128,8 @@ const watchOutcome = async (port: number, { request }: WatchOperation): Promise<
         canonical &&= decoded.canonical;
         if (!isProgress) responses.push(reduced(decoded.plain));
       }
-      // Real etcd may answer a progress request before a create that it has read earlier.
+      // Wait for the create response first. etcd may respond to a progress request before a create request that it
+      // received earlier.
       if (!isOver && responses.length > 0) send({ progress_request: {} });
     }
     return { status: 0, message: "", httpStatus: 200, headers: {}, body: responses, canonical };
@@ -139,7 +138,7 @@ const watchOutcome = async (port: number, { request }: WatchOperation): Promise<
   }
 };
 
-/** The connections to one server. */
+/** The client connections to one server, on which operations are run. */
 export class Target {
   readonly #grpc: GrpcClient;
   readonly #http: HttpClient;
@@ -153,7 +152,10 @@ export class Target {
     this.#live = new LiveWatches(port, this.#grpc);
   }
 
-  /** A status is asked for until all is applied: etcd answers a write before it counts the entry as applied. */
+  /**
+   * Runs an operation. A Status request is repeated until it shows no unapplied entries, because etcd responds to a
+   * write before it advances its applied index.
+   */
   async run(operation: RequestOperation): Promise<Outcome> {
     let outcome!: Outcome;
     await until(async () => !isApplying((outcome = await this.#runOnce(operation)).body), "all entries are applied");

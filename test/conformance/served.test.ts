@@ -1,4 +1,7 @@
-/** Every RPC that the .proto files describe is served: it reads what it is sent. */
+/**
+ * Checks that every RPC in the .proto files is implemented: a malformed request must get a decoding error, not
+ * Unimplemented.
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -7,7 +10,7 @@ import { freePorts, GrpcClient, Member, ourCommand, temporaryDir } from "../supp
 
 const command = ourCommand();
 const internal = 13;
-/** No message of any type: a field of 5 bytes that has none. */
+/** Invalid as any message type: a field that declares 5 bytes and has none. */
 const truncatedMessage = Buffer.of(0x0a, 5);
 
 let member: Member | null = null;

@@ -1,6 +1,6 @@
 /**
- * A real etcd and ours, both new and with the same IDs, for tests that ask both the same by RPC and want the same
- * answers.
+ * Starts a fresh real etcd and a fresh etcd-ts with the same member and cluster IDs, for tests that send the same RPCs
+ * to both and expect the same responses.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -21,17 +21,17 @@ import {
   type RawCall,
 } from "../support/index.js";
 
-/** What an RPC gave: its status, and its messages in plain form. */
+/** Result of an RPC: its status, its status message, and its response messages as plain objects. */
 export interface RpcResult {
   readonly status: number;
   readonly text: string;
   readonly messages: readonly JsonObject[];
 }
 
-/** Services of the package etcdserverpb go by their names alone. */
+/** Returns a service's fully qualified name. A name without a package belongs to etcdserverpb. */
 export const fullName = (service: string): string => (service.includes(".") ? service : `etcdserverpb.${service}`);
 
-/** One of the two. */
+/** One of the two servers under comparison, with clients connected to it. */
 export class Side {
   #member: Member;
   #client: GrpcClient;
@@ -47,12 +47,14 @@ export class Side {
     return this.#member.port;
   }
 
-  /** A call with these requests, one after another, and then no more. */
+  /** Makes an RPC that sends these requests in order and then half-closes the stream. */
   call(service: string, method: string, ...requests: readonly JsonObject[]): Promise<RpcResult> {
     return this.callWith({}, service, method, ...requests);
   }
 
-  /** The same with headers, or given up after so many messages. A watch is given up once it is answered. */
+  /**
+   * Like `call`, with optional headers. Cancels the RPC after `messagesMax` responses, which defaults to 1 for a watch.
+   */
   async callWith(
     { headers, messagesMax }: Pick<RawCall, "headers" | "messagesMax">,
     service: string,
@@ -74,7 +76,10 @@ export class Side {
     return { status: reply.status, text: reply.message, messages: messages.map(({ plain }) => plain) };
   }
 
-  /** A call by the JSON gateway: its status is 0 or that of HTTP, and an error's text is in the message. */
+  /**
+   * Makes a call through the JSON gateway. The status is 0 on success and the HTTP status otherwise. An error's text is
+   * in the response body.
+   */
   async post(path: string, request: JsonObject, headers: Readonly<Record<string, string>> = {}): Promise<RpcResult> {
     const body = Buffer.from(JSON.stringify(request));
     const reply = await this.#http.send({ method: "POST", path, headers, body });
@@ -85,7 +90,10 @@ export class Side {
     };
   }
 
-  /** kill -9, then a start on what it holds. With auth on nobody is told of its storage version. */
+  /**
+   * Kills the server with SIGKILL and restarts it on its data directory. With authentication enabled it does not wait
+   * for the storage version, which an anonymous client cannot read.
+   */
   async restart({ hasAuth = false } = {}): Promise<void> {
     await this.stop();
     this.#member = await Member.start(this.#member.options);
@@ -101,17 +109,17 @@ export class Side {
   }
 }
 
-/** How two are started and compared. */
+/** Options for starting and comparing the two servers. */
 interface ServerPairOptions {
   readonly etcd: CacheResult;
-  /** Stands in the text of every failure. */
+  /** Included in every failure message. */
   readonly seed: number;
   readonly flags?: readonly string[];
-  /** What of a message must be equal; default: all of it. */
+  /** Reduces a message to the part that must be equal. By default the whole message is compared. */
   readonly comparable?: (message: JsonObject) => JsonObject;
 }
 
-/** Both; what they answer must be equal. */
+/** A real etcd and etcd-ts, whose responses must be equal. */
 export class ServerPair {
   readonly sides: readonly [Side, Side];
   readonly #options: ServerPairOptions;
@@ -137,7 +145,7 @@ export class ServerPair {
     return new ServerPair(sides as unknown as [Side, Side], options, dir.remove);
   }
 
-  /** Both answers, etcd's first. */
+  /** Makes the call on both servers and returns both results, etcd's first, without comparing them. */
   async callEach(service: string, method: string, ...requests: readonly JsonObject[]): Promise<[RpcResult, RpcResult]> {
     const { comparable = (message) => message } = this.#options;
     const callSide = async (side: Side): Promise<RpcResult> => {
@@ -147,14 +155,14 @@ export class ServerPair {
     return Promise.all([callSide(this.sides[0]), callSide(this.sides[1])]);
   }
 
-  /** The answer of both, which is the same. */
+  /** Makes the call on both servers, asserts that the results are equal, and returns etcd's. */
   async call(service: string, method: string, ...requests: readonly JsonObject[]): Promise<RpcResult> {
     const [etcd, ours] = await this.callEach(service, method, ...requests);
     assert.deepEqual(ours, etcd, this.failureMessage(`${method} ${JSON.stringify(requests).slice(0, 300)}`));
     return etcd;
   }
 
-  /** A failure's text, with the seed. */
+  /** Returns a failure message that includes the seed. */
   failureMessage(what: string): string {
     return `SEED=${this.#options.seed}: ${what}`;
   }

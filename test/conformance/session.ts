@@ -1,6 +1,6 @@
 /**
- * A pair of servers under comparison: the real etcd and another one, both new, both with the same
- * names and URLs to the outside, so that even the IDs which are derived from them must agree.
+ * A pair of servers under comparison: the real etcd and another one. Both start empty and advertise the same names and
+ * URLs, so even the IDs derived from those must be equal.
  */
 import { join } from "node:path";
 import {
@@ -15,16 +15,18 @@ import { compareOutcomes, type Difference } from "./compare.js";
 import type { Operation, Outcome } from "./operation.js";
 import { Target } from "./runner.js";
 
-/** One operation that was answered differently. */
+/** An operation to which the two servers responded differently. */
 export interface Mismatch {
   readonly index: number;
   readonly operation: Operation;
   readonly differences: readonly Difference[];
 }
 
-/** Servers of both kinds, which are asked the same. */
+/** Two servers or clusters that receive the same operations. */
 export interface ComparedPair {
-  /** In decimal; operations name a member of the real etcd, whoever is asked. */
+  /**
+   * Returns a member ID in decimal. Operations always use the IDs of the real etcd, whichever server they are sent to.
+   */
   memberId(): Promise<string>;
   run(operation: Operation): Promise<{ etcd: Outcome | null; differences: Difference[] }>;
 }
@@ -40,7 +42,7 @@ const startSide = async (options: MemberOptions): Promise<Side> => {
   return { member, target: new Target(options.clientPort) };
 };
 
-/** Kills a member and starts it again on its data. */
+/** Kills a member and restarts it on its data directory. */
 const restartSide = async ({ member, target }: Side): Promise<Side> => {
   target.close();
   await member.kill();
@@ -59,7 +61,7 @@ export class Pair implements ComparedPair {
     this.#removeDir = removeDir;
   }
 
-  /** `flags` are given to both. */
+  /** Starts both servers with the same `flags`. */
   static async start(
     etcdCommand: readonly string[],
     otherCommand: readonly string[],
@@ -79,12 +81,12 @@ export class Pair implements ComparedPair {
     throw sides.find((side) => side.status === "rejected")?.reason;
   }
 
-  /** The member ID of the real etcd, in decimal. */
+  /** Returns the member ID of the real etcd, in decimal. */
   async memberId(): Promise<string> {
     return String((await readStatus(this.#etcd.member.port))["leader"]);
   }
 
-  /** Both servers at once; they share nothing. */
+  /** Runs the operation on both servers concurrently and compares the outcomes. */
   async run(operation: Operation): Promise<{ etcd: Outcome | null; differences: Difference[] }> {
     if (operation.kind === "restart") {
       [this.#etcd, this.#other] = await Promise.all([restartSide(this.#etcd), restartSide(this.#other)]);
@@ -94,7 +96,7 @@ export class Pair implements ComparedPair {
     return { etcd, differences: compareOutcomes(operation, etcd, other) };
   }
 
-  /** The last lines that the compared server logged, for reports. */
+  /** Returns the last log lines of the server under test, for reports. */
   otherLog(): string {
     return this.#other.member.log.slice(-20).join("\n");
   }

@@ -1,7 +1,8 @@
 /**
- * The same watches on a real etcd and on ours, while the same changes are made: the same events in the same responses.
- * A progress request is answered only when every watcher of its stream has all there is, so each step ends with one:
- * after it both sides have sent what the step gave rise to. SEED=<n> replays a run, STEPS=<n> sets its length.
+ * Runs the same watches and the same writes on a real etcd and on etcd-ts, and expects the same events in the same
+ * responses. Each step ends with a progress request. A server responds to it only when every watcher on the stream is
+ * synced, so by then both servers have sent all events of the step.
+ * SEED=<n> replays a run, and STEPS=<n> sets its length.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -26,7 +27,7 @@ import {
 const watchPath = "/etcdserverpb.Watch/Watch";
 const responseMsMax = 300_000;
 const resendMs = 20_000;
-/** Real etcd looks for watchers to be caught up so often, and answers no progress request before. */
+/** Time to wait for etcd's periodic catch-up of unsynced watchers. etcd drops progress requests until then. */
 const catchUpMs = 120;
 const cache = await etcdBinaries();
 const command = ourCommand();
@@ -66,7 +67,10 @@ class Side {
     this.streams[stream]!.send(encodeMessage("etcdserverpb.WatchRequest", request));
   }
 
-  /** Responses of the stream until one fits; resends `ask` while none does. */
+  /**
+   * Collects the stream's responses until one matches. If `probe` is not null, sends it first and resends it
+   * periodically while waiting.
+   */
   async until(
     stream: number,
     matches: (response: JsonObject) => boolean,
@@ -90,7 +94,8 @@ class Side {
         performance.now() < deadline,
         `no matching response in ${responseMsMax} ms: ${responses.length} others, the last being ${JSON.stringify(responses.at(-1) ?? null).slice(0, 500)}`,
       );
-      // An answer that is only late must not be asked for again: it would be taken for the next one.
+      // Resend only rarely. If the response is merely late, the duplicate would be mistaken for the response to the
+      // next request.
       if (probe === null || performance.now() - lastSentMs < resendMs) continue;
       lastSentMs = performance.now();
       this.request(stream, probe);
@@ -128,7 +133,10 @@ const isProgress = (response: JsonObject): boolean =>
 
 const isCreated = (response: JsonObject): boolean => response["created"] === true;
 
-/** Responses by watch, in order: watches of one stream may be served in any order. */
+/**
+ * Groups responses by watch ID, preserving their order within each watch. Different watches on one stream may be served
+ * in any order.
+ */
 const byWatch = (responses: readonly JsonObject[]): Record<string, JsonObject[]> => {
   const groups: Record<string, JsonObject[]> = {};
   for (const response of responses) {
@@ -138,7 +146,7 @@ const byWatch = (responses: readonly JsonObject[]): Record<string, JsonObject[]>
   return Object.fromEntries(Object.entries(groups).toSorted(([a], [b]) => (a < b ? -1 : 1)));
 };
 
-/** The same on both sides; both must say the same. */
+/** Runs `act` on both servers, asserts that the results are equal, and returns etcd's. */
 const expectSame = async <T extends Json>(act: (side: Side) => Promise<T>, what: string): Promise<T> => {
   const [etcd, ours] = await Promise.all(sides.map(act));
   assert.deepEqual(ours, etcd, what);
@@ -218,7 +226,9 @@ const compact = async (generator: Generator): Promise<void> => {
   await expectSame((side) => side.call("KV/Compact", request) as Promise<JsonObject>, "a compaction");
 };
 
-/** One create or cancel; its answer comes on its own, then what it gives rise to. */
+/**
+ * Creates or cancels one watch. Compares the response to the request, and then any history that the new watch replays.
+ */
 const createOrCancel = async (generator: Generator): Promise<void> => {
   const ids = [...generator.open];
   const cancels = ids.length > 0 && (ids.length > 30 || generator.below(3) === 0);
@@ -233,7 +243,7 @@ const createOrCancel = async (generator: Generator): Promise<void> => {
   const result = await expectSame(async (side) => {
     const responses = await side.until(0, isAcknowledgment, null);
     const created = responses.find(isAcknowledgment)!;
-    // What the watch is told at once may come with the answer, or later.
+    // The watch's first events may arrive together with the create response, or later.
     if (cancels || created["canceled"] === true) return { created, later: [] };
     const isOver = (response: JsonObject): boolean =>
       isProgress(response) || response["compact_revision"] !== undefined;
@@ -246,7 +256,7 @@ const createOrCancel = async (generator: Generator): Promise<void> => {
   const watch = (created["watch_id"] ?? "0") as string;
   generator.open.add(watch);
   const isCompacted = later[watch]?.some((response) => response["compact_revision"] !== undefined) === true;
-  // It holds up all progress answers until it is canceled.
+  // A compacted watch blocks all progress notifications until it is canceled.
   if (!isCompacted) return;
   generator.open.delete(watch);
   for (const side of sides) side.request(0, { cancel_request: { watch_id: watch } });
@@ -287,7 +297,8 @@ test("replays 2,500 revisions of history at 1,000 per response", { skip }, async
     await Promise.all(sides.map((side) => side.call("KV/Put", { key: base64("h"), value: base64(String(i)) })));
   }
   for (const side of sides) side.request(stream, { create_request: { key: base64("h"), start_revision: first } });
-  // etcd drops a progress request while so much is on its way.
+  // Wait for the last event instead of a progress notification. etcd drops progress requests while this much data is in
+  // flight.
   const last = String(Number(first) + 2499);
   const isLast = ({ events = [] }: JsonObject): boolean =>
     (events as readonly { kv: JsonObject }[]).some(({ kv }) => kv["mod_revision"] === last);
@@ -307,7 +318,7 @@ test("splits fragments at the same points as etcd", { skip }, async () => {
   const create = { key: base64("f"), range_end: base64("g"), fragment: true };
   for (const prev_kv of [false, true]) {
     for (const side of sides) side.request(stream, { create_request: { ...create, prev_kv } });
-    // A put made before the watch is there is none of its events.
+    // Wait for the create response, because the watch would miss a put made before it exists.
     await expectSame(async (side) => (await side.until(stream, isCreated, null)) as unknown as Json, "created");
   }
   for (let round = 0; round < 2; round++) {
@@ -320,7 +331,8 @@ test("splits fragments at the same points as etcd", { skip }, async () => {
     (side) => side.call("KV/DeleteRange", { key: base64("f"), range_end: base64("g") }) as Promise<JsonObject>,
     "delete",
   );
-  // Both are told of all of it: a progress request would only be dropped while so much is on its way.
+  // Wait until both watches have received all deletes. A progress request would be dropped while this much data is in
+  // flight.
   const groups = (await expectSame(async (side) => {
     const over = new Set<Json | undefined>();
     const isOver = (response: JsonObject): boolean => {
@@ -377,7 +389,7 @@ test("handles malformed messages, half-closed streams and unknown requests as et
     side.streams[bad]!.send(Buffer.of(0x0a, 9, 1));
     while (side.streams[bad]!.end === null) await side.streams[bad]!.changed(1000);
     const { status, message } = side.streams[bad]!.end!;
-    // protobuf-go puts a space of another kind here in some builds.
+    // Some builds of protobuf-go use a no-break space here.
     return { status, message: message.replaceAll("\u00a0", " ") };
   }, "a message that does not parse");
 });

@@ -1,7 +1,9 @@
 /**
- * Alerts fire on clusters that are broken on purpose: those of scripts/monitoring/, or of another file of rules, such as the
- * one that etcd publishes: `ALERTS=FILE node --test dist/test/e2e/alerts.test.js`. A small Prometheus (alerts/main.go) scrapes
- * the members and judges.
+ * Checks that alerts fire on deliberately broken clusters. A minimal Prometheus (alerts/main.go) scrapes the members
+ * and evaluates the rules. The rules are those in scripts/monitoring/, or those of another file, such as the one that
+ * etcd publishes:
+ *
+ *   ALERTS=FILE node --test dist/test/e2e/alerts.test.js
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -31,7 +33,7 @@ import { underStrace } from "./cluster/faults.js";
 const ours = ourCommand();
 const rulesFile = process.env["ALERTS"] ?? join(packageRoot, "scripts", "monitoring", "alerts.yml");
 
-/** Of ours, those whose causes are not made here. */
+/** Alerts in our rules file whose conditions this test does not create. */
 const notTriggered = new Set([
   "EtcdAlarm",
   "EtcdApplyBehind",
@@ -42,7 +44,7 @@ const notTriggered = new Set([
   "EtcdCertificateExpires",
 ]);
 
-/** Each alert with its severity, as it may be there twice. */
+/** Alerts that must fire, each with its severity, because one alert name may be defined with two severities. */
 const expected = (parse(readFileSync(rulesFile, "utf8")) as Rules).groups
   .flatMap(({ rules }) => rules)
   .filter(({ alert }) => !notTriggered.has(alert))
@@ -54,7 +56,10 @@ interface Rules {
   }[];
 }
 
-/** By Prometheus' clock, as is the time after which what has not fired does not. */
+/**
+ * Minute at which the cluster loses quorum, by Prometheus' clock. `minutesMax`, the deadline for all alerts to fire,
+ * uses the same clock.
+ */
 const quorumLostMinute = 10;
 const minutesMax = 120;
 
@@ -88,7 +93,7 @@ class Prometheus {
   }
 }
 
-/** Puts by so many callers at once, whatever becomes of them. */
+/** Sends puts from `callers` concurrent loops until the cluster stops, ignoring errors. */
 function load(cluster: Cluster, port: number, callers: number, headers: Readonly<Record<string, string>>): void {
   const client = new GrpcClient(port);
   let isOver = false;
@@ -103,7 +108,7 @@ function load(cluster: Cluster, port: number, callers: number, headers: Readonly
   for (let i = 0; i < callers; i++) void call();
 }
 
-/** Members, which are slow to reach, lead in turn; then two of the three are gone. */
+/** Repeatedly transfers leadership between the members, which have a slow network, and then kills two of the three. */
 async function loseQuorum(cluster: Cluster, prometheus: Prometheus): Promise<void> {
   const [first, ...others] = cluster.members as [ClusterMember, ...ClusterMember[]];
   const shortTimeout = { "grpc-timeout": "300m" };
@@ -114,7 +119,7 @@ async function loseQuorum(cluster: Cluster, prometheus: Prometheus): Promise<voi
     const at = ids.indexOf(String(leader));
     const targetID = ids[(at + 1) % 3]!;
     const port = cluster.members[at]?.clientPort;
-    // It may have lost its leadership meanwhile.
+    // The member may have lost leadership since the Status call.
     if (port !== undefined) await callAt(port, "Maintenance/MoveLeader", { targetID }, shortTimeout).catch(() => {});
     await delay(500);
   }
@@ -122,7 +127,7 @@ async function loseQuorum(cluster: Cluster, prometheus: Prometheus): Promise<voi
   load(cluster, first.clientPort, 130, shortTimeout);
 }
 
-/** A database that is nearly as large as it may be, though little of it is in use, on a disk that has become slow. */
+/** Fills the database almost to its quota, frees most of it, and restarts the member with slow fsyncs. */
 async function fillSlowDisk(cluster: Cluster): Promise<void> {
   const [member] = cluster.members as [ClusterMember];
   const client = new GrpcClient(member.clientPort);

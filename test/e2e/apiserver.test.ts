@@ -1,8 +1,8 @@
 /**
- * A kube-apiserver's storage layer on ours: the tests of k8s.io/apiserver/pkg/storage/etcd3, unmodified, that is, of
- * its creates, updates, deletes, paged and streamed lists, watches, leases and its compactor, each test with a server
- * of its own. Only the helper that embeds an etcd is replaced (apiserver/testserver/), by one that starts the program
- * that it is told to.
+ * Runs the unmodified tests of kube-apiserver's storage layer (k8s.io/apiserver/pkg/storage/etcd3) against etcd-ts.
+ * They cover creates, updates, deletes, paginated and streamed lists, watches, leases and the compactor, each with its
+ * own server. Only the helper that embeds etcd is replaced (apiserver/testserver/), by one that starts the program in
+ * ETCD_COMMAND.
  */
 import { test } from "node:test";
 import { apiserverTests, freePorts, ourCommand, temporaryDir } from "../support/index.js";

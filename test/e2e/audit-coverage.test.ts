@@ -1,4 +1,4 @@
-/** Every audited request produces a line, whatever its size, encoding, transport or fate. */
+/** Checks that every audited request produces an audit log line, whatever its size, encoding, transport or result. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";

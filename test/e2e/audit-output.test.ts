@@ -1,4 +1,4 @@
-/** The destinations of the audit log: standard output, FIFOs and rotated files. */
+/** Tests the audit log's destinations: standard output, FIFOs and rotated files. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { constants, openSync } from "node:fs";
@@ -25,9 +25,9 @@ async function makeFifo(t: TestContext): Promise<string> {
   return path;
 }
 
-/** Reads the FIFO until it has had `count` lines, and closes it. */
+/** Reads `count` lines from the FIFO and closes it. */
 async function readFifo(path: string, count: number): Promise<AuditLine[]> {
-  // Also open for writing, so that there is no end of file before the member has opened it.
+  // Open for writing too, so that reads do not hit end of file before the member has opened the FIFO.
   const reader = new Socket({ fd: openSync(path, constants.O_RDWR | constants.O_NONBLOCK), writable: false });
   let text = "";
   for await (const chunk of reader) if ((text += String(chunk)).split("\n").length > count) break;

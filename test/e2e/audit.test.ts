@@ -1,4 +1,7 @@
-/** What operators are told of calls: the audit log, and spans for a collector. One member for all cases. */
+/**
+ * Tests how calls are reported to operators: in the audit log, and as spans sent to a trace collector. All cases share
+ * one member.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";

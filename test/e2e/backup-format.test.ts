@@ -1,6 +1,7 @@
 /**
- * etcdutl on a backup that commit e226809 wrote. The location has two histories: a cluster that put a and b, deleted a
- * and put c; and the same member after it restarted empty. The hashes are what that build's server reported.
+ * Tests backup format compatibility by running etcdutl on a backup written by commit e226809. The location has two
+ * histories: a cluster that put a and b, deleted a and put c; and the same member after it restarted empty. The
+ * expected hashes were reported by the server of that build.
  */
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, truncateSync } from "node:fs";
@@ -22,7 +23,7 @@ const newPath = (): string => join(scratch.path, String(paths++));
 const etcdutl = (...args: string[]): ReturnType<typeof runProgram> =>
   runProgram(join(packageRoot, "dist", "bin", "etcdutl"), args, {});
 
-/** Copies the first history into a location of its own. Returns the location and its files: log, db, log, db. */
+/** Copies the first history to a new location. Returns the location and its files, in the order log, db, log, db. */
 function copyOfHistory(): { readonly location: string; readonly files: readonly string[] } {
   const location = newPath();
   const directory = join(location, history);

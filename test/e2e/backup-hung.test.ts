@@ -1,4 +1,7 @@
-/** A member whose backup destination hangs keeps committing, uses bounded resources, and shuts down gracefully. */
+/**
+ * Checks that a member whose backup destination hangs keeps committing, uses bounded resources, and shuts down
+ * gracefully.
+ */
 import assert from "node:assert/strict";
 import { closeSync, mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -108,7 +111,7 @@ test("a store process that cannot be killed is not replaced, and does not block 
   assert.ok(!member.log.some((line) => line.includes("thread has failed")));
 });
 
-/** Variables that name a file which the store process reads. glibc reads the first during a DNS lookup. */
+/** Environment variables that name a file that the store process reads. glibc reads the first during a DNS lookup. */
 const hangs = ["RESOLV_HOST_CONF", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE"] as const;
 
 async function startHung(t: TestContext, variable: (typeof hangs)[number]): Promise<{ member: Member; child: number }> {

@@ -1,4 +1,6 @@
-/** What members report when the leader makes no backups, and when stored files are corrupt or disappear. */
+/**
+ * Tests what members report when the leader makes no backups, and when stored backup files are corrupt or disappear.
+ */
 import assert from "node:assert/strict";
 import { readdirSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";

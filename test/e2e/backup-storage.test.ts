@@ -1,4 +1,6 @@
-/** Encrypted backups through the programs' flags, and interoperability with the age tool and a real S3 server. */
+/**
+ * Tests encrypted backups through the command-line flags, and interoperability with the age tool and a real S3 server.
+ */
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -80,7 +82,7 @@ class Site {
       (await this.snapshot("list", this.place, "-w=json", ...keyFlags)).stdout.includes(
         `"toRevision":${String(revision)},`,
       );
-    // A graceful stop stores the last entries, unless the machine is too busy.
+    // A graceful shutdown uploads the last entries, unless the machine is too busy.
     await member.stop();
     if (!(await isStored())) {
       const restarted = await this.launch(...flags);

@@ -1,6 +1,6 @@
 /**
- * Runs the commands of docs/backup.md as they appear there, with other addresses and directories. Each restored state is
- * compared with what the server reported at that revision or time: HashKV, leases, users and alarms.
+ * Runs the commands in docs/backup.md as written, with only addresses and directories substituted. Each restored state
+ * is compared with what the server reported at that revision or time: HashKV, leases, users and alarms.
  */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -27,10 +27,10 @@ const serving: Member[] = [];
 
 const bucket = new Bucket();
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
-/** The page's commands, in their order. */
+/** The commands in docs/backup.md, in order. */
 let commands: readonly string[];
 
-/** The page's addresses and folders as they are here. */
+/** Replaces the addresses and directories in a documented command with those of this test. */
 const localize = (command: string): string =>
   command
     .replaceAll("10.0.0.", `${net}.`)
@@ -45,7 +45,10 @@ const runCommand = async (command: string): Promise<string> => {
   return stdout;
 };
 
-/** Types a command that serves, on a host whose address stands in variables where the command has none. */
+/**
+ * Runs a command that starts a server. If the command has no --listen flags, environment variables bind it to the
+ * address of `host`.
+ */
 const serve = async (command: string, host = 1): Promise<Member> => {
   const client = `http://${net}.${host}:2379`;
   const variables = {
@@ -67,7 +70,7 @@ const serve = async (command: string, host = 1): Promise<Member> => {
   return member;
 };
 
-/** What the server had at a moment: the last write until then was acknowledged, and the next one not begun. */
+/** The server's state at a point in time when no write was in flight. */
 interface RestorePoint {
   readonly revision: number;
   readonly time: string;
@@ -76,7 +79,7 @@ interface RestorePoint {
 }
 
 const restorePoints: RestorePoint[] = [];
-/** Behind the last write. */
+/** The revision after the last write. */
 let lastRevision = 0;
 let member: Member;
 
@@ -94,7 +97,7 @@ const hashNow = async (client: GrpcClient): Promise<{ hash: unknown; revision: n
   return { hash, revision: Number(revision) };
 };
 
-/** What a server has besides keys: leases, users and alarms. */
+/** Returns the server's state other than keys: leases, users and alarms. */
 const readNonKeyState = async (client: GrpcClient): Promise<readonly unknown[]> => {
   const { leases } = await callOn(client, "Lease/LeaseLeases", {});
   const { users } = await callOn(client, "Auth/UserList", {});
@@ -102,14 +105,15 @@ const readNonKeyState = async (client: GrpcClient): Promise<readonly unknown[]> 
   return [(leases as JsonObject[]).map(({ ID }) => ID).toSorted(), users, alarms];
 };
 
-/** Notes a moment with a user and an alarm that the moments before have not. */
+/** Records a restore point, with a user and an alarm that earlier restore points do not have. */
 const noteRestorePoint = async (client: GrpcClient): Promise<void> => {
   const key = base64("moment");
   const alarm = { memberID: String(restorePoints.length + 1), alarm: "NOSPACE" };
   await callOn(client, "KV/Put", { key });
   await callOn(client, "Auth/UserAdd", { name: `user${restorePoints.length}`, options: { no_password: true } });
   await callOn(client, "Maintenance/Alarm", { action: "ACTIVATE", ...alarm });
-  // Puts are refused now. A revision is the state right behind the write that made it.
+  // Restoring a revision yields the state right after the write that created it, so end with a write. It must be a
+  // delete, because the alarm rejects puts.
   await callOn(client, "KV/DeleteRange", { key });
   const [{ hash, revision }, nonKeyState] = [await hashNow(client), await readNonKeyState(client)];
   const now = Date.now();
@@ -118,7 +122,9 @@ const noteRestorePoint = async (client: GrpcClient): Promise<void> => {
   await callOn(client, "Maintenance/Alarm", { action: "DEACTIVATE", ...alarm });
 };
 
-/** Puts, deletes, transactions, leases and compactions; now and then a moment is noted. */
+/**
+ * Makes random puts, deletes, transactions, lease grants and compactions, and records a restore point every 50 calls.
+ */
 const write = async (client: GrpcClient, prng: Prng, calls: number): Promise<void> => {
   for (let i = 0; i < calls; i++) {
     const key = base64(`key${prng.below(40)}`);
@@ -173,7 +179,7 @@ after(async () => {
 test("etcdutl lists the restorable range, and the metrics report the backup's progress", { skip }, async () => {
   let output = "";
   const isRestorable = /^etcd_backup_restorable_timestamp_seconds 1\.\d+e\+09$/m;
-  // The metrics follow the files by a second.
+  // The metrics lag the files by a second.
   await until(
     async () => isRestorable.test((output = await runCommand(commands[1]!))),
     "the metrics report the backup",
@@ -190,7 +196,8 @@ test("restores the exact state at each revision and time", { skip }, async () =>
     await runCommand(`etcdutl snapshot restore /mnt/backup/etcd ${target} --data-dir /var/lib/at${i}`);
     const output = JSON.parse(await runCommand(`etcdutl hashkv /var/lib/at${i} -w json`)) as JsonObject;
     assert.deepEqual([output["hash"], output["hashRevision"]], [hash, revision], target);
-    // One of each kind serves, beside the member that goes on with the backup.
+    // Start a server on the first restore by revision and the first by time, while the original member keeps backing
+    // up.
     if (i > 1) continue;
     const restored = await serve(`etcd --data-dir /var/lib/at${i}`, 2);
     const client = new GrpcClient(2379, `${net}.2`);

@@ -1,4 +1,4 @@
-/** `npm run bench -- --endpoints` beside data that others keep in the cluster. */
+/** Tests `npm run bench -- --endpoints` against a cluster that holds other applications' data. */
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -58,7 +58,7 @@ describe("a running cluster", () => {
     const { child, exited, output } = load("--yes", "--seconds=600");
     await until(async () => (await written()) > 100, "the load has started");
     child.kill("SIGINT");
-    // npm passes it on a second time.
+    // npm forwards the signal, so the process receives it twice.
     child.kill("SIGINT");
     assert.deepEqual(await exited, [null, "SIGINT"], output());
     assert.equal(await written(), 0);

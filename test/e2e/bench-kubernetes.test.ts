@@ -1,4 +1,7 @@
-/** `npm run bench -- --kubernetes` for a few nodes: its generator ends when an answer is missing or a watch is wrong. */
+/**
+ * Runs `npm run bench -- --kubernetes` with a few nodes. Its load generator fails if a response is missing or a watch
+ * delivers wrong events.
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";

@@ -1,4 +1,7 @@
-/** Files that src/storage/bolt writes, judged by bbolt itself: its consistency check, and its own writing to them. */
+/**
+ * Validates files written by src/storage/bolt with bbolt itself, which runs its consistency check and then writes to
+ * them.
+ */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { writeFile } from "node:fs/promises";
@@ -15,7 +18,7 @@ import {
 } from "../../src/storage/bolt/index.js";
 import { chooseSeed, goProgram, packageRoot, Prng, temporaryDir } from "../support/index.js";
 
-/** A bucket whose keys are numbered, so that nothing need be kept. */
+/** Size parameters of a generated bucket. Its keys are sequence numbers, so the entries need not be held in memory. */
 interface BucketShape {
   readonly entries: number;
   readonly keyBytes: number;

@@ -1,7 +1,7 @@
 /**
- * The Go client library, unmodified, through fixed courses of calls (test/e2e/clientv3/): what it hands its user must
- * be the same from ours as from the real etcd. One course is what a kube-apiserver asks, one goes on while the server
- * is killed and started again.
+ * Runs the unmodified Go client library through fixed scenarios (test/e2e/clientv3/). It must return the same results
+ * from etcd-ts as from a real etcd. One scenario makes the calls of a kube-apiserver, and another runs while the server
+ * is killed and restarted.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -15,7 +15,7 @@ const cache = await etcdBinaries();
 const ours = ourCommand();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 
-/** Each with the fewest lines that its whole course prints. */
+/** The scenarios, each with the minimum number of lines that a complete run prints. */
 const scenarios: Readonly<Record<string, { readonly about: string; readonly linesMin: number }>> = {
   kv: { about: "puts, gets, ranges, txns, deletes and errors", linesMin: 70 },
   kubernetes: { about: "the calls that a kube-apiserver makes", linesMin: 70 },
@@ -54,7 +54,7 @@ for (const [scenario, { about, linesMin }] of Object.entries(scenarios)) {
   });
 }
 
-/** Runs the course that asks for restarts of its server; the lines it printed, and the server as it is then. */
+/** Runs the scenario that requests server restarts. Returns the lines that it printed and the last server process. */
 const acrossRestarts = (probe: string, side: PairMember): Promise<{ lines: string[]; member: Member }> =>
   new Promise((resolve, reject) => {
     let { member } = side;

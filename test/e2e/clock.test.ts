@@ -1,7 +1,7 @@
 /**
- * A wall clock that is set forward and back, while the member runs and between its runs: leases end neither early nor
- * never, nothing is lost, and requests go on. The clock is libfaketime's; the monotonic one is left alone, as by an
- * operator or NTP.
+ * Steps the wall clock forward and back, while the member runs and between runs. Leases must still expire, but not
+ * early; no data may be lost; and requests must keep working. libfaketime fakes only the wall clock and leaves the
+ * monotonic clock alone, as when an operator or NTP sets the time.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -22,10 +22,10 @@ import {
 
 const daySeconds = 86_400;
 const longTtl = 50_000;
-/** Less than this is left of a lease only if its time jumped with the clock. */
+/** The long lease's remaining TTL falls below this only if it was affected by a clock step. */
 const longTtlMin = 25_000;
 
-/** What must be preloaded for a false clock, or why there is none. */
+/** Returns the library to preload to fake the clock, or the reason why it is unavailable. */
 function fakeClock(): { library: string } | string {
   const result = spawnSync("faketime", ["-m", "-f", "+0s", "env"], { encoding: "utf8" });
   const library = /^LD_PRELOAD=(\S+)$/m.exec(result.stdout ?? "")?.[1];
@@ -49,12 +49,12 @@ async function grant(port: number, ttl: number): Promise<string> {
   return String((await callAt(port, "Lease/LeaseGrant", { TTL: String(ttl) }))["ID"]);
 }
 
-/** Seconds that are left; −1: it is gone. */
+/** Returns the lease's remaining TTL in seconds, or -1 if it no longer exists. */
 async function timeToLive(port: number, id: string): Promise<number> {
   return Number((await callAt(port, "Lease/LeaseTimeToLive", { ID: id }))["TTL"]);
 }
 
-/** A lease of a second ends, and takes its key along. */
+/** Checks that a one-second lease expires and that its key is deleted. */
 async function checkLeaseExpires(port: number, key: string): Promise<void> {
   const id = await putWithLease(port, key, 1);
   await until(async () => (await timeToLive(port, id)) === -1, "the one-second lease expires");
@@ -83,7 +83,7 @@ test("tolerates wall clock steps in both directions, while running and between r
   };
   setClock(0);
   let member = await Member.start(options);
-  // Also when it fails: a member that lives on would keep this process.
+  // Clean up on failure too, because a running member would keep this process alive.
   t.after(async () => {
     await member.kill();
     await dir.remove();

@@ -1,4 +1,7 @@
-/** Members on real sockets: of ours alone, and beside real etcd members, where either kind leads. */
+/**
+ * Tests clusters on real sockets: etcd-ts members only, and mixed with real etcd members, with either kind as the
+ * leader.
+ */
 import assert from "node:assert/strict";
 import { after, describe } from "node:test";
 import {
@@ -33,7 +36,10 @@ const get = async (at: ClusterMember, key: string): Promise<string> => {
   return Buffer.from(String((kvs as JsonObject[])[0]?.["value"] ?? ""), "base64").toString();
 };
 
-/** Writes by each member, reads by each other one, leases by followers; then all hold the same. */
+/**
+ * Writes through each member, reads and queries leases through every member, and then checks that all members have the
+ * same hash.
+ */
 async function exercise(cluster: Cluster, round: string): Promise<void> {
   const { members } = cluster;
   let revision = "";

@@ -1,7 +1,8 @@
 /**
- * kill -9 in the midst of a physical compaction: after the restart it is resumed, and when it is done all buckets hash
- * as those of a member with the same history that nobody has killed; and watches that go on meanwhile see each event of
- * their range exactly once, in order. SEED=<n> replays the choices, KILLS=<n> sets their number.
+ * Kills a member with SIGKILL during a physical compaction. After the restart the compaction must resume. When it
+ * finishes, all buckets must have the same hash as on a member with the same history that was never killed. Concurrent
+ * watches must see each event in their range exactly once, in order.
+ * SEED=<n> replays a run, and KILLS=<n> sets the number of kills.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -46,7 +47,7 @@ const drawChanges = (prng: Prng, count: number): Change[] =>
     return prng.oneIn(5) ? { kind: "delete", key } : { kind: "put", key, value: prng.bytes(50).toString("hex") };
   });
 
-/** One write each. */
+/** Sends each change as a separate request. */
 const write = async (port: number, changes: readonly Change[]): Promise<void> => {
   for (const change of changes) {
     const key = base64(change.key);
@@ -58,7 +59,7 @@ const write = async (port: number, changes: readonly Change[]): Promise<void> =>
   }
 };
 
-/** All keys, some in fragments, one key, deletes alone. */
+/** Returns watchers for all keys, a subrange with fragmentation, a single key, and deletes only. */
 const newWatchers = (): CrashWatcher[] => [
   new CrashWatcher({ key: "k", end: "l", start: 1 }),
   new CrashWatcher({ key: "k2", end: "k5", start: 1, fragment: true }),
@@ -66,7 +67,7 @@ const newWatchers = (): CrashWatcher[] => [
   new CrashWatcher({ key: "\0", end: "\0", start: 1, noPut: true }),
 ];
 
-/** Resolves when all compactions scheduled before are done: this one is answered after them. */
+/** Resolves when all earlier compactions have finished, because the server responds to this request only after them. */
 const waitForCompactions = async (port: number): Promise<void> => {
   assert.deepEqual(await call(port, "KV", "Compact", { revision: -1, physical: true }), { code: 11 });
 };
@@ -96,12 +97,13 @@ test(`survives ${kills} SIGKILLs during compaction`, async (t) => {
   try {
     for (let round = 0; round < kills; round++) {
       await writeBoth(120);
-      // Who is told of a revision once it is compacted is told so, and not what it was.
+      // Let the watchers catch up first. Once a revision is compacted, they would get a compaction error instead of its
+      // events.
       await settle();
       const revision = history.revision - prng.below(30);
       await Promise.all([reference, killed].map(({ port }) => call(port, "KV", "Compact", { revision })));
       await writeBoth(20);
-      // A random moment within the compaction is a time, not an event.
+      // A fixed delay is intended here: it picks a random moment during the compaction.
       await delay(prng.below(150));
       await killed.kill();
       for (const watcher of watchers) watcher.close();

@@ -1,6 +1,7 @@
 /**
- * A stopped etcd's data folder is served by our server after one command, and ours by etcd: the same member of the same
- * cluster, with all that was acknowledged. What is damaged is refused with its place, and nothing is left.
+ * Tests `etcdutl convert`. One command turns a stopped etcd's data directory into one for etcd-ts, or the reverse. The
+ * result must be the same member of the same cluster, with every acknowledged write. Corrupt input must be rejected
+ * with the location of the corruption, leaving no output behind.
  */
 import assert from "node:assert/strict";
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
@@ -26,19 +27,19 @@ const dir = await temporaryDir();
 after(() => dir.remove());
 const at = (name: string): string => join(dir.path, name);
 
-/** As docs/migrate.md has them: to a folder of ours, and back. */
+/** The commands from docs/migrate.md that convert to the etcd-ts format and back. */
 const [toOurs = "", toEtcd = ""] = (await blocksOf("migrate.md", "sh", "Convert a copy")).flatMap((block) =>
   block.split("\n").filter((line) => line.startsWith("etcdutl convert ")),
 );
 
-/** Types the page's command, with other folders. */
+/** Runs the documented command with this test's directories. */
 const convert = (command: string, from: string, to: string, more = ""): Promise<ProgramResult> => {
   const withDirs = command.replace(/--data-dir \S+ --output-dir \S+/, `--data-dir ${at(from)} --output-dir ${at(to)}`);
   const env = { ...programEnv, PATH: `${dirname(etcdutl)}:${programEnv["PATH"]}` };
   return runProgram("bash", ["--norc", "-c", `${withDirs} ${more}`], { env });
 };
 
-/** What a server says of all that must be the same in its successor. */
+/** etcdctl commands whose output must be the same before and after a conversion. */
 const queries = [
   "member list -w json",
   "lease list",
@@ -60,7 +61,7 @@ class RunningServer {
   }
 
   static async start(command: readonly string[], dataDir: string, etcdctl: string): Promise<RunningServer> {
-    // The database lags behind the log, as it may when a server is killed.
+    // Make the database lag behind the WAL, as it may when a server is killed.
     const flags = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"];
     return new RunningServer(await Member.start(await optionsWithFixedIds(command, at(dataDir), flags)), etcdctl);
   }
@@ -69,11 +70,11 @@ class RunningServer {
     const endpoint = `127.0.0.1:${this.#member.port}`;
     const { stdout, stderr, code } = await runProgram(this.#etcdctl, [`--endpoints=${endpoint}`, ...line.split(" ")]);
     assert.equal(code, 0, `${line}: ${stderr}`);
-    // The term is that of the last election, and each start has one.
+    // Ignore the term, because each start holds an election.
     return stdout.replaceAll(endpoint, "").replace(/"raft_term":\d+/g, '"raft_term":0');
   }
 
-  /** As of a member that has no space left: puts are refused until it is disarmed. */
+  /** Raises a NOSPACE alarm. Puts are rejected until it is disarmed. */
   async raiseAlarm(): Promise<void> {
     await callAt(this.#member.port, "Maintenance/Alarm", { action: "ACTIVATE", memberID: "9", alarm: "NOSPACE" });
   }
@@ -103,12 +104,12 @@ const fill = async (server: RunningServer): Promise<void> => {
   for (const line of ["del k2", "compaction 5", "role add r", "user add u:p"]) await server.runEtcdctl(line);
   for (let i = 0; i < 10; i++) await server.runEtcdctl(`put k${i} late${i}`);
   await server.raiseAlarm();
-  // Stores all of it in the database; what follows is in the log alone.
+  // defrag commits everything so far to the database. The later writes are only in the WAL.
   for (const line of ["defrag", "role grant-permission r readwrite k", "user grant-role u r", "del k9"])
     await server.runEtcdctl(line);
 };
 
-/** The fields of the log line that ends a conversion. */
+/** Asserts that a conversion succeeded, and returns the fields of its last log line. */
 const conversionSummary = ({ stderr, code }: ProgramResult): Record<string, number> => {
   assert.equal(code, 0, stderr);
   return JSON.parse(stderr.trimEnd().split("\n").at(-1)!) as Record<string, number>;
@@ -128,7 +129,7 @@ for (const version of [etcdVersion, previousEtcdVersion]) {
     const end = conversionSummary(await convert(toOurs, name("etcd"), name("ours")));
     assert.deepEqual([end["term"], end["last-index"]], [position.raftTerm, position.raftIndex]);
     assert.ok(end["consistent-index"]! < end["last-index"]!, "the WAL has entries that the database lacks");
-    // Untouched by a server of ours, whose version would be the cluster's from then on.
+    // Convert back before etcd-ts runs on the data, because that would raise the cluster version.
     conversionSummary(await convert(toEtcd, name("ours"), name("back")));
     const back = await RunningServer.start([etcd], name("back"), etcdctl);
     assert.deepEqual(await back.queryState(), expected);
@@ -213,7 +214,7 @@ test("etcdutl check verifies a whole etcd or etcd-ts data directory and reports 
   assert.equal(states, "log damaged,database ok,index ok,hashkv ok", text);
   assert.match(text, /\.seg/);
   const data = join(copyMemberDir(), "snap", "db");
-  // Also where it stands in pages that are free by now, but not within the hash of a password.
+  // Change the value everywhere, including in free pages, but not inside a password hash.
   const withoutValue = readFileSync(data, "latin1").replaceAll(/(?<![\w./$])v9/g, "w9");
   writeFileSync(data, withoutValue, "latin1");
   const [code, withoutDatabase, advice] = await check(at("damaged"));

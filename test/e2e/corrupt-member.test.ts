@@ -1,4 +1,7 @@
-/** A member whose data is not what the others have: found by the leader's checks, and at another member's start. */
+/**
+ * Checks that a member whose data differs from its peers' is detected by the leader's periodic check, and by a peer's
+ * initial corruption check.
+ */
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -17,7 +20,7 @@ import {
 let cluster: Cluster | null = null;
 after(() => cluster?.stop());
 
-/** bbolt has no checksums: what is changed in its file is served. */
+/** Replaces a value in a member's database file. bbolt has no checksums, so etcd serves the changed value. */
 async function changeValue(member: ClusterMember, from: string, to: string): Promise<void> {
   const path = join(member.member!.options.dataDir, "member", "snap", "db");
   const file = await readFile(path);

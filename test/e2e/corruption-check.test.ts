@@ -1,4 +1,7 @@
-/** A member alone with etcd's corruption checks on: it starts, checks, says etcd's lines, and raises nothing. */
+/**
+ * Runs a single member with etcd's corruption checks enabled. It must start, run the checks, log the same lines as
+ * etcd, and raise no alarm.
+ */
 import assert from "node:assert/strict";
 import { base64, callOn, freePorts, GrpcClient, Member, temporaryDir, testWithBoth } from "../support/index.js";
 

@@ -1,6 +1,6 @@
 /**
- * The crash test's own check must fail when anything is wrong: here a sound history is made, and
- * then what the clients believe is falsified in one way at a time.
+ * Tests that the crash test's checker detects every kind of violation. Records a valid history, and then falsifies the
+ * clients' view of it in one way at a time.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

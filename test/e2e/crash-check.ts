@@ -1,8 +1,8 @@
 /**
- * After a crash: reads back what the server now holds and proves it to be a history that its
- * clients can have seen. Every acknowledged write is at its revision, whole; the revisions between
- * belong to writes whose fate was unknown, each applied once at most; and the hash of all records
- * is that of the model which applied the same writes.
+ * Verifies a server after a crash: reads back its data and checks that it is a history consistent with what the clients
+ * observed. Every acknowledged write must be present in full at its revision. Every other revision must belong to a
+ * write whose outcome was unknown, applied at most once. The hash of all records must equal that of a model that
+ * applied the same writes.
  */
 import assert from "node:assert/strict";
 import { base64, callOn, GrpcClient, type Json, type JsonObject } from "../support/index.js";
@@ -20,7 +20,7 @@ interface Seen {
   readonly value: string;
 }
 
-/** A transaction takes 128 operations. */
+/** Number of reads per transaction, which is limited to 128 operations. */
 const readsPerTxn = 60;
 
 interface KeyAtRevision {
@@ -28,7 +28,7 @@ interface KeyAtRevision {
   readonly revision: number;
 }
 
-/** What each key was at its revision; undefined: not there. */
+/** Reads each key at its revision. The result is undefined for a key that did not exist then. */
 const readAt = async (client: GrpcClient, reads: readonly KeyAtRevision[]): Promise<(JsonObject | undefined)[]> => {
   const found: (JsonObject | undefined)[] = [];
   for (let at = 0; at < reads.length; at += readsPerTxn) {
@@ -41,7 +41,10 @@ const readAt = async (client: GrpcClient, reads: readonly KeyAtRevision[]): Prom
   return found;
 };
 
-/** Which of `keys` were put at `revision`, and which went at it; HashKV tells of changes to others. */
+/**
+ * Returns which of `keys` were put and which were deleted at `revision`. The HashKV check detects changes to other
+ * keys.
+ */
 const changesAt = async (
   client: GrpcClient,
   { history, revision, keys }: { history: History; revision: number; keys: readonly string[] },
@@ -69,7 +72,10 @@ const isSame = (a: { puts: Seen[]; gone: string[] }, b: { puts: Seen[]; gone: st
   return sorted(a) === sorted(b);
 };
 
-/** Finds the write of unknown fate that made `revision`; each may be found once. */
+/**
+ * Finds the write with an unknown outcome that created `revision`, and removes it from `unknown` so that it matches
+ * only once.
+ */
 const resolveUnknown = async (
   client: GrpcClient,
   history: History,
@@ -102,11 +108,11 @@ const checkReads = async (client: GrpcClient, expected: readonly Expected[]): Pr
   }
 };
 
-/** What one check did. */
+/** Statistics of one check. */
 interface CheckResult {
   readonly acknowledged: number;
   readonly revisions: number;
-  /** Unacknowledged writes that were kept, and those that were not. */
+  /** Numbers of unacknowledged writes that were applied, and that were not. */
   readonly keptUnknown: number;
   readonly lostUnknown: number;
 }
@@ -123,14 +129,15 @@ const byRevision = (writes: readonly Write[]): Map<number, Write> => {
   return acknowledged;
 };
 
-/** Checks the server against the writes of one round and brings `history` up to it. */
+/** Checks the server against the writes of one round, and updates `history` to the server's revision. */
 export const checkRound = async (port: number, writes: readonly Write[], history: History): Promise<CheckResult> => {
   const client = new GrpcClient(port);
   try {
     const acknowledged = byRevision(writes);
     const unknown = new Set(writes.filter(({ revision }) => revision === null));
     const unknownBefore = unknown.size;
-    // It may not be behind what was acknowledged before the kill, as it serves only when it has applied its log.
+    // Even a serializable read must see every write acknowledged before the kill, because the server accepts requests
+    // only after it has replayed its WAL.
     const current = headerRevision(await callOn(client, "KV/Range", { key: base64("x"), serializable: true }));
     const newest = Math.max(history.revision, ...acknowledged.keys());
     assert.ok(current >= newest, `the store is at ${current}, but ${newest} was acknowledged`);

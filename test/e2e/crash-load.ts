@@ -1,6 +1,6 @@
 /**
- * The load of one crash round: several connections with several writers each, every write marked by
- * a value of its own, and what became of each: acknowledged at a revision, or unknown.
+ * Generates the load for one crash round: several connections with several writers each. Every write has a unique
+ * value, and its outcome is recorded as acknowledged at a revision, or unknown.
  */
 import {
   base64,
@@ -13,15 +13,15 @@ import {
 } from "../support/index.js";
 import type { Change } from "./history.js";
 
-/** One write and its fate. */
+/** One write and its outcome. */
 export interface Write {
   readonly id: string;
   readonly changes: readonly Change[];
-  /** The highest revision acknowledged to anyone before this write was sent. */
+  /** The highest revision acknowledged to any client before this write was sent. */
   readonly after: number;
-  /** The revision of its acknowledgement; null while unknown. */
+  /** The revision in the write's response, or null if no response has arrived. */
   revision: number | null;
-  /** Acknowledged as having changed nothing. */
+  /** Whether the response said that the write changed nothing. */
   wasEmpty: boolean;
 }
 
@@ -68,18 +68,18 @@ const encodeWrite = (changes: readonly Change[]): { path: string; body: Buffer; 
   return { path: "/etcdserverpb.KV/DeleteRange", body, response: "etcdserverpb.DeleteRangeResponse" };
 };
 
-/** What to run. */
+/** Options for `Load`. */
 interface LoadOptions {
   readonly port: number;
   readonly seed: number;
   readonly round: number;
   readonly connections: number;
   readonly writersPerConnection: number;
-  /** `reached` settles at so many acknowledgements. */
+  /** Number of acknowledged writes at which `Load.reached` resolves. */
   readonly reachAt: number;
 }
 
-/** The running load. */
+/** A running write load. */
 export class Load {
   readonly writes: Write[] = [];
   readonly reached: Promise<void>;
@@ -90,7 +90,7 @@ export class Load {
   #acknowledged = 0;
   #stopped = false;
 
-  /** `highest`: the revision that the store is known to be at. */
+  /** `highest` is the last known revision of the store. */
   constructor(options: LoadOptions, highest: number) {
     this.#options = options;
     this.#highest = highest;
@@ -98,7 +98,7 @@ export class Load {
     this.#clients = Array.from({ length: options.connections }, () => new GrpcClient(options.port));
   }
 
-  /** Returns when the server is gone or `stop` was called: every writer ends at its first failure. */
+  /** Runs the writers until the server is gone or `stop` is called. Each writer exits on its first failure. */
   async run(): Promise<void> {
     const writers = this.#clients.flatMap((client, c) =>
       Array.from({ length: this.#options.writersPerConnection }, (_, w) => this.#writer(client, `${c}-${w}`)),

@@ -1,7 +1,8 @@
 /**
- * Watchers beside the load of the crash test. Each goes on from the last revision that it was told whole when its
- * server is back, as clients do, and is then held against the history: every event of its range exactly once, in
- * order, with the right previous value; none after the notice of its revision; and none that the server has forgotten.
+ * Watchers that run during the crash test's load. When the server is back, each resumes after the last revision that it
+ * received in full, as real clients do. Its events are then checked against the history: every event in its range
+ * exactly once, in order, with the correct previous value; no event after a progress notification for its revision; and
+ * no event that the server lost in the crash.
  */
 import assert from "node:assert/strict";
 import { base64, decodeMessage, encodeMessage, GrpcStream, type Json, type JsonObject } from "../support/index.js";
@@ -9,14 +10,14 @@ import type { History, HistoryEvent, KeyState } from "./history.js";
 
 const text = (value: Json | undefined): string => Buffer.from(String(value ?? ""), "base64").toString();
 
-/** A stream that nothing comes on may have ended. */
+/** Interval at which an idle stream is checked for having closed. */
 const pollMs = 500;
 
-/** What is watched, and from where. */
+/** The key range, start revision and options of a watch. */
 export interface WatchOptions {
   readonly key: string;
   readonly end?: string;
-  /** 0: from what is made after the watch. */
+  /** Start revision. 0 watches only changes made after the watch is created. */
   readonly start: number;
   readonly noPut?: boolean;
   readonly fragment?: boolean;
@@ -45,11 +46,11 @@ const isWatched = ({ key, end, noPut }: WatchOptions, event: HistoryEvent): bool
   return event.key >= key && (end === "\0" || event.key < end);
 };
 
-/** What a watch of these options from `from` on must have been told up to the history's newest revision. */
+/** Returns the events that a watch with these options must receive, from revision `from` to the history's latest. */
 export const expectedEvents = (history: History, options: WatchOptions, from: number): HistoryEvent[] =>
   history.events.filter((event) => event.revision >= from && isWatched(options, event));
 
-/** Throws unless exactly these were told. */
+/** Throws unless exactly the expected events were received. */
 export const checkEvents = (
   received: readonly HistoryEvent[],
   expected: readonly HistoryEvent[],
@@ -66,14 +67,17 @@ export const checkEvents = (
 
 export class CrashWatcher {
   readonly #options: WatchOptions;
-  /** The first revision that it is to be told of; 0 until the server has named it. */
+  /**
+   * First revision of the events that the next check expects. For a watch from the current revision, it is 0 until the
+   * create response arrives.
+   */
   #from: number;
-  /** The first revision that it has not been told whole. */
+  /** First revision that has not been received in full. */
   #next: number;
-  /** The newest revision of which a notice said that all is told. */
+  /** Highest revision seen in a progress notification. */
   #progressRevision = 0;
   #received: HistoryEvent[] = [];
-  /** Fragments whose last has not come. */
+  /** Events of a fragmented response whose last fragment has not arrived yet. */
   #fragments: HistoryEvent[] = [];
   #stream: GrpcStream | null = null;
   #isFollowing = false;
@@ -83,7 +87,7 @@ export class CrashWatcher {
     this.#from = this.#next = options.start;
   }
 
-  /** Begins on a new server, or goes on. */
+  /** Opens the watch on a server, resuming from where it left off. */
   open(port: number): void {
     const { key, end, noPut, fragment, progressNotify } = this.#options;
     this.#stream = new GrpcStream(port, "/etcdserverpb.Watch/Watch");
@@ -100,7 +104,7 @@ export class CrashWatcher {
     });
   }
 
-  /** Watches one server, and when that ends another, until `unfollow`. */
+  /** Keeps the watch open until `unfollow` is called, reconnecting to `nextPort()` whenever the stream closes. */
   async follow(nextPort: () => number): Promise<void> {
     for (this.#isFollowing = true; this.#isFollowing; this.close()) {
       this.open(nextPort());
@@ -116,12 +120,12 @@ export class CrashWatcher {
     this.#isFollowing = false;
   }
 
-  /** All events since the last check. */
+  /** Events received since the last check. */
   get received(): readonly HistoryEvent[] {
     return this.#received;
   }
 
-  /** Takes what has come, and leaves the server. */
+  /** Processes the responses that have arrived and closes the stream. */
   close(): void {
     this.#handleMessages(this.#stream?.drainMessages() ?? []);
     this.#stream?.close();
@@ -130,8 +134,8 @@ export class CrashWatcher {
   }
 
   /**
-   * Returns when all up to `revision` was told, by events or by a notice. A watch that went on above it gets no notice:
-   * its start has not come.
+   * Waits until events or a progress notification cover everything up to `revision`. Returns immediately if the watch
+   * resumed above that revision, because a watch gets no progress notification before its start revision exists.
    */
   async settle(revision: number): Promise<void> {
     const stream = this.#stream;
@@ -140,7 +144,7 @@ export class CrashWatcher {
       this.#handleMessages(await stream.next(() => this.#send({ progress_request: {} })));
   }
 
-  /** Compares what was told since the last check with the history, and forgets it; the number of events. */
+  /** Compares the events received since the last check with the history, and discards them. Returns their number. */
   check(history: History): number {
     const expected = expectedEvents(history, this.#options, this.#from);
     checkEvents(this.#received, expected, this.#name);

@@ -1,9 +1,9 @@
 /**
- * kill -9 at random moments under concurrent load, many times, on one data folder. After each
- * restart every acknowledged write must be there at its revision, none applied twice, and HashKV
- * must equal that of a model which has applied the same history. Watchers go along: each is told every event of its
- * range exactly once and in order, over all kills. SEED=<n> replays the choices,
- * ROUNDS=<n> sets their number in the extended test.
+ * Repeatedly kills a member with SIGKILL at random moments under concurrent load, on one data directory. After each
+ * restart, every acknowledged write must be present at its revision, none may be applied twice, and HashKV must equal
+ * that of a model that applied the same history. Concurrent watchers must receive every event in their range exactly
+ * once and in order, across all kills.
+ * SEED=<n> replays a run, and ROUNDS=<n> sets the number of kills in the extended test.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -29,11 +29,11 @@ const command = ourCommand();
 const basicRounds = 8;
 const extendedRounds = Number(process.env["ROUNDS"] ?? 50);
 
-/** Starts a member and, now and then, kills it while it is still starting, before it may go on. */
+/** Starts a member. Sometimes first launches it and kills it during startup. */
 const restart = async (options: MemberOptions, prng: Prng): Promise<Member> => {
   if (prng.oneIn(5)) {
     const doomed = Member.launch(options);
-    // A random moment within a start is a time, not an event.
+    // A fixed delay is intended here: it picks a random moment during startup.
     await Promise.race([delay(prng.below(600)), doomed.exited]);
     await doomed.kill();
   }
@@ -41,8 +41,8 @@ const restart = async (options: MemberOptions, prng: Prng): Promise<Member> => {
 };
 
 /**
- * Kills the member in the midst of its load, when `killAt` writes were acknowledged; sometimes only
- * after the load has ended, so that what it does by itself afterwards is cut off as well.
+ * Kills the member under load, once the load's target number of writes has been acknowledged. Sometimes stops the load
+ * first, so that the kill interrupts the member's background work instead.
  */
 const loadAndKill = async (member: Member, load: Load, prng: Prng): Promise<void> => {
   const running = load.run();
@@ -56,7 +56,7 @@ const loadAndKill = async (member: Member, load: Load, prng: Prng): Promise<void
   await running;
 };
 
-/** They go on from round to round. */
+/** Watchers that persist across all rounds. */
 const persistentWatches: readonly WatchOptions[] = [
   { key: "\0", end: "\0", start: 1 },
   { key: "shared/", end: "shared0", start: 0, fragment: true, progressNotify: true },
@@ -64,10 +64,13 @@ const persistentWatches: readonly WatchOptions[] = [
   { key: "shared/1", end: "shared/3", start: 1, noPut: true },
 ];
 
-/** So far back most new watchers begin: all of history each time would be most of what the test does. */
+/**
+ * Maximum number of revisions that most new watchers replay. Replaying the whole history every round would dominate the
+ * test's run time.
+ */
 const pastRevisions = 500;
 
-/** The lasting ones, and one that is new and begins somewhere in the past. */
+/** Returns the persistent watchers plus a new one that starts at a random past revision. */
 const watchersOf = (watchers: readonly CrashWatcher[], history: History, prng: Prng): CrashWatcher[] => [
   ...watchers,
   new CrashWatcher({
@@ -78,7 +81,7 @@ const watchersOf = (watchers: readonly CrashWatcher[], history: History, prng: P
   }),
 ];
 
-/** Has the watchers told all there is, and holds them against the history; the number of events. */
+/** Lets the watchers catch up and checks their events against the history. Returns the number of events. */
 const checkWatchers = async (watchers: readonly CrashWatcher[], port: number, history: History): Promise<number> => {
   let events = 0;
   for (const watcher of watchers) watcher.open(port);

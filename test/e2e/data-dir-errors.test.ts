@@ -1,6 +1,6 @@
 /**
- * Data folders that cannot be used, or no longer be written: refused beside a real etcd's exit code and with what to
- * do, or served as far as it goes, and nothing is lost.
+ * Tests data directories that are unusable or full. With an unusable one, the member must exit with etcd's exit code
+ * and say how to fix the problem. With a full one, it must keep serving what it can and lose no data.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -28,7 +28,10 @@ import {
 
 const ours = ourCommand();
 const isRoot = process.getuid?.() === 0;
-/** Nobody's ID; what root starts as it has no rights but its own. */
+/**
+ * UID of the user `nobody`. When the tests run as root, the member is started as this user so that file permissions
+ * apply.
+ */
 const nobody = 65_534;
 
 const cleanups: (() => Promise<void>)[] = [];
@@ -49,7 +52,7 @@ const newOptions = async (command: readonly string[], dataDir: string): Promise<
 
 const logTail = (member: Member): string => member.log.slice(-4).join("\n");
 
-/** Exit code and last lines of a process that must end by itself. */
+/** Launches a member that must exit on its own. Returns its exit code and last log lines. */
 const failedStart = async (options: MemberOptions): Promise<{ code: number | null; log: string }> => {
   const member = Member.launch(options);
   const timer = setTimeout(() => member.signal("SIGKILL"), hangMs);
@@ -60,10 +63,10 @@ const failedStart = async (options: MemberOptions): Promise<{ code: number | nul
 
 interface UnusableDir {
   readonly name: string;
-  /** Makes it in an empty folder and returns the --data-dir. */
+  /** Creates the unusable path inside an empty directory, and returns the value for --data-dir. */
   readonly make: (dir: string) => Promise<string>;
   readonly expectedLog: RegExp;
-  /** Run by a user that is not root, in a folder of its own. */
+  /** Whether the member must run as a user other than root. */
   readonly asNobody?: boolean;
 }
 
@@ -96,7 +99,7 @@ const unusable: readonly UnusableDir[] = [
   },
 ];
 
-/** Whether another user gets as far as the program at all. */
+/** Whether an unprivileged user can execute the program at all. */
 const canRunAsNobody =
   !isRoot || spawnSync(ours[0]!, [...ours.slice(1), "--version"], { uid: nobody, gid: nobody }).status === 0;
 
@@ -113,7 +116,7 @@ for (const { name, make, expectedLog, asNobody = false } of unusable) {
     assert.match(result.log, expectedLog);
     assert.deepEqual(await readdir(dir, { recursive: true }), before, "nothing was created");
   });
-  // Only root can reach the cache that holds etcd.
+  // Only root can access the cache that holds the etcd binary.
   if (asNobody) continue;
   etcdTest(`${name} as the data directory makes a real etcd exit with the same code`, async (_, { etcd }) => {
     const dataDir = await make(await newDir());
@@ -139,7 +142,7 @@ const has = async (port: number, key: string): Promise<boolean> => {
   return reply.messages[0]?.includes(key) === true;
 };
 
-/** Puts until one is answered so. */
+/** Sends puts until one gets a matching response. */
 const putUntil = async (port: number, prefix: string, matches: (reply: GrpcReply) => boolean): Promise<void> => {
   let tries = 0;
   let lastResponse = "";
@@ -151,14 +154,17 @@ const putUntil = async (port: number, prefix: string, matches: (reply: GrpcReply
   await until(putMatches, () => `a response other than ${lastResponse}`);
 };
 
-/** A file system of its own whose size can change; a string says why there is none. */
+/** Mounts a small, resizable file system. Returns the reason as a string if that is not possible. */
 const newDisk = async (megabytes: number): Promise<SmallDisk | string> => {
   const disk = SmallDisk.mount(await newDir(), megabytes);
   if (typeof disk !== "string") cleanups.push(async () => disk.unmount());
   return disk;
 };
 
-/** Puts until the member ends (false) or refuses them by an alarm (true); `acknowledged` gets the keys. */
+/**
+ * Sends puts until the member exits (returns false) or rejects one with NOSPACE (returns true). Appends the keys of
+ * successful puts to `acknowledged`.
+ */
 const fill = async (port: number, acknowledged: string[]): Promise<boolean> => {
   for (let i = 0; i < 200; i++) {
     const key = `last${i}`;
@@ -177,7 +183,7 @@ test("on a full disk reads continue, freeing space clears the alarm, and acknowl
   const options = await newOptions(ours, join(disk.path, "data"));
   const { clientPort } = options;
   const member = await Member.start(options);
-  // Also when it fails: a member that lives on would keep this process.
+  // Clean up on failure too, because a running member would keep this process alive.
   t.after(() => member.kill());
   assert.equal((await put(clientPort, "kept")).status, 0);
   disk.setFreeSpace(2);
@@ -185,7 +191,7 @@ test("on a full disk reads continue, freeing space clears the alarm, and acknowl
   assert.ok(await has(clientPort, "kept"));
   disk.resize(1_000);
   await putUntil(clientPort, "again", ({ status }) => status === 0);
-  // Full at once, before the alarm can be raised: the member must end, by name.
+  // The disk fills up before the alarm can be raised. If the member then exits, it must log the cause.
   disk.setFreeSpace(1);
   const acknowledged: string[] = [];
   const isAlive = await fill(clientPort, acknowledged);
@@ -196,7 +202,7 @@ test("on a full disk reads continue, freeing space clears the alarm, and acknowl
     assert.equal(exit.code, 1);
     assert.match(logTail(member), /"level":"fatal".*(No space left|ENOSPC|EIO).*make room/i);
   }
-  // Whether it starts now or not, nothing may be lost by it.
+  // A start on the full disk may or may not succeed, but it must not lose data.
   const onFullDisk = Member.launch(options);
   await Promise.race([onFullDisk.exited, onFullDisk.ready().catch(() => {})]);
   await onFullDisk.kill();

@@ -1,6 +1,7 @@
 /**
- * Maintenance.Defragment: the file shrinks while puts, reads, watches, leases and snapshots go on; kill -9 in the midst
- * of one loses nothing. SEED=<n> replays the moments of the kills, KILLS=<n> sets their number.
+ * Tests Maintenance.Defragment. The file must shrink while puts, reads, watches, leases and snapshots continue, and a
+ * SIGKILL during defragmentation must lose nothing.
+ * SEED=<n> replays the timing of the kills, and KILLS=<n> sets their number.
  */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -54,14 +55,14 @@ const startIn = async (name: string, flags: readonly string[]): Promise<void> =>
 };
 const start = (...flags: string[]): Promise<void> => startIn("data", flags);
 
-/** Writes and compacts away a good part of the file. */
+/** Fragments the database by writing many revisions and compacting most of them away. */
 const fragmentDatabase = async (): Promise<void> => {
   for (let n = 0; n < 8; n++) {
     await Promise.all(Array.from({ length: 500 }, (_, i) => put(`key ${i % 400}`, n)));
   }
   const revision = revisionOf(await put("last", 0));
   await call("KV/Compact", { revision: String(revision), physical: true });
-  // Sizes are counted anew ten times a second.
+  // Sizes are refreshed ten times a second.
   await until(async () => {
     const { total, inUse } = await sizes();
     return total - inUse >= 4 << 20;
@@ -207,7 +208,7 @@ test(`survives ${kills} SIGKILLs during defragmentation`, async (t) => {
     })();
     void call("Maintenance/Defragment", {}).catch(() => {});
     await member.waitForLog("defragmenting");
-    // A random moment within it is a time, not an event.
+    // A fixed delay is intended here: it picks a random moment during the defragmentation.
     await delay(prng.below(400));
     await member.kill();
     alive = false;
@@ -244,7 +245,8 @@ test("a 13-page quota, as in etcd's tests, can be exceeded and then recovered by
   await call("KV/Put", { key: base64("small"), value: base64("a") });
   let revision = 0;
   let puts = 0;
-  // As with etcd the size is that of the last commit: many a put of these may be faster.
+  // As in etcd, the quota is checked against the size at the last commit, so many puts may succeed before it takes
+  // effect.
   const fill = async (): Promise<void> => {
     for (; puts < 5000; puts++) revision = revisionOf(await put("large", puts));
   };

@@ -1,4 +1,4 @@
-/** Members of a new cluster that know nothing but a token, and a cluster that is there already. */
+/** Tests bootstrapping a new cluster whose members know only a discovery token and service, or DNS SRV records. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after } from "node:test";
@@ -46,7 +46,7 @@ testWithBoth(
     const ours = ourCommand();
     const other = [etcd];
     const service = await launch(ours, "service", []);
-    // A member without --initial-cluster is a cluster of one.
+    // A member without --initial-cluster forms a single-member cluster.
     await service.ready();
     const registry = "/_etcd/registry/token";
     const flags = [`--discovery-endpoints=http://127.0.0.1:${service.port}`, "--discovery-token=token"];

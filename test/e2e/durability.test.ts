@@ -1,6 +1,6 @@
 /**
- * What reaches the disk, and when, as the kernel sees it: directories on a first start, a put whose caller has gone
- * while the disk is slow, and a disk that fails. All of it needs strace and is skipped where it is missing.
+ * Checks at the system call level what reaches the disk, and when: directory entries on a first start, a put whose
+ * client gives up while the disk is slow, and a failing disk. All tests need strace and are skipped without it.
  */
 import assert from "node:assert/strict";
 import { mkdirSync, realpathSync } from "node:fs";
@@ -33,7 +33,7 @@ import {
 const skip = hasStrace ? false : "strace is not installed";
 const putPath = "/etcdserverpb.KV/Put";
 
-/** Runs in a folder of its own, which is gone afterwards. */
+/** Wraps a test body so that it runs in a temporary directory, which is removed afterwards. */
 const inTempDir = (run: (dir: string) => Promise<void>) => async (): Promise<void> => {
   const { path, remove } = await temporaryDir();
   try {
@@ -43,23 +43,26 @@ const inTempDir = (run: (dir: string) => Promise<void>) => async (): Promise<voi
   }
 };
 
-/** The path of the descriptor that a call is given. */
+/** Returns the path of the file descriptor that a system call operates on. */
 const descriptorPath = (call: SystemCall): string => /^\d+<([^>]*)>/.exec(call.args)?.[1] ?? "";
 
 const createsFile = ({ name, args }: SystemCall): boolean => name.startsWith("open") && args.includes("O_CREAT");
 
-/** Locks hold nothing; the spare segment is made beside all else, and nothing stands in it before it has been synced. */
+/**
+ * Returns whether a crash may safely lose this file. Lock files hold no data. The spare WAL segment is created in the
+ * background, and nothing is written to it before it has been synced.
+ */
 const mayBeLost = (path: string): boolean => /\/(lock(\.mdb)?|0{15}2-[^/]*)$/.test(path);
 
-/** Follows which directory entries, and which files' bytes, a crash would leave. */
+/** Tracks which directory entries and which file contents would survive a crash. */
 class DurabilityModel {
   readonly #root: string;
   readonly #cwd: string;
-  /** Made or removed, and not yet confirmed by an fsync of the directory. */
+  /** Entries that were created or removed and are not yet durable, because their directory has not been fsynced. */
   readonly #pending = new Set<string>();
   readonly #made = new Set<string>();
   readonly #syncedFiles = new Set<string>();
-  /** fsyncs of a directory that are under way, with the entries that they confirm. */
+  /** Directory fsyncs in flight, each with the entries that it will make durable. */
   readonly #confirming = new Map<SystemCall, readonly string[]>();
 
   constructor(root: string, cwd: string) {
@@ -110,7 +113,7 @@ class DurabilityModel {
     if (left !== undefined) this.#made.add(left);
   }
 
-  /** The one or two paths that a call makes, moves or removes. */
+  /** Returns the paths (at most two) that a system call creates, renames or removes. */
   #paths(call: SystemCall): string[] {
     if (/sync$|^write|^execve/.test(call.name) || (call.name.startsWith("open") && !createsFile(call))) return [];
     const names = [...call.args.matchAll(/"([^"]*)"/g)].map((found) => found[1]!);
@@ -118,7 +121,7 @@ class DurabilityModel {
   }
 }
 
-/** Replays the trace up to the ready line, and checks every step of it. */
+/** Replays the trace up to the "ready to serve" log line, checking durability at every step. */
 function checkDirectories(calls: readonly SystemCall[], root: string): DurabilityModel {
   const entries = new DurabilityModel(root, root);
   const steps = calls
@@ -133,8 +136,9 @@ function checkDirectories(calls: readonly SystemCall[], root: string): Durabilit
     else {
       const isBootstrapMarker = /"[^"]*\/bootstrap"/.test(call.args);
       const createsWal = createsFile(call) && /\/0{15}1-[^"]*\.seg/.test(call.args);
-      // From the mark's end on both halves must be there; from the log's beginning on the mark must. Another thread makes
-      // the database meanwhile.
+      // The WAL and the database must both be durable before the bootstrap marker is removed, and the marker must be
+      // durable before the WAL is created. The second check ignores the database, which another thread creates
+      // concurrently.
       const pending = createsWal
         ? entries.pending.filter((path) => !/\/db(\.making)?(\/|$)/.test(path))
         : entries.pending;
@@ -156,7 +160,7 @@ const firstStarts: readonly { name: string; dataDir: string; walDir: string }[] 
 
 for (const { name, dataDir, walDir } of firstStarts) {
   const checksDirectories = inTempDir(async (root) => {
-    // The trace is beside the folder that is watched.
+    // Keep the trace file outside the directory under test.
     const cwd = join(root, "cwd");
     mkdirSync(cwd);
     const walPath = walDir === "" ? join(cwd, dataDir, "member", "wal") : join(cwd, walDir);
@@ -182,22 +186,25 @@ for (const { name, dataDir, walDir } of firstStarts) {
   test(`a first start makes every new directory entry durable before serving: ${name}`, { skip }, checksDirectories);
 }
 
-/** Microseconds that each fdatasync takes longer, from each thread's 13th on: those of a first start are fewer. */
+/**
+ * strace injection that delays fdatasync by 1.5 s, starting with each thread's 13th call. A first start makes fewer
+ * calls than that.
+ */
 const slowSync = "fdatasync:delay_enter=1500000:when=13+";
-/** Well above what it takes until the log is written, well below the fdatasync after it. */
+/** A gRPC timeout that is well above the time to write the WAL, and well below the delayed fdatasync that follows. */
 const shortTimeout = "500m";
 const deadlineExceeded = 4;
-/** More than there are quick ones. */
+/** Maximum number of puts to try. It exceeds the number of fdatasync calls that are not delayed. */
 const putsMax = 60;
 
-/** Whether the log was given `key`. */
+/** Returns whether `key` was written to the WAL. */
 const isInWal = (calls: readonly SystemCall[], key: string): boolean =>
   calls.some((call) => call.name === "pwrite64" && descriptorPath(call).endsWith(".seg") && call.args.includes(key));
 
 const putMessage = (key: string): Uint8Array =>
   encodeMessage("etcdserverpb.PutRequest", { key: base64(key), value: base64("value") });
 
-/** Puts with a short deadline until one was in the log when its deadline came; the keys that must be there. */
+/** Sends puts with a short deadline until one times out after reaching the WAL. Returns the keys that must exist. */
 async function putsPastDeadline(traced: TracedMember): Promise<string[]> {
   const client = new GrpcClient(traced.member.port);
   const keys: string[] = [];
@@ -207,7 +214,7 @@ async function putsPastDeadline(traced: TracedMember): Promise<string[]> {
       const reply = await client.unary(putPath, putMessage(key), { "grpc-timeout": shortTimeout });
       assert.ok(reply.status === 0 || reply.status === deadlineExceeded, reply.message);
       const wasProposed = isInWal(traced.calls(), key);
-      // What comes too late even for the log may end either way.
+      // A put that times out before it reaches the WAL may or may not be applied.
       if (wasProposed || reply.status === 0) keys.push(key);
       if (wasProposed && reply.status === deadlineExceeded) return keys;
     }
@@ -217,7 +224,10 @@ async function putsPastDeadline(traced: TracedMember): Promise<string[]> {
   return assert.fail(`none of ${putsMax} puts exceeded its deadline`);
 }
 
-/** Puts that are reset once they are in the log, until one was reset before its answer. */
+/**
+ * Sends puts and resets each stream once the put is in the WAL, until a reset precedes the response. Returns the keys
+ * that must exist.
+ */
 async function putsCancelled(traced: TracedMember): Promise<string[]> {
   const connection = new RawHttp2(traced.member.port);
   const keys: string[] = [];
@@ -250,7 +260,7 @@ const slowDisk = inTempDir(async (dir) => {
   try {
     await traced.member.ready();
     const keys = [...(await putsPastDeadline(traced)), ...(await putsCancelled(traced)), "last."];
-    // What is answered after them was applied after them.
+    // Entries are applied in order, so the response to this put shows that the earlier ones have been applied.
     const { header } = await callAt(options.clientPort, "KV/Put", { key: base64("last."), value: base64("value") });
     const range = { key: base64("\0"), range_end: base64("\0") };
     const { kvs } = await callAt(options.clientPort, "KV/Range", range);
@@ -263,12 +273,15 @@ const slowDisk = inTempDir(async (dir) => {
 });
 test("a deadline or cancellation does not withdraw a proposed write", { skip }, slowDisk);
 
-/** Fails for good, as a disk does, from a thread's 20th on: those of a first start are fewer. */
+/**
+ * strace injection that fails fdatasync permanently, like a broken disk, starting with each thread's 20th call. A first
+ * start makes fewer calls than that.
+ */
 const failingSync = "fdatasync:error=EIO:when=20+";
 const lanes = 4;
 const putsPerLaneMax = 200;
 
-/** Keys that were acknowledged until the first call failed. */
+/** Sends puts until one fails, and returns the keys that were acknowledged. */
 async function putUntilItFails(port: number, lane: number): Promise<string[]> {
   const client = new GrpcClient(port);
   const keys: string[] = [];
@@ -285,7 +298,10 @@ async function putUntilItFails(port: number, lane: number): Promise<string[]> {
   return assert.fail("puts are still acknowledged although every fdatasync fails");
 }
 
-/** All that was written to the log in the writes that an fdatasync confirmed; there is one write at a time. */
+/**
+ * Returns the data of all WAL writes that were followed by a successful fdatasync. The WAL has one write in flight at a
+ * time.
+ */
 function confirmedWrites(calls: readonly SystemCall[]): string {
   const walCalls = calls.filter((call) => descriptorPath(call).endsWith(".seg"));
   const confirmed = walCalls.filter(

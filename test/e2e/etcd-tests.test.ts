@@ -1,6 +1,7 @@
 /**
- * etcd's own tests, which drive its program with its clients, on ours. Only the robustness tests run without TLS.
- * They use fixed ports, and so run in network namespaces of their own. LONG=1 runs all of them, which takes a quarter of an hour.
+ * Runs etcd's own tests, which drive the server binary with etcd's clients, against etcd-ts. Only the robustness tests
+ * run without TLS. The tests use fixed ports, so each suite runs in its own network namespace. LONG=1 runs all of them,
+ * which takes about 15 minutes.
  */
 import { spawnSync } from "node:child_process";
 import { mkdir, symlink } from "node:fs/promises";
@@ -19,18 +20,20 @@ import { goTestsPass } from "./go-tests.js";
 const hasNamespaces = spawnSync("unshare", ["-n", "ip", "link", "set", "lo", "up"]).status === 0;
 const isLong = process.env["LONG"] === "1";
 
-/** Many tests come in kinds that differ by who speaks TLS: one of each is enough for every day. */
+/** Many tests have variants that differ only in where TLS is used. Short runs skip all but one. */
 const tlsVariants = "(No|Peer|Auto)TLS|ClientTLSDisable|(Interactive|KeepAlive)ClientTLS";
 
-/** Some run with one member and again with three, or with each kind of port by itself and again with several. */
+/**
+ * Short runs also skip variants that differ only in cluster size (one or three members) or in the combination of ports.
+ */
 const clusterSizeVariants = "^Test(KVGetStream|Role|User|Watch$)/PeerTLS";
 const portVariants =
   "^TestConnectionMultiplexing/^Server(Non)?TLS$|^TestConnectionMultiplexing/SeparateHTTP/ServerNonTLS";
 
 /**
- * Tests by patterns of their names, and how many of them and of their parts must pass at least. Of keys, leases and
- * maintenance the conformance suite compares every answer: tests of those are left to long runs. So is V3Metrics, which
- * counts watches whose program it has told to end and does not wait for.
+ * Selects tests by name patterns, and sets the minimum number of tests and subtests that must pass. Tests of keys,
+ * leases and maintenance are left to long runs, because the conformance suite already compares those responses. So is
+ * V3Metrics, which counts watches without waiting for the client process that it has stopped.
  */
 interface TestSelection {
   readonly short: string;
@@ -43,12 +46,13 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
     short:
       "^TestCtlV3(SerializableRead|Elect|GetRevokedCRL|LeaseKeepAlive|Lock|MakeMirror(WithWatchRev)?$|Member(Add(AsLearner)?|Update)$|Snapshot|Watch)|^TestEtcd(MultiPeer|Peer(Name|CN|MultiCN)Auth|UnixPeers|AdvertiseClientUnix|Deprecated)|^TestCurlV3(Watch|CipherSuitesValid)$|^Test(Gateway|GrpcProxy(AutoSync|TLSVersions)|ConnectionMultiplexing|EtcdTLSVersion|CtlV3AuthCertCN)$",
     skipped: [
-      // They start ours on the folder of another release, or want etcd's example file. Mixed clusters have a run below.
+      // These start the server on another release's data directory, or need etcd's example config file. Mixed clusters
+      // are tested separately below.
       "Downgrade|Upgrade|MixVersions|ExampleConfig",
-      // They open the file of etcd's database.
+      // These open the database file directly as bbolt.
       "CorruptHash|InPlaceRecovery|DetectsCorruption|CompactHashCheck|DefragOffline|RestoreCompactionRevBump",
       "ConsistentIndex|ForceNewCluster_MemberCount",
-      // They need the world outside, or a certain ID of the member, and fail with etcd as well.
+      // These need an external network or a particular member ID, and fail with etcd too.
       "PeerLocalAddr|GetFormat|HTTPHealthHandler",
     ],
     passedMin: 33,
@@ -61,7 +65,10 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
   },
 };
 
-/** The tests look for programs in a folder, and for other files beside the one in which they run. */
+/**
+ * Creates the layout that the tests expect: the binaries in one directory, and the fixtures next to the working
+ * directory.
+ */
 const prepareDirs = async (
   t: TestContext,
   name: string,
@@ -72,7 +79,7 @@ const prepareDirs = async (
   const [bin, cwd] = [join(dir.path, "bin"), join(dir.path, "tests", name)];
   await Promise.all([mkdir(bin), mkdir(cwd, { recursive: true })]);
   for (const [as, path] of Object.entries(programs)) await symlink(path, join(bin, as));
-  // Keys, of JWT among others.
+  // The fixtures contain keys, including those for JWT.
   await symlink(await etcdTestFixtures(), join(dir.path, "tests", "fixtures"));
   return { bin, cwd };
 };
@@ -99,7 +106,7 @@ const run = async (t: TestContext, name: "e2e" | "common"): Promise<void> => {
   });
 };
 
-/** Members of etcd 3.6 and ours send each other snapshots. */
+/** Runs the tests in which etcd 3.6 members and etcd-ts members send each other snapshots. */
 const runMixed = async (t: TestContext): Promise<void> => {
   const [cache, previous] = [await etcdBinaries(), await etcdBinaries(previousEtcdVersion)];
   const program = await etcdTests("e2e");
@@ -115,7 +122,10 @@ const runMixed = async (t: TestContext): Promise<void> => {
   });
 };
 
-/** Their members of "the last release" are ours: the log of those that are etcd's says in which order all was done. */
+/**
+ * Runs the robustness tests with etcd-ts as the "last release" members. The checker needs the WAL of the real etcd
+ * members to determine the order of operations.
+ */
 const runRobustness = async (t: TestContext): Promise<void> => {
   const [cache, program] = [await etcdBinaries(), await etcdTests("robustness")];
   if (cache.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
@@ -131,7 +141,7 @@ const runRobustness = async (t: TestContext): Promise<void> => {
   });
 };
 
-// Much of their time is waiting, so they run beside each other.
+// The suites spend much of their time waiting, so they run concurrently.
 describe("etcd's own tests", { concurrency: 2, skip: !hasNamespaces && "no network namespaces" }, () => {
   test("the e2e suite passes", (t) => run(t, "e2e"));
   test("the common suite passes", (t) => run(t, "common"));

@@ -1,7 +1,7 @@
 /**
- * Commands of etcdctl that go on until they are stopped, or that make IDs of their own: watches in all their forms,
- * locks, elections, leases, mirrors. An unmodified etcdctl prints the same from the real etcd and from our server, and
- * our etcdctl prints that, too, from a real etcd.
+ * Tests etcdctl commands that run until they are stopped or that generate IDs: all forms of watch, locks, elections,
+ * leases and mirrors. The output must be the same for etcd's etcdctl against a real etcd, etcd's etcdctl against
+ * etcd-ts, and our etcdctl against a real etcd.
  */
 import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
@@ -24,7 +24,7 @@ const etcdutl = (): string => {
 /** A server, and the etcdctl that is used with it. */
 interface Side extends PairMember {
   readonly program: string;
-  /** Runs a command that ends by itself. */
+  /** Runs a command that exits on its own. */
   readonly command: (args: readonly string[], stdin?: string) => Promise<ProgramResult>;
 }
 
@@ -34,7 +34,7 @@ const stops: (() => Promise<unknown>)[] = [];
 before(async () => {
   if (cache.kind !== "ready") return;
   const { etcd, etcdctl } = cache.binaries;
-  // A member that has just joined may leave at once.
+  // Allows removing a member right after it has joined.
   const flags = ["--strict-reconfig-check=false"];
   const pair = await startPair(etcd, ours, flags);
   stops.push(pair.stop);
@@ -62,7 +62,7 @@ after(async () => {
   for (const stop of stops) await stop();
 });
 
-/** A command of a side that is under way. */
+/** Starts an etcdctl command in the background. */
 const launch = (side: Side, args: readonly string[], env: NodeJS.ProcessEnv = {}, bar?: "bar"): RunningCommand =>
   new RunningCommand([side.program, `--endpoints=${side.endpoint}`, ...args], env, bar);
 
@@ -71,7 +71,7 @@ const run = async (side: Side, ...args: string[]): Promise<string> => {
   return `${masked(stdout + stderr)}${code === 0 ? "" : `status ${code}`}`;
 };
 
-/** The same course on each side; what it hands back must be the same. */
+/** Runs a scenario on every side, asserts that the outputs are equal, and returns them. */
 const onEach = async (scenario: (side: Side) => Promise<readonly string[]>): Promise<readonly string[]> => {
   const [expected, ...others] = await Promise.all(sides.map(scenario));
   for (const actual of others) assert.deepEqual(actual, expected);
@@ -83,14 +83,14 @@ const currentRevision = async (side: Side): Promise<number> => {
   return (JSON.parse(stdout) as { header: { revision: number } }).header.revision;
 };
 
-/** Members stand in the order of their IDs, and those are chance. */
+/** Sorts the parts of an output, because members are listed in the order of their IDs, which are random. */
 const inAnyOrder = (text: string): string =>
   text
     .split(/[\n,"]/)
     .toSorted()
     .join("\n");
 
-// The first, while the log is short: an etcd that joined by a snapshot has hung here.
+// This test must run first, while the Raft log is short. An etcd member that joins through a snapshot can hang here.
 test("etcdctl member, move-leader and defrag: a member joins, leads and leaves", { skip }, async () => {
   const printed = await onEach(async (side) => {
     const { command, clientPort: firstPort, peerPort: firstPeerPort } = side.member.options;
@@ -110,7 +110,7 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
       outputs.push(text);
       return stdout;
     };
-    /** For what a busy cluster may refuse at first. */
+    /** Retries a command until its output contains `done`. For commands that a busy cluster may reject at first. */
     const noteWithRetry = async (done: string, line: string): Promise<void> => {
       let last = { stdout: "", text: "" };
       await until(
@@ -122,12 +122,12 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
 
     await note("defrag");
     const [first = ""] = (await side.command(["member", "list"])).stdout.split(",");
-    // The second one must reach it there.
+    // Give the first member a peer URL at which the second can reach it.
     await note(`member update ${first} --peer-urls=${url(firstPeerPort)}`);
     const added = await note(`member add second --peer-urls=${url(peerPort)} --learner`);
     id = /^Member +(\w+) added/.exec(added)![1]!;
     await note(`member add third --peer-urls=${url(firstPeerPort)}`);
-    // What the answer says of its settings is all that it needs to join.
+    // The settings printed by `member add` must be enough to join.
     const settings = Object.fromEntries(
       Array.from(added.matchAll(/^(ETCD_\w+)="(.*)"$/gm), ([, name = "", value]) => [name, value]),
     );
@@ -145,7 +145,7 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
       await note(`member promote ${id}`);
       for (const leader of [id, first])
         await noteWithRetry("transferred", `move-leader ${leader} --endpoints=127.0.0.1:${port}`);
-      // A new leader changes no members until its first entry is applied, and this read waits for that.
+      // A new leader rejects membership changes until it has applied its first entry. This read waits for that.
       await note("member list");
       await noteWithRetry("removed", `member remove ${id}`);
       await note("member list -w json");
@@ -155,7 +155,8 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
     }
     return outputs;
   });
-  // But for a second member at the same URL, and a learner that is none any more.
+  // Exactly two commands fail: adding a member with a duplicate peer URL, and promoting a member that is already a
+  // voter.
   assert.equal(printed.filter((text) => text.includes("status 0")).length, printed.length - 2, printed.join("\n"));
 });
 
@@ -204,7 +205,8 @@ test("etcdctl watch -i: multiple watches, progress requests and invalid input", 
     watching.write("watch ia");
     watching.write("watch ib --prefix --prev-kv");
     watching.write("nonsense");
-    // The answer says that both watches are there; one that is asked for too early does not come.
+    // A progress notification shows that both watches exist. Repeat the request, because one that is sent too early is
+    // dropped.
     await until(() => {
       watching.write("progress");
       return watching.output.includes("progress notify");
@@ -290,14 +292,14 @@ test(
   async () => {
     await onEach(async (side) => {
       const outputs: string[] = [];
-      // Locks and elections of before leave some, which would end at any moment.
+      // Revoke the leases left by the earlier lock and election tests, which could expire at any moment.
       const before = await side.command(["lease", "list"]);
       for (const id of before.stdout.match(/^[0-9a-f]{15,16}$/gm) ?? []) await run(side, "lease", "revoke", id);
       const { stdout } = await side.command(["lease", "grant", "500"]);
       const id = stdout.split(" ")[1]!;
       outputs.push(masked(stdout), await run(side, "put", "leased", "x", `--lease=${id}`));
       for (const format of ["simple", "json", "fields", "table"]) {
-        // Remaining time is a matter of time: only its form is compared.
+        // The remaining TTL depends on timing, so only its format is compared.
         const left = await run(side, "lease", "timetolive", id, "--keys", "-w", format);
         outputs.push(left.replace(/("ttl":|"TTL" : |\| +)4\d\d/g, "$1TTL"));
         outputs.push(await run(side, "lease", "list", "-w", format));
@@ -366,7 +368,7 @@ test("etcdctl make-mirror: copies the keys under a prefix, and then each change"
   assert.equal(printed[0], "copy/2\n2\ncopy/3\nnew\n");
 });
 
-/** Whether it passes is a matter of the machine. */
+/** Masks the measurements and verdicts of `etcdctl check`, which depend on the machine. */
 const maskVerdict = (text: string): string =>
   text
     .replace(/^(PASS: Throughput is|FAIL: Throughput too low:) \d+/gm, "THROUGHPUT")
@@ -401,7 +403,7 @@ test("etcdctl downgrade: validate, enable and cancel", { skip }, async () => {
     const outputs: string[] = [];
     for (const line of ["validate 3.5", "validate 3.6", "enable 3.6", "enable 3.6", "cancel"])
       outputs.push(await run(side, "downgrade", ...line.split(" ")));
-    // The cluster may have gone down before it was called off.
+    // The cluster version may already have been lowered when the downgrade is canceled.
     return outputs.map((text) => text.replace(/cluster version 3\.\d/, "cluster version"));
   });
   assert.match(printed[2]!, /^Downgrade enable success/);

@@ -1,13 +1,15 @@
-/** Commands of etcdctl that end by themselves, by subject, and what of their outputs may differ. */
+/**
+ * Lists etcdctl commands that exit on their own, grouped by topic, and masks the parts of their output that may differ.
+ */
 import type { PairMember } from "./pair.js";
 
-/** One command, with what it reads. */
+/** One command and its standard input. */
 export interface Step {
   readonly args: readonly string[];
   readonly stdin?: string;
 }
 
-/** A command as it is typed; ␣ is a space within a word, ∅ an empty one. */
+/** Splits a command line at spaces. ␣ stands for a space within an argument, and ∅ for an empty argument. */
 export const words = (line: string, stdin?: string): Step => ({
   args: line.split(" ").map((word) => word.replaceAll("␣", " ").replaceAll("∅", "")),
   ...(stdin === undefined ? {} : { stdin }),
@@ -36,8 +38,8 @@ txn_is_no_op
 const formats = ["simple", "json", "fields", "table", "protobuf"] as const;
 
 /**
- * Examples of a guide as they stand there, but for those that go on until they are stopped, ask for passwords, need a
- * shell, make IDs of their own, or speak to other servers.
+ * Extracts the example commands from a guide. Omits those that run until they are stopped, prompt for passwords, need a
+ * shell, generate IDs, or contact other servers.
  */
 export const examplesOf = (guide: string): Step[] =>
   [...guide.matchAll(/^\.\/etcdctl (.+)$/gm)]
@@ -181,7 +183,10 @@ export const sections: Readonly<Record<string, readonly Step[]>> = {
   ],
 };
 
-/** IDs are equal, as both have the same URLs; ports, times, sizes and raft positions are not. */
+/**
+ * Masks ports, times, sizes and Raft positions, which differ between the servers. IDs are equal, because both advertise
+ * the same URLs.
+ */
 export const mask = (text: string, { member }: PairMember): string =>
   text
     .replaceAll(`127.0.0.1:${member.port}`, "ENDPOINT")

@@ -1,6 +1,6 @@
 /**
- * An unmodified etcdctl 3.7 against the real etcd and against ours: what the quick start does, in
- * every output format, must print the same and end with the same status.
+ * Runs an unmodified etcdctl 3.7 against a real etcd and against etcd-ts. The basic commands must print the same output
+ * in every format and exit with the same status.
  */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

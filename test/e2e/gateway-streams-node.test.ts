@@ -1,4 +1,7 @@
-/** All of gateway-streams.test.ts and http-framing.test.ts once more, by Node's own HTTP server, which takes the place of uWebSockets.js. */
+/**
+ * Reruns gateway-streams.test.ts and http-framing.test.ts with Node's built-in HTTP server, the fallback for
+ * uWebSockets.js.
+ */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { installWithoutOptional, Member, optionsWithFixedIds, temporaryDir } from "../support/index.js";

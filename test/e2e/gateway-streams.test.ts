@@ -1,6 +1,7 @@
 /**
- * Streams over HTTP/JSON and over WebSocket, beside etcd's: the same requests, the answers line by line. Then what is
- * ours: requests answered while the client still sends, and what a client that goes or stops reading costs.
+ * Tests streaming RPCs over HTTP/JSON and WebSocket. First compares the responses with etcd's, line by line. Then tests
+ * behavior specific to etcd-ts: responding while the client is still sending, and handling clients that disconnect or
+ * stop reading.
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -37,11 +38,11 @@ const post = async (port: number, path: string, body: object): Promise<string> =
   return reply.body.toString();
 };
 
-/** What may differ between two members: who they are, how often they have voted, and spaces that come with a build. */
+/** Masks what may differ between two members: IDs, the Raft term, and whitespace that depends on the build. */
 const normalize = (line: string): string =>
   line
     .replace(/"(cluster_id|member_id|raft_term)":"\d+"/g, '"$1":"n"')
-    // etcd's gateway tells of a deadline by whichever of its two sides is first.
+    // etcd's gateway reports an expired deadline with either text, depending on which side notices it first.
     .replace("stream terminated by RST_STREAM with error code: CANCEL", "context deadline exceeded")
     .replaceAll("\u00a0", " ")
     .replaceAll(', "', ',"');
@@ -51,7 +52,7 @@ interface Case {
   readonly path: string;
   readonly body: string;
   readonly headers?: Record<string, string>;
-  /** Lines to wait for; undefined: all, to the end. */
+  /** Number of lines to wait for. If undefined, the stream is read to its end. */
   readonly lines?: number;
 }
 
@@ -117,7 +118,7 @@ test("HTTP streams return the same lines as in etcd", { skip }, async () => {
     Promise.all([outcome(pair.etcd, one), outcome(pair.ours, one)]);
   for (const one of cases) {
     let [theirs, ours] = await runOnBoth(one);
-    // The deadline may come before a slow machine has said what it would: with more time both say it.
+    // On a slow machine the deadline may expire before a server has responded, so retry with longer deadlines.
     for (
       let seconds = 1;
       one.headers?.["Grpc-Timeout"] === shortDeadline["Grpc-Timeout"] && seconds < 100;
@@ -141,7 +142,7 @@ test("a snapshot over HTTP consists of the file and its checksum", { skip }, asy
   assert.equal(parts.at(-1)?.version, "3.7.0");
 });
 
-/** What a WebSocket client sees: its sub-protocol, the messages, how it ended. */
+/** Returns what a WebSocket client observes: the subprotocol, the messages and the close code. */
 const socketOutcome = async (
   { member }: PairMember,
   one: { path: string; protocols?: string[]; messages: (string | Buffer)[]; count?: number; headers?: object },
@@ -158,7 +159,7 @@ const socketOutcome = async (
     seen.push(`${isBinary ? "binary" : "text"} ${normalize(data.toString())}`);
     if (seen.length === one.count) socket.close(1000);
   });
-  // One that hangs is cut off, with the code of that.
+  // Terminate a connection that hangs. Its close code then shows that.
   const guard = setTimeout(() => socket.terminate(), hangMs);
   const code = await new Promise((resolve) => socket.once("close", resolve));
   clearTimeout(guard);
@@ -236,7 +237,7 @@ test("responds to requests while the client is still sending", { skip }, async (
 test("cancels the watches of a client that disconnects", { skip }, async () => {
   const { port } = pair.ours.member;
   const watchers = "etcd_debugging_mvcc_watcher_total";
-  // Those of the tests before go first.
+  // Wait until the watches of earlier tests are gone.
   await metricBecomes(port, watchers, 0);
   const stream = new LineStream({ port, path: "/v3/watch", body: watch({ key: base64("gone") }) });
   await stream.line();
@@ -262,7 +263,7 @@ test(
     for (let i = 0; i < count; i++) {
       await post(port, "/v3/kv/put", { key: base64("slow"), value: base64(i % 2 === 0 ? value : `${i}`) });
     }
-    // What it does not take stays in the store: it has become a watch that is behind.
+    // Unread events are not buffered: the watcher becomes unsynced and later reads them from the store.
     await metricBecomes(port, "etcd_debugging_mvcc_slow_watcher_total", 1);
     await stream.pause(false);
     let events = 0;

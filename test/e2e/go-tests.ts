@@ -1,6 +1,6 @@
 /**
- * Tests of others in Go, compiled to a program, which drive ours. Some give a server 100 ms for what takes a disk, or
- * seconds for what takes a busy machine longer: those that fail get further chances, alone.
+ * Runs compiled third-party Go tests against etcd-ts. Some have timeouts that are too short for a slow disk or a busy
+ * machine, so failed tests are retried without the others.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -11,11 +11,11 @@ const retriesMax = 5;
 const progressMsMin = 120_000;
 
 interface GoTests {
-  /** The program with its arguments, or what starts it. */
+  /** The test binary and its arguments, possibly preceded by a wrapper command. */
   readonly command: readonly [string, ...string[]];
-  /** A pattern of their names; all when not given. */
+  /** Pattern of the test names to run. Default: all. */
   readonly only?: string;
-  /** Fewer, parts of tests included, mean that tests were not found. */
+  /** Minimum number of passed tests, including subtests. Fewer means that some tests were not found. */
   readonly passedMin: number;
   readonly cwd: string;
   readonly env?: Readonly<Record<string, string>>;
@@ -25,7 +25,7 @@ interface Outcome {
   readonly code: number | null;
   readonly passed: readonly string[];
   readonly failed: readonly string[];
-  /** What the failed tests printed, and the end of it all. */
+  /** Output of the failed tests, followed by the end of the whole output. */
   readonly report: string;
 }
 
@@ -67,7 +67,7 @@ export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void>
   let lastFailedCount = Infinity;
   for (let retries = 0; retries < retriesMax && outcome.code !== 0; retries++) {
     const failed = outcome.failed.filter((name) => !name.includes("/"));
-    // Only tries after which no fewer are left count.
+    // Reset the retry count whenever the number of failures goes down.
     if (failed.length < lastFailedCount) retries = 0;
     lastFailedCount = failed.length;
     t.diagnostic(`retrying: ${outcome.report}`);

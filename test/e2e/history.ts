@@ -1,16 +1,16 @@
 /**
- * A slow, obvious model of the store's history, kept by the crash test beside the server: every
- * change with its revision, the state at the newest revision, and etcd's HashKV over all of it.
- * It shares no code with the server.
+ * A simple reference model of the store, which the crash test maintains alongside the server. It holds every change
+ * with its revision, the state at the latest revision, and etcd's HashKV over the whole history. It shares no code with
+ * the server.
  */
 import { base64, encodeMessage } from "../support/index.js";
 
-/** What one write does, in order. Deleting a key that is not there changes nothing. */
+/** One change within a write. Deleting a key that does not exist has no effect. */
 export type Change =
   | { readonly kind: "put"; readonly key: string; readonly value: string }
   | { readonly kind: "delete"; readonly key: string };
 
-/** A key as it is at some revision. */
+/** The state of a key at some revision. */
 export interface KeyState {
   readonly key: string;
   readonly value: string;
@@ -19,13 +19,13 @@ export interface KeyState {
   readonly version: number;
 }
 
-/** What one write did to one key. */
+/** The effect of one write on one key. */
 export interface HistoryEvent {
   readonly revision: number;
   readonly key: string;
-  /** As it is then; undefined: deleted. */
+  /** The key's state after the write, or undefined if it was deleted. */
   readonly state: KeyState | undefined;
-  /** As it was before; undefined: not there. */
+  /** The key's state before the write, or undefined if it did not exist. */
   readonly previous: KeyState | undefined;
 }
 
@@ -59,20 +59,20 @@ const keyValueBytes = (state: KeyState): Buffer =>
     ...(state.value === "" ? {} : { value: base64(state.value) }),
   });
 
-/** The model. */
+/** The reference model of the store. */
 export class History {
   readonly #state = new Map<string, KeyState>();
-  /** In the order in which they were made. */
+  /** All events, oldest first. */
   readonly events: HistoryEvent[] = [];
   #revision = 1;
   #hash = crc32c(0, Buffer.from("key"));
 
-  /** The newest revision. */
+  /** The latest revision. */
   get revision(): number {
     return this.#revision;
   }
 
-  /** What HashKV must answer at the newest revision, as nothing was ever compacted. */
+  /** The hash that HashKV must return at the latest revision, provided that the store was never compacted. */
   get hash(): number {
     return this.#hash;
   }
@@ -85,12 +85,12 @@ export class History {
     return this.#state.get(key);
   }
 
-  /** All keys, in bytewise order. */
+  /** Returns all keys in bytewise order. */
   keys(): string[] {
     return [...this.#state.keys()].toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
   }
 
-  /** Applies one write at the next revision; false, and nothing done, when it changes nothing. */
+  /** Applies one write at the next revision. Returns false and keeps the revision if the write changes nothing. */
   apply(changes: readonly Change[]): boolean {
     const main = this.#revision + 1;
     let sub = 0;

@@ -1,4 +1,7 @@
-/** A thread that attacks, as `hostile-attacks.ts` says, until it is sent a message; then it reports and ends. */
+/**
+ * Worker thread that runs one attack from `hostile-attacks.ts`. When it receives a message, it stops, posts a report
+ * and exits.
+ */
 import { parentPort, workerData } from "node:worker_threads";
 import { attack, type AttackName, type AttackReport } from "./hostile-attacks.js";
 

@@ -1,4 +1,7 @@
-/** What hostile clients send, for `hostile-clients.test.ts`; runs in a thread of its own (`hostile-attacker.worker.ts`). */
+/**
+ * The traffic that hostile clients send in `hostile-clients.test.ts`. Runs in a worker thread
+ * (`hostile-attacker.worker.ts`).
+ */
 import { randomBytes } from "node:crypto";
 import net from "node:net";
 import { setImmediate } from "node:timers/promises";
@@ -20,7 +23,7 @@ const putPath = "/etcdserverpb.KV/Put";
 const { Data, Headers, Priority, RstStream, Settings, Ping, WindowUpdate, Continuation } = FrameKind;
 const { EndHeaders, EndStream } = FrameFlag;
 
-/** One flood: what opens a connection, and what is sent on it again and again, with ever new stream numbers. */
+/** One flood. `opening` is sent once per connection, and `next` repeatedly, with fresh stream IDs from `stream`. */
 interface Flood {
   readonly opening?: () => Buffer;
   readonly next: (stream: () => number) => Buffer;
@@ -36,7 +39,7 @@ const bomb = frame(gzipSync(Buffer.alloc(2_000_000)), 1);
 const longText = Buffer.alloc(3900, 0xff);
 const zeros = Buffer.alloc(8);
 
-/** A block that spells out a name of 3,900 bytes sixty times. */
+/** A header block that references a 3,900-byte header name sixty times. */
 const longNames = Buffer.concat([
   putBlock,
   Buffer.of(0x40),
@@ -107,7 +110,7 @@ const http2Floods = {
 const httpBody = "an endless HTTP/1.1 body";
 type FloodName = keyof typeof http2Floods;
 export type AttackName = FloodName | typeof httpBody;
-// The keys of the literal above.
+// The cast is safe, because these are the keys of the literal above.
 export const attackNames: readonly AttackName[] = [...(Object.keys(http2Floods) as FloodName[]), httpBody];
 
 export interface AttackReport {
@@ -115,7 +118,10 @@ export interface AttackReport {
   readonly bytes: number;
 }
 
-/** Attacks until `stopped`, making a new connection whenever the server has closed one. `going` is called once. */
+/**
+ * Runs an attack until `stopped` returns true, reconnecting whenever the server closes the connection. Calls `onSent`
+ * after each chunk that it sends.
+ */
 export async function attack(
   name: AttackName,
   { port, stopped, onSent }: { readonly port: number; readonly stopped: () => boolean; readonly onSent: () => void },

@@ -1,7 +1,7 @@
 /**
- * Floods of frames, bombs and thousands of connections against a member, while another client puts: the puts go on,
- * memory stays bounded, and everything is served afterwards. Attackers are threads of their own, so that the machine
- * decides how much they send, not this process.
+ * Sends frame floods, decompression bombs and thousands of connections to a member while another client puts. The puts
+ * must continue, memory must stay bounded, and the member must serve normally afterwards. Attackers run in worker
+ * threads, so that their rate is limited by the machine and not by this thread.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -31,9 +31,9 @@ import {
 } from "../support/index.js";
 import { attackNames, type AttackName, type AttackReport } from "./hostile-attacks.js";
 
-/** Puts that must be answered while an attack goes on. */
+/** Number of puts that must succeed during each attack. */
 const putsMin = 20;
-/** Queues and windows of the edge, what the collector has not given back, and as much again. */
+/** Maximum memory growth in bytes: twice the sum of the edge's queues and windows and of uncollected garbage. */
 const growthMax = 500 << 20;
 
 async function put(client: GrpcClient): Promise<void> {
@@ -54,7 +54,7 @@ async function startMember(command = ourCommand()): Promise<{ member: Member; st
   return { member, stop };
 }
 
-/** Attacks until `during` is done. */
+/** Runs an attack until `during` resolves. */
 async function underAttack(name: AttackName, port: number, during: () => Promise<void>): Promise<AttackReport> {
   const worker = new Worker(new URL("hostile-attacker.worker.js", import.meta.url), { workerData: { name, port } });
   try {
@@ -69,7 +69,7 @@ async function underAttack(name: AttackName, port: number, during: () => Promise
   }
 }
 
-/** Takes every answer of `count` connections, made some at a time. */
+/** Opens `count` connections in batches, and waits for the server's first frame on each. */
 async function connectMany(port: number, count: number): Promise<RawHttp2[]> {
   const clients: RawHttp2[] = [];
   while (clients.length < count) {
@@ -84,12 +84,12 @@ describe("hostile clients", { skip: process.platform !== "linux" }, () => {
   let member: Member;
   let stop: () => Promise<void>;
   let other: GrpcClient;
-  /** Of the member when nobody attacks it. */
+  /** Number of sockets that the member has open when it is not under attack. */
   let quietSockets = 0;
   const isQuiet = (): Promise<void> => until(() => socketCount(member.pid) <= quietSockets, "its sockets to be closed");
   before(async () => {
     ({ member, stop } = await startMember());
-    // The HTTP thread, which has sockets of its own, begins with the first request.
+    // Start the HTTP thread before counting sockets. It starts on the first request and has sockets of its own.
     const first = connect(member.port, "127.0.0.1").resume();
     first.end("GET /health HTTP/1.0\r\n\r\n");
     await once(first, "close");
@@ -108,7 +108,7 @@ describe("hostile clients", { skip: process.platform !== "linux" }, () => {
       const grown = (): number => anonymousMemoryBytes(member.pid) - memory;
       const report = await underAttack(name, member.port, async () => {
         for (let i = 0; i < putsMin; i++) await put(other);
-        // It may go up and down, while the attack goes on.
+        // Memory use may fluctuate during the attack.
         await until(
           () => grown() < growthMax,
           () => `less than ${grown() >> 20} MiB of memory`,

@@ -1,6 +1,6 @@
 /**
- * How answers of HTTP/1.x are framed, byte for byte on the socket: many clients take a stream apart chunk by chunk, and
- * wait for a chunk's end before they look at it.
+ * Checks how HTTP/1.x responses are framed on the socket. Many clients parse a stream chunk by chunk, and process a
+ * chunk only when it is complete.
  */
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
@@ -8,7 +8,7 @@ import { after, before, describe, test } from "node:test";
 import { join } from "node:path";
 import { base64, freePorts, HttpClient, Member, ourCommand, temporaryDir } from "../support/index.js";
 
-/** Ends what hangs. */
+/** Test timeout, which only guards against hangs. */
 const within = { timeout: 600_000 };
 
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
@@ -39,7 +39,7 @@ const requestOf = (path: string, body: object | undefined, version = "1.1"): str
   return `${method} ${path} HTTP/${version}\r\nHost: x\r\nContent-Length: ${text.length}\r\n\r\n${text}`;
 };
 
-/** What a server sends for some bytes, as it comes. */
+/** Sends a raw request and reads the response bytes as they arrive. */
 class RawResponse {
   readonly socket: Socket;
   #bytes = Buffer.alloc(0);
@@ -61,7 +61,7 @@ class RawResponse {
     }
   }
 
-  /** Takes the bytes up to `mark` and it. */
+  /** Reads up to and including `mark`. */
   async upTo(mark: string): Promise<string> {
     for (;;) {
       const at = this.#bytes.indexOf(mark);
@@ -77,7 +77,7 @@ class RawResponse {
     return taken;
   }
 
-  /** The next chunk's data, once its last CRLF has come. */
+  /** Returns the next chunk's data, once its final CRLF has arrived. */
   async chunk(): Promise<string> {
     const size = Number.parseInt(await this.upTo("\r\n"), 16);
     const data = await this.readBytes(size + 2);
@@ -85,7 +85,7 @@ class RawResponse {
     return data.slice(0, -2);
   }
 
-  /** All that comes until the server ends. */
+  /** Reads until the server closes the connection. */
   async rest(): Promise<string> {
     while (!this.#isOver) await new Promise<void>((resolve) => (this.#wake = resolve));
     return this.readBytes(this.#bytes.length);
@@ -99,7 +99,7 @@ class RawResponse {
 
 const watch = (key: string): object => ({ create_request: { key: base64(key) } });
 
-/** Whether a text is one whole message of a stream. */
+/** Returns whether a string is exactly one complete stream message. */
 const isMessage = (text: string): boolean => text.endsWith("}\n") && "result" in (JSON.parse(text) as object);
 
 test("a watch response of any size is sent immediately as one complete chunk", within, async () => {
@@ -108,7 +108,7 @@ test("a watch response of any size is sent immediately as one complete chunk", w
   assert.match(await response.chunk(), /"created":true/);
   for (const bytes of [1, 10_000, 20_000, 1_000_000]) {
     await post("/v3/kv/put", { key: base64("chunk"), value: base64("v".repeat(bytes)) });
-    // Nothing follows that could push its end along.
+    // No later write follows that could flush the end of this chunk.
     const message = await response.chunk();
     assert.ok(isMessage(message) && message.length > bytes, `a chunk of ${message.length} bytes for ${bytes}`);
   }

@@ -1,6 +1,6 @@
 /**
- * HTTP/1.1 as clients should not speak it, byte for byte to the real etcd and to ours, the answers compared. Then many
- * such clients at once, while others work.
+ * Sends the same malformed HTTP/1.1 requests to a real etcd and to etcd-ts, and compares the responses. Then runs many
+ * such clients at once while normal clients keep working.
  */
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
@@ -22,7 +22,10 @@ import { startPair } from "./pair.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "ready" ? false : cache.reason;
-/** Of 400 MB that clients send: a third is short of being too long, and made into what it says. */
+/**
+ * Maximum memory growth in bytes. The clients send 400 MB, of which a third is just below the size limit and so gets
+ * parsed.
+ */
 const growthMax = 500 << 20;
 let pair: Awaited<ReturnType<typeof startPair>>;
 
@@ -34,20 +37,20 @@ after(async () => {
   if (cache.kind === "ready") await pair.stop();
 });
 
-/** All that a server sends for these bytes until it closes. */
+/** Sends `text` and returns everything that the server sends until it closes the connection. */
 const exchange = (port: number, text: string): Promise<string> =>
   new Promise((resolve) => {
     const socket = connect(port, "127.0.0.1");
     const chunks: Buffer[] = [];
     socket.on("data", (chunk) => chunks.push(chunk));
-    // One that closes on what is still on its way breaks the connection.
+    // A server that closes while data is still in flight resets the connection.
     socket.on("error", () => {});
     socket.on("end", () => socket.end());
     socket.on("close", () => resolve(Buffer.concat(chunks).toString("latin1")));
     socket.write(Buffer.from(text, "latin1"));
   });
 
-/** Status and body of each answer, of interim ones the status. */
+/** Returns the status and body of each response. Interim responses have only a status. */
 const parseResponses = (text: string): string[] => {
   const all: string[] = [];
   for (let rest = text; rest !== "";) {
@@ -73,9 +76,9 @@ const chunked = (body: string): string => post("Transfer-Encoding: chunked", bod
 const field = (text: string): string => `GET /version HTTP/1.1\r\nHost: x\r\n${text}\r\n\r\n`;
 const flood = (count: number): string => field(`A: ${"b".repeat(1000)}\r\n`.repeat(count).slice(0, -2));
 
-/** After these the connection goes on. */
+/** Requests after which the connection stays open. */
 const keepAliveRequests: readonly string[] = [
-  // Sent before the answers have come.
+  // Pipelined requests.
   `${get}${post("Content-Length: 14")}${get}`,
   flood(1000),
   field("A: b\r\n c"),
@@ -89,7 +92,7 @@ const keepAliveRequests: readonly string[] = [
   "GET /ver\xc3\xa4 HTTP/1.1\r\nHost: x\r\n\r\n",
   field("Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQAAP__"),
   post("Content-Length: 14\r\nContent-Length: 14"),
-  // Chunks win: what a server that takes the length for true would see as another request is data.
+  // Chunked encoding takes precedence. A server that trusted Content-Length would parse the body as another request.
   post("Content-Length: 3\r\nTransfer-Encoding: chunked", `e\r\n${json}\r\n0\r\n\r\n`),
   chunked(`5;a="b"\r\n${json.slice(0, 5)}\r\n09\r\n${json.slice(5)}\r\n0\r\nTrailer: x\r\n\r\n`),
   `GET /version HTTP/1.1\r\nHost: x\r\nContent-Length: ${get.length}\r\n\r\n${get}`,
@@ -100,7 +103,7 @@ const keepAliveRequests: readonly string[] = [
   post("Content-Length: 120006", `{"a":${'{"a":'.repeat(20_000)}1${"}".repeat(20_000)}}`.slice(0, 120_006)),
 ];
 
-/** These end it. */
+/** Requests after which the server closes the connection. */
 const closingRequests: readonly string[] = [
   flood(1100),
   "GET /version HTTP/1.1\r\n\r\n",
@@ -136,7 +139,7 @@ test("responds to malformed requests as etcd does", { skip }, async () => {
   }
 });
 
-/** A connection that sends this and stays, whatever the server does. */
+/** Opens a connection, sends `text`, and keeps it open whatever the server does. */
 const holdOpen = (port: number, text: string): Socket => {
   const socket = connect(port, "127.0.0.1");
   socket.on("error", () => {});
@@ -158,13 +161,13 @@ test("many concurrent hostile clients block no other client and use bounded memo
   const before = anonymousMemoryBytes(pid);
   const changes = await readMetric(port, "etcd_server_leader_changes_seen_total");
   const sockets = [
-    // Nothing at all, and one answer each.
+    // Connections that send nothing, and ones that send a single request.
     ...Array.from({ length: 1000 }, () => holdOpen(port, "")),
     ...Array.from({ length: 1000 }, () => holdOpen(port, get)),
-    // Heads that do not end: long ones, and ones that come a byte at a time.
+    // Headers that never end: long ones, and ones that arrive a byte at a time.
     ...Array.from({ length: 40 }, () => holdOpen(port, flood(1000).slice(0, -4))),
     ...Array.from({ length: 100 }, () => holdOpen(port, "GET /version HTTP/1.1\r\nHost: x\r\n")),
-    // Bodies that do not come, that are too long, that nest, that are no chunks.
+    // Bodies that never arrive, are too long, are deeply nested, or have invalid chunks.
     ...Array.from({ length: 100 }, () => holdOpen(port, post("Content-Length: 1000000"))),
     ...Array.from({ length: 8 }, () => holdOpen(port, post("Content-Length: 20000000", "[".repeat(20_000_000)))),
     ...Array.from({ length: 20 }, () =>
@@ -211,7 +214,7 @@ test("with --listen-client-http-urls each port serves only its own protocol, as 
       const client = new GrpcClient(port);
       const reply = await client.unary("/etcdserverpb.KV/Range", Buffer.from([0x0a, 1, 97])).catch(() => null);
       client.close();
-      // A port for gRPC alone closes; Go's server says hello first.
+      // A gRPC-only port closes an HTTP/1.1 connection. Go's server sends its HTTP/2 preface first.
       statuses.push({
         http: text.startsWith("HTTP/") ? parseResponses(text) : [],
         grpc: reply === null ? "none" : reply.status,

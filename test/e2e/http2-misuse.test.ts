@@ -1,7 +1,8 @@
 /**
- * What a client gets that breaks HTTP/2's rules, from the real etcd and from ours, frame by frame. Where the two differ
- * both are written down. In short: Go's library closes a connection that it cannot follow without a word, ours says
- * why (GOAWAY, as RFC 9113 §5.4.1 asks); Go overlooks some of what RFC 9113 calls an error of the connection.
+ * Compares, frame by frame, how a real etcd and etcd-ts respond to HTTP/2 protocol violations. Where they differ, both
+ * outcomes are listed. There are two main differences. Go's library closes a broken connection silently, while etcd-ts
+ * sends GOAWAY with the reason, as RFC 9113 §5.4.1 recommends. Go also ignores some violations that RFC 9113 defines as
+ * connection errors.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -50,7 +51,7 @@ interface Case {
   readonly name: string;
   readonly frames: readonly Buffer[];
   readonly etcd: string;
-  /** When the call has been answered by the time that etcd reads what it objects to. */
+  /** etcd's outcome if it responds to the call before it reads the offending frame. */
   readonly etcdLate?: string;
   readonly ours: string;
 }
@@ -61,14 +62,14 @@ const same = (name: string, outcome: string, ...frames: Buffer[]): Case => ({
   etcd: outcome,
   ours: outcome,
 });
-/** Both close the connection; only ours says why. */
+/** A case in which both servers close the connection, but only etcd-ts sends GOAWAY. */
 const closed = (name: string, code: string, ...frames: Buffer[]): Case => ({
   name,
   frames,
   etcd: "closed",
   ours: goaway(code),
 });
-/** Go takes no notice. */
+/** A case that Go's server ignores. */
 const ignoredByGo = (name: string, ours: string, ...frames: Buffer[]): Case => ({ name, frames, etcd: "open", ours });
 
 const streams: readonly Case[] = [
@@ -99,7 +100,8 @@ const streams: readonly Case[] = [
     rawFrame(RstStream, 0, 1, uint32(8)),
     call(3),
   ),
-  // Go's server knows no trailers of requests; by RFC 9113 §8.1 the first is an error of its stream, the second is none.
+  // Go's server does not support request trailers. Under RFC 9113 §8.1, the first case is a stream error and the second
+  // is valid.
   {
     name: "HEADERS again on an open stream",
     frames: [open(1, watchPath), open(1, watchPath)],
@@ -168,7 +170,7 @@ const connection: readonly Case[] = [
     ...Array.from({ length: 6 }, () => rawFrame(Ping, 0, 0, Buffer.alloc(8))),
   ),
   closed("PRIORITY on stream 0", protocol, rawFrame(Priority, 0, 0, Buffer.alloc(5))),
-  // RFC 9113 §6.3 makes it an error of the stream.
+  // RFC 9113 §6.3 defines this as a stream error.
   {
     name: "PRIORITY of 4 bytes",
     frames: [rawFrame(Priority, 0, 1, Buffer.alloc(4))],
@@ -211,7 +213,7 @@ const headerBlocks: readonly Case[] = [
 
 const mark = Buffer.from("the end ");
 
-/** What has come so far, in words. */
+/** Describes the frames received so far and the state of the connection. */
 function outcomeOf(client: RawHttp2): string {
   const words: string[] = [];
   for (const { kind, flags, stream, payload } of client.frames) {
@@ -227,7 +229,7 @@ function outcomeOf(client: RawHttp2): string {
   return words.join(", ");
 }
 
-/** Sends the frames and waits for what is expected; after a time, whatever has come. */
+/** Sends the frames and waits for one of the expected outcomes. On timeout, returns the outcome so far. */
 async function observe(port: number, frames: readonly Buffer[], ...expected: readonly string[]): Promise<string> {
   const client = new RawHttp2(port);
   await client.until(() => client.frames.some(({ kind }) => kind === Settings));
@@ -240,7 +242,7 @@ async function observe(port: number, frames: readonly Buffer[], ...expected: rea
   return outcome;
 }
 
-/** What the server's first SETTINGS say under `id`; undefined: nothing. */
+/** Returns the value of setting `id` in the server's first SETTINGS frame, or undefined if it is absent. */
 async function settingOf(port: number, id: number): Promise<number | undefined> {
   const client = new RawHttp2(port);
   await client.until(() => client.closed || client.frames.some(({ kind }) => kind === Settings));

@@ -1,6 +1,6 @@
 /**
- * `npm install` in an empty folder: of the tarball that `npm pack` makes, on the platform of its addon and on another
- * one, and of a git URL. What comes out is an `etcd` command that serves.
+ * Runs `npm install` in an empty directory and checks that it yields a working `etcd` command. Covers the tarball from
+ * `npm pack`, both on the platform of its prebuilt addon and on another one, and a git URL.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -22,10 +22,10 @@ import {
 } from "../support/index.js";
 
 const run = promisify(execFile);
-/** What hangs has failed. */
+/** Test timeout, which only guards against hangs. */
 const within = { timeout: 1_200_000 * patience };
 
-/** With npm's answers to what it asks by now. */
+/** Environment for npm, with the opt-ins that recent versions require for git dependencies and install scripts. */
 const env: NodeJS.ProcessEnv = {
   ...npmEnvironment(),
   npm_config_allow_git: "all",
@@ -35,7 +35,10 @@ const env: NodeJS.ProcessEnv = {
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let tarball: string;
 
-/** Builds of the addon below this folder are quick: others' crates come from this tree's build, and ours are not optimized. */
+/**
+ * Speeds up addon builds below the test directory: reuses the dependencies from this tree's build, and compiles our
+ * crates without optimization.
+ */
 const speedUpCargo = async (): Promise<void> => {
   const built = join(process.env["CARGO_TARGET_DIR"] ?? join(packageRoot, "native", "target"), "release");
   const target = join(dir.path, "target");
@@ -60,7 +63,7 @@ before(async () => {
 
 after(() => dir.remove());
 
-/** Installs `what` in a new folder; returns its `etcd` command. */
+/** Installs the package `what` in a new directory, and returns the path of its `etcd` command. */
 const install = async (name: string, what: string, variables: NodeJS.ProcessEnv = env): Promise<string> => {
   const cwd = join(dir.path, name);
   await mkdir(cwd);
@@ -76,7 +79,7 @@ const assertServes = async (command: string): Promise<void> => {
   assert.deepEqual(await member.stop(), { code: null, signal: "SIGTERM" });
 };
 
-/** The tarball as it would be from another platform. */
+/** Returns a copy of the tarball without the prebuilt addon, as if it had been packed on another platform. */
 const foreignTarball = async (): Promise<string> => {
   const unpacked = join(dir.path, "foreign");
   await mkdir(unpacked);
@@ -96,7 +99,7 @@ test("the `npm pack` tarball installs without Rust, and its etcd command works",
 
 test("on another platform the addon is built from source, and missing build tools are named", within, async () => {
   const foreign = await foreignTarball();
-  // As on a machine with Node alone: cargo is neither in the PATH nor where rustup puts it.
+  // Simulate a machine with only Node.js: cargo is neither on the PATH nor in rustup's location.
   const bin = join(dir.path, "bin");
   await mkdir(bin);
   for (const name of ["sh", "env", "node", "npm"]) {
@@ -112,7 +115,7 @@ test("on another platform the addon is built from source, and missing build tool
   await assertServes(await install("built", foreign));
 });
 
-/** A repository with the files of this tree as they are now; null: this is no clone. */
+/** Creates a git repository from the current files of this tree. Returns null if this tree is not a git clone. */
 const repository = async (): Promise<string | null> => {
   const listed = await run("git", ["ls-files", "-z", "--cached", "--others", "--exclude-standard"], {
     cwd: packageRoot,
@@ -121,7 +124,7 @@ const repository = async (): Promise<string | null> => {
   const cwd = join(dir.path, "repository");
   for (const path of listed.stdout.split("\0").filter((each) => each !== "")) {
     await cp(join(packageRoot, path), join(cwd, path)).catch((error: NodeJS.ErrnoException) => {
-      // Deleted, and not yet committed.
+      // The file was deleted, but the deletion is not committed yet.
       if (error.code !== "ENOENT") throw error;
     });
   }
@@ -139,7 +142,8 @@ const repository = async (): Promise<string | null> => {
 test("a git URL is built during install, and its etcd command works", within, async (t) => {
   const source = await repository();
   if (source === null) return t.skip("skipped: this tree is not a git clone");
-  // The test before has built the native part, of the same sources: in another folder cargo would do it all again.
+  // Stub out cargo. The previous test has built the addon from the same sources, and cargo would rebuild it in a new
+  // directory.
   const bin = join(dir.path, "cargo-bin");
   await mkdir(bin);
   await writeFile(join(bin, "cargo"), "#!/bin/sh\nexit 0\n", { mode: 0o755 });

@@ -1,4 +1,4 @@
-/** What clients hold by the cluster's clock, locks and leases, while leaders come and go. */
+/** Tests that leases, locks, elections and streams behave correctly across leader changes. */
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import {
@@ -28,21 +28,21 @@ const startThreeMembers = async (flags = stableLeaderFlags): Promise<Cluster> =>
   return cluster;
 };
 
-/** The leader, and the two others. */
+/** Returns the leader and the two followers. */
 async function roles(cluster: Cluster): Promise<readonly [ClusterMember, ClusterMember, ClusterMember]> {
   const leader = await cluster.leader();
   const [first, second] = cluster.members.filter((each) => each !== leader) as [ClusterMember, ClusterMember];
   return [leader, first, second];
 }
 
-/** Ends the leader as a power cut would; resolves when the two others know a new one. */
+/** Kills the leader with SIGKILL, and resolves when the two other members have elected a new one. */
 async function loseLeader(cluster: Cluster, leader: ClusterMember): Promise<void> {
   await leader.member!.kill();
   leader.member = null;
   await cluster.leader();
 }
 
-/** A call of etcd's services for locks and elections. */
+/** Makes a unary call to the lock or election service. */
 async function callService(
   at: ClusterMember,
   service: string,
@@ -57,12 +57,12 @@ async function callService(
   return decodeMessage(types.response, reply.messages[0]!).plain;
 }
 
-/** Answered once the lock is had. */
+/** Resolves with the lock's key once the lock is acquired. */
 async function lock(at: ClusterMember, lease: string): Promise<string> {
   return String((await callService(at, "v3lockpb.Lock", "Lock", { name: base64("lock"), lease }))["key"]);
 }
 
-/** Answered, with what it takes to resign, once `value` is elected. */
+/** Resolves once `value` is elected, with the leader key that is needed to resign. */
 async function campaign(at: ClusterMember, lease: string, value: string): Promise<JsonObject> {
   const request = { name: base64("election"), lease, value: base64(value) };
   return (await callService(at, "v3electionpb.Election", "Campaign", request))["leader"] as JsonObject;
@@ -70,7 +70,7 @@ async function campaign(at: ClusterMember, lease: string, value: string): Promis
 
 describe("when the leader is lost", () => {
   test("a lease that is kept alive through a follower survives, and one that is not expires", async () => {
-    // No lease is shorter than one and a half election timeouts.
+    // Use the default election timeout, because the minimum lease TTL is one and a half election timeouts.
     const cluster = await startThreeMembers([]);
     const [leader, follower, other] = await roles(cluster);
     const ttl = 5;
@@ -97,7 +97,7 @@ describe("when the leader is lost", () => {
       await renewed();
       return !(await exists("left"));
     }, "the lease that is not renewed has expired");
-    // A machine that stood still for the lease's whole time has renewed it too late.
+    // If the machine stalled for longer than the TTL, the renewal came too late and the lease may have expired.
     assert.ok(longestMs > ttl * 1000 || (renewals > 1 && (await exists("kept"))));
     keepAlive.close();
   });
@@ -157,7 +157,7 @@ describe("when the leader is lost", () => {
   });
 
   test("streams and calls that require a leader fail when there is none, and others continue", async () => {
-    // That takes some election timeouts.
+    // Use the default election timeout, because detecting the loss of the leader takes several of them.
     const cluster = await startThreeMembers([]);
     const [leader, follower, other] = await roles(cluster);
     const types = rpcTypes("etcdserverpb.Watch", "Watch");

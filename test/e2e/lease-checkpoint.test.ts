@@ -1,6 +1,6 @@
 /**
- * Lease checkpoints, seen by what a restart leaves of a lease: at ours, and at a real etcd that is restored from our
- * snapshot, the time goes on from the checkpoint, and after a renewal the whole time is there again.
+ * Tests lease checkpoints by checking a lease's remaining TTL after a restart. On etcd-ts, and on a real etcd restored
+ * from its snapshot, the TTL must resume from the checkpoint. After a renewal, a restart must yield the full TTL again.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -29,17 +29,19 @@ const skip = cache.kind === "skipped" ? cache.reason : false;
 
 const gate = "--feature-gates=LeaseCheckpoint=true";
 const ttl = 1000;
-/** Checkpoints come half a second after one another: by then three seconds of the lease have passed. */
+/**
+ * Number of checkpoints to wait for. They are half a second apart, so three seconds of the lease have passed by then.
+ */
 const checkpointsMin = 6;
 
-/** NaN before the first one. */
+/** Returns the number of applied checkpoints, or NaN before the first one. */
 const checkpointsOf = (port: number): Promise<number> =>
   readMetric(port, `etcd_server_apply_duration_seconds_count\\{[^}]*op="LeaseCheckpoint"[^}]*\\}`);
 
 const remainingTtl = async (port: number, id: string): Promise<number> =>
   Number((await callAt(port, "Lease/LeaseTimeToLive", { ID: id }))["TTL"]);
 
-/** Renews the lease; the answer's TTL. */
+/** Renews the lease and returns the TTL in the response. */
 const renew = async (port: number, id: string): Promise<number> => {
   const stream = new GrpcStream(port, "/etcdserverpb.Lease/LeaseKeepAlive");
   stream.send(encodeMessage("etcdserverpb.LeaseKeepAliveRequest", { ID: id }));
@@ -48,7 +50,7 @@ const renew = async (port: number, id: string): Promise<number> => {
   return Number(decodeMessage("etcdserverpb.LeaseKeepAliveResponse", message!).plain["TTL"]);
 };
 
-/** Options of a real etcd that holds what our member does. */
+/** Restores a snapshot of our member for a real etcd, and returns the options to start that etcd. */
 const restored = async (port: number, dir: string): Promise<MemberOptions> => {
   assert.ok(cache.kind === "ready");
   const { etcd, etcdctl, etcdutl } = cache.binaries;
@@ -80,14 +82,14 @@ test(
       await until(async () => (await checkpointsOf(port)) >= checkpointsMin, "checkpoints");
       const etcd = await restored(port, dir.path);
       await members[0]!.kill();
-      // As it is delivered: nothing more is written within the test.
+      // Restart with the regular binary, whose default interval writes no further checkpoint during the test.
       const ours = { ...options, command: ourCommand() };
       const start = async (): Promise<void> =>
         void (members = await Promise.all([ours, etcd].map((each) => Member.start(each))));
       await start();
       for (const { port: at } of members) {
         const seconds = await remainingTtl(at, "7");
-        // An election timeout is given on top.
+        // A new leader extends each lease by one election timeout.
         assert.ok(seconds > 0 && seconds <= ttl - 2, `${seconds} s left`);
       }
       for (const { port: at } of members) assert.equal(await renew(at, "7"), ttl);

@@ -1,4 +1,4 @@
-/** A process that stands still for a while (SIGSTOP) lets its leases end neither before their time nor never. */
+/** Checks that leases of a process that is paused with SIGSTOP still expire, and not early. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -17,10 +17,10 @@ import {
   type JsonObject,
 } from "../support/index.js";
 
-/** Seconds. The process stands still for longer than the one, and not so long as the other. */
+/** Lease TTLs in seconds. The pause is longer than the first and shorter than the second. */
 const ttls = [2, 5] as const;
 
-/** When each key is told to be gone, in ms after `from`. */
+/** Returns the time of each key's delete event, in milliseconds after `from`. */
 const deletions = async (stream: GrpcStream, from: number): Promise<Map<string, number>> => {
   const gone = new Map<string, number>();
   while (gone.size < ttls.length) {

@@ -1,4 +1,4 @@
-/** Where clients reach a member: every address of both families, and unix sockets. */
+/** Tests the client listeners: wildcard addresses for IPv4 and IPv6, and Unix sockets. */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { get, type RequestOptions } from "node:http";
@@ -31,7 +31,7 @@ before(async () => {
     `--listen-client-urls=http://0.0.0.0:${options.clientPort},unix://${paths.clients}`,
     `--listen-metrics-urls=unix://${paths.metrics}`,
   ];
-  // One that was killed leaves its sockets behind.
+  // A killed member leaves its socket files behind, and the next start must cope with them.
   const killed = await Member.start({ ...options, flags });
   await killed.kill();
   assert.ok(existsSync(paths.clients) && existsSync(paths.metrics));

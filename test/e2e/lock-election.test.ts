@@ -1,6 +1,7 @@
 /**
- * Locks and elections beside etcd's: the same courses on both members, over gRPC and over HTTP/JSON, one step after the
- * other, and the answers compared with their revisions. Then what calls that wait cost a member of ours.
+ * Compares locks and elections with etcd's. The same scenarios run step by step on both servers, over gRPC and
+ * HTTP/JSON, and the responses are compared, including their revisions. Further tests check how etcd-ts handles blocked
+ * calls.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -39,27 +40,27 @@ after(async () => {
   if (cache.kind === "ready") await pair.stop();
 });
 
-/** What may differ between two members: who they are, how often they have voted, and spaces that come with a build. */
+/** Masks what may differ between two members: IDs, the Raft term, and whitespace that depends on the build. */
 const normalize = (text: string): string =>
   text
     .replace(/"(cluster_?id|member_?id|raft_?term)": ?"\d+"/gi, '"$1":"n"')
     .replaceAll("\u00a0", " ")
     .replaceAll(', "', ',"');
 
-/** A call that has been made. */
+/** A call in flight. */
 interface PendingCall {
-  /** The message, or the error, as text. */
+  /** The response or the error, as text. */
   readonly response: Promise<string>;
   cancel(): void;
 }
 
-/** A stream of answers. */
+/** A stream of responses. */
 interface ResponseStream {
   next(): Promise<string>;
   close(): void;
 }
 
-/** One way to talk to a member. */
+/** A way to call a member: gRPC or the JSON gateway. */
 interface Transport {
   readonly name: string;
   call(port: number, service: string, method: string, body: JsonObject, deadline?: string): PendingCall;
@@ -128,7 +129,7 @@ const gateway: Transport = {
   },
 };
 
-/** One course on one member: what it does is told as it goes. */
+/** Runs one scenario on one member and records a transcript of the responses. */
 class ScenarioRun {
   readonly transcript: string[] = [];
   readonly #transport: Transport;
@@ -175,7 +176,7 @@ class ScenarioRun {
     await this.start("etcdserverpb.Lease", "LeaseRevoke", { ID: id }).response;
   }
 
-  /** Until the lock or election has so many contenders. */
+  /** Waits until the lock or election has exactly `count` contenders. */
   async waitForContenders(name: string, count: number): Promise<void> {
     const type = "etcdserverpb.RangeResponse";
     const areThere = async (): Promise<boolean> => {
@@ -196,7 +197,7 @@ class ScenarioRun {
 
 type Steps = (run: ScenarioRun, name: string, lease: number) => Promise<void>;
 
-/** The steps, with a name and leases of their own: `lease` and those that follow. */
+/** The scenarios. Each gets its own lock or election name, and its own lease IDs starting at `lease`. */
 const scenarios: Readonly<Record<string, Steps>> = {
   "a lock passes from its holder to the next waiter": async (run, name, lease) => {
     await run.grant(lease);
@@ -217,13 +218,13 @@ const scenarios: Readonly<Record<string, Steps>> = {
       waiting.push(run.lock(name, lease + i));
       await run.waitForContenders(name, i + 1);
     }
-    // The second goes, so the third waits for the first.
+    // The second contender's key is deleted, so the third now waits for the first.
     await run.revoke(lease + 1);
     await run.waitForContenders(name, 2);
     await run.record("first", waiting[0]!);
     await run.unlock(`${name}/${lease.toString(16)}`);
     await run.record("third", waiting[2]!);
-    // The second finds that its lease is over only when nobody older is left.
+    // The second contender notices that its lease is gone only when no older key is left.
     await run.record("second", waiting[1]!);
   },
   "an expired lease releases the lock": async (run, name, lease) => {
@@ -335,7 +336,7 @@ for (const [i, transport] of [grpc, gateway].entries())
     await run.lock(name, lease).response;
     const revision = (): Promise<number> => readMetric(pair.ours.member.port, "etcd_debugging_mvcc_current_revision");
     const before = await revision();
-    // A deadline that came before there was a key shows nothing: the next one is later.
+    // If the deadline expired before the key was created, the attempt proves nothing. Retry with a longer one.
     for (let ms = 300; (await revision()) === before; ms *= 3) await run.lock(name, lease + 1, `${ms}m`).response;
     await run.waitForContenders(name, 1);
   });
@@ -384,7 +385,7 @@ test(
     session.destroy();
     await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", 0);
     await run.waitForContenders(name, 1);
-    // What a lock does is not counted as its client's own doing, as in etcd.
+    // As in etcd, the transactions that a lock makes internally are not counted as client RPCs.
     const txns = 'grpc_server_started_total{grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"}';
     assert.equal(await readMetric(member.port, txns), 0);
   },

@@ -1,4 +1,4 @@
-/** What becomes of a member whose disk has changed what it was given. */
+/** Tests how a member recovers when its database or WAL is corrupted on disk. */
 import assert from "node:assert/strict";
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -27,7 +27,7 @@ const put = async (at: ClusterMember, key: string, value: string): Promise<strin
   return String((header as JsonObject)["revision"]);
 };
 
-/** Flips a bit of each place where `value` stands. */
+/** Flips one bit in each occurrence of `value` in a file. */
 async function corrupt(path: string, value: string): Promise<void> {
   const file = await readFile(path);
   let count = 0;
@@ -36,8 +36,8 @@ async function corrupt(path: string, value: string): Promise<void> {
   await writeFile(path, file);
 }
 /**
- * With users on, until the function that it returns is called: a member has no password to show, and is trusted by the
- * others all the same.
+ * Enables authentication and returns a function that disables it. Used to check that peers trust a recovering member,
+ * which has no password to present.
  */
 async function enableAuth({ clientPort }: ClusterMember): Promise<() => Promise<unknown>> {
   const name = "root";
@@ -74,7 +74,7 @@ describe("a corrupt database", () => {
     const revision = await put(member, "c", "written afterwards");
     const hashes = await cluster.hashes(revision);
     assert.equal(new Set(hashes).size, 1);
-    // Nothing is left to be done at the next start.
+    // The next start must need no repair.
     await repaired.kill();
     const again = member.launch(ours, all);
     await again.ready();

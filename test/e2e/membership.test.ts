@@ -1,4 +1,7 @@
-/** Members that come, change and go, on real processes: what the cluster says of them, and what they do themselves. */
+/**
+ * Tests adding, promoting and removing members with real processes: what the cluster reports, and how the members
+ * themselves behave.
+ */
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import {
@@ -49,7 +52,7 @@ describe("a member", () => {
       /too many learner members in cluster/,
     );
     await cluster.promote(learner, follower);
-    // The leader's refusal, as it is, by way of the follower.
+    // The follower must pass on the leader's error unchanged.
     await assert.rejects(follower.call("Cluster/MemberPromote", { ID }), /can only promote a learner member(?! which)/);
     await put(learner, "a", "1");
 
@@ -77,7 +80,8 @@ describe("a member", () => {
       `--listen-client-urls=http://127.0.0.1:${clientPort}`,
       `--advertise-client-urls=http://127.0.0.1:${clientPort}`,
       `--listen-peer-urls=http://127.0.0.1:${peerPort}`,
-      // An address where the cluster knows a name, and no --initial-advertise-peer-urls.
+      // The cluster knows this member by host name, but it uses an IP address here and has no
+      // --initial-advertise-peer-urls.
       `--initial-cluster=${first.name}=${first.peerUrl},joined=http://127.0.0.1:${peerPort}`,
       "--initial-cluster-state=existing",
     ]);
@@ -92,7 +96,8 @@ describe("a member", () => {
     const [first, survivor, third] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
     await put(first, "a", "1");
     assert.equal(await get(survivor, "a"), "1");
-    // Stopped in order, it has on its disk what it has served; the quorum that a write needs may be the others.
+    // Shut the survivor down gracefully, so that everything it has served is on its disk. The write's quorum may have
+    // been the other two members.
     await survivor.member!.stopCleanly();
     await Promise.all([first.member!.kill(), third.member!.kill()]);
     const alone = survivor.launch(ours, "", "new", ["--force-new-cluster"]);
@@ -100,11 +105,11 @@ describe("a member", () => {
     assert.deepEqual(await names(survivor), [survivor.name]);
     assert.equal(await get(survivor, "a"), "1");
     await put(survivor, "b", "2");
-    // The flag is for one start; what it did stays.
+    // The flag is needed for one start only; its effect is permanent.
     await alone.kill();
     await survivor.launch(ours, "").ready();
     assert.deepEqual([await names(survivor), await get(survivor, "b")], [[survivor.name], "2"]);
-    // A former member hears that it is none any more.
+    // A member of the previous cluster learns that it has been removed, and exits.
     assert.deepEqual(await third.launch(ours, "").exited, { code: 0, signal: null });
 
     cluster.members.splice(0, 3, survivor);

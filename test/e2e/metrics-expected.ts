@@ -1,6 +1,6 @@
-/** What the test of /metrics expects beside equality with etcd's. */
+/** Expectations for the /metrics test: the known differences from etcd, and the series whose values must be equal. */
 
-/** What etcd exports and we do not, and why. A name that we do export may not stand here. */
+/** Metrics that etcd exports and etcd-ts does not, with the reason. The test fails if etcd-ts exports one of them. */
 export const absent: Readonly<Record<string, string>> = {
   etcd_debugging_disk_backend_commit_rebalance_duration_seconds:
     "a bbolt commit phase that is not a separate step in LMDB",
@@ -10,7 +10,7 @@ export const absent: Readonly<Record<string, string>> = {
   etcd_snap_fsync_duration_seconds: "no .snap file is written",
 };
 
-/** What ours exports beside it: names that older guides alert on. */
+/** Additional metrics that etcd-ts exports, because older guides alert on these names. */
 export const legacyMetrics: readonly string[] = [
   "etcd_server_apply_commits_index",
   "etcd_server_commits_total",
@@ -20,7 +20,7 @@ export const legacyMetrics: readonly string[] = [
 
 const slow = "increases only when the machine is briefly slow";
 
-/** Series that etcd moves in this test and we do not, or not always, and why. */
+/** Series that may be nonzero on etcd in this test and zero on etcd-ts, with the reason. */
 export const mayStayZero: Readonly<Record<string, string>> = {
   etcd_mvcc_db_open_read_transactions: "bbolt always holds one; LMDB has one open only during a read",
   etcd_server_heartbeat_send_failures_total: slow,
@@ -31,7 +31,7 @@ export const mayStayZero: Readonly<Record<string, string>> = {
   etcd_server_slow_read_indexes_total: slow,
 };
 
-/** Counters and gauges that the same requests bring to the same number. */
+/** Prefixes of the counters and gauges that must have equal values after the same requests. */
 export const equalPrefixes = [
   "etcd_mvcc_put_total",
   "etcd_mvcc_delete_total",

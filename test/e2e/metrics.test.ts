@@ -1,6 +1,6 @@
 /**
- * /metrics beside etcd's, after the same requests: whatever ours exports under etcd's names has
- * etcd's kind, help text, labels and buckets, and the counters of those requests stand at the same number.
+ * Compares /metrics with etcd's after the same requests. Every metric that etcd-ts exports under an etcd name must have
+ * etcd's type, help text, labels and buckets, and the request counters must have equal values.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -74,7 +74,7 @@ const scrape = async ({ member }: PairMember): Promise<Exposition> => {
   return parse(reply.body.toString());
 };
 
-/** Calls of each kind, good and refused ones. */
+/** Makes calls of every kind, both valid and invalid. */
 const work = async ({ member }: PairMember): Promise<void> => {
   const client = new GrpcClient(member.port);
   const call = async (method: string, request: JsonObject): Promise<void> => {
@@ -115,7 +115,7 @@ const work = async ({ member }: PairMember): Promise<void> => {
   await gatewayWork(member.port);
 };
 
-/** A watch that hears of a put and, when nothing happens, of progress. */
+/** Opens a watch that receives a put event and then, while idle, a progress notification. */
 const watchWork = async (port: number, put: () => Promise<void>): Promise<void> => {
   const stream = new GrpcStream(port, "/etcdserverpb.Watch/Watch");
   const waitForResponse = async (what: (response: Decoded) => boolean): Promise<void> => {
@@ -153,7 +153,7 @@ const maintenanceWork = async (client: GrpcClient): Promise<void> => {
   await call("Cluster/MemberList");
 };
 
-/** Calls by way of the gateway, which count as gRPC calls, and health checks. */
+/** Makes gateway calls, which count as gRPC calls, and health checks. */
 const gatewayWork = async (port: number): Promise<void> => {
   const client = new HttpClient(port);
   const post = async (path: string, body: object, headers: Record<string, string> = {}): Promise<void> => {
@@ -173,7 +173,7 @@ const ours = ourCommand();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 
 const isEtcds = (name: string): boolean => /^(etcd|grpc_server)_/.test(name);
-/** Go's own names aside. */
+/** Returns whether etcd-ts is expected to export a metric. Go runtime metrics are excluded. */
 const isWanted = (name: string): boolean => /^(etcd|grpc_server|process|os|promhttp)_/.test(name);
 
 const compareNames = (etcd: Exposition, other: Exposition): string[] => {
@@ -206,7 +206,9 @@ const compareFamilies = (etcd: Exposition, other: Exposition): string[] => {
   return problems;
 };
 
-/** Series that etcd has moved from 0 and we have not. Sizes and times differ; that they move at all must not. */
+/**
+ * Returns the series that are nonzero on etcd and zero on etcd-ts. Sizes and times differ, but both must be nonzero.
+ */
 const compareNonzero = (etcd: Exposition, other: Exposition): string[] => {
   const problems: string[] = [];
   for (const [series, value] of etcd.samples) {
@@ -225,7 +227,7 @@ const compareSamples = (etcd: Exposition, other: Exposition): string[] => {
   for (const [name, value] of etcd.samples) {
     if (!equalPrefixes.some((prefix) => name.startsWith(prefix))) continue;
     const actual = other.samples.get(name);
-    // etcd shows every method from the start; one that never ran may be absent.
+    // etcd exports a series for every method from startup. etcd-ts may omit a method that was never called.
     if (actual !== value && !(actual === undefined && value === 0)) problems.push(`${name}: ${actual}, etcd ${value}`);
   }
   return problems;
@@ -233,9 +235,9 @@ const compareSamples = (etcd: Exposition, other: Exposition): string[] => {
 
 const expired = "etcd_debugging_server_lease_expired_total{}";
 
-/** Once the lease of the shortest TTL has ended. */
+/** Returns the metrics once the shortest lease has expired. */
 const scrapeAtEnd = async (member: PairMember): Promise<Exposition> => {
-  // A scrape counts itself when it is done.
+  // Scrape at least twice, because a scrape is counted only after it has finished.
   let exposition = await scrape(member);
   const hasExpired = async (): Promise<boolean> => {
     exposition = await scrape(member);
@@ -245,13 +247,16 @@ const scrapeAtEnd = async (member: PairMember): Promise<Exposition> => {
   return exposition;
 };
 
-/** /debug/vars: its variables, and what it tells of Raft; the members have the same IDs and have done the same. */
+/**
+ * Returns the variable names and the Raft status from /debug/vars. They are comparable, because the members have the
+ * same IDs and have handled the same requests.
+ */
 const varsOf = async ({ member }: PairMember): Promise<unknown> => {
   const client = new HttpClient(member.port);
   const { status, headers, body } = await client.send({ method: "GET", path: "/debug/vars" });
   client.close();
   const { ["raft.status"]: raft, ...vars } = JSON.parse(body.toString()) as Record<string, object>;
-  // How many entries there were hangs on when a lease has ended.
+  // The number of entries depends on when the lease expired.
   const shape = JSON.stringify(raft).replace(/"(commit|applied|match|next)":\d+/g, '"$1":0');
   return { status, type: headers["content-type"], names: Object.keys(vars), shape };
 };

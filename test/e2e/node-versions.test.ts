@@ -1,6 +1,6 @@
 /**
- * The whole server on each line of Node.js that it is said to run on: V8's flags and functions, lmdb's binaries and the
- * addon must work on each, and HTTP be served.
+ * Runs the whole server on each supported Node.js release line. V8 flags and functions, the lmdb binaries, the addon
+ * and the HTTP server must work on each.
  */
 import assert from "node:assert/strict";
 import { delimiter } from "node:path";
@@ -47,7 +47,7 @@ const keysOf = (events: unknown): string[] =>
 
 const createRequest = { create_request: { key: base64("k"), range_end: base64("l"), start_revision: 2 } };
 
-/** Keys of the events that a watch from the first revision on is told, by gRPC. */
+/** Watches from the first revision over gRPC, and returns the keys of the events. */
 const watchedByGrpc = async (port: number): Promise<string[]> => {
   const stream = new GrpcStream(port, "/etcdserverpb.Watch/Watch");
   stream.send(encodeMessage("etcdserverpb.WatchRequest", createRequest));
@@ -60,7 +60,7 @@ const watchedByGrpc = async (port: number): Promise<string[]> => {
   return seen;
 };
 
-/** The same by JSON. */
+/** Like `watchedByGrpc`, through the JSON gateway. */
 const watchedByJson = async (port: number): Promise<string[]> => {
   const stream = new LineStream({ port, path: "/v3/watch", body: JSON.stringify(createRequest) });
   const seen: string[] = [];
@@ -99,7 +99,7 @@ for (const version of nodeVersions) {
     const { hash } = await callAt(port, "Maintenance/HashKV", {});
     assert.ok(Number(hash) > 0);
     assert.deepEqual(await member!.stop(), { code: null, signal: "SIGTERM" });
-    // Node warns on stderr of what it is about to drop.
+    // Every line must be JSON. Node's deprecation warnings would appear on stderr as plain text.
     assert.deepEqual(
       member!.log.filter((line) => !line.startsWith("{")),
       [],

@@ -1,4 +1,4 @@
-/** `npm run cluster`: package.json's own line, run as npm runs it. */
+/** Tests `npm run cluster` by running the script from package.json the way npm does. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -12,7 +12,10 @@ const { scripts } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "
   scripts: { cluster: string };
 };
 
-/** Runs it until it says that it serves or ends; `stop` is Ctrl-C and gives the exit status. */
+/**
+ * Runs the script until it reports that the cluster is serving, or exits. `stop` sends SIGINT and returns the exit
+ * status.
+ */
 async function run(...args: readonly string[]) {
   const child = spawn("/bin/sh", ["-c", `${scripts.cluster} "$@"`, "cluster", ...args], {
     cwd: packageRoot,
@@ -38,7 +41,7 @@ async function run(...args: readonly string[]) {
 test("three members serve requests, shut down gracefully, and restart with their data", async () => {
   const dir = await temporaryDir();
   const ports = await freePorts(6);
-  // Members speak to each other on the port behind their clients'.
+  // Each member's peer port is its client port plus one.
   const clientPorts = [0, 2, 4].map((i) => ports[i]!);
   const args = [`--folder=${dir.path}`, `--ports=${clientPorts.join()}`];
   try {

@@ -1,6 +1,6 @@
 /**
- * The npm client `etcd3`, unmodified: what it hands its user is the same from ours as from the real etcd, also when the
- * server is killed and started again under its watches, leases and locks.
+ * Runs the unmodified npm client `etcd3`. It must return the same results from etcd-ts as from a real etcd, also when
+ * the server is killed and restarted while watches, leases and locks are active.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -13,7 +13,7 @@ const cache = await etcdBinaries();
 const ours = ourCommand();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 
-/** What a course saw, a line a step. */
+/** Runs a scenario and returns the result of each step. */
 type Scenario = (client: Etcd3, side: PairMember) => Promise<unknown[]>;
 
 const onBoth = async (scenario: Scenario): Promise<readonly unknown[]> => {
@@ -40,7 +40,7 @@ const onBoth = async (scenario: Scenario): Promise<readonly unknown[]> => {
 const plain = (kv: IKeyValue): string[] =>
   [kv.key, kv.value].map(String).concat([kv.create_revision, kv.mod_revision, kv.version]);
 
-/** The error's kind and text. */
+/** Returns the name and message of the error with which a call fails. */
 const failure = (call: Promise<unknown>): Promise<string> =>
   call.then(
     () => "no error",
@@ -106,7 +106,7 @@ const concurrency: Scenario = async (client) => {
   return seen;
 };
 
-/** Collects a watcher's events until there are so many. */
+/** Collects `count` events from a watcher. */
 const collect = (watcher: Watcher, count: number): Promise<string[]> =>
   new Promise((resolve, reject) => {
     const seen: string[] = [];
@@ -130,7 +130,7 @@ const restarts: Scenario = async (client, side) => {
   await side.member.kill();
   const member = await Member.start(side.member.options);
   try {
-    // The client does not try a write again by itself.
+    // The client does not retry writes on its own.
     const isPut = (): Promise<boolean> => {
       const response = client.put("w").value("3").exec();
       return response.then(

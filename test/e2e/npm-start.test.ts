@@ -1,4 +1,4 @@
-/** `npm start -- <flags>` in the checkout: package.json's own line, run as npm runs it. */
+/** Tests `npm start -- <flags>` in the checkout by running the script from package.json the way npm does. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { base64, callAt, freePorts, type JsonObject, Member, packageRoot, tempor
 const { scripts } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8")) as {
   scripts: { start: string };
 };
-/** As npm runs it: arguments follow the line. */
+/** Like npm, appends the arguments to the script line. */
 const command = ["/bin/sh", "-c", `${scripts.start} "$@"`, "start"];
 
 let member: Member | undefined;

@@ -1,6 +1,7 @@
 /**
- * For each option what etcd does with it, and the test that shows that ours does it: one of another file, named by a word
- * in it, or one here, on a member that is started with all of these options.
+ * Maps every server option to its behavior in etcd and to the test that shows that etcd-ts behaves the same. That test
+ * is either in another file, identified by a string that the file must contain, or in this file, which starts one
+ * member with all the remaining options.
  */
 import assert from "node:assert/strict";
 import { readdir, readFile } from "node:fs/promises";
@@ -26,10 +27,10 @@ import {
   until,
 } from "../support/index.js";
 
-/** Shown below. */
+/** Marks an option that is tested in this file. */
 const here = "here";
 
-/** What etcd does; the file that shows it of ours, and a word to find it by. */
+/** The option's behavior in etcd, the file that covers it for etcd-ts, and a string that this file must contain. */
 type Row = readonly [does: string, file: string, word?: string];
 
 const listeners = "test/e2e/listeners.test.ts";
@@ -314,7 +315,7 @@ test("every option has a row whose file exists and contains the given string", a
   assert.deepEqual(missing, []);
 });
 
-/** What src/platform/config makes other settings of, refuses, or leaves aside. */
+/** Options that src/platform/config itself turns into other settings, rejects or ignores. */
 const readByConfig = new Set([
   "auto-compaction-mode",
   "auto-compaction-retention",
@@ -341,7 +342,7 @@ test("every option that has an effect is referenced by the code that implements 
   assert.deepEqual(unread, []);
 });
 
-/** Whether the database's file, of less than a megabyte at first, may be kept in memory. */
+/** Whether this process may mlock the database file, which is initially smaller than a megabyte. */
 const mayLock = await readFile("/proc/self/limits", "utf8").then(
   (limits) => /^Max locked memory +(?:unlimited|\d{7,})/m.test(limits) || process.getuid?.() === 0,
   () => false,
@@ -418,7 +419,7 @@ describe("a member with many options", () => {
       }
       return (await size()) - before;
     };
-    // Once it has seen enough of them, it knows what they have in common.
+    // Compression only takes effect once the backend has sampled enough values to learn what they have in common.
     await until(async () => (await growth()) < 15 * text.length, "values that occupy less space than their length");
   });
 
@@ -449,7 +450,7 @@ describe("a member with many options", () => {
     const session = connect(`http://127.0.0.1:${server.port}`);
     let gotGoaway = false;
     session.once("goaway", () => (gotGoaway = true));
-    // Without a call pings are expected each two hours, whatever this option says.
+    // On a connection without an active call, pings are only allowed every two hours, regardless of this option.
     session.request({ ":method": "POST", ":path": "/etcdserverpb.Watch/Watch", "content-type": "application/grpc" });
     for (let i = 0; i < 5; i++) {
       await new Promise((resolve) => session.ping(resolve));
@@ -461,7 +462,7 @@ describe("a member with many options", () => {
 
   test("--grpc-keepalive-interval, --grpc-keepalive-timeout", async () => {
     const silent = new RawHttp2(server.port);
-    // It resolves when the connection is closed.
+    // This resolves when the connection is closed.
     await silent.until(() => false);
     assert.ok(silent.frames.some(({ kind }) => kind === FrameKind.Ping));
   });

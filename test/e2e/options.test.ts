@@ -1,6 +1,7 @@
 /**
- * The options beside a real etcd's: each flag of its help is there with its default, each of ours is one of etcd's,
- * and a member that was given none logs the same values at its start. Help texts are our own words.
+ * Compares our options with a real etcd's. Every flag in etcd's help must exist with the same default, every flag of
+ * ours must be one of etcd's or a listed extension, and a member started without options must log the same values. The
+ * help texts are our own and are not compared.
  */
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
@@ -37,10 +38,10 @@ const extensionFlags: readonly string[] = [
   "backup-s3-sse",
   "backup-s3-sse-kms-key-id",
 ];
-/** What etcd's help names and its command line refuses. */
+/** Flags that etcd's help lists but its command line rejects. */
 const onlyInHelp = ["discovery", "discovery-proxy"];
 
-/** Defaults that etcd's help shows in another way, by flag: what it shows, and why ours differs. */
+/** Defaults that etcd's help displays differently, by flag: what etcd displays, and why ours differs. */
 const helpDefaultExceptions: Readonly<Partial<Record<OptionName, readonly [shown: string | undefined, why: string]>>> =
   {
     "data-dir": ["${name}.etcd", "derived from --name when empty, as the help text says"],
@@ -60,7 +61,7 @@ const helpDefaultExceptions: Readonly<Partial<Record<OptionName, readonly [shown
     "enable-grpc-gateway": [undefined, "etcd's help shows no default"],
   };
 
-/** Flags and the default shown with each; undefined: none is shown. */
+/** Returns each flag in a help text with its displayed default, or undefined if none is displayed. */
 const parseHelp = (help: string): Map<string, string | undefined> => {
   const flags = new Map<string, string | undefined>();
   for (const [, name = "", shown] of help.matchAll(/^ {2}--([a-z0-9-]+)(?: (.*))?$/gm)) {
@@ -71,7 +72,7 @@ const parseHelp = (help: string): Map<string, string | undefined> => {
 
 const asOptionName = (flag: string): OptionName | undefined => (flag in options ? (flag as OptionName) : undefined);
 
-/** The text is what our option reads as its default. */
+/** Returns whether our option parses `shown` to its default value. */
 const isDefault = (name: OptionName, shown: string | undefined): boolean => {
   const option = options[name];
   const text = shown ?? (option.isBoolean ? "false" : undefined);
@@ -112,7 +113,7 @@ test("etcd accepts each of our shared flags with our default", { skip }, async (
     const print = option.print as (value: unknown) => string;
     return `--${name}=${print(option.default)}`;
   });
-  // Flags are read before the version is told, and nothing is started.
+  // With --version, etcd parses the flags, prints the version and exits without starting anything.
   const { code, stdout, stderr } = await runProgram(etcd, [...flags, "--version"]);
   assert.equal(code, 0, stderr);
   assert.match(stdout, /^etcd Version/);
@@ -123,7 +124,7 @@ test("etcd accepts each of our shared flags with our default", { skip }, async (
   }
 });
 
-/** Fields of the line that tells the configuration; those of one side alone, and those that tell of the place. */
+/** Returns the fields of the startup log line that reports the configuration. */
 const startLine = (member: Member): Record<string, unknown> => {
   const line = member.log.find((each) => each.includes('"starting an etcd server"'));
   assert.ok(line !== undefined, "no log line reports the configuration");
@@ -146,7 +147,7 @@ const loggedDifferently: Readonly<Record<string, string>> = {
   "discovery-endpoints": "etcd logs an empty list as an empty string",
 };
 
-/** What both tell, and not alike. */
+/** Returns the names of the fields that both servers log with different values. */
 const differingFields = (theirs: Record<string, unknown>, ours: Record<string, unknown>): string[] => {
   const shared = Object.keys(theirs).filter((name) => name in ours && !environmentFields.includes(name));
   assert.ok(shared.length > 30, shared.join());
@@ -160,7 +161,10 @@ test("a member without options starts with etcd's values", { skip }, async () =>
   assert.deepEqual(differingFields(theirs, ours), Object.keys(loggedDifferently).toSorted());
 });
 
-/** Settings that no member has by itself, as variables have them; a duration also as the nanoseconds of a file. */
+/**
+ * Non-default settings, in the form that environment variables use. Durations also have the nanoseconds that a config
+ * file uses.
+ */
 const settings: Readonly<Record<string, string | readonly [text: string, nanoseconds: number]>> = {
   "auto-compaction-mode": "revision",
   "auto-compaction-retention": "5",
@@ -203,7 +207,7 @@ const asFile = (all: typeof settings): string =>
 test("environment variables and config file keys have the same effect as in etcd", { skip }, async (t) => {
   const dir = await temporaryDir();
   t.after(() => dir.remove());
-  /** What a member says that it was given, by variables or by a file. */
+  /** Returns the configuration that a member logs when it is configured by environment variables or by a file. */
   const loggedConfig = async (command: readonly string[], dataDir: string, isFile: boolean) => {
     const options = await optionsWithFixedIds(command, dataDir);
     const all = {
@@ -226,20 +230,20 @@ test("environment variables and config file keys have the same effect as in etcd
   for (const isFile of [false, true]) {
     const theirs = await loggedConfig([etcd], join(dir.path, `etcd-${isFile}`), isFile);
     const ours = await loggedConfig(ourCommand(), join(dir.path, `ours-${isFile}`), isFile);
-    // Two are told in other words, as without settings.
+    // These two fields are formatted differently, as they are without any settings.
     const expectedDifferences = ["auto-compaction-retention", "discovery-endpoints"];
     assert.deepEqual(differingFields(theirs, ours), expectedDifferences, isFile ? "file" : "variables");
   }
 });
 
-/** Where etcd gets as far as to its listeners, they are in nobody's way. */
+/** Ephemeral ports, so that an etcd that gets as far as listening conflicts with nothing. */
 const freeListeners = [
   "--listen-peer-urls=http://127.0.0.1:0",
   "--listen-client-urls=http://127.0.0.1:0",
   "--advertise-client-urls=http://127.0.0.1:1",
 ];
 
-/** Runs etcd, which is to refuse this, and returns its exit status and all that it said, as plain text. */
+/** Runs etcd with arguments that it should reject. Returns its exit code and its error output as plain text. */
 const runRejected = async (args: readonly string[]): Promise<readonly [number, string]> => {
   const { code, stderr } = await runProgram(etcd, args);
   const errors = stderr.split("\n").map((line) => {

@@ -1,7 +1,7 @@
 /**
- * Our etcdctl against etcd's own: each works on a server of ours that is like the other's, and prints the same, byte for
- * byte but for times, and ends with the same code; ours does so on a real etcd as well. Ours runs in this process, where a
- * command costs next to nothing.
+ * Compares our etcdctl with etcd's. Each runs the same commands against its own, identical etcd-ts server, and must
+ * produce the same exit code and the same output, byte for byte except for times. Ours must also do so against a real
+ * etcd. Ours runs inside this process, which makes each command very cheap.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -110,7 +110,7 @@ const help: readonly Step[] = [
 
 const asRoot = (line: string): Step => words(`--user=root:pw ${line}`);
 
-/** In all forms, as the answers of these commands have no other test. */
+/** Covers all output formats, because no other test checks the output of these commands. */
 const auth: readonly Step[] = [
   words("auth status"),
   words("auth enable"),
@@ -188,7 +188,7 @@ after(async () => {
   await dir.remove();
 });
 
-/** Without the lines that a log has, which name places in etcd's sources. */
+/** Removes log lines, which refer to locations in etcd's source. */
 const withoutLogLines = (text: string): string => text.replace(/^\{"level":.*\n/gm, "");
 
 const outcome = (step: Step, server: PairMember, { stdout, stderr, code }: ProgramResult): object => ({
@@ -242,7 +242,7 @@ test("own etcdctl: the bundle includes no server configuration code except URL p
   assert.deepEqual(names.toSorted(), ["go-url", "option-value-error"]);
 });
 
-/** Words before the one that is being written, which is the last. */
+/** Partial command lines. The last word is the one to complete. */
 const partialLines: readonly string[] = [
   "en",
   "g",
@@ -280,7 +280,7 @@ test("own etcdctl: offers the same completions as etcd's", { skip }, async (t) =
   assert.equal(differing, 0);
 });
 
-/** Lines as typed up to the tab, and the word that it makes of the last one. */
+/** Pairs of a line as typed before pressing Tab, and the expected completion of its last word. */
 const completionCases = [
   ["etcdctl endpoint he", "health"],
   ["etcdctl get --order=D", "--order=DESCEND"],
@@ -288,7 +288,7 @@ const completionCases = [
   ["etcdutl snapshot status /etc/host.c", "/etc/host.conf"],
 ] as const;
 
-/** Reads the lines from its arguments, and prints the last word of each after a tab. */
+/** A script for each shell. It takes the lines as arguments and prints the completed last word of each. */
 const shells: Readonly<Record<string, string>> = {
   bash: `
     source <(etcdctl completion bash); source <(etcdutl completion bash)
@@ -300,7 +300,7 @@ const shells: Readonly<Record<string, string>> = {
       # If we offer no completion, bash falls back to file names.
       echo "$flag\${COMPREPLY[0]:-$(compgen -f -- "\${last#"$flag"}")}"
     done`,
-  // A shell at a terminal, as completion is a part of zsh's line editor.
+  // Runs a shell on a pseudo-terminal, because completion is part of zsh's line editor.
   zsh: `
     zmodload zsh/zpty
     export ZDOTDIR=$(mktemp -d)
@@ -333,14 +333,14 @@ for (const [shell, script] of Object.entries(shells)) {
   });
 }
 
-// The last, as it changes one of the two servers alone.
+// This test must run after the comparisons, because it changes only one of the two servers.
 test("own etcdctl: export returns the keys that were imported", { skip }, async () => {
   const endpoint = `--endpoints=${pair!.ours.endpoint}`;
   const lines = Array.from({ length: 1200 }, (_, i) => {
     const [key, value] = [`export/${String(i).padStart(4, "0")}`, `value ${i}`];
     return JSON.stringify({ key: Buffer.from(key).toString("base64"), value: Buffer.from(value).toString("base64") });
   });
-  // The shell takes the last line's end away.
+  // The last line has no newline, as happens when a shell strips it.
   const imported = await runOwnEtcdctl([endpoint, "import"], lines.join("\n"));
   assert.deepEqual(imported, { stdout: "", stderr: "imported 1200 keys\n", code: 0 });
   const { stdout } = await runOwnEtcdctl([endpoint, "export", "export/"]);

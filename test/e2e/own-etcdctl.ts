@@ -1,4 +1,4 @@
-/** Our etcdctl: as a process, and within this one. */
+/** Helpers for our etcdctl: the path of its executable, and a way to run it inside the test process. */
 import { join } from "node:path";
 import { complete, execute } from "../../src/tools/cli/index.js";
 import { etcdctl } from "../../src/tools/etcdctl/index.js";
@@ -14,13 +14,13 @@ export const runOwnEtcdctl = (args: readonly string[], stdin: string | Uint8Arra
     return complete(root, args) ? Promise.resolve(0) : execute(root, args, programEnv);
   });
 
-/** Removes the sections that follow etcd's text in a help. */
+/** Removes the extension sections that follow etcd's text in help output. */
 export const withoutExtensionHelp = (help: string): string =>
   help.replace(/\netcd-ts extension (commands|flags):\n.*/s, "");
 
 const extensionName = "export|import|edit|diff|top|quota|rate|--tree";
 
-/** Removes etcdctl's extensions from a help, from suggestions and from completions. */
+/** Removes etcdctl's extensions from help output, suggestions and completions. */
 export const withoutExtensions = (text: string): string =>
   withoutExtensionHelp(text)
     .replace(new RegExp(`^(\t(${extensionName})|(${extensionName})\t.*)\n`, "gm"), "")

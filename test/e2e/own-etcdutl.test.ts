@@ -1,6 +1,6 @@
 /**
- * Our etcdutl against etcd's own: the same words about the same snapshot, and a folder on which our server serves what
- * etcd serves on the one that its own tool has made of that file.
+ * Compares our etcdutl with etcd's. Both must print the same output for the same snapshot. On a data directory that our
+ * tool restored, our server must serve the same data as etcd does on one that etcd's tool restored from the same file.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -21,7 +21,10 @@ const ownTool = (name: string): string => join(packageRoot, "dist", "bin", name)
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
 const tempPath = (name: string): string => join(dir.path, name);
 
-/** etcd's etcdutl and a tool of ours, with the same arguments but for a folder of their own, which `{dir}` stands for. */
+/**
+ * Runs etcd's etcdutl and one of our tools with the same arguments. `{dir}` is replaced by a separate directory for
+ * each.
+ */
 const runBoth = async (tool: "etcdctl" | "etcdutl", line: string): Promise<[ProgramResult, ProgramResult]> => {
   if (cache.kind === "skipped") throw new Error(cache.reason);
   const run = (program: string, dirName: string): Promise<ProgramResult> =>
@@ -82,7 +85,7 @@ test("snapshot status matches etcd's in every format, and for invalid or missing
     const [expected, actual] = await runBoth("etcdutl", `snapshot status ${tempPath(name)}`);
     assert.deepEqual([actual.code, actual.stdout], [expected.code, expected.stdout], name);
   }
-  // As older guides have it.
+  // Older guides run this command with etcdctl.
   const line = ["--write-out=table", "--endpoints", "unused", "snapshot", "status", tempPath("backup.db")];
   const { stdout, stderr } = await runProgram(ownTool("etcdctl"), line);
   assert.equal(
@@ -118,13 +121,13 @@ test("a restored member has the same name, keys, leases and HashKV as with etcd"
       assert.equal(await outputAt(ours), await outputAt(etcd), line);
     }
   } finally {
-    // In order, so that both databases have the last put.
+    // Shut down gracefully, so that both databases contain the last put.
     await etcd.member.stop();
     await ours.member.stopCleanly();
   }
 });
 
-/** Exit code, output, and the error without what names the side. */
+/** Returns the exit code, stdout, and the error message without the path that differs between the two tools. */
 const comparable = ({ code, stdout, stderr }: ProgramResult): readonly unknown[] => {
   const error = stderr.split("\n").findLast((line) => line.startsWith("Error: ")) ?? "";
   return [code, stdout, error.replaceAll(tempPath("etcd"), "").replaceAll(tempPath("ours"), "")];
@@ -203,7 +206,7 @@ test("rejects a corrupt snapshot and leaves no files behind", { skip }, async ()
   bytes[9000]! ^= 1;
   writeFileSync(tempPath("damaged.db"), bytes);
   const line = ["snapshot", "restore", tempPath("damaged.db"), "--data-dir", tempPath("new")];
-  // As older guides have it.
+  // Older guides run this command with etcdctl.
   const { code, stderr } = await runProgram(ownTool("etcdctl"), line);
   assert.equal(code, 1);
   assert.match(stderr, /expected sha256/);

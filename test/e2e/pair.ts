@@ -1,23 +1,23 @@
-/** The real etcd and ours side by side, with the same names and URLs to the outside. */
+/** Helpers to run a real etcd and etcd-ts side by side, with the same names and advertised URLs. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { hangMs, Member, optionsWithFixedIds, temporaryDir, waitForStorageVersion } from "../support/index.js";
 
-/** What a program printed and how it ended. */
+/** The output and exit code of a program. */
 export interface ProgramResult {
   readonly stdout: string;
   readonly stderr: string;
   readonly code: number;
 }
 
-/** What etcdctl is run with: its own limit of 5 s is for people who wait. */
+/** Environment for etcdctl. It raises the default timeout of 5 s, which is meant for interactive use. */
 export const programEnv: NodeJS.ProcessEnv = {
   PATH: process.env["PATH"] ?? "",
   ETCDCTL_COMMAND_TIMEOUT: `${hangMs}ms`,
   ETCDCTL_DIAL_TIMEOUT: `${hangMs}ms`,
 };
 
-/** Runs a program to its end with `stdin` as input. */
+/** Runs a program to completion with `stdin` as its input. */
 export const runProgram = (
   program: string,
   args: readonly string[],
@@ -33,7 +33,7 @@ export const runProgram = (
         else resolve({ stdout, stderr, code: error === null ? 0 : Number(error.code) });
       },
     );
-    // A program may end before it reads.
+    // The program may exit before it reads its input.
     child.stdin?.on("error", () => {});
     child.stdin?.end(options.stdin ?? "");
   });
@@ -56,7 +56,7 @@ export const startMember = async (
   return { name, member, endpoint: `127.0.0.1:${member.port}` };
 };
 
-/** Starts both with the same further flags; `stop` ends them and removes their folders. */
+/** Starts both servers with the same additional flags. `stop` kills them and removes their data directories. */
 export const startPair = async (
   etcd: string,
   ours: readonly string[],

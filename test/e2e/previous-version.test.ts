@@ -1,4 +1,4 @@
-/** A cluster of etcd 3.6 members is upgraded by members of ours that take their places, and goes back again. */
+/** Upgrades an etcd 3.6 cluster by replacing its members with etcd-ts members, and downgrades it again. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import {
@@ -44,7 +44,7 @@ test("etcd 3.6 and etcd-ts members form one cluster, whose version follows upgra
   await reaches(upgraded, "3.7.0");
   await upgraded.call("Maintenance/Downgrade", { action: 1, version: "3.6" });
   await reaches(upgraded, "3.6.0");
-  // Its log still names 3.7, at which a member of 3.6 would end by a panic.
+  // The Raft log still contains cluster version 3.7, which would make a 3.6 member panic if it replayed that entry.
   const returned = await cluster.add(previous);
   await put(returned, "c");
   await cluster.remove(upgraded);

@@ -1,6 +1,6 @@
 /**
- * The process as operators meet it: exit codes of bad flags, signals, the data folder and its lock,
- * start from anywhere with nothing in the environment.
+ * Tests the server process as operators see it: exit codes for invalid flags, signals, the data directory and its lock,
+ * and startup from any working directory with an empty environment.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -62,7 +62,9 @@ const count = async (port: number, key: string): Promise<number> => {
   return reply.messages[0]?.includes(key) === true ? 1 : 0;
 };
 
-/** The process must end by itself. */
+/**
+ * Waits for a process that should exit by itself, and returns its exit code and recent output. Kills it if it hangs.
+ */
 const waitForExit = async (member: Member): Promise<{ code: number | null; log: string }> => {
   const timer = setTimeout(() => member.signal("SIGKILL"), hangMs);
   const exit = await member.exited;
@@ -73,7 +75,7 @@ const waitForExit = async (member: Member): Promise<{ code: number | null; log: 
 const isServing = (member: Member): boolean =>
   member.log.some((line) => line.includes("ready to serve client requests"));
 
-/** The entry that a member's first put is. */
+/** Returns the Raft index of a new member's first put. */
 const firstPutIndex = async (command: readonly string[]): Promise<unknown> => {
   const options = await newOptions(command);
   const member = await Member.start(options);
@@ -143,7 +145,7 @@ const runFlagCase = async (command: readonly string[], flagCase: FlagCase): Retu
   const options = await newOptions(command, { env: { PATH: process.env["PATH"] ?? "", ...flagCase.env } });
   await mkdir(options.dataDir, { mode: 0o700 });
   const [client = 0, peer = 0, free = 0] = await freePorts(3);
-  // Nothing of a case that starts by mistake may meet the default ports.
+  // A case that starts the server by mistake must not use the default ports.
   const given = flagCase.args({ client, peer });
   const has = (name: string): boolean => given.some((arg) => arg.startsWith(`--${name}`));
   const filler = [
@@ -172,7 +174,10 @@ etcdTest(`invalid flags produce etcd's exit codes (${flagCases.length} cases)`, 
   assert.deepEqual(differing, []);
 });
 
-/** For `node --require`: apply's thread stays in the system when it loads lmdb, and the main thread waits for that. */
+/**
+ * Returns a script for `node --require` that blocks the apply thread in a system call when it loads lmdb, and makes the
+ * main thread wait until that has happened.
+ */
 const blockApplyThreadHook = (pipe: string): string => `
   const { openSync, readSync } = require("node:fs");
   const { isMainThread } = require("node:worker_threads");
@@ -373,7 +378,7 @@ test("starts with an empty environment and resolves a relative data directory ag
   await member.stop();
 });
 
-/** One JSON object a line on stderr, none of level error. */
+/** Checks that stderr has one JSON object per line and that none has level error. */
 const checkHealthyLog = async (member: Member): Promise<void> => {
   for (const line of member.log) {
     const entry = JSON.parse(line) as { level?: string; ts?: string; caller?: string; msg?: string };

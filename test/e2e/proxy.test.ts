@@ -1,4 +1,7 @@
-/** etcd's proxies as ours: their command lines beside etcd's own, and clients that reach a cluster through them. */
+/**
+ * Tests `etcd gateway` and `etcd grpc-proxy`: their command lines compared with etcd's, and clients that reach a
+ * cluster through them.
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -50,7 +53,7 @@ const commandLines = [
   "grpc-proxy start --listen-addr=127.0.0.1:0 --cert=/nowhere --key=/nowhere",
 ];
 
-/** Our command within this process. */
+/** Runs our proxy command inside this process. */
 const runOwn = (args: readonly string[]): Promise<ProgramResult> => {
   const logger = { ...silentLogger, level: "info" as const, fatal: () => {}, flush: () => {} };
   const dependencies = { commandLine: args, openLogger: () => logger, ready: () => {}, stopped: Promise.resolve() };
@@ -80,7 +83,7 @@ describe("in front of a cluster", { skip }, () => {
     pair = await startPair(cache.binaries.etcd, ourCommand());
   });
   after(async () => {
-    // A proxy that is killed leaves the folder of its socket.
+    // Stop gracefully, because a killed proxy leaves its socket directory behind.
     for (const member of started) await member.stop();
     await pair.stop();
     await dir.remove();
@@ -102,7 +105,10 @@ describe("in front of a cluster", { skip }, () => {
     return code === 0 ? stdout : stderr;
   };
 
-  /** Starts a gRPC proxy, ours or etcd's, before a member; the cluster's members are shown unless `flags` say else. */
+  /**
+   * Starts a gRPC proxy, ours or etcd's, in front of a member and returns its port. Its member list shows the cluster's
+   * members unless `flags` override that.
+   */
   const proxyTo = async (command: string, { endpoint }: PairMember, ...flags: readonly string[]): Promise<number> => {
     const [port = 0] = await freePorts(1);
     const baseFlags = [`--endpoints=${endpoint}`, `--listen-addr=127.0.0.1:${port}`, "--advertise-client-url="];
@@ -215,7 +221,7 @@ describe("in front of a cluster", { skip }, () => {
       assert.equal(await etcdctl(writer, "put", "leased", String(i)), "OK\n");
       for (const port of [reader, writer, reader]) assert.equal(await etcdctl(port, "get", "leased"), `leased\n${i}\n`);
     }
-    // A key that others wanted is left alone for a while.
+    // After another client has contended for a key, the proxy does not lease it again for a while.
     await until(async () => {
       await etcdctl(one, "get", "leased");
       return (await etcdctl(pair.etcd.member.port, "get", "leases/", "--prefix")).startsWith("leases/leased\n");

@@ -1,6 +1,6 @@
 /**
- * The Python client aetcd, unmodified, through a fixed course of calls (test/e2e/python/probe.py), with a kill -9 in
- * the midst: what it hands its user must be the same from ours as from the real etcd.
+ * Runs the unmodified Python client aetcd through a fixed sequence of calls (test/e2e/python/probe.py), with a kill -9
+ * in the middle. The client must return the same results with etcd-ts as with a real etcd.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,4 +1,4 @@
-/** Tenants of one cluster, one of them greedy: what --prefix-rates and --user-rates do for the others. */
+/** Tests that --prefix-rates and --user-rates protect the other tenants of a cluster from a greedy one. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -40,7 +40,7 @@ test("a client that writes in a loop is held to its rate, while others are serve
   const client = new GrpcClient(server.port);
   t.after(() => client.close());
   const loop = async (): Promise<void> => {
-    // On a slow machine it takes longer until they are too many.
+    // On a slow machine it takes longer until requests exceed the limit.
     while (performance.now() < deadline || (outcomes.refused === 0 && performance.now() < startedAt + hangMs))
       await callOn(client, "KV/Put", { key: base64("greedy/k"), value: base64("v") }).then(
         () => outcomes.put++,
@@ -58,7 +58,7 @@ test("a client that writes in a loop is held to its rate, while others are serve
   }
   await greedy;
   const seconds = (performance.now() - startedAt) / 1000;
-  // A second's worth may come at once.
+  // The limiter allows a burst of one second's worth of requests.
   assert.ok(outcomes.put > 0 && outcomes.put <= 100 * (seconds + 1) + 1, `${JSON.stringify(outcomes)} in ${seconds} s`);
   assert.ok(outcomes.refused > 0);
 

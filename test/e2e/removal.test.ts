@@ -1,6 +1,7 @@
 /**
- * A member that applies its own removal: it says so in etcd's words, ends with 0, and does so again at each start,
- * since its data is of no use any more. Another member would have written the entry; here the test does.
+ * Tests a member that applies its own removal. It logs etcd's messages and exits with 0, and does the same at every
+ * later start, because its data is no longer usable. Normally a peer proposes the entry; here the test writes it to the
+ * WAL.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -11,10 +12,13 @@ import { decodeRaftConfChange, encodeRaftConfChange, type HardState } from "../.
 import { Wal } from "../../src/storage/wal/index.js";
 import { Member, optionsWithFixedIds, ourCommand, temporaryDir, type MemberOptions } from "../support/index.js";
 
-/** Other member: it comes in first, since a cluster never loses its last voter. */
+/** Another member, which is added first because a cluster never removes its last voter. */
 const successor = { id: 0x77n, name: "heir", peerURLs: ["http://127.0.0.1:8"], clientURLs: [], isLearner: false };
 
-/** Appends to a stopped member's log what a cluster would: another voter comes, this one goes. */
+/**
+ * Appends two config changes to a stopped member's WAL: add another voter, then remove this member. Returns the
+ * member's ID.
+ */
 async function writeRemoval(dir: string): Promise<bigint> {
   let resolveDurable: () => void = () => {};
   const durable = new Promise<void>((resolve) => (resolveDurable = resolve));
@@ -48,7 +52,7 @@ async function writeRemoval(dir: string): Promise<bigint> {
   return self;
 }
 
-/** Starts the member, which ends by itself. */
+/** Starts the member and waits for it to exit by itself. */
 async function runUntilExit(options: MemberOptions): Promise<Member> {
   const member = Member.launch(options);
   await member.waitForLog('"server error"');

@@ -1,4 +1,7 @@
-/** Runs a command of ours within this process, where it costs next to nothing. One at a time. */
+/**
+ * Runs one of our CLI commands inside the test process, which is much cheaper than spawning it. Commands run one at a
+ * time.
+ */
 import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { redirect } from "../../src/tools/cli/index.js";
@@ -7,7 +10,7 @@ import type { ProgramResult } from "./pair.js";
 
 let last: Promise<unknown> = Promise.resolve();
 
-/** `body` gives the exit code; what it reads and prints are files meanwhile. */
+/** Runs `body`, which returns the exit code, with its standard streams redirected to temporary files. */
 export const runInProcess = (stdin: string | Uint8Array, body: () => Promise<number>): Promise<ProgramResult> => {
   const result = last.then(() => run(stdin, body));
   last = result.catch(() => {});

@@ -1,16 +1,18 @@
-/** Commands that go on until they are stopped, and what of their outputs may differ. */
+/**
+ * Helpers to run commands that continue until they are stopped, and to mask the parts of their output that may differ.
+ */
 import { spawn, type ChildProcessByStdio } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import { until } from "../support/index.js";
 import { programEnv } from "./pair.js";
 
-/** A command that is under way. */
+/** A running command whose output is captured. */
 export class RunningCommand {
   readonly #child: ChildProcessByStdio<Writable, Readable, Readable>;
   readonly #exited: Promise<void>;
   #output = "";
 
-  /** With `bar` stderr holds nothing but a bar that shows progress, which is not kept. */
+  /** With `bar`, stderr is assumed to hold only a progress bar and is discarded. */
   constructor([program = "", ...args]: readonly string[], env: NodeJS.ProcessEnv = {}, bar?: "bar") {
     this.#child = spawn(program, args, {
       stdio: ["pipe", "pipe", "pipe"],
@@ -39,7 +41,7 @@ export class RunningCommand {
     return masked(this.#output);
   }
 
-  /** Returns when so many lines were printed. */
+  /** Waits until `lines` lines have been printed, and returns the output. */
   async waitForLines(lines: number): Promise<string> {
     await until(
       () => this.#output.split("\n").length > lines,
@@ -48,7 +50,7 @@ export class RunningCommand {
     return this.output;
   }
 
-  /** Ends by itself, or at a signal. */
+  /** Sends `signal`, if given, then waits for the command to exit and returns its output. */
   async end(signal?: NodeJS.Signals): Promise<string> {
     if (signal !== undefined) this.#child.kill(signal);
     await this.#exited;
@@ -56,7 +58,10 @@ export class RunningCommand {
   }
 }
 
-/** IDs of leases are the server's choice; log lines have times. */
+/**
+ * Masks what varies between runs: lease IDs, which the server chooses, Raft terms, remaining TTLs, and log lines, which
+ * contain times.
+ */
 export const masked = (text: string): string =>
   text
     .replace(/"(ID|id)"( ?: ?)\d+/g, '"$1"$2LEASE')

@@ -1,6 +1,7 @@
 /**
- * docs/security.md as an operator follows it: ten commands make three members that speak mutual TLS alone, with users.
- * They serve an unmodified etcdctl and the client of a kube-apiserver, each of whom is the user that its certificate names.
+ * Follows docs/security.md as an operator would. Ten commands create a three-member cluster that only accepts mutual
+ * TLS and has authentication enabled. It serves an unmodified etcdctl and kube-apiserver's storage client, each
+ * authenticated as the user named in its certificate.
  */
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
@@ -11,7 +12,7 @@ import { goTestsPass } from "./go-tests.js";
 
 const commandsIn = (block: string): readonly string[] => block.trimEnd().split(/(?<!\\)\n/);
 
-/** The first host's command for another one: as the page says, only its name and address differ. */
+/** Adapts the first host's start command to another host. As the page says, only the name and address differ. */
 const startOn = (host: Host, command: string): string =>
   command
     .replace("--name n1", `--name n${host}`)
@@ -44,7 +45,7 @@ test("the page's commands create a secure cluster that serves etcdctl and a kube
   }
   await as(
     "root",
-    // An apiserver compacts, which root alone may do.
+    // kube-apiserver compacts, which requires the root role.
     "etcdctl user grant-role apiserver root",
     "etcdctl role add app",
     "etcdctl role grant-permission app readwrite /app/ --prefix",

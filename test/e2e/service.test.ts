@@ -1,4 +1,7 @@
-/** The server as init systems, shells and monitoring know etcd: its name, its signals, its word to systemd, its log. */
+/**
+ * Tests that init systems, shells and monitoring see the server as they see etcd: its process name, signal handling,
+ * systemd notification and log output.
+ */
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -22,7 +25,7 @@ import {
   type MemberOptions,
 } from "../support/index.js";
 
-/** A server that does not end when it should must not hold the suite. */
+/** A server that fails to exit must not block the test suite. */
 const bounded = { timeout: 600_000 * patience };
 
 let member: Member | undefined;
@@ -131,8 +134,8 @@ describe("signals", () => {
 describe("systemd", () => {
   const skip = spawnSync("python3", ["--version"]).status === 0 ? false : "skipped: python3 is missing";
   /**
-   * Does as systemd does: hears one datagram and asks the kernel who sent it, or ends after a while. Node has no such
-   * sockets.
+   * Python script that mimics systemd: it receives one datagram along with the sender's PID from the kernel, or times
+   * out. Node has no Unix datagram sockets.
    */
   const manager = `
 import socket, struct, sys
@@ -145,7 +148,10 @@ print("listening", flush=True)
 text, [(_, _, sender)], _, _ = s.recvmsg(99, 99)
 print(struct.unpack("3i", sender)[0], text.decode(), flush=True)`;
 
-  /** The first word that the manager hears from a server whose settings are all in its environment, as in etcd's unit. */
+  /**
+   * Returns the first notification that the manager receives from a server configured only by environment variables, as
+   * in etcd's unit file.
+   */
   const firstNotification = async (socket: string): Promise<string> => {
     const python = spawn("python3", ["-c", manager, socket], { stdio: ["ignore", "pipe", "inherit"] });
     const lines = createInterface({ input: python.stdout })[Symbol.asyncIterator]();
@@ -186,7 +192,7 @@ print(struct.unpack("3i", sender)[0], text.decode(), flush=True)`;
 });
 
 describe("log output", () => {
-  /** Enough for any pipe to be full: at level debug calls are logged with their keys, a hundred of them in a second. */
+  /** Logs enough to fill any pipe. At debug level, calls are logged with their keys, up to a hundred per second. */
   const fill = async (port: number): Promise<void> => {
     const client = new GrpcClient(port);
     const request = encodeMessage("etcdserverpb.RangeRequest", { key: base64("k".repeat(20_000)) });
@@ -212,7 +218,7 @@ describe("log output", () => {
 });
 
 describe("a failed start", () => {
-  /** The last line of a start with these flags behind the usual ones. */
+  /** Starts the server with `flags` after the usual ones, and returns its exit code and last log line. */
   const lastLine = async (...flags: string[]): Promise<{ code: number | null; line: Record<string, unknown> }> => {
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     member = Member.launch({ command: ourCommand(), dataDir: join(dir.path, "data"), clientPort, peerPort, flags });

@@ -1,6 +1,6 @@
 /**
- * The server as `etcd` starts it, with half a second between two checkpoints of a lease instead of five minutes, for
- * which etcd has no flag: `node short-checkpoints.js FLAGS`. It ends by being killed.
+ * Starts the server as `etcd` does, but with a lease checkpoint interval of half a second instead of five minutes, for
+ * which etcd has no flag. Usage: `node short-checkpoints.js FLAGS`. It runs until it is killed.
  */
 import { startApi } from "../../src/api/index.js";
 import { createLogger } from "../../src/platform/base/index.js";

@@ -1,4 +1,7 @@
-/** Clients that ask for much and do not read: memory stays bounded, others are served, and nothing is lost. */
+/**
+ * Tests clients that request a lot of data and do not read it. Memory must stay bounded, other clients must be served,
+ * and no data may be lost.
+ */
 import assert from "node:assert/strict";
 import http2 from "node:http2";
 import { test } from "node:test";
@@ -17,7 +20,7 @@ import {
 const readers = 50;
 const keys = 16;
 const valueBytes = 1 << 20;
-/** Replies that wait (256 MiB), and what is being made. All that is asked for is 800 MiB. */
+/** Maximum memory growth: 256 MiB of queued replies plus those being built. The clients request 800 MiB in total. */
 const growthMax = 500 << 20;
 
 const field = (number: number, bytes: Uint8Array): Buffer => {
@@ -35,7 +38,7 @@ class Client {
     this.#session.on("error", () => {});
   }
 
-  /** Sends a request; its stream, of which nothing is read yet. */
+  /** Sends a request and returns its stream without reading from it. */
   sendRequest(path: string, message: Uint8Array): http2.ClientHttp2Stream {
     const stream = this.#session.request({
       ":method": "POST",
@@ -61,7 +64,7 @@ const bodyOf = (stream: http2.ClientHttp2Stream): Promise<Buffer> =>
     stream.on("close", () => reject(new Error("the stream was closed")));
   });
 
-/** How many bytes a stream brings from now on to its end; nothing of them is kept. */
+/** Reads a stream to its end, discarding the data, and returns the number of bytes. */
 const countBytes = (stream: http2.ClientHttp2Stream): Promise<number> =>
   new Promise((resolve, reject) => {
     let bytes = 0;
@@ -94,14 +97,15 @@ test("memory stays bounded with 50 clients that do not read their responses", as
   const range = Buffer.concat([field(1, Buffer.from("big/")), field(2, Buffer.from("big0"))]);
   const streams = slow.map((client) => client.sendRequest("/etcdserverpb.KV/Range", range));
   const memoryGrowth = (): number => anonymousMemoryBytes(member.pid) - before;
-  // Not one after another: who reads nothing for half a minute is sent away.
+  // Send the puts concurrently to save time, because a client that reads nothing for 30 seconds is disconnected.
   for (let i = 0; i < 10; i++)
     await Promise.all(Array.from({ length: 30 }, (_, n) => put(other, "small", Buffer.from(`${i} ${n}`))));
   await until(
     () => memoryGrowth() < growthMax,
     () => `less than ${memoryGrowth() >> 20} MiB of memory`,
   );
-  // They read on, all of them: whose turn comes first is the server's choice. Each gets all of it.
+  // All clients resume reading at once, because the server chooses the order in which it serves them. Each must get its
+  // whole response.
   for (const bytes of await Promise.all(streams.map(countBytes)))
     assert.ok(bytes > keys * valueBytes, `received ${bytes} bytes`);
 });

@@ -1,4 +1,4 @@
-/** The lines `request stats` beside etcd's. */
+/** Compares our `request stats` log lines with etcd's. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeMessage, etcdBinaries, GrpcClient, HttpClient, type JsonObject, ourCommand } from "../support/index.js";
@@ -11,7 +11,7 @@ const key = base64("k");
 const putRequest = encodeMessage("etcdserverpb.PutRequest", { key, value: key });
 type Line = Readonly<Record<string, unknown>>;
 
-/** The line about a put. */
+/** Sends a put and returns the log line about it. */
 const lineOfPut = async ({ member }: PairMember): Promise<Line> => {
   const client = new GrpcClient(member.port);
   await client.unary("/etcdserverpb.KV/Put", putRequest);
@@ -25,7 +25,7 @@ const op = {
   range: { request_range: { key: oddBytes, range_end: base64("\x00"), limit: 3 } },
   nothing: {},
 };
-/** Method and request; the calls of KV last. */
+/** Pairs of method and request. The KV calls come last. */
 const calls: readonly (readonly [string, JsonObject])[] = [
   ["Cluster/MemberList", {}],
   ["Lease/LeaseGrant", { TTL: 60 }],
@@ -65,7 +65,7 @@ const calls: readonly (readonly [string, JsonObject])[] = [
   ["KV/Compact", {}],
 ];
 
-/** Makes all calls, one after another; the lines about them. */
+/** Makes all calls in sequence and returns their log lines. */
 const statsLines = async ({ member }: PairMember): Promise<readonly Line[]> => {
   const client = new GrpcClient(member.port);
   const from = member.log.length;
@@ -84,7 +84,7 @@ const statsLines = async ({ member }: PairMember): Promise<readonly Line[]> => {
   return member.log.slice(from).flatMap((line) => (isStats(line) ? [JSON.parse(line) as Line] : []));
 };
 
-/** What must be equal. protobuf-go writes one space or two between fields, as the build has it. */
+/** Returns the fields that must match. protobuf-go writes one or two spaces between fields, depending on the build. */
 const comparable = (line: Line): Line => ({
   level: line["level"],
   type: line["response type"],

@@ -1,6 +1,7 @@
 /**
- * A member that ended between a snapshot's mark in its log and the end of the installation: the next start repeats it,
- * however often it is killed in the midst of that; without the file it says what is missing and changes nothing.
+ * Tests a member that crashed after writing a `SnapshotMark` to its WAL but before finishing the installation. The next
+ * start repeats the installation, however often it is killed along the way. If the snapshot file is missing, the member
+ * reports that and changes nothing.
  */
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
@@ -30,7 +31,10 @@ import type { HardState, SnapshotMark } from "../../src/proto/index.js";
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
 const running = new Set<Member>();
 
-/** Members with the same URLs to the outside have the same ID: one is the other's double. */
+/**
+ * Launches a member in the directory `name`. Members with the same advertised URLs get the same ID, so one can use
+ * another's snapshot.
+ */
 const launch = async (name: string): Promise<Member> => {
   const member = Member.launch(await optionsWithFixedIds(ourCommand(), join(dir.path, name)));
   running.add(member);
@@ -42,13 +46,19 @@ const start = async (name: string): Promise<Member> => {
   return member;
 };
 
-/** HashKV is served from what has been applied: after a start, the linearizable read waits for the log's last entries. */
+/**
+ * Returns HashKV, which only covers applied entries. After a start, the linearizable read first waits for the last WAL
+ * entries to be applied.
+ */
 const hashKv = async ({ port }: Member): Promise<unknown> => {
   await callAt(port, "KV/Range", { key: base64("any") });
   return (await callAt(port, "Maintenance/HashKV", {}))["hash"];
 };
 
-/** All events since the beginning, as a watch tells them: each once, in order. */
+/**
+ * Returns all events since the first revision, as a watch delivers them, and checks that each appears once and in
+ * order.
+ */
 const historyOf = async ({ port }: Member): Promise<JsonObject[]> => {
   const stream = new GrpcStream(port, "/etcdserverpb.Watch/Watch");
   const send = (request: JsonObject): void => stream.send(encodeMessage("etcdserverpb.WatchRequest", request));
@@ -72,7 +82,7 @@ const historyOf = async ({ port }: Member): Promise<JsonObject[]> => {
   return events;
 };
 
-/** The database of a member as Maintenance.Snapshot sends it, without the digest. */
+/** Returns a member's database as sent by Maintenance.Snapshot, without the digest. */
 const snapshotOf = async ({ port }: Member): Promise<Buffer> => {
   const types = rpcTypes("etcdserverpb.Maintenance", "Snapshot");
   const client = new GrpcClient(port);
@@ -96,7 +106,7 @@ const markOf = (file: string): SnapshotMark => {
   };
 };
 
-/** Writes into a stopped member's log what Raft writes when a snapshot has come. */
+/** Writes to a stopped member's WAL what Raft writes when it receives a snapshot. */
 const writeMark = async (name: string, mark: SnapshotMark): Promise<void> => {
   let resolveDurable: () => void = () => {};
   const durable = new Promise<void>((resolve) => (resolveDurable = resolve));
@@ -166,12 +176,12 @@ test("an interrupted installation is repeated at every start until it completes"
   const old = await callAt(installed.port, "KV/Range", { key: base64("old") });
   assert.equal(old["count"], undefined);
   await callAt(installed.port, "KV/Put", { key: base64("new"), value: base64("y") });
-  // It is removed beside everything else.
+  // The file is removed in the background.
   await until(() => !existsSync(snapshotPath(snapDir, mark.index)), "the file's removal");
   const after = await hashKv(installed);
   await installed.kill();
   const restarted = await start("target");
-  // HashKV is of what has been applied; a linearizable read waits for the rest of the log.
+  // HashKV only covers applied entries, so a linearizable read first waits for the rest of the WAL to be applied.
   assert.equal((await callAt(restarted.port, "KV/Range", { key: base64("new") }))["count"], "1");
   assert.equal(await hashKv(restarted), after);
   const later = await historyOf(restarted);

@@ -1,6 +1,7 @@
 /**
- * Maintenance.Snapshot: etcd's own tools take our snapshot, a real etcd restored from it holds the same, our reader
- * takes theirs, their file becomes our store, and clients that do not read cost neither memory nor puts.
+ * Tests Maintenance.Snapshot. etcd's tools accept our snapshot, and a real etcd restored from it has the same data. Our
+ * reader accepts etcd's snapshot, which can be installed as our store. Clients that do not read neither consume
+ * unbounded memory nor block puts.
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -44,7 +45,7 @@ after(() => jobs.close());
 let pair: Awaited<ReturnType<typeof startPair>>;
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
 
-/** One connection a member: a client a call would take most of the test's time. */
+/** One connection per member. Connecting for every call would take most of the test's time. */
 const clients = new Map<number, GrpcClient>();
 
 const call = (port: number, path: string, request: JsonObject): Promise<JsonObject> => {
@@ -55,7 +56,7 @@ const call = (port: number, path: string, request: JsonObject): Promise<JsonObje
 const put = (port: number, key: string, value: Uint8Array): Promise<JsonObject> =>
   call(port, "KV/Put", { key: base64(key), value: Buffer.from(value).toString("base64") });
 
-/** Keys with several revisions, tombstones, empty and large values. */
+/** Writes keys with several revisions, tombstones, and empty and large values. */
 const fill = async (port: number): Promise<void> => {
   const writes: Promise<unknown>[] = [];
   for (let i = 0; i < 3000; i++) writes.push(put(port, `key ${i % 1700}`, Buffer.alloc((i * 37) % 900, i)));
@@ -85,12 +86,12 @@ const statusOf = async (path: string): Promise<SnapshotStatus> => {
   return JSON.parse(result.stdout) as SnapshotStatus;
 };
 
-/** The database within a file of `etcdctl snapshot save`. */
+/** Opens the database inside a file written by `etcdctl snapshot save`, ignoring the trailing digest. */
 const openSnapshot = (path: string): BoltFile => BoltFile.open(path, statSync(path).size - 32);
 
 const hashKv = (port: number): Promise<JsonObject> => call(port, "Maintenance/HashKV", {});
 
-/** Restores the file for a real etcd, which must then say and hold the same as our member. */
+/** Restores a real etcd from the file and checks that it has the same hash and keys as our member. */
 const checkRestoredEtcd = async (file: string, hash: unknown): Promise<void> => {
   const { port } = pair.ours.member;
   const dataDir = `${file}.restored`;
@@ -172,7 +173,7 @@ describe("etcd's tools and ours", { skip }, () => {
     await call(port, "KV/Put", { key: base64("leased"), value: base64("x"), lease: "77" });
     const file = join(dir.path, "received.db");
     await etcdctl(port, "snapshot", "save", file);
-    // A member sends the database alone.
+    // A peer sends the database without the digest.
     truncateSync(file, statSync(file).size - 32);
     const response = await hashKv(port);
     const bolt = BoltFile.open(file);
@@ -303,7 +304,8 @@ describe("clients that do not read", { skip }, () => {
     const closed = new Promise((resolve) => canceled!.once("close", resolve));
     canceled!.close(http2.constants.NGHTTP2_CANCEL);
     await closed;
-    // The thread hears of it a moment later; one that did not would send the client away after a minute.
+    // The job thread learns of the cancellation a moment later. If it never did, it would only free the slot by its
+    // one-minute timeout, which is after this deadline.
     const deadline = Date.now() + 30_000;
     let next = open();
     while ((await responseHeaders(next))["grpc-message"] === "etcdserver: too many requests") {
@@ -324,7 +326,7 @@ describe("clients that do not read", { skip }, () => {
       trailers.map((one) => one["grpc-status"]),
       ["0", "0", "0", "0"],
     );
-    // A put's answer comes after what the cancel and the ends have led to on main.
+    // By now the main thread has processed the cancellation and the ends of the streams, so a new snapshot succeeds.
     await etcdctl(pair.ours.member.port, "snapshot", "save", join(dir.path, "later.db"));
   });
 });

@@ -1,6 +1,7 @@
 /**
- * Members that find each other by DNS SRV records alone. discovery.test.ts runs this as a process in a network of its
- * own, where it is the DNS server that the system's resolver asks. Argument: a real etcd's program, which then is a member.
+ * Starts members that discover each other only through DNS SRV records. discovery.test.ts runs this script in its own
+ * network namespace, where the script acts as the DNS server for the system resolver. The optional argument is the path
+ * of a real etcd, which then runs as one of the members.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -39,7 +40,7 @@ const dns = await serveDns(
   53,
 );
 
-/** What a member says that cannot start. */
+/** Returns the log output of a member that fails to start. */
 const failedStartLog = async (command: readonly string[], name: string, where: string): Promise<string> => {
   const member = launch(command, name, { domain: where, peerPort: ports.at(-1)! });
   assert.equal((await member.exited).code, 1);

@@ -1,4 +1,4 @@
-/** /health and /readyz of a member whose database is on a frozen file system, while its WAL still works. */
+/** Tests /health and /readyz of a member whose database is on a frozen file system while its WAL still works. */
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,4 +1,7 @@
-/** Settings for tenants on real members: made by etcdctl, in force on all of them, and never beside a member of etcd. */
+/**
+ * Tests tenant settings on real members. They are made with etcdctl, are enforced on all members, and cannot coexist
+ * with a member that runs etcd.
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after } from "node:test";

@@ -1,4 +1,7 @@
-/** Members that know each other by mutual TLS, ours and etcd's in one cluster: what they ask each other goes that way too. */
+/**
+ * Tests a cluster of etcd-ts and etcd members that authenticate each other by mutual TLS. Peer RPCs, such as promoting
+ * a learner, use TLS too.
+ */
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -42,7 +45,7 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
   for (const member of cluster.members) revision = await put(member, member.name);
   assert.equal(new Set(await cluster.hashes(revision)).size, 1);
 
-  // A learner asks the others who they are, and they ask the leader to promote it.
+  // A new learner fetches the member list from its peers, and they forward its promotion to the leader.
   await cluster.add(ourCommand(), { isLearner: true });
   const leader = await cluster.leader();
   const follower = cluster.members.find((member) => member !== leader)!;
@@ -74,14 +77,14 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
     [pair(revoked), "revoked"],
   ];
   for (const [options, why] of rejections) {
-    // A busy machine may take longer than a handshake may: then the log has another reason.
+    // On a busy machine the handshake may time out, which logs a different reason, so retry.
     await until(async () => {
       assert.equal(await getVersion(options), "", why);
       return ours.member!.log.some((line) => line.includes(why));
     }, why);
   }
 
-  // Lists and authorities are read anew when they change.
+  // The CRL and CA files are reloaded when they change.
   const late = authority.issue("late", { commonName: "member" });
   assert.match(await getVersion(pair(late)), /^HTTP/);
   await writeFile(crlFile, authority.revoke(revoked, late));

@@ -1,6 +1,6 @@
 /**
- * The peer port's check that a certificate names the host it comes from, with real DNS queries. tls-trust.test.ts runs
- * this in a network namespace, where it is the system's DNS server.
+ * Tests, with real DNS queries, the peer port's check that a certificate names the host that the connection comes from.
+ * tls-trust.test.ts runs this script in a network namespace, where it is the system's DNS server.
  */
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";

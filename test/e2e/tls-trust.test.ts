@@ -1,4 +1,7 @@
-/** Which certificates real members and our commands trust. test/fuzz/certificates.test.ts covers the rules themselves. */
+/**
+ * Tests which certificates real members and our commands trust. test/fuzz/certificates.test.ts covers the verification
+ * rules themselves.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** TLS on the listeners for clients: an unmodified etcdctl, HTTP, and those who are sent away. One server for all cases. */
+/** Tests TLS on the client listeners: an unmodified etcdctl, HTTP, and rejected clients. All cases share one server. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { writeFile } from "node:fs/promises";
@@ -38,7 +38,7 @@ describe("client TLS", () => {
   let client: KeyPair;
   let revoked: KeyPair;
   let crlFile = "";
-  /** Options of a member that knows its clients by their certificates. */
+  /** Flags for a member that authenticates clients by their certificates. */
   let secureFlags: readonly string[];
   let member: Member;
   let port = 0;
@@ -62,7 +62,7 @@ describe("client TLS", () => {
       outgoing.on("error", reject).end(body);
     });
 
-  /** Whether the server talks to whoever connects so. */
+  /** Returns whether the server serves a client that connects with these options. */
   const isServed = (options: ConnectionOptions): Promise<boolean> =>
     sendHttps("/version", options).then(
       ({ status }) => status === 200,
@@ -154,7 +154,10 @@ describe("client TLS", () => {
     );
   });
 
-  /** A request by HTTP/2; `onText` is told of the answer as it comes, and ends it by true. */
+  /**
+   * Sends an HTTP/2 request. `onText` is called with the response body received so far, and returns true to end the
+   * request early.
+   */
   const sendHttp2 = (
     session: ClientHttp2Session,
     headers: OutgoingHttpHeaders,
@@ -253,7 +256,7 @@ describe("client TLS", () => {
     test(`${what} is rejected, and the reason is logged`, async () => {
       const isLogged = (text: string): boolean =>
         text.includes("rejected connection on client endpoint") && line.test(text);
-      // A busy machine may take longer than a handshake may: then the log has another reason.
+      // On a busy machine the handshake may time out, which logs a different reason, so retry.
       const isRejected = async (): Promise<boolean> => {
         assert.ok(!(await isServed(options())));
         return member.log.some(isLogged);
@@ -262,7 +265,7 @@ describe("client TLS", () => {
     });
   }
 
-  // GHSA-3wh4-j44w-pg92: such a port passed the revocation list by.
+  // GHSA-3wh4-j44w-pg92: in etcd, such a port bypassed the CRL.
   test("a gRPC-only port also rejects a revoked certificate", async (t) => {
     const [clientPort = 0, peerPort = 0, httpPort = 0] = await freePorts(3);
     const flags = [
@@ -293,7 +296,7 @@ describe("client TLS", () => {
     await member.waitForLog("first record does not look like a TLS handshake");
   });
 
-  // GHSA-6vch-q96h-7gc3: such handshakes were kept for ever.
+  // GHSA-6vch-q96h-7gc3: etcd kept such handshakes open forever.
   test("a handshake that never completes times out and does not block other clients", async () => {
     const silent = Array.from({ length: 50 }, () => connectPlainly(port, "127.0.0.1").on("error", () => {}));
     const closed = silent.map((socket) => new Promise((resolve) => socket.resume().once("close", resolve)));
@@ -335,7 +338,7 @@ describe("client TLS", () => {
         socket.on("error", reject);
       });
     const previous = await serialOf();
-    // The new certificate is there before its key: what does not fit is not used.
+    // During a rotation the certificate and key files can briefly mismatch. A mismatched pair must not be used.
     const key = server.key;
     authority.issue("server");
     await member.waitForLog("reloaded TLS files");
@@ -344,7 +347,7 @@ describe("client TLS", () => {
     await writeFile(server.keyFile, key);
     await member.waitForLog("failed to reload TLS files");
     assert.equal(await serialOf(), now);
-    // As etcd's --auto-tls makes them.
+    // etcd's --auto-tls generates P-521 keys.
     authority.issue("server", { curve: "P-521" });
     await until(async () => (await serialOf()) !== now, "the P-521 key is used");
 

@@ -1,4 +1,4 @@
-/** Data directories on file systems that report no size. Mounting them needs root. */
+/** Tests data directories on file systems that report no size. Mounting them needs root. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";

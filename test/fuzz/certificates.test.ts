@@ -15,18 +15,21 @@ import { etcdVerdicts, OurVerdicts, roles, type Verdicts } from "./certificates/
 const randomCases = process.env["LONG"] === "1" ? 20_000 : 2000;
 const recordFile = join(directory, "etcd-verdicts.txt");
 
-/** Where we may reject what etcd accepts: a variation, and the cause that we must report. */
+/**
+ * Cases in which we may reject what etcd accepts: a pattern for the variation's name, and the cause that we must
+ * report.
+ */
 const stricter: readonly (readonly [RegExp, string])[] = [
   [/time without seconds/, "x509: malformed validity"],
   [/empty key usage/, "parent certificate cannot sign this kind of certificate"],
   [/leaf: key P-224/, "tls: unsupported certificate curve (P-224)"],
-  // An intermediate with its issuer's name, which key identifiers do not tell apart from it.
+  // An intermediate that has its issuer's name and no key identifiers to distinguish the two.
   [/^(?=.*issuer: (subject of the root|empty subject))(?=.*(key ID|version [12]))/, "certificate signature failure"],
   [/presents 16 old keys/, "certificate signed by unknown authority"],
   [/names with a trailing dot/, "certificate is valid for localhost."],
 ];
 
-/** One character per role: "+" for accepted, "-" for rejected. */
+/** Returns one character per role: "+" for accepted, "-" for rejected. */
 const marks = (verdicts: Verdicts): string => roles.map((role) => (verdicts[role] === "" ? "+" : "-")).join("");
 
 function recorded(): Map<string, string> {

@@ -1,4 +1,4 @@
-/** Random JSON bodies for a message, most of them nearly right. */
+/** Generates random JSON request bodies for a protobuf message type. Most are valid or nearly so. */
 import type { FieldDescriptor, MessageDescriptor } from "../../src/proto/index.js";
 import type { Prng } from "../support/index.js";
 
@@ -15,7 +15,7 @@ const stringValues = [
   "NONE", "ASCEND", "PUT", "EQUAL", "NOSPACE", "BOGUS", "true", "null", "\\u0000", " 1", "1 ", "\\u00a01", "1\\u0085", "\\ufeff1",
 ] as const; // prettier-ignore
 
-/** A value that may or may not fit. */
+/** Returns a random JSON value, which may or may not suit the field that it is used for. */
 function randomScalar(prng: Prng): string {
   switch (prng.below(6)) {
     case 0:
@@ -56,7 +56,7 @@ function randomValue(prng: Prng, field: FieldDescriptor, depth: number): string 
 
 const space = (prng: Prng): string => (prng.oneIn(5) ? prng.pick([" ", "\n", "\t", "\r\n", "  "]) : "");
 
-/** A JSON object for the message. */
+/** Returns a random JSON object for the message type. */
 export function randomJson(prng: Prng, descriptor: MessageDescriptor, depth = 4): string {
   const members: string[] = [];
   const count = depth > 0 ? prng.below(5) : 0;
@@ -96,7 +96,7 @@ const breakingFragments = [
   "\\ud8",
 ];
 
-/** The same with a piece cut out or put in. */
+/** Returns `text` truncated, or with a few bytes removed or inserted. */
 export function brokenJson(prng: Prng, text: string): Buffer {
   const bytes = Buffer.from(text);
   const at = prng.below(bytes.length + 1);

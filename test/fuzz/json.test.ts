@@ -1,4 +1,7 @@
-/** The JSON gateway's two directions against Go's encoding/json and protojson: every byte and every error text. */
+/**
+ * Fuzzes the JSON gateway's decoder and encoder against Go's encoding/json and protojson. All output bytes and error
+ * messages must match.
+ */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { decodeJson, encodeJson } from "../../src/api/http/index.js";
@@ -54,7 +57,7 @@ test("responses encode to the same JSON as in Go", needsGo, async (t) => {
   for (let round = 0; round < rounds; round += 100) {
     const comparisons = Array.from({ length: 100 }, async (_, i) => {
       const descriptor = prng.pick(responses);
-      // As our server writes it: what Go writes for any message that it can read.
+      // Canonicalize the message: our server writes what Go would write for any message that it can parse.
       const message = await oracle!.query("p", descriptor.name, randomMessage(prng, descriptor));
       if (!message.accepted) return;
       const verdict = await oracle!.query("e", descriptor.name, message.bytes);
@@ -70,7 +73,7 @@ test("responses encode to the same JSON as in Go", needsGo, async (t) => {
   }
 });
 
-/** Go's space after a comma comes and goes with the build. */
+/** Removes spaces after commas, which protojson adds or omits depending on the build. */
 function compact(json: string): string {
   return json.replace(/, (?=["{[\d\]tf-])/g, ",");
 }

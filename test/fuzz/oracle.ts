@@ -1,26 +1,26 @@
 /**
- * Go's own parsers as the judge of ours: a small program (oracle/) that is built once into the test cache and asked
- * over pipes. Tests that need it are skipped where Go is missing.
+ * Uses Go's own parsers as the reference for ours. A small program (oracle/) is built once into the test cache and
+ * queried over pipes. Tests that need it are skipped if Go is missing.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import { goProgram, packageRoot } from "../support/index.js";
 
-/** The judge's answer: Go's output, or its error text with plain spaces. */
+/** The oracle's response: Go's output, or its error message with no-break spaces replaced by plain ones. */
 type Verdict =
   | { readonly accepted: true; readonly bytes: Buffer }
   | { readonly accepted: false; readonly text: string };
 
-/** 'p': parse and write again; 'j': JSON body to message; 'e': message to JSON. */
+/** "p": parse and re-encode a protobuf message. "j": decode a JSON body to a message. "e": encode a message as JSON. */
 type Operation = "p" | "j" | "e";
 
-/** A running judge. Questions may be asked without waiting for answers; these come in order. */
+/** A running oracle process. Requests may be pipelined, and responses arrive in order. */
 export class Oracle {
   readonly #child: ChildProcess;
   readonly #waiting: { resolve(verdict: Verdict): void; reject(error: Error): void }[] = [];
   #pending: Buffer = Buffer.alloc(0);
 
-  /** Undefined when Go is missing. */
+  /** Starts the oracle. Returns undefined if Go is missing. */
   static async start(): Promise<Oracle | undefined> {
     const program = await goProgram("proto-oracle", join(packageRoot, "test", "fuzz", "oracle"));
     return program === null ? undefined : new Oracle(program);
@@ -65,7 +65,10 @@ export class Oracle {
   }
 }
 
-/** Go's protobuf texts hold a no-break space in some builds and a plain one in others, by intention. */
+/**
+ * Replaces no-break spaces with plain ones. Go's protobuf error messages deliberately use one or the other, depending
+ * on the build.
+ */
 export function plainSpaces(text: string): string {
   return text.replaceAll("\u00a0", " ");
 }

@@ -1,4 +1,4 @@
-/** Random protobuf messages, most of them nearly right: the rules of reading are in the exceptions. */
+/** Generates random protobuf messages. Most are valid or nearly so, because parsers differ in the edge cases. */
 import { type FieldDescriptor, type MessageDescriptor, writeVarint, writeVarint64 } from "../../src/proto/index.js";
 import type { Prng } from "../support/index.js";
 
@@ -32,7 +32,7 @@ function delimited(bytes: Buffer): Buffer {
   return Buffer.concat([varint(BigInt(bytes.length)), bytes]);
 }
 
-/** A varint, now and then longer than need be or without end. */
+/** Returns a random varint, which is occasionally padded or too long. */
 function randomVarint(prng: Prng): Buffer {
   const value = prng.oneIn(3) ? BigInt(prng.u32()) << BigInt(prng.below(33)) : prng.pick(boundaryValues);
   const bytes = varint(value);
@@ -64,7 +64,7 @@ function randomField(prng: Prng, field: FieldDescriptor, depth: number): Buffer 
   }
 }
 
-/** A field of any wire type, groups included. */
+/** Returns a field of any wire type, including groups. */
 function randomUnknownField(prng: Prng, number: number, depth: number): Buffer {
   const type = prng.pick([0, 1, 2, 3, 3, 5, 4, 6]);
   switch (type) {
@@ -92,7 +92,7 @@ function randomFieldNumber(prng: Prng): number {
   return prng.pick([1, 2, 3, 14, 15, 16, 99, 2047, 2048, 19_000, 2 ** 29 - 1, 2 ** 29, 2 ** 28, 2 ** 31 - 1, 2 ** 31]);
 }
 
-/** Bytes of a message that is mostly sound. */
+/** Returns the encoding of a random message that is usually valid. */
 export function randomMessage(prng: Prng, descriptor: MessageDescriptor, depth = 5): Buffer {
   const parts: Buffer[] = [];
   const count = depth > 0 ? prng.below(5) : 0;
@@ -105,7 +105,7 @@ export function randomMessage(prng: Prng, descriptor: MessageDescriptor, depth =
   return Buffer.concat(parts);
 }
 
-/** The same with a few bytes changed, cut or added. */
+/** Returns a copy of `bytes` with a few bytes changed, removed or added. */
 export function corrupted(prng: Prng, bytes: Buffer): Buffer {
   let changed = Buffer.from(bytes);
   for (let times = prng.between(1, 3); times > 0; times--) {
@@ -119,7 +119,7 @@ export function corrupted(prng: Prng, bytes: Buffer): Buffer {
   return changed;
 }
 
-/** Messages or groups nested `levels` deep within field `number`. */
+/** Returns messages nested `levels` deep, cycling through the field numbers in `numbers`. */
 export function nestedMessages(levels: number, numbers: readonly number[]): Buffer {
   const heads: Buffer[] = [];
   let length = 0;

@@ -1,6 +1,7 @@
 /**
- * Our protobuf code against Go's parser: what it accepts, with which text it refuses, and what it reads. An entry that
- * a Go member cannot read would end that member, so agreement is a matter of safety.
+ * Fuzzes our protobuf code against Go's parser: which inputs it accepts, the error message for those it rejects, and
+ * the decoded values. An entry that an etcd member cannot parse would crash that member, so agreement is a safety
+ * requirement.
  */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -21,7 +22,7 @@ interface Codec {
   readonly encode: (message: unknown) => Uint8Array;
 }
 
-/** Packages that the judge links. */
+/** The protobuf packages that the oracle links. */
 const packages = /^(etcdserverpb|mvccpb|authpb|membershippb|raftpb)\./;
 const exported = proto as unknown as Record<string, unknown>;
 const codecs: readonly Codec[] = Object.keys(exported)
@@ -33,7 +34,7 @@ const codecs: readonly Codec[] = Object.keys(exported)
     return { name: descriptor.name, descriptor, decode, encode: exported[`encode${name}`] as Codec["encode"] };
   })
   .filter(({ name }) => packages.test(name));
-/** Deep and branching messages come up more often than flat ones. */
+/** Deeply nested and frequently used message types, which are chosen more often than the others. */
 const preferredCodecs = codecs.filter(({ name }) =>
   /Txn|Internal|raftpb.Message|RangeRequest|PutRequest|Watch/.test(name),
 );
@@ -50,7 +51,8 @@ async function compareWithGo(codec: Codec, bytes: Buffer, label: string): Promis
   assert.equal(text, undefined, context);
   const message = codec.decode(new Uint8Array(bytes));
   const written = codec.encode(message);
-  // Saturated numbers are written as what they were saturated to; then what Go has written must read the same.
+  // Our decoder saturates out-of-range numbers, so our encoding may differ from Go's. In that case Go's must decode to
+  // the same message.
   if (!verdict.bytes.equals(written)) assert.deepEqual(codec.decode(new Uint8Array(verdict.bytes)), message, context);
   assert.deepEqual(codec.decode(written), message, context);
   return true;

@@ -1,7 +1,7 @@
 /**
- * Random handshakes, frames and messages for a member's listeners with TLS: that for clients, that for other members and
- * that for metrics. Meanwhile whoever asks in order is answered, and afterwards the member holds no more than before.
- * Each attack has a seed of its own, so that one can be repeated alone.
+ * Sends random handshakes, frames and messages to a member's three TLS listeners: client, peer and metrics. Valid
+ * requests must still be served during the run, and afterwards the member must not have leaked sockets or memory. Each
+ * attack has its own seed, so that it can be repeated alone.
  */
 import { request } from "node:https";
 import { connect as connectPlainly, type Socket } from "node:net";
@@ -30,19 +30,19 @@ import {
 } from "../support/index.js";
 import { corrupted, randomMessage } from "./proto-cases.js";
 
-/** Attacks at once. */
+/** Number of concurrent attacks. */
 const concurrency = 16;
-/** Between two looks whether the member still answers. */
+/** Number of attacks between two checks that the member still responds. */
 const attacksBetweenChecks = 200;
-/** Of the member's own memory, between the first part of a long run and its end. */
+/** Maximum growth of the member's private memory between the warm-up of a long run and its end. */
 const growthBytesMax = 100 * 2 ** 20;
 
 const listeners = ["client", "peer", "metrics"] as const;
 type Listener = (typeof listeners)[number];
-/** What is asked of each in order. */
+/** The path of the valid request that is sent to each listener. */
 const paths: Readonly<Record<Listener, string>> = { client: "/version", peer: "/version", metrics: "/metrics" };
 
-/** They change nothing that the checks depend on. */
+/** RPCs to fuzz. They change nothing that the checks depend on. */
 const calls: readonly (readonly [string, proto.MessageDescriptor])[] = [
   ["KV/Range", proto.RangeRequestDescriptor],
   ["KV/Put", proto.PutRequestDescriptor],
@@ -66,7 +66,7 @@ const http1Requests = [
   "GET /members HTTP/1.1\r\nHost: a\r\n\r\n",
 ] as const;
 
-/** A connection on which what is written arrives otherwise. */
+/** A connection that can corrupt the bytes written to it. */
 class CorruptingStream extends Duplex {
   readonly #socket: Socket;
   readonly #corrupt: (bytes: Buffer) => Buffer;
@@ -96,7 +96,7 @@ class CorruptingStream extends Duplex {
   }
 }
 
-/** Frames of HTTP/2: sound requests, plain ones among them, and such as no client would send. */
+/** Returns HTTP/2 frames: valid gRPC and JSON requests, mixed with frames that no client would send. */
 function randomHttp2Frames(prng: Prng): Buffer {
   const parts = [
     preface,
@@ -126,7 +126,7 @@ function randomHttp1Requests(prng: Prng): Buffer {
   return prng.oneIn(2) ? corrupted(prng, bytes) : bytes;
 }
 
-/** Records whose heads are those of TLS, more or less. */
+/** Returns random data with roughly valid TLS record headers. */
 function randomTlsRecords(prng: Prng): Buffer {
   const record = (): Buffer => {
     const body = prng.bytes(prng.below(prng.oneIn(10) ? 20_000 : 200));
@@ -137,7 +137,7 @@ function randomTlsRecords(prng: Prng): Buffer {
   return Buffer.concat(Array.from({ length: prng.between(1, 4) }, record));
 }
 
-/** A member with TLS on all of its listeners. */
+/** Fuzzes a member that has TLS on all of its listeners. */
 export class TlsFuzz {
   readonly #seed: number;
   readonly #member: Member;
@@ -191,7 +191,7 @@ export class TlsFuzz {
     return new TlsFuzz(seed, member, { client: clientPort, peer, metrics }, { authority, client }, dir.remove);
   }
 
-  /** Attacks until `isOver`; throws when the member falls silent, ends, or holds on to what is gone. */
+  /** Attacks until `isOver` returns true. Throws if the member stops responding, exits, or leaks sockets or memory. */
   async run(isOver: () => boolean): Promise<void> {
     await this.#checkListeners();
     const { pid } = this.#member;
@@ -204,7 +204,7 @@ export class TlsFuzz {
       };
       await Promise.all(Array.from({ length: concurrency }, attack));
       await this.#checkListeners();
-      // By then all code has run, and what is kept for the next connections is there.
+      // Take the baseline after warm-up, when all code paths have run and reusable buffers are allocated.
       if (this.attacks === 25 * attacksBetweenChecks) memory = anonymousMemoryBytes(pid);
     }
     await until(() => socketCount(pid) <= sockets, "the member's sockets are closed");
@@ -217,7 +217,7 @@ export class TlsFuzz {
     await this.#remove();
   }
 
-  /** Asks each listener in order. */
+  /** Sends a valid request to each listener, and throws unless it succeeds. */
   async #checkListeners(): Promise<void> {
     for (const listener of listeners) {
       const options = { ...this.#options(listener), path: paths[listener], agent: false, timeout: hangMs };
@@ -264,7 +264,7 @@ export class TlsFuzz {
       client.write(speaksHttp2 ? randomHttp2Frames(prng) : randomHttp1Requests(prng));
       if (prng.oneIn(4)) client.end();
     }
-    // Many answers have no end: then the client is the one who goes.
+    // Many responses never end, so the client closes the connection.
     const timer = setTimeout(() => socket.destroy(), prng.between(5, 200));
     await new Promise((resolve) => socket.once("close", resolve));
     clearTimeout(timer);

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: attacks on a member's listeners with TLS, for MINUTES (10). SEED=<n> repeats a run. */
+/** `npm run fuzz`: fuzzes a member's TLS listeners for MINUTES minutes (default 10). SEED=<n> repeats a run. */
 import { newSeed } from "../support/index.js";
 import { TlsFuzz } from "./tls-listeners.js";
 

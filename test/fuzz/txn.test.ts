@@ -1,4 +1,4 @@
-/** Our checks of a Txn before it is proposed against a real etcd's, on random txns over a handful of keys. */
+/** Compares our validation of a Txn before it is proposed with a real etcd's, on random txns over a few keys. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { plainSpaces } from "./oracle.js";
 const cache = await etcdBinaries();
 const needsEtcd = { skip: cache.kind === "ready" ? false : cache.reason };
 const rounds = 2000;
-/** Small, so that budgets are met often. */
+/** Kept small, so that txns often reach the limit. */
 const txnOpsMax = 8;
 
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
@@ -64,8 +64,9 @@ function randomOp(prng: Prng, depth: number): RequestOpInit {
       };
     case 6:
       if (prng.oneIn(8)) return {};
-      // ignore_lease without a lease is left out: "delete from e on, put e with ignore_lease" passes etcd's checks
-      // (see validate-txn.ts on range ends of "\0"), and then the real etcd panics: the key is gone when it is put.
+      // ignore_lease without a lease is not generated. "Delete from e on, then put e with ignore_lease" passes etcd's
+      // checks (see validate-txn.ts on a range end of "\0"), and then the real etcd panics, because the key is gone by
+      // the time of the put.
       if (prng.oneIn(5)) return { request: { case: "requestPut", value: { key, lease: 5n, ignoreLease: true } } };
       return { request: { case: "requestPut", value: { key, lease: prng.oneIn(9) ? 5n : 0n } } };
     default:
@@ -79,7 +80,7 @@ function randomTxn(prng: Prng, depth: number): TxnRequestInit {
   return { compare, success: ops(), failure: ops() };
 }
 
-/** Errors that only applying a txn can find. */
+/** Errors that can only be detected when a txn is applied. */
 const applyTimeErrors = /^etcdserver: (requested lease not found|key not found)$/;
 
 test("random txns get the same validation error as in etcd, or none", needsEtcd, async (t) => {

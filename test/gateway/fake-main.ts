@@ -1,6 +1,6 @@
 /**
- * A main thread that knows nothing itself: the edge with the HTTP worker behind it, and every call, from either, is
- * answered by a real etcd. So the HTTP side is compared with etcd's without a store of ours.
+ * A fake main thread with no store. It runs the edge and the HTTP thread, and forwards every call from either to a real
+ * etcd. This lets tests compare our HTTP layer with etcd's in isolation.
  */
 import { HttpThread, type ServerState } from "../../src/api/http/index.js";
 import { AlarmBoard, copyOf, silentLogger } from "../../src/platform/base/index.js";
@@ -31,7 +31,7 @@ const servedPaths = [
   "/etcdserverpb.Auth/AuthStatus",
 ] as const;
 
-/** etcd's receive limit: --max-request-bytes and 512 KiB. */
+/** etcd's receive limit: --max-request-bytes plus 512 KiB. */
 const messageBytesMax = 1_572_864 + 524_288;
 
 interface Parts {
@@ -46,16 +46,16 @@ interface FakeMainOptions {
   readonly socketPath: string;
   readonly etcdPort: number;
   readonly state: ServerState;
-  /** HTTP is Node's own, whether uWebSockets.js loads or not. */
+  /** Use Node's HTTP server even if uWebSockets.js is available. */
   readonly avoidsUws: boolean;
 }
 
 export class FakeMain {
   readonly http: HttpThread;
-  /** What apply writes in a member. */
+  /** The active alarms. In a real member, the apply thread writes them. */
   readonly alarmBoard: AlarmBoard;
   readonly port: number;
-  /** A port for HTTP alone, and one for metrics and health checks alone. */
+  /** The HTTP-only port. `metricsPort` serves only metrics and health checks. */
   readonly httpPort: number;
   readonly metricsPort: number;
   readonly #edge: Edge;
@@ -121,7 +121,7 @@ export class FakeMain {
       },
     });
     await http.listening;
-    // Clients' requests wait for it.
+    // Client requests are held until the state is set.
     http.setState(state);
     return new FakeMain({ edge, http, grpc, mailbox, alarmBoard });
   }

@@ -1,3 +1,3 @@
-/** All of side-by-side.test.ts once more, by Node's own HTTP server. */
+/** Runs all of side-by-side.test.ts again with Node's HTTP server. */
 process.env["HTTP_SERVER"] = "node";
 await import("./side-by-side.test.js");

@@ -1,7 +1,8 @@
 /**
- * HTTP as etcd serves it: one table of raw requests sent to a real etcd and to our edge with the HTTP worker, statuses,
- * headers and bodies compared. Each request reads or fails, so that both sides see one state.
- * With HTTP_SERVER=node the worker serves by Node's own HTTP server, as it does where uWebSockets.js does not load.
+ * Compares our HTTP API with etcd's. One table of raw requests is sent to a real etcd and to our edge and HTTP thread,
+ * and the statuses, headers and bodies must match. Every request either reads or fails, so both servers see the same
+ * state.
+ * With HTTP_SERVER=node the HTTP thread uses Node's HTTP server, as it does when uWebSockets.js fails to load.
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -84,15 +85,17 @@ function plain(method: string, path: string, headers: Record<string, string> = {
   return { method, path, headers };
 }
 
-/** Of transport, or told by one server alone. */
+/** Headers that are not compared: transport-level ones, and those that only one server sends. */
 const ignoredHeaders = new Set(["date", "content-length", "transfer-encoding", "connection", "uwebsockets"]);
 
-/** Go's no-break spaces and spaces after commas come and go with the build, by intention. */
+/**
+ * Normalizes no-break spaces and spaces after commas, which Go's protobuf library deliberately varies between builds.
+ */
 function normalizeSpaces(text: string): string {
   return text.replaceAll("\u00a0", " ").replace(/, (?=["{[\d])/g, ",");
 }
 
-/** What must be alike. Numbers that move by themselves are levelled. */
+/** Returns the parts of a response that must match. Numbers that change on their own are masked. */
 function comparable(reply: HttpReply): object {
   const headers = Object.entries(reply.headers).filter(([name]) => !ignoredHeaders.has(name));
   const body = normalizeSpaces(reply.body.toString("utf8")).replace(
@@ -274,7 +277,7 @@ test("an unimplemented RPC returns 501", needsEtcd, async () => {
   assert.equal(malformed.status, 400);
 });
 
-/** Lines that say "ok" come in any order from etcd. */
+/** Like `comparable`, but sorts the body's lines, because etcd lists passing checks in random order. */
 function sortedLines(reply: HttpReply): object {
   const { body, ...rest } = comparable(reply) as { body: string };
   return { ...rest, body: body.split("\n").toSorted() };
@@ -326,7 +329,7 @@ test("health checks match etcd's, on the client port and on the --listen-metrics
   );
 });
 
-/** All that comes back for `text` until the server closes the connection. */
+/** Sends `text` and returns the response once the server has closed the connection. */
 function sendRaw(port: number, text: string): Promise<{ status: string; body: string }> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1", () => socket.write(text));
@@ -362,7 +365,7 @@ test("HTTP/1.0 requests get etcd's response, and the connection is closed", need
   assert.deepEqual(await sendRaw(main.metricsPort, probe), await sendRaw(probePort, probe));
 });
 
-/** What main tells the worker, and what apply has written before. */
+/** Publishes alarms as the apply thread would, and then the server state as the main thread would. */
 function publishState(serverState: ServerState, alarms: readonly number[]): void {
   main.alarmBoard.write(alarms);
   main.http.setState(serverState);
@@ -385,7 +388,8 @@ test("/readyz names the checks that fail", needsEtcd, async (t) => {
 
 test("/health and /version reflect the state that the main thread publishes", needsEtcd, async (t) => {
   t.after(() => publishState(state, []));
-  // The state and the requests take different ways to the worker, so the first answers may still show the old one.
+  // The state and the requests reach the HTTP thread by different paths, so the first responses may still show the old
+  // state.
   const expectEventually = async (path: string, wanted: [number, string]): Promise<void> => {
     let seen: [number, string] = [0, ""];
     for (let tries = 0; tries < 1000 && seen[1] !== wanted[1]; tries++) {

@@ -1,6 +1,7 @@
 /**
- * Several members with asynchronous storage, a network in memory and disks that survive a crash. Every step is the
- * caller's choice, or a seed's. What Raft promises is checked whenever something is applied, elected or read.
+ * A simulated Raft cluster with asynchronous storage, an in-memory network, and disks that survive a crash. The caller,
+ * or a seeded random generator, chooses every step. Raft's safety properties are checked whenever an entry is applied,
+ * a leader is elected or a read completes.
  */
 import assert from "node:assert/strict";
 import { EntryBatch, EntryType, SeededPrng, type Prng } from "../../src/platform/base/index.js";
@@ -22,7 +23,7 @@ import { decodeConfChange } from "./conf-change-text.js";
 import { describeProgress } from "./describe.js";
 import { type ConfState, emptyConfState, type HardState } from "../../src/proto/index.js";
 
-/** What may become of a message between honest members. */
+/** The results that stepping a message from a well-behaved member may have. */
 const expectedResults: ReadonlySet<StepResult> = new Set([
   "ok",
   "unknownPeer",
@@ -31,7 +32,7 @@ const expectedResults: ReadonlySet<StepResult> = new Set([
   "leaderTransfer",
 ]);
 
-/** What a member's disk holds. */
+/** The contents of a member's disk. */
 interface Disk {
   hardState: HardState | null;
   prevIndex: number;
@@ -39,7 +40,7 @@ interface Disk {
   entries: EntryBatch[];
 }
 
-/** The state machine at some index; only the configuration and the index matter. */
+/** The state machine at some index. Only the configuration and the index matter. */
 interface Applied {
   readonly index: number;
   readonly term: number;
@@ -51,7 +52,7 @@ interface ClusterOptions {
   readonly learners?: readonly bigint[];
   readonly config?: Partial<RawNodeConfig>;
   readonly seed?: number;
-  /** Logs that members start with, by ID: the term of each entry. Nothing is known to be committed. */
+  /** Initial Raft logs by member ID, given as the term of each entry. No entry is known to be committed. */
   readonly logs?: ReadonlyMap<bigint, readonly number[]>;
 }
 
@@ -62,9 +63,14 @@ export class ClusterMember {
   readonly appends: Message[] = [];
   readonly applies: Message[] = [];
   readonly disk: Disk;
-  /** Ascending; the last is the present state, the first what would be left after the worst crash. */
+  /**
+   * States of the state machine, oldest first. The last is the current state, and the first is what would remain after
+   * the worst crash.
+   */
   history: Applied[];
-  /** Reads by context: what was already applied anywhere when they were asked for. */
+  /**
+   * Requested reads by context. The value is the highest index that any member had applied at the time of the request.
+   */
   readonly reads = new Map<string, number>();
   readonly completedReads = new Set<string>();
   readonly #createNode: (member: ClusterMember) => RawNode;
@@ -87,7 +93,7 @@ export class ClusterMember {
     return this.history.at(-1)!;
   }
 
-  /** Unwritten work is lost; the state machine falls back to some state that it had. */
+  /** Simulates a crash. Unwritten work is lost, and the state machine falls back to a random earlier state. */
   crash(prng: Prng): void {
     this.up = false;
     this.appends.length = 0;
@@ -105,12 +111,12 @@ export class ClusterMember {
     this.up = true;
   }
 
-  /** Forgets older states: the state machine has been flushed up to some of them. */
+  /** Simulates a flush of the state machine up to a random state, and forgets the states before it. */
   flush(prng: Prng): void {
     this.history = this.history.slice(prng.below(this.history.length));
   }
 
-  /** Cuts the log up to what the state machine cannot lose. */
+  /** Compacts the Raft log up to the state that a crash cannot lose. */
   compact(): void {
     const index = this.history[0]!.index;
     if (index <= this.disk.prevIndex || index < this.node.firstIndex) return;
@@ -125,7 +131,7 @@ export class Cluster {
   readonly members: ClusterMember[] = [];
   network: Message[] = [];
   readonly prng: Prng;
-  /** Which messages are lost. */
+  /** Returns true for messages that the network drops. */
   shouldDrop: (m: Message) => boolean = () => false;
   /** Every entry that was applied anywhere, by index. */
   readonly applied = new Map<number, string>();
@@ -142,7 +148,10 @@ export class Cluster {
     for (const id of [...voters, ...learners]) this.add(id);
   }
 
-  /** A member that starts where the log does; if it is not in the first configuration, a change must add it. */
+  /**
+   * Adds a member whose state machine is at index 0. If it is not in the initial configuration, a config change must
+   * add it.
+   */
   add(id: bigint): ClusterMember {
     const { voters, learners = [] } = this.#options;
     const state = { index: 0, term: 0, confState: { ...emptyConfState, voters, learners } };
@@ -194,7 +203,7 @@ export class Cluster {
     for (const member of this.members) if (member.up) member.node.tick();
   }
 
-  /** Takes one Ready. */
+  /** Handles one Ready of the member. */
   processReady(member: ClusterMember): void {
     const ready = member.node.ready();
     this.#checkLeader(member);
@@ -209,7 +218,7 @@ export class Cluster {
         index >= indexMin,
         `stale read: ${index}, but ${indexMin} was already applied when it was requested (thesis §6.4)`,
       );
-      // A request or its answer may have been delivered twice.
+      // The request or its response may have been delivered twice, so a read can complete more than once.
       member.completedReads.add(key);
       this.readsCompleted += 1;
     }
@@ -228,13 +237,13 @@ export class Cluster {
     else this.network.push(m);
   }
 
-  /** Loses the message at a position of the network. */
+  /** Drops the message at `position` in the network. */
   drop(position: number): void {
     const [m] = this.network.splice(position, 1);
     this.#reportSnapshot(m!, false);
   }
 
-  /** Delivers the message at a position of the network. */
+  /** Delivers the message at `position` in the network. */
   deliver(position: number): void {
     const [m] = this.network.splice(position, 1);
     const member = this.members.find((each) => each.id === m!.to);
@@ -243,7 +252,7 @@ export class Cluster {
     this.#reportSnapshot(m!, up);
   }
 
-  /** Snapshots are sent by themselves, and whoever sent one hears how that ended. */
+  /** Snapshots are sent out of band, and the sender is notified whether the transfer succeeded. */
   #reportSnapshot(m: Message, delivered: boolean): void {
     if (m.type !== MessageType.Snap) return;
     const sender = this.member(m.from);
@@ -278,7 +287,7 @@ export class Cluster {
     this.#respond(member, m.responses);
   }
 
-  /** §5.4.3: whoever applies an index applies the same entry. */
+  /** §5.4.3: all members apply the same entry at a given index. */
   #applyEntry(member: ClusterMember, batch: EntryBatch, index: number): void {
     // A snapshot may have been installed since this was handed out.
     if (index <= member.state.index) return;
@@ -301,7 +310,7 @@ export class Cluster {
     } catch (error) {
       if (!(error instanceof ConfChangeError)) throw error;
       const changes = [{ type: 0 as const, nodeId: none }];
-      // In a joint configuration even that does not fit; then the configuration just stays.
+      // Even a no-op change is invalid in a joint configuration, so the configuration stays as it is.
       if (node.confState.votersOutgoing.length > 0) return node.confState;
       return node.applyConfChange({ transition: ConfChangeTransition.Auto, changes }, index);
     }
@@ -315,7 +324,7 @@ export class Cluster {
     }
   }
 
-  /** Works off everything that is to be done, in order, until nothing is left. */
+  /** Processes all pending messages and storage work, in order, until none is left. */
   settle(): void {
     for (let rounds = 0; this.#settleOnce(); rounds++) assert.ok(rounds < 10_000, "never settles");
   }
@@ -333,7 +342,7 @@ export class Cluster {
     return busy;
   }
 
-  /** Makes `id` stand and lets everything happen. */
+  /** Makes `id` campaign and lets the cluster settle. */
   elect(id: bigint): void {
     this.node(id).campaign();
     this.settle();
@@ -348,7 +357,7 @@ export class Cluster {
     member.node.readIndex(Buffer.from(context));
   }
 
-  /** One line a member, for failures. */
+  /** Returns one line per member, for failure messages. */
   describe(): string {
     const lines = this.members.map(({ id, up, node, state }) => {
       const log = `log ${node.firstIndex}..${node.lastIndex} commit ${node.commitIndex} applied ${state.index}`;
@@ -360,7 +369,7 @@ export class Cluster {
     return lines.join("\n");
   }
 
-  /** §5.3: logs that agree on an entry's term agree on all entries before. */
+  /** §5.3: logs that agree on an entry's term agree on all earlier entries. */
   checkLogsMatch(): void {
     for (const a of this.members) {
       for (const b of this.members) this.#checkPair(a.node, b.node);
@@ -386,7 +395,7 @@ export function proposal(values: readonly string[]): EntryBatch {
   return new EntryBatch({ term: 0, firstIndex: 0, types: new Uint8Array(values.length), ends, bytes });
 }
 
-/** One entry a term given, with the same data wherever it has the same index and term. */
+/** Returns one entry per given term. Entries with the same index and term have the same data. */
 function logOf(terms: readonly number[]): EntryBatch[] {
   return terms.map((term, i) => proposal([`${term}/${i + 1}`]).at(term, i + 1));
 }
@@ -397,7 +406,7 @@ function sliceBatches(batches: readonly EntryBatch[], first: number, last: numbe
     .map((batch) => batch.slice(Math.max(first, batch.firstIndex), Math.min(last, batch.lastIndex)));
 }
 
-/** The terms of a log, entry by entry, for comparison. */
+/** Returns the term of each entry in the node's log, for comparison. */
 export function termsOf(node: RawNode): number[] {
   return Array.from({ length: node.lastIndex - node.firstIndex + 1 }, (_, i) => node.termOf(node.firstIndex + i));
 }

@@ -1,5 +1,6 @@
 /**
- * Configuration changes as transcripts write them (`v1 l2 r3 u4`) and as raftpb encodes them, for tests only.
+ * Converts config changes between the notation of the transcripts (`v1 l2 r3 u4`) and raftpb's encoding. For tests
+ * only.
  */
 import { EntryType } from "../../src/platform/base/index.js";
 import { ConfChangeTransition, type ConfChangeSingle, type ConfChangeV2 } from "../../src/raft/index.js";
@@ -12,7 +13,7 @@ const letters: Record<string, ConfChangeType> = {
   l: ConfChangeType.AddLearnerNode,
 };
 
-/** Reads `v1 l2 r3 u4`. */
+/** Parses changes such as `v1 l2 r3 u4`. */
 export function parseChanges(text: string): ConfChangeSingle[] {
   const words = text.split(/\s+/).filter((word) => word !== "");
   return words.map((word) => {
@@ -39,7 +40,7 @@ export function encodeConfChangeV2(change: ConfChangeV2): Uint8Array {
   return Uint8Array.from(bytes);
 }
 
-/** Reads what the functions above write. */
+/** Decodes the output of `encodeConfChangeV1` and `encodeConfChangeV2`. */
 export function decodeConfChange(type: EntryType, data: Uint8Array): ConfChangeV2 {
   if (type === EntryType.ConfChange) {
     const single = { type: data[1]! as ConfChangeType, nodeId: readVarint(data, 3) };

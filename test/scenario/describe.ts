@@ -1,6 +1,4 @@
-/**
- * Raft's messages and work in the notation of the transcripts.
- */
+/** Formats Raft messages, entries and state in the notation of the transcripts. */
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import {
   entryCount,
@@ -28,7 +26,7 @@ export function messageTypeOf(name: string): MessageType {
   throw new Error(`unknown message type ${name}`);
 }
 
-/** One line an entry. */
+/** Returns one line per entry. */
 export function describeEntries(batches: readonly EntryBatch[]): string[] {
   const lines: string[] = [];
   for (const batch of batches) {
@@ -46,7 +44,7 @@ export function describeEntries(batches: readonly EntryBatch[]): string[] {
   return lines;
 }
 
-/** The lines of one message, responses and all. */
+/** Returns the lines for one message, including its responses. */
 export function describeMessage(m: Message, indent = ""): string[] {
   const head = [`${indent}${target(m.from)}->${target(m.to)} ${typeNames.get(m.type)!}`];
   head.push(`Term:${m.term}`, `Log:${m.logTerm}/${m.index}`);
@@ -74,7 +72,7 @@ function target(id: bigint): string {
   return id === localApplyThread ? "ApplyThread" : id.toString(16);
 }
 
-/** All of a Ready, its storage messages last. */
+/** Returns the lines for a whole Ready, with its storage messages last. */
 export function describeReady(ready: Ready): string[] {
   const lines: string[] = [];
   if (ready.softState !== null) lines.push(describeSoftState(ready.softState));
@@ -88,7 +86,7 @@ export function describeReady(ready: Ready): string[] {
   return [`Ready MustSync=${ready.mustSync}:`, ...lines];
 }
 
-/** Every message of a Ready in etcd's order: others' first, then the storage's. */
+/** Returns every message of a Ready in etcd's order: those to peers first, then those to storage. */
 export function messagesOf(ready: Ready): Message[] {
   return [...ready.messages, ready.append, ready.apply].filter((m) => m !== null);
 }
@@ -117,7 +115,7 @@ function describeConfState(state: ConfState): string {
   ].join(" ");
 }
 
-/** A configuration as the confchange transcripts write it. */
+/** Formats a configuration as the confchange transcripts do. */
 export function describeConfiguration(state: ConfState): string {
   const set = (ids: readonly bigint[]): string => `(${ids.map((id) => id.toString(16)).join(" ")})`;
   let text = `voters=${set(state.voters)}`;
@@ -127,7 +125,7 @@ export function describeConfiguration(state: ConfState): string {
   return state.autoLeave ? `${text} autoleave` : text;
 }
 
-/** One line a member. */
+/** Returns one line per member. */
 export function describeProgress(members: readonly Progress[]): string[] {
   return members.map((member) => {
     const words = [progressStateNames[member.state], `match=${member.match}`, `next=${member.next}`];

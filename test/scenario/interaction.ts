@@ -1,6 +1,6 @@
 /**
- * Runs the commands of an interaction transcript on a group of members, and tells what happened in the
- * transcript's notation, without log lines.
+ * Runs the commands of a go.etcd.io/raft interaction transcript against a group of members, and reports the results in
+ * the transcript's notation, without log lines.
  */
 import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
 import {
@@ -26,7 +26,7 @@ import {
 import { electionTicks, emptyStart, heartbeatTicks, Member } from "./member.js";
 import { numbersOf, valuesOf, type Directive } from "./transcript.js";
 
-/** etcd's texts for refused messages and proposals. */
+/** Returns etcd's error text for a rejected message or proposal. */
 function errorText(result: StepResult): string[] {
   switch (result) {
     case "ok":
@@ -53,11 +53,11 @@ interface Recipient {
 
 export class Interaction {
   readonly #members: Member[] = [];
-  /** Messages on their way, in the order sent. */
+  /** Messages in flight, in the order they were sent. */
   #inFlight: Message[] = [];
   #quiet = false;
 
-  /** Runs one command; returns its output's lines. */
+  /** Runs one command and returns its output lines. */
   run(directive: Directive): string[] {
     const quietBefore = this.#quiet;
     if (directive.command === "log-level") {
@@ -181,7 +181,7 @@ export class Interaction {
     return node.proposeConfChange(EntryType.ConfChangeV2, encodeConfChangeV2({ transition, changes }));
   }
 
-  /** Runs `work` for the numbered members; with several, each under its own heading. */
+  /** Runs `work` for each member in `numbers`. If there are several, each member's output gets its own heading. */
   #forEachMember(numbers: readonly number[], heading: string, work: (member: Member) => string[]): string[] {
     if (numbers.length === 1) return work(this.#members[numbers[0]! - 1]!);
     return numbers.flatMap((n) => [`> ${n} ${heading}`, ...indented(work(this.#members[n - 1]!))]);
@@ -246,7 +246,7 @@ export class Interaction {
     return lines;
   }
 
-  /** Works everything off, in rounds, until nothing is left to do. */
+  /** Processes pending work in rounds until none is left. */
   #stabilize(members: readonly Member[]): string[] {
     const lines: string[] = [];
     const round = (
@@ -313,7 +313,7 @@ export class Interaction {
   }
 }
 
-/** Messages between a member and its own storage, which are never lost. */
+/** Returns whether the message is between a member and its own storage. Such messages are never dropped. */
 function isLocal(m: Message): boolean {
   return m.from === m.to || m.from === localAppendThread || m.from === localApplyThread;
 }

@@ -1,5 +1,5 @@
 /**
- * A member of a transcript: a RawNode, its disk in memory, and a state machine that appends the data of every
+ * A member in a transcript replay: a `RawNode`, an in-memory disk, and a state machine that appends the data of every
  * entry it applies.
  */
 import { EntryType, SeededPrng, type EntryBatch } from "../../src/platform/base/index.js";
@@ -7,10 +7,10 @@ import { RawNode, type Message, type RawNodeConfig, type Snapshot } from "../../
 import { decodeConfChange } from "./conf-change-text.js";
 import { type ConfState, emptyConfState } from "../../src/proto/index.js";
 
-/** What `add-nodes` may set. */
+/** Options that the `add-nodes` command can set. */
 interface MemberOptions {
   readonly config: Partial<RawNodeConfig>;
-  /** Where the member starts; index 0 for an empty one. */
+  /** The member's initial snapshot. Index 0 means an empty member. */
   readonly start: Snapshot;
 }
 
@@ -21,12 +21,12 @@ export class Member {
   readonly id: bigint;
   readonly node: RawNode;
   readonly async: boolean;
-  /** Storage work that is not done yet. */
+  /** Pending storage work. */
   readonly appends: Message[] = [];
   readonly applies: Message[] = [];
-  /** The state machine after every entry; the last is what a snapshot is made of. */
+  /** The state machine's state after each applied entry. The last one is used as the snapshot. */
   readonly #history: Snapshot[];
-  /** The log on disk; `#prevIndex` is the entry before it. */
+  /** The Raft log on disk. `#prevIndex` is the index just before its first entry. */
   #disk: EntryBatch[] = [];
   #prevIndex: number;
 

@@ -1,4 +1,7 @@
-/** Corner cases in which an implementation of Raft is easily wrong, each with the section that it falls under. */
+/**
+ * Corner cases that Raft implementations often get wrong. Test titles cite the relevant section of the Raft paper or
+ * thesis.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryType } from "../../src/platform/base/index.js";
@@ -36,7 +39,7 @@ test("a learner ignores MsgTimeoutNow (§3.10, §4.2.1)", () => {
 
 test("a new leader rejects config changes until its log is applied, since the log may contain one (§4.1)", () => {
   const cluster = threeMembers();
-  // Leader 1 leaves a change that only 2 has.
+  // Leader 1 leaves behind a config change that only member 2 has received.
   cluster.shouldDrop = (m) => m.to === 3n || m.type === MessageType.AppResp;
   proposeChange(cluster, 1n, "v4");
   cluster.settle();
@@ -65,7 +68,7 @@ test("a new leader exits a joint configuration entered by the previous leader (�
     for (const member of cluster.members) {
       if (member.node.hasReady()) cluster.processReady(member);
       while (member.appends.length > 0) cluster.processAppend(member);
-      // Leader 1 has not applied the change, so it does not end it.
+      // Leader 1 never applies the change, so it does not propose leaving the joint configuration.
       if (member.id !== 1n) while (member.applies.length > 0) cluster.processApply(member);
     }
     if (before === 0) cluster.tickAll();
@@ -82,7 +85,7 @@ test("a new leader exits a joint configuration entered by the previous leader (�
 });
 
 test("leaving a joint configuration is proposed only once, however many entries are applied first (§4.3)", () => {
-  // The limit lets one entry be applied at a time, so each is a chance to propose the end again.
+  // The limit applies one entry at a time, so each entry is an opportunity to propose leaving again.
   const cluster = threeMembers({ maxApplyingSize: 1 });
   const first = cluster.node(1n).lastIndex + 1;
   proposeChange(cluster, 1n, "r3", ConfChangeTransition.JointImplicit);
@@ -187,7 +190,7 @@ test("sends a snapshot only to a recently active follower, and retries only afte
   const response = message({ type: MessageType.HeartbeatResp, to: 1n, from: 3n, term: leader.node.term });
   const snapshots = (): number => sent.filter((type) => type === MessageType.Snap).length;
   leader.node.step(response);
-  // It is lost on its way, which the leader hears of at once.
+  // The snapshot is lost in transit, and the failure is reported to the leader immediately.
   cluster.settle();
   assert.equal(snapshots(), 1);
   cluster.propose(1n, "e");
@@ -262,7 +265,7 @@ test("followers of an unresponsive leader campaign in turn, so the vote is not s
     const { term } = cluster.node(1n);
     cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
     const others = [cluster.node(2n), cluster.node(3n)];
-    // All ticks come before the messages of those before: who stands at the same tick is a rival.
+    // Tick every follower before delivering messages, so that followers that campaign on the same tick compete.
     for (let ticks = 0; ticks < 50 && others.every(({ role }) => role !== Role.Leader); ticks++) {
       for (const node of others) node.tick();
       cluster.settle();
@@ -287,7 +290,7 @@ test("a tick right after the leader's exit does not make both followers campaign
   cluster.elect(1n);
   cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
   for (const id of [2n, 3n]) cluster.node(id).leaderExited();
-  // Before any message has arrived.
+  // Tick before any message is delivered.
   cluster.tickAll();
   assert.deepEqual([cluster.node(2n).role, cluster.node(3n).role], [Role.PreCandidate, Role.Follower]);
   cluster.settle();

@@ -1,6 +1,7 @@
 /**
- * Whatever a peer sends, a member must not fall over it: bad messages are refused with a result, and those that are
- * well formed but lie may only do what a message can do. An assertion here would be a remote kill.
+ * Checks that no message from a peer can crash a member. Malformed messages must be rejected with an error result, and
+ * well-formed but false ones must have only the effects of an ordinary message. A failed assertion here would let a
+ * peer kill the process remotely.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -19,7 +20,7 @@ import { emptyConfState } from "../../src/proto/index.js";
 const seeds = 200;
 const messagesPerSeed = 400;
 const allTypes = Object.values(MessageType);
-/** What peers send each other; the rest is local. */
+/** Message types that peers send each other. All other types are local. */
 const peerTypes = allTypes.filter((type) => ![0, 1, 10, 11, 12, 19, 20, 21, 22].includes(type));
 
 class MessageFuzzer {
@@ -65,7 +66,7 @@ class MessageFuzzer {
     return this.#prng.below(oneIn) === 0;
   }
 
-  /** Mostly a number that could be meant, sometimes one that could not. */
+  /** Returns a plausible index or term close to `near`, or occasionally an invalid one. */
   #numberNear(near: number): number {
     if (this.#oneIn(200)) return this.#pick([-1, 0.5, Number.NaN, Infinity, 2 ** 53, 2 ** 52 - 1, 2 ** 52]);
     return Math.max(0, near - 3 + this.#prng.below(7));
@@ -124,7 +125,7 @@ class MessageFuzzer {
     });
   }
 
-  /** What an honest host does between messages. */
+  /** Does what a correct server does between messages: ticks, proposes and processes Ready. */
   work(): void {
     const { node } = this;
     if (this.#oneIn(2)) node.tick();
@@ -158,7 +159,7 @@ test(`${seeds} runs of ${messagesPerSeed} hostile messages trigger no assertion`
       }
     }
   }
-  // Every way to be refused was met, and enough was taken.
+  // Every kind of rejection occurred, and enough messages were accepted.
   for (const result of ["ok", "localMessage", "unknownPeer", "invalidMessage", "commitBeyondLog"]) {
     assert.ok((results.get(result) ?? 0) > 10, `${result}: ${JSON.stringify([...results])}`);
   }

@@ -1,6 +1,6 @@
 /**
- * What etcd's raft adds to the paper: limits on what is sent and held, hints that pass over whole terms, and the care
- * that keeps a leader, or a cluster that could have one, from standing still.
+ * Tests what etcd's raft adds to the paper: limits on sent and buffered entries, rejection hints that skip whole terms,
+ * and the measures that keep a leader, or a cluster that could elect one, from stalling.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -28,7 +28,10 @@ function proposeChange(cluster: Cluster, text: string, transition: ConfChangeTra
   return cluster.node(1n).proposeConfChange(EntryType.ConfChangeV2, data);
 }
 
-/** From 1, 2, 3 to 1, 3, 4, 5, led by 1: both halves decide. */
+/**
+ * Returns a cluster led by member 1 in the joint configuration from (1, 2, 3) to (1, 3, 4, 5). Decisions need a
+ * majority of both halves.
+ */
 function jointCluster(config = {}): Cluster {
   const cluster = threeMembers(config);
   cluster.add(4n);
@@ -39,7 +42,7 @@ function jointCluster(config = {}): Cluster {
   return cluster;
 }
 
-/** What member `id` answers to a message of another member. */
+/** Steps a peer's message on member `id` and returns the responses to that peer. */
 function responsesOf(cluster: Cluster, id: bigint, fields: Omit<Parameters<typeof message>[0], "to">): Message[] {
   const member = cluster.member(id);
   assert.equal(member.node.step(message({ ...fields, to: id })), "ok");
@@ -164,7 +167,7 @@ test("shrinking the configuration commits entries that now have a majority, with
   assert.equal(proposeChange(cluster, "r4"), "ok");
   const changed = cluster.node(1n).lastIndex;
   cluster.propose(1n, "a");
-  // Of four members three have the change, and two what follows it.
+  // Three of the four members acknowledge the change, but only two acknowledge the entry after it.
   cluster.shouldDrop = (m) => m.to === 4n || (m.type === MessageType.AppResp && m.from !== 2n && m.index > changed);
   cluster.settle();
   assert.deepEqual(cluster.node(1n).confState.voters, [1n, 2n, 3n]);

@@ -1,16 +1,16 @@
 /**
- * What the Raft paper says, section by section, on whole members. "§" is the paper (extended version); the thesis is
- * named. Membership, reads and storage are in raft-thesis.test.ts.
+ * Tests the Raft paper's rules, section by section, on complete members. "§" refers to the extended version of the
+ * paper unless the thesis is named. Membership, reads and storage are tested in raft-thesis.test.ts.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { message, MessageType, none, Role, type Message } from "../../src/raft/index.js";
 import { Cluster, proposal, termsOf } from "./cluster.js";
 
-/** The election rules alone, without what the thesis adds. */
+/** The paper's election rules, without the extensions from the thesis. */
 const plain = { preVote: false, checkQuorum: false };
 
-/** Three members whose first leads, with its first entry committed everywhere. */
+/** Returns a three-member cluster led by member 1, whose first entry is committed on every member. */
 function threeMembers(config = {}): Cluster {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config });
   cluster.elect(1n);
@@ -18,7 +18,7 @@ function threeMembers(config = {}): Cluster {
   return cluster;
 }
 
-/** Takes what `id` wants to send now, its disk being fast. */
+/** Completes member `id`'s pending disk writes and returns the messages it sends, without delivering them. */
 function drainMessages(cluster: Cluster, id: bigint): Message[] {
   const member = cluster.member(id);
   const before = cluster.network;
@@ -208,7 +208,7 @@ test("a leader repairs every follower log in figure 7 with few rejected appends 
       [3n, leaderLog],
     ]);
     const cluster = new Cluster({ voters: [1n, 2n, 3n], logs, config: plain });
-    // Terms up to 7 have been; the next is 8.
+    // The logs contain terms up to 7, so the next term must be 8.
     cluster.node(1n).step(from2({ type: MessageType.Heartbeat, term: 7 }));
     cluster.settle();
     let rejected = 0;
@@ -225,7 +225,7 @@ test("a leader repairs every follower log in figure 7 with few rejected appends 
 });
 
 test("a follower's commit index advances only to the last entry that the append matches (figure 2)", () => {
-  // The follower's second entry is not the leader's.
+  // The follower's second entry differs from the leader's.
   const logs = new Map([[1n, [1, 1]]]);
   const cluster = new Cluster({ voters: [1n, 2n, 3n], logs, config: plain });
   cluster.node(1n).step(from2({ type: MessageType.App, term: 2, index: 1, logTerm: 1, commit: 2 }));
@@ -274,7 +274,7 @@ test("votes only for a candidate whose log is at least as up to date (§5.4.1)",
 });
 
 test("figure 8: an entry from an old term is committed only by an entry from the leader's term (§5.4.2)", () => {
-  // (c): member 1 leads term 4 and has its entry 2, of term 2, on a majority.
+  // Figure 8 (c): member 1 leads term 4 and has replicated entry 2, from term 2, to a majority.
   const logs = new Map([
     [1n, [1, 2]],
     [2n, [1, 2]],
@@ -285,7 +285,7 @@ test("figure 8: an entry from an old term is committed only by an entry from the
   const cluster = new Cluster({ voters: [1n, 2n, 3n, 4n, 5n], logs, config: plain });
   cluster.node(1n).step(from2({ type: MessageType.Heartbeat, term: 3 }));
   cluster.settle();
-  // The entry of term 4 is lost on its way to all; only entries up to 2 get through.
+  // Drop every append that carries the term 4 entry, so that only entries up to index 2 are replicated.
   cluster.shouldDrop = (m) => m.type === MessageType.App && m.entries.some((b) => b.term === 4);
   cluster.elect(1n);
   assert.deepEqual([cluster.node(1n).role, cluster.node(1n).term], [Role.Leader, 4]);

@@ -1,6 +1,7 @@
 /**
- * A cluster under random loss, reordering, duplication, crashes, slow disks and membership changes, all from one
- * seed. The cluster checks Raft's promises at every step; afterwards everything heals and all must finish.
+ * Runs a cluster under random message loss, reordering and duplication, crashes, slow disks and membership changes, all
+ * derived from one seed. The cluster checks Raft's safety properties at every step. The faults then stop, and every
+ * member must catch up.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -28,9 +29,11 @@ const changeTypes = [
 ];
 
 /**
- * A change acts where it is applied. Members that stay need the votes of those that go until they know that it is
- * committed; those that know it already do not stand, and may have longer logs. So it can end in silence if
- * those that stay are no majority of the old voters: the known limit of etcd's Raft on removing one of two.
+ * Returns whether `changes` could leave the cluster unable to elect a leader.
+ * A config change takes effect when it is applied. Remaining members need the votes of removed members until they learn
+ * that the change is committed. Removed members that already know this do not campaign, and may have longer logs. The
+ * cluster can therefore deadlock if the remaining members are not a majority of the old voters. This is the known
+ * limitation of etcd's raft when removing one of two members.
  */
 function mayDeadlock(confState: ConfState, changes: readonly ConfChangeSingle[]): boolean {
   if (changes.length === 0 || confState.votersOutgoing.length > 0) return false;
@@ -39,19 +42,19 @@ function mayDeadlock(confState: ConfState, changes: readonly ConfChangeSingle[])
     const staying = confState.voters.filter((id) => voters.includes(id)).length;
     return staying * 2 <= confState.voters.length;
   } catch (error) {
-    // Raft is to refuse it.
+    // The change is invalid, so Raft is expected to reject it.
     if (error instanceof ConfChangeError) return false;
     throw error;
   }
 }
 
-/** How a run behaves; drawn from its seed, so that runs differ in kind. */
+/** Fault rates and step weights of one run. They are drawn from the seed so that runs behave differently. */
 interface RunProfile {
   readonly lossOneIn: number;
   readonly crashOneIn: number;
   readonly partitionOneIn: number;
   readonly reorderOneIn: number;
-  /** Of twelve steps, how many go to each kind. */
+  /** Weight of each kind of step, out of 40. The remainder goes to network steps. */
   readonly weights: Readonly<Record<"tick" | "append" | "apply" | "client" | "rare" | "ready", number>>;
 }
 
@@ -124,7 +127,7 @@ class Run {
     if (member.node.hasReady()) this.cluster.processReady(member);
   }
 
-  /** Cuts some links in one direction or both, or mends them all. What is on its way still arrives. */
+  /** Cuts some links in one or both directions, or restores all of them. Messages already in flight still arrive. */
   #partition(): void {
     const { cluster } = this;
     if (this.#oneIn(3)) {
@@ -143,7 +146,7 @@ class Run {
   #network(): void {
     const { network } = this.cluster;
     if (network.length === 0) return;
-    // Mostly in order, sometimes not; sometimes lost, or delivered again later.
+    // Messages are usually delivered in order, but are sometimes reordered, lost or duplicated.
     const position = this.#oneIn(this.#profile.reorderOneIn) ? this.cluster.prng.below(network.length) : 0;
     if (this.#oneIn(this.#profile.lossOneIn)) this.cluster.drop(position);
     else if (this.#oneIn(15)) network.push(network[position]!);
@@ -181,7 +184,7 @@ class Run {
         member.node.reportUnreachable(other.id);
         return;
       case 3:
-        // Not true, but harmless.
+        // A false report, which must be harmless.
         member.node.reportSnapshot(other.id, this.#oneIn(2));
         return;
       case 4:
@@ -212,7 +215,9 @@ class Run {
     member.node.proposeConfChange(EntryType.ConfChangeV2, encodeConfChangeV2({ transition, changes }));
   }
 
-  /** After the faults everyone is up and the network is whole: a leader is found, and all its members catch up. */
+  /**
+   * Restarts all members and restores the network, then checks that a leader is elected and that all members catch up.
+   */
   heal(): void {
     const { cluster } = this;
     cluster.shouldDrop = () => false;
@@ -223,11 +228,11 @@ class Run {
       cluster.settle();
       const { leader } = cluster;
       if (leader === undefined || round % 20 !== 19) continue;
-      // Without step-down-on-removal it is the host that stops a leader which was removed, as etcd does.
+      // Without `stepDownOnRemoval`, the server must stop a leader that was removed, as etcd does.
       const { voters, votersOutgoing, learners } = leader.node.confState;
       if (![...voters, ...votersOutgoing, ...learners].includes(leader.id)) leader.crash(cluster.prng);
       if (!leader.up) continue;
-      // An explicit joint configuration stays until it is left.
+      // An explicit joint configuration persists until a proposal leaves it.
       if (leader.node.confState.votersOutgoing.length > 0) {
         leader.node.proposeConfChange(EntryType.ConfChangeV2, new Uint8Array(0));
       }
@@ -264,7 +269,7 @@ test(`${seeds} random runs preserve Raft's safety properties (§5.2, §5.3, §5.
       throw new Error(`RAFT_SEED=${seed}: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`);
     }
   }
-  // A run that does nothing proves nothing.
+  // Guard against runs that pass only because nothing happened.
   assert.ok(totals.applied > seeds * 20, JSON.stringify(totals));
   assert.ok(totals.reads > seeds, JSON.stringify(totals));
   assert.ok(totals.terms > seeds * 2, JSON.stringify(totals));

@@ -1,7 +1,7 @@
 /**
- * The transcripts by which go.etcd.io/raft is tested, replayed on this Raft. They are not part of the project:
- * the test looks for them beside it and is skipped where they are not there. Log lines are left out; messages,
- * Ready contents and states must be the same.
+ * Replays the test transcripts of go.etcd.io/raft against this Raft implementation. The transcripts are not in the
+ * repository: the test looks for them in ../shared/raft-testdata and is skipped if they are missing. Log lines are
+ * ignored; messages, Ready contents and states must match.
  */
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import { parseTranscript, type Directive } from "./transcript.js";
 const data = path.join(packageRoot, "..", "shared", "raft-testdata");
 const skip = existsSync(data) ? false : `no transcripts in ${data}`;
 
-/** The transcripts of a folder. */
+/** Parses all transcripts in a directory. */
 function transcripts(dir: string): { name: string; directives: Directive[] }[] {
   if (skip !== false) return [];
   return readdirSync(path.join(data, dir))
@@ -29,12 +29,12 @@ function transcripts(dir: string): { name: string; directives: Directive[] }[] {
 
 const logLine = /^\s*(DEBUG|INFO|WARN|ERROR|FATAL) /;
 
-/** Output without log lines. A command without output prints "ok". */
+/** Returns the output without log lines and without the "ok" that a command prints when it has no other output. */
 function withoutLogLines(text: string): string[] {
   return text.split("\n").filter((line) => line !== "" && line !== "ok" && !logLine.test(line));
 }
 
-/** The result of a quorum command, which follows a chart for people. */
+/** Returns the result of a quorum command, which follows a human-readable chart. */
 function lastLine(text: string): string {
   return text.split("\n").at(-1)!.replace("<empty majority quorum>", "");
 }

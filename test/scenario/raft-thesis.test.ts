@@ -1,6 +1,6 @@
 /**
- * What Ongaro's thesis adds to the paper: leadership transfer (§3.10), membership (§4), reads (§6.4), check-quorum
- * (§6.2), pre-vote (§9.6), writes in parallel (§10.2.1); and etcd's flow control.
+ * Tests what Ongaro's thesis adds to the Raft paper: leadership transfer (§3.10), membership changes (§4), reads
+ * (§6.4), check-quorum (§6.2), pre-vote (§9.6) and parallel writes (§10.2.1). Also tests etcd's flow control.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -24,7 +24,7 @@ function threeMembers(config = {}): Cluster {
   return cluster;
 }
 
-/** Cuts `id` off from everyone. */
+/** Isolates each of `ids` from all other members. */
 function isolate(cluster: Cluster, ...ids: bigint[]): void {
   cluster.shouldDrop = (m) => ids.includes(m.to) !== ids.includes(m.from) || (ids.includes(m.to) && m.to !== m.from);
 }
@@ -52,7 +52,7 @@ test("transfers leadership as soon as the transferee's log has caught up (§3.10
   cluster.processReady(cluster.member(3n));
   cluster.deliver(0);
   assert.equal(cluster.propose(1n, "b"), "leaderTransfer");
-  // Whatever was lost to it is sent first.
+  // The leader first sends the entries that the transferee missed.
   tick(cluster, 1);
   assert.deepEqual([cluster.leader?.id, cluster.node(2n).term, cluster.node(2n).lastIndex], [2n, 2, 3]);
   assert.equal(cluster.propose(1n, "c"), "ok");
@@ -130,7 +130,7 @@ test("does not campaign while committed config changes are unapplied (§4.1)", (
   assert.equal(cluster.node(2n).role, Role.PreCandidate);
 });
 
-/** Members 1, 2, 3 in a joint configuration with 3, 4, 5, which has been applied everywhere. */
+/** Returns a cluster in which every member has applied the joint configuration from (1, 2, 3) to (3, 4, 5). */
 function jointCluster(): Cluster {
   const cluster = threeMembers(noPreVote);
   cluster.add(4n);
@@ -396,7 +396,7 @@ test("a leader can commit an entry before its own write is durable (§10.2.1)", 
 });
 
 test("a storage response from an older term does not mark entries as durable (§10.2.1)", () => {
-  // Raft's ABA transcript, in short: entry 1 of term 1, replaced in term 2, comes back in term 3.
+  // A short version of etcd raft's ABA transcript: entry 1 from term 1 is replaced in term 2 and restored in term 3.
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: noPreVote });
   const member = cluster.member(1n);
   const append = (term: number, entryTerm: number): void => {

@@ -1,6 +1,4 @@
-/**
- * Runs the commands of a confchange transcript on one configuration with its progress.
- */
+/** Runs the commands of a confchange transcript against one configuration and its progress tracker. */
 import { ConfChangeError, enterJoint, leaveJoint, simple, Tracker, type ChangedConf } from "../../src/raft/index.js";
 import { parseChanges } from "./conf-change-text.js";
 import { describeConfiguration, describeProgress } from "./describe.js";
@@ -9,14 +7,14 @@ import { emptyConfState } from "../../src/proto/index.js";
 
 export class ConfChangeReplay {
   readonly #tracker = new Tracker({ inflightMessagesMax: 10, inflightBytesMax: Number.POSITIVE_INFINITY });
-  /** One more with every command, so that progress shows when it was made. */
+  /** Incremented by every command, so that a member's progress shows which command created it. */
   #lastIndex = 0;
 
   constructor() {
     this.#tracker.switchTo({ confState: emptyConfState, fresh: new Set() }, 0);
   }
 
-  /** The resulting configuration and progress, or the error's text. */
+  /** Returns the resulting configuration and progress, or the error message. */
   run(directive: Directive): string {
     const lastIndex = this.#lastIndex;
     this.#lastIndex += 1;

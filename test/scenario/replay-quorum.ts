@@ -1,5 +1,5 @@
 /**
- * Runs the commands of a quorum transcript: what a configuration has committed, and whether a vote is decided.
+ * Runs the commands of a quorum transcript, which compute a configuration's committed index or the result of a vote.
  */
 import assert from "node:assert/strict";
 import { jointIndex, jointVote, majorityIndex, majorityVote, VoteResult } from "../../src/raft/index.js";
@@ -11,14 +11,16 @@ const resultNames = new Map<VoteResult, string>([
   [VoteResult.Won, "VoteWon"],
 ]);
 
-/** The result, as in the last line of the expected output. Also checks what must not change it. */
+/**
+ * Returns the result in the form of the expected output's last line. Also checks that equivalent formulations agree.
+ */
 export function replayQuorum(directive: Directive): string {
   const incoming = valuesOf(directive, "cfg");
   const joint = directive.args.some((arg) => arg.key === "cfgj");
   const outgoing = valuesOf(directive, "cfgj").filter((id) => id !== "zero");
   const key = directive.command === "committed" ? "idx" : "votes";
   const given = valuesOf(directive, key);
-  // Values are in the order of the voters' first appearance; "_" is a voter without an answer.
+  // Values are listed in the order in which the voters first appear. "_" marks a voter that has not responded.
   const values = new Map([...new Set([...incoming, ...outgoing])].map((id, i) => [id, given[i] ?? "_"]));
   if (directive.command === "committed") return committed(values, { incoming, outgoing, joint });
   return vote(values, { incoming, outgoing, joint });
@@ -50,7 +52,7 @@ function committed(values: ReadonlyMap<string, string>, { incoming, outgoing, jo
   return index === Number.POSITIVE_INFINITY ? "∞" : String(index);
 }
 
-/** The highest of the indexes that more than half have reached. */
+/** Reference implementation: returns the highest index that more than half of the voters have reached. */
 function slowMajorityIndex(indexes: readonly number[]): number {
   if (indexes.length === 0) return Number.POSITIVE_INFINITY;
   const reached = (index: number): number => indexes.filter((other) => other >= index).length;

@@ -1,6 +1,6 @@
 /**
- * Reads transcripts: commands with arguments and input, and the output that is expected of each
- * (the "datadriven" format, README beside the data).
+ * Parses transcripts in the "datadriven" format: commands with arguments, input and expected output. The README next to
+ * the test data describes the format.
  */
 
 /** One command of a transcript. */
@@ -8,7 +8,7 @@ export interface Directive {
   readonly file: string;
   readonly line: number;
   readonly command: string;
-  /** In order; a bare word has no values. */
+  /** Arguments in order. An argument without `=` has no values. */
   readonly args: readonly Argument[];
   readonly input: string;
   readonly expected: string;
@@ -21,7 +21,7 @@ interface Argument {
 
 const separator = "----";
 
-/** All directives of a transcript. */
+/** Parses all directives of a transcript. */
 export function parseTranscript(file: string, text: string): Directive[] {
   const lines = text.split("\n");
   const directives: Directive[] = [];
@@ -46,7 +46,10 @@ export function parseTranscript(file: string, text: string): Directive[] {
   return directives;
 }
 
-/** Output ends at an empty line, or at a doubled separator when it starts with one. */
+/**
+ * Reads a command's expected output. It ends at an empty line or, if it starts with a separator, at two consecutive
+ * separators.
+ */
 function readOutput(lines: readonly string[], start: number): { text: string; next: number } {
   let at = start;
   if (lines[at] !== separator) {
@@ -61,7 +64,7 @@ function readOutput(lines: readonly string[], start: number): { text: string; ne
   return { text: lines.slice(start + 1, at).join("\n"), next: at + 2 };
 }
 
-/** `command word key=value key=(a, b)`. */
+/** Parses a line of the form `command word key=value key=(a, b)`. */
 function parseHead(head: string): { command: string; args: Argument[] } {
   const words = head.match(/[^\s=]+=\([^)]*\)|\S+/g) ?? [];
   const args = words.slice(1).map((word): Argument => {
@@ -74,12 +77,12 @@ function parseHead(head: string): { command: string; args: Argument[] } {
   return { command: words[0]!, args };
 }
 
-/** The values of argument `key`, empty when it is not there. */
+/** Returns the values of argument `key`, or an empty list if it is absent. */
 export function valuesOf(directive: Directive, key: string): readonly string[] {
   return directive.args.find((arg) => arg.key === key)?.values ?? [];
 }
 
-/** The bare words, as numbers. */
+/** Returns the arguments that have no values, as numbers. */
 export function numbersOf(directive: Directive): number[] {
   return directive.args.filter((arg) => arg.values.length === 0).map((arg) => Number(arg.key));
 }

@@ -1,6 +1,6 @@
 /**
- * In the end one member is asked for all keys, which must be those of the oracle: what every member has wrong alike is
- * equal state, and nobody need have read or watched it.
+ * Final check of a run: reads all keys from one member and compares them with the oracle. This catches errors that all
+ * members share, which the equal-state check misses, in keys that no client read or watched.
  */
 import { decodeRangeResponse, encodeRangeRequest } from "../../src/proto/index.js";
 import type { SimulatedMember } from "./member.js";
@@ -11,7 +11,7 @@ import type { World } from "./world.js";
 const timeoutMs = 3000;
 const retryDelayMs = 50;
 
-/** Asks the members in turn until one answers, which is checked; `done` hears of that. */
+/** Tries the members in turn until one responds, checks its response, and calls `done`. */
 export function checkAllKeys(world: World, members: readonly SimulatedMember[], done: () => void): void {
   const [member, ...others] = members;
   if (member === undefined) return done();
@@ -30,7 +30,7 @@ export function checkAllKeys(world: World, members: readonly SimulatedMember[], 
   });
 }
 
-/** Both from where they differ, not much of it. */
+/** Returns short excerpts of both strings around their first difference. */
 function differenceOf(actual: string, expected: string): string {
   let at = 0;
   while (actual[at] === expected[at]) at++;

@@ -1,4 +1,7 @@
-/** Main's side of a simulated member's apply thread: what it hands over, and what it hears of progress and leases. */
+/**
+ * The main thread's end of the connection to a simulated member's apply thread. It sends entries and calls, and
+ * receives progress reports and lease events.
+ */
 import {
   ApplyMessageKind,
   ApplyMessageWriter,
@@ -19,7 +22,7 @@ interface ApplySideHooks {
   readonly leases: (view: DataView, start: number) => void;
 }
 
-/** As ApplyClient in the server. */
+/** The simulation's counterpart of the server's `ApplyClient`. */
 export class ApplySide implements MemberApply {
   readonly progress: ApplyProgress = emptyProgress();
   readonly toApply: SimulatedMailbox;
@@ -68,12 +71,12 @@ export class ApplySide implements MemberApply {
     this.#held.push(copyOf(bytes, 0, length));
   }
 
-  /** Something has come from apply. */
+  /** Called when messages from the apply thread have arrived. */
   readonly received = (): void => {
     if (this.#receive()) this.#progressed();
   };
 
-  /** Takes what has come up to now; what it tells of progress is heard of a little later. */
+  /** Receives pending messages immediately. The progress hook runs later, in a microtask. */
   poll(): void {
     if (this.#receive()) queueMicrotask(() => this.#progressed());
   }
@@ -83,7 +86,7 @@ export class ApplySide implements MemberApply {
     this.#hooks.progress();
   }
 
-  /** True: apply has told of its progress. */
+  /** Drains the mailbox. Returns true if it contained a progress report. */
   #receive(): boolean {
     if (this.#receiving) return false;
     this.#receiving = true;

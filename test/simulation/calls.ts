@@ -1,29 +1,31 @@
-/** Calls and replies in the binary batches of the edge, as the simulation's clients write and read them. */
+/** Encodes calls and decodes replies in the edge's binary batch formats, for the simulation's clients. */
 import { copyOf } from "../../src/platform/base/index.js";
 import { ErrNoLeader, ErrNotCapable, GrpcCode } from "../../src/proto/errors/index.js";
 import { callHeaderBytes, CallKind, type ReplyKind } from "../../src/platform/native/index.js";
 
-/** One reply. */
+/** A decoded record of a reply batch. */
 export interface Reply {
   readonly callId: number;
   readonly kind: ReplyKind;
-  /** gRPC status; of a stream's message, 1 asks to hear when it is taken. */
+  /**
+   * The gRPC status. On a stream message, 1 means that the sender wants to be notified when the client has consumed it.
+   */
   readonly code: number;
   readonly text: string;
   readonly message: Uint8Array;
 }
 
-/** The answer to who needs a leader, where none is known. */
+/** Returns whether the reply is the error for a call that requires a leader when none is known. */
 export function isNoLeader(reply: Reply | null): boolean {
   return reply?.code === GrpcCode.Unavailable && reply.text === ErrNoLeader.message;
 }
 
-/** The answer to whoever comes before the member has heard of the cluster's version. */
+/** Returns whether the reply is the error for a call made before the member knows the cluster version. */
 export function isNotCapable(reply: Reply | null): boolean {
   return reply?.code === GrpcCode.FailedPrecondition && reply.text === ErrNotCapable.message;
 }
 
-/** The answer to a write that would take a prefix beyond its quota. */
+/** Returns whether the reply is the error for a write that would exceed a prefix quota. */
 export function isOverQuota(reply: Reply | null): boolean {
   return reply?.code === GrpcCode.ResourceExhausted && reply.text.includes(" have a quota of ");
 }
@@ -37,7 +39,7 @@ export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
     const textEnd = messageEnd + view.getUint16(at + 10, true);
     replies.push({
       callId: view.getUint32(at + 4, true),
-      // The batch's writer has put one of them there.
+      // The batch writer only stores valid `ReplyKind` values.
       kind: view.getUint8(at + 8) as ReplyKind,
       code: view.getUint8(at + 9),
       text: Buffer.from(bytes.subarray(messageEnd, textEnd)).toString(),
@@ -47,7 +49,7 @@ export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   return replies;
 }
 
-/** One call-batch record (src/platform/native/call-batch.ts). */
+/** Encodes one record of a call batch (src/platform/native/call-batch.ts). */
 export function callRecord(
   callId: number,
   method: number,

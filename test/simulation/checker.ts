@@ -1,6 +1,7 @@
 /**
- * What must hold at every step of a run, whatever fails: Raft's promises (paper figure 3), durability before any
- * promise, equal state at equal applied index. The first thing that does not hold ends the run.
+ * Checks the invariants that must hold at every step of a run, under any fault: Raft's safety properties (figure 3 of
+ * the paper), durability before any vote or acknowledgment, and equal state at equal applied indexes. The first
+ * violation ends the run.
  */
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { MessageType, type Message } from "../../src/raft/index.js";
@@ -8,10 +9,10 @@ import type { LogDisk } from "./log-disk.js";
 import { Oracle } from "./oracle.js";
 import type { ConfState, HardState } from "../../src/proto/index.js";
 
-/** A promise was broken, or a member failed in a way that no fault explains. */
+/** An invariant was violated, or a member failed in a way that no injected fault explains. */
 export class SimulationFailure extends Error {
   override readonly name = "SimulationFailure";
-  /** Names the promise; equal for runs that fail in the same way. */
+  /** Name of the violated invariant. Runs that fail in the same way have the same kind. */
   readonly kind: string;
 
   constructor(kind: string, detail: string) {
@@ -20,7 +21,7 @@ export class SimulationFailure extends Error {
   }
 }
 
-/** A member, as far as the checks see it. */
+/** The view of a member that the checker needs. */
 export interface CheckedMember {
   readonly name: string;
   readonly id: bigint;
@@ -36,10 +37,10 @@ interface CommittedEntry {
 const digestOf = (type: number, data: Uint8Array): string =>
   `${type}:${Buffer.from(data.buffer, data.byteOffset, data.byteLength).toString("latin1")}`;
 
-/** The configurations in force, and those a leader may not have left yet. */
+/** Number of recent configurations whose quorum may commit an entry. A leader may still be using an older one. */
 const confStatesKept = 3;
 
-/** An entry that a log did not have. */
+/** An entry that has not appeared in any member's log before. */
 export interface NewEntry {
   readonly index: number;
   readonly term: number;
@@ -49,26 +50,26 @@ export interface NewEntry {
 export class Checker {
   readonly oracle = new Oracle();
   readonly #members: () => readonly CheckedMember[];
-  /** By index, from 1. */
+  /** Committed entries by index. Element 0 is a placeholder. */
   readonly #committed: CommittedEntry[] = [{ term: 0, digest: "" }];
   readonly #leaders = new Map<number, bigint>();
   readonly #votes = new Map<string, bigint>();
   readonly #logs = new Map<string, string>();
-  /** Digest of what each entry changed. */
+  /** Digest of the changes made by each entry, by index. */
   readonly #changes: number[] = [];
   readonly #confStates: string[] = [];
-  /** Places in the log of all changes of the configuration. */
+  /** Index and term of every proposed configuration change. */
   readonly #confChanges: { readonly index: number; readonly term: number }[] = [];
   #recentConfStates: ConfState[] = [];
-  /** Entries up to here were committed by decree. */
+  /** Entries up to this index are bootstrap entries, which count as committed without a quorum. */
   bootstrapIndex = 0;
-  /** Hears of each entry when it is first written. */
+  /** Called for each non-empty normal entry when it is first written to any member's log. */
   proposed: (member: CheckedMember, entry: NewEntry) => void = () => {};
-  /** Hears of each entry that is first found committed. */
+  /** Called for each entry when it is first seen to be committed. */
   committed: (index: number, term: number) => void = () => {};
-  /** Terms that had a leader. */
+  /** Number of terms that had a leader. */
   elections = 0;
-  /** No member has said that an entry behind this one is committed, by a message, its disk or its apply. */
+  /** Highest commit index that any member has revealed, in a message, in its hard state or by applying entries. */
   #observedCommit = 0;
 
   constructor(members: () => readonly CheckedMember[]) {
@@ -88,7 +89,7 @@ export class Checker {
     throw new SimulationFailure(kind, detail);
   }
 
-  /** A member writes entries to its log. */
+  /** Called when a member writes entries to its WAL. */
   appended(member: CheckedMember, batch: EntryBatch): void {
     for (let index = batch.firstIndex; index <= batch.lastIndex; index++) {
       const place = `${index}:${batch.term}`;
@@ -107,7 +108,7 @@ export class Checker {
     }
   }
 
-  /** Its leader writes a change of the configuration: all those before it in its log must be applied (thesis §4.1). */
+  /** Checks that a leader has applied all earlier config changes in its log before it appends another (thesis §4.1). */
   #checkConfChangeProposal(member: CheckedMember, index: number, term: number): void {
     const { appliedIndex, disk } = member;
     const isPending = (other: { index: number; term: number }): boolean =>
@@ -121,7 +122,10 @@ export class Checker {
     this.#confChanges.push({ index, term });
   }
 
-  /** A follower that has not heard of the commit may still write what a leader without it sent; never a newer one. */
+  /**
+   * Checks an entry that conflicts with a committed one. A follower that is unaware of the commit may still write an
+   * entry from an older term, but never one from a newer term.
+   */
   #checkConflictingEntry(member: CheckedMember, index: number, term: number, committedTerm: number): void {
     if (term > committedTerm) {
       this.#fail(
@@ -131,7 +135,7 @@ export class Checker {
     }
   }
 
-  /** A member hands committed entries to apply. */
+  /** Called when a member passes committed entries to its apply thread. */
   handedToApply(member: CheckedMember, batch: EntryBatch): void {
     for (let index = batch.firstIndex; index <= batch.lastIndex; index++) {
       const type = batch.typeOf(index);
@@ -178,7 +182,7 @@ export class Checker {
     );
   }
 
-  /** Apply has decided on a configuration change; `members`: who belongs to the cluster since then. */
+  /** Called when the apply thread has processed a configuration change. `members` is the resulting membership. */
   confChanged(
     member: CheckedMember,
     { index, confState, members }: { index: number; confState: ConfState; members: readonly { id: bigint }[] },
@@ -201,7 +205,7 @@ export class Checker {
     }
   }
 
-  /** A member has applied an entry; `digest` is of what it changed. */
+  /** Called when a member has applied an entry. `digest` covers the changes that the entry made. */
   applied(member: CheckedMember, index: number, term: number, digest: number): void {
     const committed = this.#committed[index];
     if (committed === undefined) this.#fail("apply after commit", `${member.name} has applied entry ${index}`);
@@ -213,7 +217,7 @@ export class Checker {
     }
   }
 
-  /** A member's state is durable up to an index. */
+  /** Called when a member's backend is durable up to `index`. */
   flushed(member: CheckedMember, index: number): void {
     const committed = this.#committed[index];
     if (index > 0 && (committed === undefined || !member.disk.holds(index, committed.term))) {
@@ -224,7 +228,7 @@ export class Checker {
     }
   }
 
-  /** A member lets its log go up to an index. */
+  /** Called when a member releases its WAL up to `index`. */
   released(member: CheckedMember, index: number, flushedIndex: number): void {
     if (index > flushedIndex) {
       this.#fail(
@@ -234,7 +238,7 @@ export class Checker {
     }
   }
 
-  /** A member writes its hard state. */
+  /** Called when a member writes its hard state. */
   hardStateWritten(member: CheckedMember, { term, vote, commit }: HardState): void {
     const before = member.disk.durable.hardState;
     const hasRegressed =
@@ -244,7 +248,10 @@ export class Checker {
     else this.#observedCommit = Math.max(this.#observedCommit, commit);
   }
 
-  /** A leader counts copies of entries of its own term alone; what is older is committed with those (§5.4.2). */
+  /**
+   * Checks that a leader commits by counting replicas only of entries from its own term. Older entries are committed
+   * indirectly (§5.4.2).
+   */
   #checkCommitsOwnTerm(member: CheckedMember, term: number, index: number): void {
     if (index <= Math.max(this.#observedCommit, this.bootstrapIndex)) return;
     this.#observedCommit = index;
@@ -255,7 +262,7 @@ export class Checker {
       );
   }
 
-  /** A message leaves a member. */
+  /** Called when a member sends a message. */
   sent(member: CheckedMember, m: Message): void {
     switch (m.type) {
       case MessageType.App:
@@ -264,7 +271,7 @@ export class Checker {
         break;
       case MessageType.Heartbeat:
         this.#checkSingleLeader(member, m.term);
-        // What a follower has of it may end with an entry of any term.
+        // A heartbeat's commit index is capped at the follower's match index, so it may refer to an entry of any term.
         this.#observedCommit = Math.max(this.#observedCommit, m.commit);
         break;
       case MessageType.Snap:
@@ -306,9 +313,9 @@ export class Checker {
   }
 
   /**
-   * What is acknowledged is durable here, or a later leader's entries have taken its place: both may be written by one
-   * sync, after which the answer to the former leader is sent, too. It can do no harm then: that leader has lost, and
-   * whoever wants this member's vote must have the later entries.
+   * Checks that acknowledged entries are durable on this member, or have been replaced by a later leader's entries. One
+   * sync may cover both writes, after which the response to the previous leader is still sent. That is harmless: the
+   * previous leader has been deposed, and a candidate needs the later entries to get this member's vote.
    */
   #checkAcknowledgment({ disk, name }: CheckedMember, m: Message): void {
     const { lastIndex, lastTerm } = disk.durable;

@@ -1,6 +1,7 @@
 /**
- * Clients: each does one operation after another, gives up waiting in its own time, and remembers what it was told.
- * What they were told is checked at once against the oracle, and in the end as a history.
+ * Simulated key-value clients. Each performs one operation at a time, with a timeout, and records the response.
+ * Responses are checked against the oracle immediately, and the whole history is checked for linearizability at the end
+ * of the run.
  */
 import {
   decodeDeleteRangeResponse,
@@ -30,40 +31,40 @@ import type { World } from "./world.js";
 
 const fieldOf = { put: 4, deleteRange: 5, txn: 6 } as const;
 const methodOf = { range: 0, txn: 1 } as const;
-/** Compare.CompareTarget. */
+/** Values of etcd's Compare.CompareTarget. */
 const target = { version: 0, mod: 2, value: 3 } as const;
 const ok = 0;
-/** gRPC's OutOfRange: what is compacted, or not there yet. */
+/** gRPC's OutOfRange status: the revision is compacted or in the future. */
 const outOfRange = 11;
 
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"));
 const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
 
-/** What a client last saw of a key. */
+/** The last state of a key that a client has seen. */
 interface SeenKey {
   readonly value: string;
   readonly modRevision: number;
 }
 
-/** An operation with the values it was made with. */
+/** An encoded operation, with the guard and writes that describe it in the history. */
 interface Request {
   readonly call: Pick<ServerCall, "kind" | "field" | "method" | "message">;
   readonly guard: KeyValue | null;
   readonly writes: readonly KeyValue[];
-  /** A read of the past is of this revision. */
+  /** The revision to read, for a historical read. */
   readonly revision?: number;
 }
 
 type Response = PutResponse | RangeResponse | DeleteRangeResponse | TxnResponse;
 
-/** What an answer says, whichever operation's it is. */
+/** The content of a response, in a form common to all operations. */
 interface OperationResult {
   readonly text: string;
   readonly revision: number;
   readonly succeeded: boolean;
   readonly observed: readonly KeyValue[];
-  /** The keys' states after it, as far as it tells. */
+  /** State of the keys after the operation, as far as the response reveals it. */
   readonly seen: readonly Kv[];
 }
 
@@ -71,7 +72,7 @@ interface ClientCounts {
   answered: number;
   refused: number;
   unknown: number;
-  /** Refused as they need a leader, and their member knew none. */
+  /** Calls rejected because they required a leader and the member knew of none. */
   leaderless: number;
 }
 
@@ -82,7 +83,7 @@ export class Clients {
   readonly history: Call<KvCall>[] = [];
   readonly counts: ClientCounts = { answered: 0, refused: 0, unknown: 0, leaderless: 0 };
   #busy = 0;
-  /** The highest revision that any client has been told of. */
+  /** The highest revision that any client has seen in a response. */
   #observedRevision = 0;
 
   constructor(world: World, operations: readonly Operation[]) {
@@ -102,7 +103,9 @@ export class Clients {
     }
   }
 
-  /** Clients that were held up for long leave out what they were to do before `atMs`. */
+  /**
+   * Drops queued operations that were scheduled before `atMs`, so that a client that was blocked for long can finish.
+   */
   dropOperationsBefore(atMs: number): void {
     for (const [client, queue] of this.#queues)
       this.#queues.set(
@@ -111,7 +114,7 @@ export class Clients {
       );
   }
 
-  /** Every client has done all that it was to do. */
+  /** Whether every client has finished all of its operations. */
   get done(): boolean {
     return this.#busy === 0;
   }
@@ -128,7 +131,7 @@ export class Clients {
     });
   }
 
-  /** Does one operation; `done` says whether it was answered with success. */
+  /** Performs one operation and calls `done` with whether it got a successful response. */
   perform(operation: Operation, done: (success: boolean) => void): void {
     const { timeline } = this.#world;
     const member = this.#memberFor(operation.member);
@@ -140,7 +143,7 @@ export class Clients {
     new Attempt(this.#world, this, operation, member, done).start();
   }
 
-  /** The member asked for, or the next that is up. */
+  /** Returns the requested member or, if it is down, the next one that is running. */
   #memberFor(wanted: number): SimulatedMember | null {
     const { members } = this.#world;
     for (let i = 0; i < members.length; i++) {
@@ -167,7 +170,7 @@ export class Clients {
   }
 }
 
-/** One operation under way. */
+/** One operation in flight. */
 class Attempt {
   readonly #world: World;
   readonly #clients: Clients;
@@ -177,7 +180,9 @@ class Attempt {
   readonly #request: Request;
   readonly #call: ServerCall;
   #startMs = 0;
-  /** What had been told to anyone when it began: a linearizable answer is no older. */
+  /**
+   * The highest revision that any client had seen when this operation started. A linearizable read must not be older.
+   */
   #revisionMin = 0;
   #isFinished = false;
 
@@ -210,7 +215,7 @@ class Attempt {
     timeline.after(this.#operation.timeoutMs, () => this.#onFailure(null, false));
   }
 
-  /** The answer leaves the member; null: the connection breaks, and whether it was done is unknown. */
+  /** Called when the reply leaves the member. Null means that the connection broke and the outcome is unknown. */
   #onReplySent(reply: Reply | null): void {
     const { timeline, netRandom } = this.#world;
     const result = reply !== null && reply.code === ok ? this.#decode(reply) : null;
@@ -219,7 +224,7 @@ class Attempt {
     else if (isOverQuota(reply)) this.#checkOverQuota();
     if (isNoLeader(reply)) this.#clients.counts.leaderless++;
     timeline.after(netRandom.around(0.3), () => {
-      // What is refused as it comes is not done: had it been, the history would show it.
+      // A rejected call counts as not executed. If it was executed anyway, the history check will detect that.
       if (result === null) this.#onFailure(null, isNoLeader(reply) || isNotCapable(reply) || isOverQuota(reply));
       else this.#onSuccess(result);
     });
@@ -229,7 +234,7 @@ class Attempt {
     return decodeResult(this.#operation.kind, this.#operation.keys, reply.message, this.#request);
   }
 
-  /** What leaves a member is true, whether it arrives or not. */
+  /** Checks a response against the oracle. It must be correct even if it never reaches the client. */
   #check(result: OperationResult): void {
     const { oracle } = this.#world.checker;
     const { kind, index } = this.#call;
@@ -255,7 +260,7 @@ class Attempt {
     }
   }
 
-  /** A read of the past may be refused where a compaction has been. */
+  /** Checks that a historical read is rejected only if its revision has been compacted. */
   #checkCompacted({ text }: Reply): void {
     const { compactRevision } = this.#world.checker.oracle;
     if ((this.#request.revision ?? Infinity) < compactRevision) return;
@@ -290,7 +295,7 @@ class Attempt {
     this.#finish("ok", result);
   }
 
-  /** No answer, or an error; `refused`: it was certainly not done. */
+  /** Ends the operation after an error or a timeout. `rejected` means that it was certainly not executed. */
   #onFailure(result: null, rejected: boolean): void {
     if (this.#isFinished) return;
     if (rejected) this.#clients.counts.refused++;
@@ -325,7 +330,7 @@ function write(field: number, message: Uint8Array): Request["call"] {
 
 const equal = 0;
 
-/** Puts the value if the comparison holds, and tells what is there if not. */
+/** Builds a transaction that puts the value if the comparison holds, and reads the key otherwise. */
 function swap(operation: Operation, compare: TxnRequestInit["compare"]): Request["call"] {
   const [key, value] = [bytesOf(operation.keys[0]!), bytesOf(operation.value)];
   return write(
@@ -422,7 +427,7 @@ function swapOf(
   return { call: swap(operation, [compare]), guard: [name, seen.value], writes };
 }
 
-/** Pairs of key and value; keys that are not there are null. */
+/** Returns each key with its value in `kvs`, or with null if it is absent. */
 function observedIn(keys: readonly string[], kvs: readonly Kv[]): KeyValue[] {
   return keys.map((key) => {
     const found = kvs.find((kv) => textOf(kv.key) === key);
@@ -439,7 +444,7 @@ function rangedKvs(responses: readonly ResponseOp[]): Kv[] {
   return responses.flatMap(({ response }) => (response?.case === "responseRange" ? response.value.kvs : []));
 }
 
-/** After a write that was told to have succeeded, its keys hold what it wrote. */
+/** Returns the state of the keys after `writes` succeeded. */
 function written(writes: readonly KeyValue[], modRevision: number): Kv[] {
   return writes.flatMap(([key, value]) =>
     value === null

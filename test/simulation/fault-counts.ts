@@ -1,13 +1,13 @@
 /**
- * What the faults of a run have done, by kind: a fault that is drawn may meet nothing (a cut over which nobody sends, a
- * crash at a point that is not come to), and then it tests nothing.
+ * Counts the faults that actually took effect in a run, by kind. A scheduled fault may have no effect, such as a cut
+ * link that nothing is sent over or a crash point that is never reached, and then it tests nothing.
  */
 import { installPoints, writePoints, type FaultPoint } from "./simulated-wal.js";
 
 type Crash = `crash ${FaultPoint}`;
 const crashAt = (point: FaultPoint): Crash => `crash ${point}`;
 
-/** All that a thousand seeds must have made happen. */
+/** Fault effects that must each occur at least once in a thousand seeds. */
 export const faultEffects = [
   "message lost",
   "message repeated",

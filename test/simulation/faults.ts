@@ -1,4 +1,4 @@
-/** Makes a scenario's faults happen, each at its time. */
+/** Injects a scenario's faults at their scheduled times. */
 import { healthyDisk, type SimulatedMember } from "./member.js";
 import { leader, type Fault } from "./scenario.js";
 import type { World } from "./world.js";
@@ -16,7 +16,7 @@ export class FaultInjector {
     for (const fault of scenario.faults) timeline.at(fault.atMs, () => this.#inject(fault));
   }
 
-  /** Everything heals: no fault begins any more, and none's end matters. */
+  /** Stops injecting faults. Pending fault recoveries are skipped too, because the world heals everything at once. */
   end(): void {
     this.#ended = true;
   }
@@ -26,7 +26,7 @@ export class FaultInjector {
     return i === leader ? this.#world.leader : members[i % members.length]!;
   }
 
-  /** When a fault ends, unless everything has healed before. */
+  /** Runs a fault's recovery after `forMs`, unless the world has healed by then. */
   #after(forMs: number, run: () => void): void {
     this.#world.timeline.after(forMs, () => {
       if (!this.#ended) run();

@@ -1,6 +1,6 @@
 /**
- * Draws, for a small share of the seeds, faults in patterns that chance alone seldom puts together, with clients that
- * would notice what may go wrong in them. A pattern takes the place of a seed's other faults and weather.
+ * Generates, for a fraction of the seeds, combinations of faults that independent random draws rarely produce, together
+ * with clients that would detect the resulting bugs. A pattern replaces the seed's other faults and network conditions.
  */
 import { Random } from "./random.js";
 import { generateStatePattern } from "./generate-state-patterns.js";
@@ -9,7 +9,7 @@ import { leader, type Fault, type LeaseSpec, type Operation, type OperationKind,
 
 type Pattern = Pick<Scenario, "faults" | "operations" | "weather"> & { readonly leases: readonly LeaseSpec[] };
 
-/** Of so many seeds each of these has its pattern, the others have none. */
+/** Each element of `patterns` is chosen for one seed in this many. The remaining seeds get no pattern. */
 const patternOneIn = 20;
 const patterns = [
   "deposedLeader",
@@ -21,14 +21,14 @@ const patterns = [
   "slowLeader",
   "fatWatchers",
 ] as const;
-/** Clients of a pattern have numbers from here on, those of one kind at one member so many. */
+/** First client number used by patterns. There are `clientsPerMember` clients per operation kind and member. */
 const firstClient = 1000;
 const clientsPerMember = 3;
 const leasesPerRound = 12;
-/** By then somebody leads nearly always, in election timeouts. */
+/** Time by which a leader has almost always been elected, in election timeouts. */
 const firstLeaderAt = 3.2;
 
-/** null: the seed has no pattern. */
+/** Returns the scenario fields that the seed's pattern overrides, or null if the seed has no pattern. */
 export function generatePattern(scenario: Scenario): Partial<Scenario> | null {
   const random = new Random(scenario.seed, 102);
   const which = patterns[random.below(patternOneIn)];
@@ -60,8 +60,9 @@ class PatternGenerator {
   }
 
   /**
-   * A leader is cut off while what it has sent is acknowledged, so that it commits and tells what nobody else knows to
-   * be committed; it still leads, for all that it knows, when another does. Clients write and read everywhere.
+   * Partitions the leader while acknowledgments are still in flight to it, so that it commits and responds to writes
+   * that no other member knows are committed. It still considers itself leader after a new one is elected. Clients read
+   * and write on all members.
    */
   deposedLeader(): Pattern {
     const random = this.#random;
@@ -83,7 +84,10 @@ class PatternGenerator {
     return this.#pattern({ delayMs, ordered: random.oneIn(2) }, faults);
   }
 
-  /** Leases that are granted just before, and renewed at both leaders until the former one knows, or a while after. */
+  /**
+   * Adds leases that are granted just before `atMs` and renewed on both leaders, until the deposed leader steps down or
+   * somewhat longer.
+   */
   #addLeases(atMs: number): void {
     const random = this.#random;
     const { electionMs, members } = this.#scenario;
@@ -110,7 +114,7 @@ class PatternGenerator {
     return Array.from({ length: members }, (_, member) => ({ kind: "slowDisk", atMs, member, ...behavior }));
   }
 
-  /** The leader from all others, in both directions or in its own alone. */
+  /** Partitions the leader from all peers, either in both directions or only for the messages it sends. */
   #partitionLeader(atMs: number, forMs: number): Fault {
     const all = Array.from({ length: this.#scenario.members }, (_, i) => i);
     const isMute = this.#random.oneIn(4);
@@ -121,8 +125,8 @@ class PatternGenerator {
   }
 
   /**
-   * A member crashes again and again while answers to its former runs are on their way, and its wall clock may have
-   * gone back. Clients read and write there, and write elsewhere.
+   * Crashes one member repeatedly while responses to its previous processes are still in flight, possibly after setting
+   * its wall clock back. Clients read and write on that member, and write on the others.
    */
   flappingMember(): Pattern {
     const random = this.#random;
@@ -146,8 +150,8 @@ class PatternGenerator {
   }
 
   /**
-   * One operation after another, each `everyMs` after the one before, at the members that `memberOf` names. A writer
-   * has a key of its own, so that the search for an order of calls without an answer stays short.
+   * Adds one operation every `everyMs`, on the member that `memberOf` returns. Each writer has its own key, which keeps
+   * the linearizability search short when many calls have no response.
    */
   #addOperations(
     kind: OperationKind,

@@ -1,4 +1,4 @@
-/** Draws a scenario from a seed: how large, which faults how often, what the clients do. */
+/** Generates a scenario from a seed: the cluster size, the kinds and frequency of faults, and the client operations. */
 import { Random } from "./random.js";
 import { installPoints, writePoints } from "./simulated-wal.js";
 import { healthyNetwork, type NetworkConditions } from "./network.js";
@@ -15,7 +15,7 @@ import {
   type TenantCall,
 } from "./scenario.js";
 
-/** How long a run's faults go on, and how much its clients do. */
+/** How long faults are injected in a run, and how many operations its clients perform. */
 interface RunLength {
   readonly durationMs: number;
   readonly operations: number;
@@ -23,12 +23,12 @@ interface RunLength {
   readonly faultEveryMs: number;
 }
 
-/** Some seconds of simulated time, for many seeds. */
+/** A few seconds of simulated time, for running many seeds. */
 export const shortRun: RunLength = { durationMs: 8000, operations: 90, faultEveryMs: 800 };
-/** An hour. */
+/** One hour of simulated time. */
 export const longRun: RunLength = { durationMs: 3_600_000, operations: 20_000, faultEveryMs: 12_000 };
 
-/** Until then a cluster comes up; clients wait so long. */
+/** Time allowed for the cluster to start. Clients begin after it. */
 const startupMs = 1500;
 
 const sizes = [1, 1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7] as const;
@@ -71,12 +71,15 @@ class ScenarioGenerator {
   readonly #random: Random;
   readonly #length: RunLength;
   readonly #members: number;
-  /** Faults of this run's kind, some more likely than others. */
+  /** The kinds of fault that this run uses. */
   readonly #faults: readonly FaultChoice[];
-  /** Members whose disks may be damaged: a majority stays whole. */
+  /** Members whose disks may be corrupted. A majority always stays intact. */
   #corrupted = new Set<number>();
   readonly #corruptedMax: number;
-  /** All times are so much shorter: elections follow fast upon each other, while disks and links are as slow as ever. */
+  /**
+   * Factor applied to the scenario's times. Below 1, elections follow each other faster while disks and links stay as
+   * slow as before.
+   */
   readonly #timeScale: number;
 
   constructor(seed: number, length: RunLength) {
@@ -85,14 +88,14 @@ class ScenarioGenerator {
     this.#members = this.#random.pick(sizes);
     this.#timeScale = this.#random.pick(length === longRun ? [1] : [1, 1, 1, 0.5, 0.1]);
     this.#corruptedMax = Math.floor((this.#members - 1) / 2);
-    // Each run knows some of the faults only, so that runs differ in kind.
+    // Each run uses only a subset of the fault kinds, so that runs differ from each other.
     const some = faultChoices.filter(() => this.#random.below(5) < 2);
     this.#faults = some.length === 0 ? ["crash"] : some;
   }
 
   scenario(seed: number): Scenario {
     const scenario = this.#scenario(seed);
-    // Drawn apart, so that the other draws of a seed stay what they were.
+    // Use a separate random stream, so that the seed's other values are unaffected.
     const random = new Random(seed, 101);
     if (!random.oneIn(3)) return scenario;
     const changes = this.#generateMembershipChanges(random);
@@ -100,7 +103,7 @@ class ScenarioGenerator {
     return { ...scenario, faults, strict: !random.oneIn(4) };
   }
 
-  /** What the operator does with the membership. */
+  /** Generates the operator's membership changes. */
   #generateMembershipChanges(random: Random): Fault[] {
     const { durationMs, faultEveryMs } = this.#length;
     const every = faultEveryMs * random.pick([0.5, 1, 2]);
@@ -166,7 +169,10 @@ class ScenarioGenerator {
     return faults;
   }
 
-  /** Where the log is soon cut, some members are cut off so long that they need a snapshot, and crash as they get it. */
+  /**
+   * If the Raft log is compacted often, partitions some members until they need a snapshot, and crashes them while they
+   * install it.
+   */
   #generateLaggingMembers(snapshotCount: number): Fault[] {
     const random = this.#random;
     const faults: Fault[] = [];
@@ -265,7 +271,7 @@ class ScenarioGenerator {
         return all.flatMap((other) => [[alone, other] as const, [other, alone] as const]);
       }
       case "starve": {
-        // The leader reaches and hears one other at most.
+        // The leader stays connected to at most one peer.
         const others = order.slice(0, -1);
         return others.flatMap((other) => [[leader, other] as const, [other, leader] as const]);
       }
@@ -278,7 +284,7 @@ class ScenarioGenerator {
         return pairs.filter(([from, to]) => side.has(from) && !side.has(to));
       }
       case "bridge": {
-        // Two halves that only one member can reach: A sees B, B sees C, A does not see C.
+        // Two halves connected only through one member: A reaches B and B reaches C, but A does not reach C.
         const [bridge, ...others] = order;
         const side = new Set(others.slice(0, Math.floor(others.length / 2)));
         return pairs.filter(([from, to]) => from !== bridge && to !== bridge && side.has(from) !== side.has(to));
@@ -293,7 +299,7 @@ class ScenarioGenerator {
     const keys = 1 + random.below(4);
     const kinds = operationKinds.filter(() => !random.oneIn(3));
     const generated: Operation[] = [];
-    // Keys change over a long run, so that the checker's histories stay short.
+    // A long run switches to new keys periodically, to keep each history short for the linearizability checker.
     const keyLifetimeMs = 60_000;
     for (let i = 0; i < operations; i++) {
       const atMs = Math.floor((startupMs + (i * (durationMs - startupMs)) / operations) * this.#timeScale);
@@ -314,8 +320,8 @@ class ScenarioGenerator {
 }
 
 /**
- * The faults without the damage that, with the changes, could leave no majority whole: one member may be damaged, as
- * long as two of three that are left when every removal is done are not.
+ * Returns the faults without any corruption that, combined with the membership changes, could leave no intact majority.
+ * One member may be corrupted, and only if at least three members remain after all removals.
  */
 function withoutExcessCorruption({ members, faults }: Scenario, changes: readonly Fault[]): Fault[] {
   const removals = changes.filter(({ kind }) => kind === "removeMember").length;
@@ -325,7 +331,7 @@ function withoutExcessCorruption({ members, faults }: Scenario, changes: readonl
   return faults.filter((fault) => !isCorruption(fault) || fault.member === corrupted);
 }
 
-/** In some seeds a member crashes within the last compaction. */
+/** For some seeds, crashes a member during the last compaction. */
 function crashDuringCompaction(
   { seed, members }: Scenario,
   { compactions = [] }: Pick<Scenario, "compactions">,
@@ -336,7 +342,7 @@ function crashDuringCompaction(
   return [{ kind: "crash", atMs, member: random.below(members), downMs: 200, point: null, count: 1 }];
 }
 
-/** The scenario of a seed. */
+/** Generates the scenario for a seed. */
 export function generateScenario(seed: number, length: RunLength = shortRun): Scenario {
   const isLong = length === longRun;
   const base = new ScenarioGenerator(seed, length).scenario(seed);
@@ -351,13 +357,16 @@ export function generateScenario(seed: number, length: RunLength = shortRun): Sc
   return withSmallLog(withQuotas(withRequireLeader(withExitDetectionDelay(whole))));
 }
 
-/** In half of the seeds members notice at different times that another's process has ended. */
+/** For half of the seeds, members detect a peer's exit at different times. */
 function withExitDetectionDelay(scenario: Scenario): Scenario {
   const random = new Random(scenario.seed, 110);
   return random.oneIn(2) ? scenario : { ...scenario, noticeMs: random.pick([0.05, 0.2, 0.5]) * scenario.electionMs };
 }
 
-/** In some seeds the log is cut for its bytes, and what receivers of snapshots need next may have no room either. */
+/**
+ * For some seeds, limits the Raft log's size in bytes. The entries that a snapshot's receiver needs next may not fit
+ * either.
+ */
 function withSmallLog(scenario: Scenario): Scenario {
   const random = new Random(scenario.seed, 111);
   if (!random.oneIn(4)) return scenario;
@@ -365,7 +374,7 @@ function withSmallLog(scenario: Scenario): Scenario {
   return { ...scenario, limits, logBytesMax: random.pick([200, 1000, 5000]) };
 }
 
-/** In some seeds clients' keys have quotas, which come, change and go. */
+/** For some seeds, adds prefix quotas on the clients' keys, which are created, changed and removed during the run. */
 function withQuotas(scenario: Scenario): Scenario {
   const { seed, members, durationMs, faults } = scenario;
   const random = new Random(seed, 109);
@@ -380,14 +389,14 @@ function withQuotas(scenario: Scenario): Scenario {
   return { ...scenario, tenantCalls };
 }
 
-/** Some keys of leases are put once more, without the lease, and stay when it ends. */
+/** Overwrites some leased keys without the lease, so that they must survive its expiry. */
 function withDetachedKeys(seed: number, leases: readonly LeaseSpec[]): readonly LeaseSpec[] {
   const random = new Random(seed, 108);
   const some = (life: LeaseSpec): LeaseSpec => ({ ...life, detachAfterMs: random.pick([100, 500, 1500]) });
   return leases.map((life) => (life.keys.length > 0 && random.oneIn(2) ? some(life) : life));
 }
 
-/** In some seeds clients send `hasleader` with some of their calls and watches. */
+/** For some seeds, clients send `hasleader` with some of their calls and watches. */
 function withRequireLeader(scenario: Scenario): Scenario {
   const { seed, operations, watches = [] } = scenario;
   const random = new Random(seed, 107);
@@ -396,7 +405,7 @@ function withRequireLeader(scenario: Scenario): Scenario {
   return { ...scenario, operations: operations.map(sometimes), watches: watches.map(sometimes) };
 }
 
-/** In some seeds leaders write checkpoints, and leases last longer. */
+/** For some seeds, enables lease checkpoints and lengthens the leases. */
 function withCheckpoints(
   scenario: Scenario,
   leases: readonly LeaseSpec[],
@@ -407,12 +416,15 @@ function withCheckpoints(
   const lasting = leases.map((life) => ({ ...life, ttl: life.ttl + random.pick([0, 2, 4]) }));
   const leaseCheckpointMs = random.pick([300, 700, 1500]);
   if (random.oneIn(2)) return { leases: lasting, faults, leaseCheckpointMs };
-  // Some are not kept alive, so that what a checkpoint has left of them counts.
+  // Some leases are never renewed, so that their checkpointed remaining TTL matters.
   const kept = lasting.map((life) => (random.oneIn(3) ? { ...life, keepAliveForMs: 0 } : life));
   return { leases: kept, faults: [...faults, ...failoversWithApplyPaused(scenario, random)], leaseCheckpointMs };
 }
 
-/** Twice the leader crashes while nobody applies: the next one leads before it has what the former has written. */
+/**
+ * Crashes the leader twice while all apply threads are paused, so that the new leader takes over before it has applied
+ * the previous leader's entries.
+ */
 function failoversWithApplyPaused({ members, durationMs, electionMs }: Scenario, random: Random): Fault[] {
   return [0.3, 0.65].flatMap((part) => {
     const atMs = Math.floor((part + 0.1 * random.fraction()) * durationMs);

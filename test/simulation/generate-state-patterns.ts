@@ -1,7 +1,7 @@
 /**
- * Patterns of what stands upon Raft, as draw-patterns.ts has them of Raft itself: leases whose checkpoints and renewals
- * meet a change of leader, a leader that knows less of leases than its followers do, and watchers of much that read it
- * while apply is slow. TTLs are whole seconds, so these runs last as long as if elections took a second.
+ * Fault patterns for the state machine, as generate-patterns.ts has for Raft itself: lease checkpoints and renewals
+ * during a leader change, a leader that lags its followers in applying leases, and watchers of large values while the
+ * apply thread is slow. TTLs are whole seconds, so these runs always use a one-second election timeout.
  */
 import type { Random } from "./random.js";
 import { healthyNetwork } from "./network.js";
@@ -9,15 +9,18 @@ import { leader, type Fault, type LeaseSpec, type Operation, type Scenario, type
 
 type StatePattern = "heirs" | "slowLeader" | "fatWatchers";
 
-/** By then somebody leads nearly always. */
+/** Time by which a leader has almost always been elected. */
 const firstLeaderMs = 3200;
 const timing = { heartbeatMs: 100, electionMs: 1000, durationMs: 8000 } as const;
-/** A watcher's stream takes one such event, and a second one on top; the turn of apply ends after five. */
+/**
+ * Size of a large value. A watch stream buffers one such event plus one more, and the apply thread ends its turn after
+ * five.
+ */
 const largeValueBytes = 100_000;
-/** Clients of a pattern have numbers from here on. */
+/** First client number used by these patterns. */
 const firstClient = 2000;
 
-/** What the pattern has in place of the scenario's own. */
+/** Returns the scenario fields that the pattern overrides. */
 export function generateStatePattern(which: StatePattern, scenario: Scenario, random: Random): Partial<Scenario> {
   const stretch = timing.electionMs / scenario.electionMs;
   const operations = scenario.operations.map((each) => ({ ...each, atMs: each.atMs * stretch }));
@@ -44,8 +47,9 @@ function leaseSpec(life: Pick<LeaseSpec, "atMs" | "member" | "ttl" | "keepAliveM
 }
 
 /**
- * The leader crashes while checkpoints are in the log that nobody has applied: it leaves some leases that nobody renews,
- * and some whose first checkpoint since their last renewal is on its way when the next renewal comes, at it or its heir.
+ * Crashes the leader while the Raft log contains lease checkpoints that no member has applied. Some leases are never
+ * renewed. For the others, the first checkpoint after a renewal is still in flight when the next renewal reaches the
+ * leader or its successor.
  */
 function generateCheckpointFailover(scenario: Scenario, random: Random): Partial<Scenario> {
   const grant = { keepAliveForMs: timing.durationMs };
@@ -77,8 +81,8 @@ function slowDisks(scenario: Scenario, atMs: number, forMs: number, syncMs: numb
 }
 
 /**
- * The leader's disk is slow, so that its followers commit and apply what it may not apply yet. Clients are granted
- * leases by them and renew them at the leader at once.
+ * Slows the leader's disk, so that followers apply entries before the leader can. Clients get leases from followers and
+ * immediately renew them on the leader.
  */
 function generateSlowLeader(scenario: Scenario, random: Random): Partial<Scenario> {
   const faults: Fault[] = [];
@@ -102,9 +106,10 @@ function generateSlowLeader(scenario: Scenario, random: Random): Partial<Scenari
 }
 
 /**
- * Some put much at once while apply is slow at a member that many watch, from now or from long ago: a turn cannot tell
- * them all, streams are full, and those who read up from history take many turns, with progress asked for meanwhile. Or
- * that member is cut off, and gets a snapshot while it is watched.
+ * Writes bursts of large values while the apply thread is slow on a member with many watchers, which start at the
+ * current or an old revision. One turn of the apply thread cannot notify them all, streams fill up, and unsynced
+ * watchers take many turns to catch up while progress notifications are due. Alternatively, the member is partitioned
+ * and receives a snapshot while it has watchers.
  */
 function generateLargeValueWatchers(scenario: Scenario, random: Random): Partial<Scenario> {
   const member = random.below(scenario.members);
@@ -134,7 +139,7 @@ function generateLargeValueWatchers(scenario: Scenario, random: Random): Partial
       progressEveryMs: null,
     };
   });
-  // A member that may apply little at a time would never have much in a turn.
+  // With a low `maxApplyingSize`, a turn of the apply thread would never contain many events.
   const limits = { ...scenario.limits, maxSizePerMessage: 1 << 20, maxApplyingSize: 64 << 20 };
   const overrides = { operations: operations.sort((a, b) => a.atMs - b.atMs), watches, watchProgressMs: 100, limits };
   if (random.oneIn(3)) {

@@ -1,15 +1,15 @@
-/** Draws what clients do with leases and watches, and when history is compacted. */
+/** Generates the leases, watches and compactions of a scenario. */
 import { Random } from "./random.js";
 import type { CompactionCall, LeaseSpec, Scenario, WatchSpec } from "./scenario.js";
 
 type GeneratedFields = Pick<Scenario, "leases" | "watches" | "compactions" | "autoCompaction" | "watchProgressMs">;
 
-/** Values so long that a watcher who does not read is held back after a few. */
+/** Size of a large value. A few of these fill the stream of a watcher that is not reading. */
 const largeValueBytes = 40_000;
-/** Until then a cluster comes up. */
+/** Time allowed for the cluster to start. */
 const startupMs = 1500;
 
-/** `shaped`: the members, the length and the pace of the run. */
+/** `base` supplies the run's cluster size, duration and time scale. */
 export function generateLeasesAndWatches(
   seed: number,
   isLong: boolean,
@@ -36,9 +36,9 @@ class LeaseAndWatchGenerator {
   readonly #isLong: boolean;
   readonly #members: number;
   readonly #durationMs: number;
-  /** 1 where elections take a second. */
+  /** Factor applied to times: 1 when the election timeout is one second. */
   readonly #timeScale: number;
-  /** Leases' keys have long values, and those who watch them read slowly. */
+  /** Whether leased keys have large values and their watchers read slowly. */
   readonly #hasLargeValues: boolean;
 
   constructor(
@@ -71,7 +71,7 @@ class LeaseAndWatchGenerator {
         member: random.below(this.#members),
         ttl,
         chooses: random.oneIn(2),
-        // A key may be another lease's already: it moves.
+        // A key may already be attached to another lease, in which case it moves to this one.
         keys: Array.from(
           { length: this.#hasLargeValues ? 4 : random.below(4) },
           () => `l${Math.floor(i / 4)}-${random.below(4)}`,

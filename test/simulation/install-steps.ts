@@ -1,20 +1,23 @@
-/** Gives each step of a snapshot's installation its time, and a crash its chance. */
+/** Adds a delay and a crash point to each step of a snapshot installation. */
 import { MemoryBackend } from "../../src/storage/backend/index.js";
 import type { FaultPoint } from "./simulated-wal.js";
 import type { SimulatedMember } from "./member.js";
 import type { Thread } from "./timeline.js";
 
-/** A step takes so many times as long as the log's sync: some are done before the mark is durable, if they may. */
+/**
+ * Possible durations of a step, as multiples of the WAL sync time. The short ones let a step finish before the snapshot
+ * mark is durable, if the code allows that.
+ */
 const stepSyncs = [0.1, 1, 20] as const;
 
-/** `applier` is the thread that installs. */
+/** Wraps the backend's install methods. `applier` is the thread that installs the snapshot. */
 export function observeInstall(member: SimulatedMember, backend: MemoryBackend, applier: Thread): void {
   const { prototype } = MemoryBackend;
   const { diskRandom } = member.world;
   const step = (point: FaultPoint): Promise<void> =>
     new Promise((resolve) => {
       member.faultPoint(point);
-      // What was killed goes no further.
+      // If the member crashed at this point, its thread is dead and the promise never resolves.
       applier.run(member.behavior.syncMs * diskRandom.pick(stepSyncs), resolve);
     });
   backend.beginInstall = async (file) => {

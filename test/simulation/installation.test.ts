@@ -1,6 +1,7 @@
 /**
- * A follower that was away gets a snapshot and crashes between each two steps of its installation, once or twice: it
- * starts again from log and store, and is as far as the others. Every run is checked as all simulations are.
+ * Tests crashes between the steps of a snapshot installation. A follower is partitioned until it needs a snapshot,
+ * crashes once or twice while installing it, and must then recover from its WAL and backend and catch up. Every run
+ * also gets the simulation's usual checks.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +14,7 @@ const laggingMember = 2;
 const downMs = 300;
 const partitionMs = [2000, 8000] as const;
 
-/** Puts at the other two, so many that what the one that is away needs next is no longer in their logs. */
+/** Puts on the other two members, enough that they compact the entries that the lagging member needs next. */
 const operations: Operation[] = Array.from({ length: 200 }, (_, i) => ({
   atMs: 1500 + i * 60,
   client: i % 2,
@@ -50,7 +51,7 @@ async function run(
   return { installs, crashes };
 }
 
-/** The points of a run without crashes, so that each run below has one to crash at. */
+/** Baseline: a run without crashes installs a snapshot, so the runs below can reach their crash points. */
 test("a follower that was partitioned installs a snapshot", async () => {
   const { installs, crashes } = await run([]);
   assert.ok(installs > 0);
@@ -66,14 +67,14 @@ for (const point of [...installPoints, ...writePoints]) {
     for (const count of [1, 2]) {
       const { installs, crashes } = await run([crashAt(point, count)]);
       assert.ok(installs > 0, `expected an installation, count ${count}`);
-      // A point may be passed once only.
+      // Some points are reached only once.
       if (count === 1) assert.equal(crashes, 1);
     }
   });
 }
 
 test("a slow follower gets only one snapshot, however much the Raft log grows during the installation", async () => {
-  // A second and more to store a snapshot, in which some twenty puts make a log of twice its limit.
+  // Storing the snapshot takes over a second, during which about twenty puts grow the Raft log to twice its limit.
   const slow: Fault = {
     kind: "slowDisk",
     atMs: partitionMs[0],
@@ -87,7 +88,7 @@ test("a slow follower gets only one snapshot, however much the Raft log grows du
 });
 
 test("survives repeated crashes during an installation", async () => {
-  // At the start the installation begins anew, where the next crash waits for it.
+  // Each restart repeats the installation and hits the next crash point.
   const points = ["beforeBuild", "afterBuild", "beforeReplace", "afterReplace"] as const;
   const faults = points.map((point, i): Fault => ({ ...crashAt(point, 1), atMs: partitionMs[1] - 1 + downMs * i }));
   const { installs, crashes } = await run(faults);

@@ -1,30 +1,30 @@
 /**
- * What the calls of a run say about keys, as a model for the linearizability checker: values, and etcd's revision,
- * which grows with every change and so orders the calls that tell it.
+ * The key-value model for the linearizability checker. Its state is the value of each key and etcd's revision, which
+ * increases with every change and therefore orders the calls that report it.
  */
 import { checkLinearizable, type Call, type Model, type Verdict } from "./linearizability.js";
 
-/** A key and its value; null: it is not there. */
+/** A key and its value. A null value means that the key does not exist. */
 export type KeyValue = readonly [key: string, value: string | null];
 
-/** One call, and what came of it. */
+/** One call and its outcome. */
 export interface KvCall {
-  /** The writes happen only if this key has this value; null: they always happen. */
+  /** The writes happen only if this key has this value. If null, they are unconditional. */
   readonly guard: KeyValue | null;
-  /** null deletes. */
+  /** A null value deletes the key. */
   readonly writes: readonly KeyValue[];
-  /** What it was answered; null: nothing, or an error that leaves it open whether it has acted. */
+  /** The response. Null if there was none, or if an error left it unknown whether the call took effect. */
   readonly response: {
     /** Whether the guard held. */
     readonly succeeded: boolean;
-    /** What it saw of each of its keys before it acted. */
+    /** The value of each of the call's keys before the call took effect. */
     readonly observed: readonly KeyValue[];
     readonly revision: number;
   } | null;
 }
 
 interface State {
-  /** The revision is at least this. */
+  /** Lower bound of the current revision. */
   readonly revision: number;
   readonly values: ReadonlyMap<string, string>;
 }
@@ -33,7 +33,7 @@ function valueOf(state: State, key: string): string | null {
   return state.values.get(key) ?? null;
 }
 
-/** The values after the writes; the same map when they change nothing (a delete of what is not there). */
+/** Returns the values after the writes. Returns the same map if nothing changes, as when deleting a missing key. */
 function written(values: ReadonlyMap<string, string>, writes: readonly KeyValue[]): ReadonlyMap<string, string> {
   if (!writes.some(([key, value]) => value !== null || values.has(key))) return values;
   const next = new Map(values);
@@ -44,7 +44,7 @@ function written(values: ReadonlyMap<string, string>, writes: readonly KeyValue[
   return next;
 }
 
-/** One copy of the data. */
+/** The sequential specification: a single copy of the data. */
 const kvModel: Model<State, KvCall> = {
   initial: { revision: 1, values: new Map() },
 
@@ -70,7 +70,7 @@ function keysOf({ guard, writes, response }: KvCall): string[] {
   return [...new Set(pairs.map(([key]) => key))];
 }
 
-/** Calls in groups that share no key with each other; a history is linearizable if each group is. */
+/** Splits calls into groups that share no keys. A history is linearizable if each group is. */
 function partition(calls: readonly Call<KvCall>[]): Call<KvCall>[][] {
   const parents = new Map<string, string>();
   const rootOf = (key: string): string => {
@@ -92,9 +92,10 @@ function partition(calls: readonly Call<KvCall>[]): Call<KvCall>[][] {
 }
 
 /**
- * Leaves out calls without an answer that cannot matter: those that write nothing, and those whose values nobody saw
- * or asked for. (Every answer tells what it found, so what no answer tells of was not there when any of them acted;
- * but it may have let another call without an answer act.)
+ * Drops calls without a response that cannot affect the verdict: those that write nothing, and those whose values no
+ * call observed or used as a guard. Every response reports the values it found, so a value that none reports was not
+ * present when any of those calls took effect. It may still have satisfied the guard of another call without a
+ * response, which is why guards count.
  */
 function relevantCalls(calls: readonly Call<KvCall>[]): Call<KvCall>[] {
   const named = calls.flatMap(({ op }) => [...(op.response?.observed ?? []), ...(op.guard === null ? [] : [op.guard])]);
@@ -104,7 +105,7 @@ function relevantCalls(calls: readonly Call<KvCall>[]): Call<KvCall>[] {
   );
 }
 
-/** Checks a history of calls on keys; the first group that fails decides. */
+/** Checks a key-value history for linearizability. Returns the first violation in any group of keys. */
 export function checkKvHistory(calls: readonly Call<KvCall>[]): Verdict<KvCall> {
   let undecided = false;
   const order: Call<KvCall>[] = [];
@@ -117,7 +118,7 @@ export function checkKvHistory(calls: readonly Call<KvCall>[]): Verdict<KvCall> 
   return undecided ? { result: "undecided" } : { result: "linearizable", order };
 }
 
-/** A call in one line. */
+/** Formats a call as one line. */
 export function describeCall({ begin, end, op: { guard, writes, response } }: Call<KvCall>): string {
   const pairs = (list: readonly KeyValue[]): string => list.map(([key, value]) => `${key}=${value ?? "-"}`).join();
   const when = guard === null ? "" : `if ${pairs([guard])} `;

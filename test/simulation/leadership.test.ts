@@ -1,4 +1,7 @@
-/** Leadership given away: by a leader whose disk hangs or is slow, and on an operator's word. */
+/**
+ * Tests leader changes: a transfer by a leader whose disk hangs or is slow, a transfer requested by an operator, and
+ * failover after the leader's process exits.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { healthyNetwork } from "./network.js";
@@ -10,7 +13,7 @@ const electionMs = 1000;
 const faultMs = 5000;
 const endMs = 30_000;
 
-/** A put each tenth of a second at each member, from a client of its own. */
+/** Returns one put every 100 ms, rotating through the members, each from a separate client. */
 function puts(members: number): Operation[] {
   const list: Operation[] = [];
   for (let i = 0; i < (endMs - 2000) / 100; i++) {
@@ -47,7 +50,7 @@ interface Leadership {
   readonly atMs: number;
 }
 
-/** Who began to lead when. */
+/** Returns each member that became leader and when, in order. */
 function leaders(trace: Trace): Leadership[] {
   return trace.notes
     .filter(({ kind, member }) => kind === "leader" && member !== null)
@@ -70,7 +73,7 @@ for (const [what, fault] of faults) {
     const tookMs = second.atMs - faultMs;
     assert.ok(tookMs > 2 * electionMs && tookMs < 4 * electionMs, `after ${tookMs} ms`);
     assert.deepEqual(others, [], "the new leader remains leader");
-    // All that is asked of the others from then on is done.
+    // From then on, every call to the other members succeeds.
     const calls = callsOf(trace, [second.atMs + 500, faultMs + 20_000], first!.name);
     assert.ok(calls.length > 100);
     assert.deepEqual([...new Set(calls.map(({ outcome }) => outcome))], ["ok"]);

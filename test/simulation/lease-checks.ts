@@ -1,36 +1,40 @@
 /**
- * What must hold of leases: only the leader of a term proposes that one ends in it, none ends before its time by the
- * clock of whoever proposed it, whoever led when it was granted or renewed, and none within a new leader's first whole
- * TTL and an election timeout. (A leader that is cut off may propose what a renewal by the next one has overtaken: that
- * is never committed.)
+ * Checks the lease invariants:
+ * - Only the leader of a term proposes a lease's expiry in that term.
+ * - No lease expires early by the proposer's clock, regardless of which member was leader when it was granted or
+ *   renewed.
+ * - A new leader expires no lease before it has led for the lease's full TTL plus an election timeout.
  *
- * Where a checkpoint has said how much of a lease is left, that much, from then on, is its time as well: no less is
- * said than what is left, and a new leader gives no more.
+ * A partitioned leader may propose an expiry that a renewal on its successor has made premature. That entry must never
+ * be committed.
+ *
+ * Once a checkpoint records a lease's remaining time, that time also counts as the lease's duration from then on. A
+ * checkpoint must not record less than what remains, and a new leader must not grant more than the checkpoint.
  */
 import { decodeInternalRaftRequest } from "../../src/proto/index.js";
 import type { NewEntry } from "./checker.js";
 import type { SimulatedMember } from "./member.js";
 import type { World } from "./world.js";
 
-/** Times are sums of fractions. */
+/** Tolerance for floating-point rounding in sums of times. */
 const slackMs = 1;
-/** What a client has sent is there, or lost, within this and an election timeout: a follower may have passed it on. */
+/** A client's request arrives or is lost within this time plus an election timeout, even if a follower forwards it. */
 const deliveryMsMax = 2500;
-/** etcd's request IDs begin with so many bits of the member's ID. */
+/** Mask of the member ID bits with which etcd's request IDs begin. */
 const memberBits = 0xffffn;
 
 const fullTtlRule = "a renewal restores the full TTL";
 
-/** Every member's clock at some moment. */
+/** Every member's monotonic clock at one moment, by member name. */
 type Clocks = ReadonlyMap<string, number>;
 
-/** So much time, beginning then. */
+/** A duration and the clocks at its start. */
 interface Span {
   readonly ms: number;
   readonly startClocks: Clocks;
 }
 
-/** A checkpoint in the log; of 0 ms: the lease has its whole time again. */
+/** A lease checkpoint in the Raft log. A duration of 0 resets the lease to its full TTL. */
 interface Checkpoint extends Span {
   readonly id: bigint;
   readonly index: number;
@@ -38,11 +42,14 @@ interface Checkpoint extends Span {
   readonly writer: string;
   readonly atMs: number;
   committed: boolean;
-  /** A leader that has it in its log, if it is committed, has renewed the lease without minding it. */
+  /**
+   * Set if a leader renewed the lease without resetting this checkpoint. It is the failure to report if the checkpoint
+   * turns out to be committed, since that leader then had it in its log.
+   */
   ignoredDetail: string | null;
 }
 
-/** Who answered a renewal: a leader, and in which term; when the client asked. */
+/** The leader that served a renewal, its term, and the time at which the client sent the request. */
 interface Renewal {
   readonly name: string;
   readonly term: number;
@@ -50,23 +57,23 @@ interface Renewal {
 }
 
 interface TrackedLease {
-  /** Seconds, as granted. */
+  /** The granted TTL, in seconds. */
   readonly ttl: number;
   readonly index: number;
-  /** From when its last renewal that was answered was asked for, or its grant. */
+  /** The full TTL, starting when the last acknowledged renewal, or the grant, was requested. */
   fullTtl: Span;
-  /** Committed since then. */
+  /** Checkpoints committed since `fullTtl` started. */
   checkpoints: Checkpoint[];
-  /** A client may have renewed it up to then, answered or not. */
+  /** Latest time at which a renewal may have taken effect, whether or not it was acknowledged. */
   maybeRenewedUntilMs: number;
 }
 
-/** A member became leader. */
+/** The moment at which a member became leader. */
 interface Promotion {
   readonly term: number;
   readonly atMs: number;
   readonly clockMs: number;
-  /** It had applied so much, at least. */
+  /** Lower bound of the member's applied index at that moment. */
   readonly appliedIndex: number;
 }
 
@@ -74,13 +81,13 @@ export class LeaseChecks {
   readonly #world: World;
   readonly #leases = new Map<bigint, TrackedLease>();
   readonly #promotions = new Map<string, Promotion>();
-  /** Leases that a client has asked to revoke. */
+  /** Leases that a client has requested to revoke. */
   readonly #revokedByClients = new Set<bigint>();
-  /** Entries, by index and term, that would end a lease before its time. */
+  /** Violations to report if an entry commits, keyed by its index and term. These entries would end a lease early. */
   readonly #violationsIfCommitted = new Map<string, { kind: string; detail: string }>();
-  /** Checkpoints that are not known to be committed, by index and term. */
+  /** Checkpoints not yet known to be committed, keyed by index and term. */
   readonly #checkpoints = new Map<string, readonly Checkpoint[]>();
-  /** All that were written of a lease, in the order in which they were; a renewal looks back to the last of 0. */
+  /** All checkpoints of each lease, in the order written. The renewal check scans back to the last one of 0 ms. */
   readonly #written = new Map<bigint, Checkpoint[]>();
   expired = 0;
   renewed = 0;
@@ -95,26 +102,29 @@ export class LeaseChecks {
     return new Map(members.map(({ name, clock }) => [name, clock.monotonicMs(timeline.now)]));
   }
 
-  /** A client has been told that its grant, asked for at `asked`, is done. */
+  /** Called when a client receives the response to a grant that it sent at the clock readings `requested`. */
   granted(id: bigint, { ttl, index, requested }: { ttl: number; index: number; requested: Clocks }): void {
     const fullTtl = { ms: 1000 * ttl, startClocks: requested };
     this.#leases.set(id, { ttl, index, fullTtl, checkpoints: [], maybeRenewedUntilMs: this.#world.timeline.now });
   }
 
-  /** A client asks for a renewal, or gives up asking. */
+  /** Called when a client sends a renewal or stops waiting for it. */
   noteRenewalAttempt(id: bigint): void {
     const known = this.#leases.get(id);
     if (known !== undefined)
       known.maybeRenewedUntilMs = this.#world.timeline.now + deliveryMsMax + this.#world.config.electionTimeout;
   }
 
-  /** A client has been told that the renewal that it asked for at `asked` is done; `by` is null when it was passed on. */
+  /**
+   * Called when a client receives the response to a renewal that it sent at `requested`. `by` is null if the request
+   * was forwarded.
+   */
   renewedAt(id: bigint, requested: Clocks, by: Renewal | null): void {
     const known = this.#leases.get(id);
     if (known === undefined) return;
     if (by !== null) this.#checkCheckpointsReset(id, by);
     known.fullTtl = { ms: 1000 * known.ttl, startClocks: requested };
-    // What was said behind the renewal is of the renewed lease.
+    // Keep the checkpoints written after the renewal, which describe the renewed lease.
     known.checkpoints = known.checkpoints.filter((each) => {
       const begun = each.startClocks.get(each.writer) ?? 0;
       const before = requested.get(each.writer) ?? 0;
@@ -127,18 +137,18 @@ export class LeaseChecks {
     this.#revokedByClients.add(id);
   }
 
-  /** A member is found leading in `term`. */
+  /** Called when a member is seen to be leader in `term`. */
   promoted(member: SimulatedMember, term: number, appliedIndex: number): void {
     if (this.#promotions.get(member.name)?.term === term) return;
     const atMs = this.#world.timeline.now;
     this.#promotions.set(member.name, { term, atMs, clockMs: member.clock.monotonicMs(atMs), appliedIndex });
   }
 
-  /** An entry that was not seen before is written to `member`'s log; `leader` leads in its term. */
+  /** Called when a new entry is first written to a member's log. `leader` is the leader of the entry's term. */
   proposed(member: SimulatedMember, { index, term, data }: NewEntry, leader: bigint = member.id): void {
     const { header, leaseRevoke, leaseCheckpoint } = decodeInternalRaftRequest(data, 0, data.length);
     const isFromLeader = (leader & memberBits) === (header?.ID ?? 0n) >> 48n;
-    // An empty one is how etcd reads a change of tenants' settings.
+    // etcd decodes a tenant settings change as an empty lease checkpoint, so skip those.
     if (leaseCheckpoint !== undefined && leaseCheckpoint.checkpoints.length > 0) {
       if (!isFromLeader) this.#world.fail("only the leader writes checkpoints", `entry ${index} of term ${term}`);
       const by = { startClocks: this.clocks(), writer: member.name, atMs: this.#world.timeline.now };
@@ -160,7 +170,7 @@ export class LeaseChecks {
     this.#failIfCommitted(`${index}:${term}`, this.#earlyExpiryViolation(id, member));
   }
 
-  /** An entry is known to be committed. */
+  /** Called when an entry is known to be committed. */
   committed(index: number, term: number): void {
     const early = this.#violationsIfCommitted.get(`${index}:${term}`);
     if (early !== undefined) this.#world.fail(early.kind, early.detail);
@@ -175,9 +185,10 @@ export class LeaseChecks {
   }
 
   /**
-   * How many seconds `member` may say at most that lease `id` has left when it is asked now, and leads: no more than
-   * the last checkpoint that it knew when it came to lead, or a former leader's behind that, if nobody has renewed the
-   * lease since. (Those may leave more: that leader had given time on top.)
+   * Returns the highest remaining TTL, in seconds, that `member` may report for lease `id` now, as leader.
+   * If no client has renewed the lease since, the bound comes from the last checkpoint that the member had applied when
+   * it became leader, or from a later checkpoint by a previous leader. A later one may record more time, because that
+   * leader had extended the lease on its own promotion.
    */
   remainingTtlMax(id: bigint, member: SimulatedMember): number {
     const known = this.#leases.get(id);
@@ -201,7 +212,10 @@ export class LeaseChecks {
     if (ms > 0) this.#failIfCommitted(`${index}:${term}`, this.#shortCheckpointViolation(checkpoint, member));
   }
 
-  /** What the renewing leader has in its log says that the lease has its whole time, or was written after the question. */
+  /**
+   * Checks that every checkpoint in the renewing leader's log has been reset to the full TTL, or was written after the
+   * renewal was requested.
+   */
   #checkCheckpointsReset(id: bigint, { name, term, requestedMs }: Renewal): void {
     for (const each of (this.#written.get(id) ?? []).toReversed()) {
       if (each.term > term) continue;
@@ -218,7 +232,7 @@ export class LeaseChecks {
     if (violation !== null) this.#violationsIfCommitted.set(entry, violation);
   }
 
-  /** What `lease` must have left at least by `member`'s clock. */
+  /** Returns the minimum time that the lease must have left, by `member`'s clock. */
   #remainingMsMin({ fullTtl, checkpoints }: TrackedLease, member: SimulatedMember): number {
     const now = member.clock.monotonicMs(this.#world.timeline.now);
     return Math.min(

@@ -1,6 +1,6 @@
 /**
- * Clients with leases: each grants one, attaches keys to it, keeps it alive for a while, then revokes it or lets it
- * end; and clients that compact. What leaves a member is checked against the oracle, times by `LeaseChecks`.
+ * Simulated lease and compaction clients. Each lease client grants a lease, attaches keys, keeps it alive for a while,
+ * and then revokes it or lets it expire. Responses are checked against the oracle, and timing by `LeaseChecks`.
  */
 import {
   decodeLeaseGrantResponse,
@@ -21,14 +21,17 @@ import { callUnary, StreamCall, type UnaryCall } from "./streams.js";
 import type { World } from "./world.js";
 
 const field = { put: 4, compaction: 7, revoke: 9 } as const;
-/** gRPC codes by which apply says that a lease is not there, or there already; that a revision is out of range. */
+/**
+ * gRPC codes with which the apply thread rejects a request: lease not found, lease already exists, revision out of
+ * range.
+ */
 const applyErrorCodes: ReadonlySet<number> = new Set([5, 9, 11]);
 const timeoutMs = 3000;
 const ttlPollMs = 700;
 
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"));
 
-/** How many calls have come to what. */
+/** Numbers of successful grants and compactions. */
 interface LeaseCounts {
   leases: number;
   compactions: number;
@@ -69,7 +72,7 @@ export class LeaseClients {
   }
 }
 
-/** The member asked for, or the next that is up; null: none is. */
+/** Returns the requested member or, if it is down, the next one that is running. Returns null if all are down. */
 export function memberFor(world: World, wanted: number): SimulatedMember | null {
   const { members } = world;
   const first = wanted === leader ? members.indexOf(world.leader) : wanted;
@@ -80,7 +83,7 @@ export function memberFor(world: World, wanted: number): SimulatedMember | null 
   return null;
 }
 
-/** A write whose answer must be the oracle's; `describe` says what a success was. */
+/** Builds a write whose response is checked against the oracle. `describe` formats a successful response. */
 function checkedWrite(
   world: World,
   fieldNumber: number,
@@ -99,7 +102,7 @@ function checkedWrite(
   return { kind, field: fieldNumber, message, timeoutMs, onReplySent };
 }
 
-/** One lease from its grant to its end. */
+/** Drives one lease from its grant until it is revoked or expires. */
 class LeaseClient {
   readonly #world: World;
   readonly #counts: LeaseCounts;
@@ -148,7 +151,7 @@ class LeaseClient {
     if (this.#world.scenario.leaseCheckpointMs !== undefined) this.#pollTimeToLive();
   }
 
-  /** As long as the lease is there, how much is left of it. */
+  /** Periodically queries the lease's remaining TTL for as long as the lease exists. */
   #pollTimeToLive(): void {
     const { timeline, checker } = this.#world;
     timeline.after(ttlPollMs, () => {
@@ -188,7 +191,7 @@ class LeaseClient {
     );
   }
 
-  /** One request of a stream of its own, then the next. */
+  /** Sends one keepalive on a new stream, then schedules the next. */
   #keepAlive(): void {
     if (this.#isOver) return;
     const { timeline, leaseChecks, netRandom } = this.#world;
@@ -227,7 +230,7 @@ class LeaseClient {
     if (netRandom.oneIn(4)) this.#timeToLive(at);
   }
 
-  /** A member says that the lease is not there, whose grant had been told before it was asked. */
+  /** Checks that a lease is really gone when a member reports it as not found after its grant was acknowledged. */
   #checkLeaseGone(at: SimulatedMember): void {
     if (!this.#world.checker.oracle.leases.has(this.#id)) return;
     this.#world.fail("a lease is there until it ends", `${at.name} does not know lease ${this.#id}`);
@@ -240,13 +243,13 @@ class LeaseClient {
     callUnary(this.#world, at, { kind: "timeToLive", field: 0, message, timeoutMs }, ({ reply }) => {
       if (reply?.code !== 0) return;
       const { TTL, grantedTTL, keys } = decodeLeaseTimeToLiveResponse(reply.message);
-      // One whose end is overdue may have a TTL of -1, too.
+      // An overdue lease that still exists may also have a TTL of -1.
       if (TTL === -1 && grantedTTL === 0) return this.#checkLeaseGone(at);
       const wanted = this.#spec.keys;
       const hasUnexpectedKey = keys.some((key) => !wanted.includes(Buffer.from(key).toString("latin1")));
       if (grantedTTL !== Math.max(2, this.#spec.ttl) || hasUnexpectedKey)
         this.#world.fail("time to live", `${at.name}: lease ${this.#id} of ${grantedTTL} s with ${keys.length} keys`);
-      // Whole seconds, cut towards zero: of a lease that is overdue, too.
+      // The TTL is truncated toward zero to whole seconds, even for an overdue lease.
       if (ledIn !== null && leaderTerm(at) === ledIn && TTL > Math.trunc(remainingTtlMax))
         this.#world.fail(
           "checkpoints are honored",
@@ -256,7 +259,7 @@ class LeaseClient {
   }
 }
 
-/** The term in which the member leads; null: it does not. */
+/** Returns the member's term if it is leader, otherwise null. */
 function leaderTerm({ process }: SimulatedMember): number | null {
   const core = process?.core;
   return core?.isLeader === true ? core.term : null;

@@ -6,7 +6,7 @@ import { checkLinearizable, type Call, type Model } from "./linearizability.js";
 
 interface RegisterOp {
   readonly write: number | null;
-  /** null of a read: its answer never came. */
+  /** The value read. Null for a read that got no response. */
   readonly read: number | null;
 }
 
@@ -91,7 +91,7 @@ test("a violation reports the longest valid order and the calls that cannot foll
   );
 });
 
-/** All orders, one after another: slow and obvious. */
+/** Reference implementation that tries every order. */
 function isLinearizableByBruteForce(calls: readonly Call<RegisterOp>[], state = 0): boolean {
   const known = calls.filter(({ end }) => end !== Infinity);
   if (known.length === 0) return true;
@@ -136,7 +136,7 @@ test("a long history with many concurrent calls is decided in few steps", () => 
   assert.ok(steps < 100 * calls.length, `${steps} steps for ${calls.length} calls`);
 });
 
-// Keys.
+// Tests of the key-value model.
 
 interface CompletedFields {
   readonly guard?: KeyValue;

@@ -1,39 +1,40 @@
 /**
- * Whether a history of concurrent calls could have come from one copy of the data on which every call acted at one
- * moment between its begin and its end. The search is Wing and Gong's ("Testing and Verifying Concurrent Objects",
- * 1993) with Lowe's memory of the states that it has been in ("Testing for Linearizability", 2017).
+ * Checks whether a history of concurrent calls is linearizable: whether it could have come from a single copy of the
+ * data on which each call took effect at one instant between its start and its end. The search is Wing and Gong's
+ * ("Testing and Verifying Concurrent Objects", 1993) with Lowe's cache of visited states ("Testing for
+ * Linearizability", 2017).
  *
- * A call whose outcome is unknown has no end: it may have acted at any moment from its begin on, or never.
+ * A call with an unknown outcome has no end. It may have taken effect at any time after its start, or never.
  */
 
-/** What the data is and what a call does to it. */
+/** A sequential specification: the state, and the effect of a call on it. */
 export interface Model<State, Op> {
   readonly initial: State;
-  /** The state after the call; null: the call cannot have acted in this state with the outcome that it had. */
+  /** Returns the state after the call, or null if the call cannot have produced its outcome in this state. */
   step(state: State, op: Op): State | null;
-  /** Equal for equal states, and for no others. */
+  /** Returns a string that is equal for two states exactly when the states are equal. */
   key(state: State): string;
 }
 
-/** One call. Times come from one clock; of two equal ones, neither is before the other. */
+/** One call. All times come from one clock, and equal times count as concurrent. */
 export interface Call<Op> {
   readonly op: Op;
   readonly begin: number;
-  /** Infinity: its outcome is unknown. */
+  /** Infinity if the outcome is unknown. */
   readonly end: number;
 }
 
 export type Verdict<Op> =
   | { readonly result: "linearizable"; readonly order: readonly Call<Op>[] }
-  /** `order` is the longest that was found; none of `stuck` can come next, though one of them must. */
+  /** `order` is the longest valid prefix found. One of the calls in `stuck` must come next, but none of them can. */
   | { readonly result: "violation"; readonly order: readonly Call<Op>[]; readonly stuck: readonly Call<Op>[] }
-  /** The search was given up. */
+  /** The search reached its limit without a result. */
   | { readonly result: "undecided" };
 
-/** States that the search visits before it is given up. */
+/** Maximum number of states that the search visits before giving up. */
 const visitsMax = 200_000;
 
-/** The calls that may come next in one state, and the one being tried. */
+/** A search frame: a state, the calls that may come next, and the position of the next one to try. */
 interface Frame<State> {
   readonly state: State;
   readonly candidates: readonly number[];
@@ -42,13 +43,13 @@ interface Frame<State> {
 
 class Search<State, Op> {
   readonly #model: Model<State, Op>;
-  /** By begin; those with an end first. */
+  /** Completed calls first, then calls with an unknown outcome. Each part is sorted by start time. */
   readonly #calls: readonly Call<Op>[];
-  /** So many of the calls have an end. */
+  /** Number of calls with a known outcome. */
   readonly #knownCount: number;
   readonly #done: Uint8Array;
   #doneKnown = 0;
-  /** Calls with an end before this one are all done. */
+  /** All completed calls before this index are already linearized. */
   #prefix = 0;
   readonly #seen = new Set<string>();
   readonly #path: number[] = [];
@@ -94,7 +95,9 @@ class Search<State, Op> {
     return { state, candidates, at: 0 };
   }
 
-  /** Calls that began before any other that is not done ended; first those that must act soonest. */
+  /**
+   * Returns the calls that may come next: those that started before any other remaining call ended. Earliest end first.
+   */
   #candidates(): number[] {
     const calls = this.#calls;
     let firstEnd = Infinity;
@@ -110,7 +113,10 @@ class Search<State, Op> {
     return candidates.filter((i) => calls[i]!.begin <= firstEnd).sort((a, b) => compareEnds(calls[a]!, calls[b]!));
   }
 
-  /** The state after the next candidate that leads to where the search has not been; null: there is none. */
+  /**
+   * Linearizes the next candidate that leads to an unvisited state, and returns that state. Returns null if there is
+   * none.
+   */
   #tryNext(frame: Frame<State>): State | null {
     while (frame.at < frame.candidates.length) {
       const i = frame.candidates[frame.at++]!;
@@ -142,7 +148,10 @@ class Search<State, Op> {
     this.#prefix = Math.min(this.#prefix, i);
   }
 
-  /** Names which calls are done and the state: all before the prefix, and the few behind it. */
+  /**
+   * Returns a cache key for the state and the set of linearized calls, encoded as the prefix length plus the few calls
+   * after it.
+   */
   #cacheKey(state: State): string {
     let key = String(this.#prefix);
     let left = this.#doneKnown - this.#prefix;

@@ -8,7 +8,7 @@ import { simulatedWalFactory, type DiskBehavior } from "./simulated-wal.js";
 import { healthyDisk } from "./member.js";
 import { Thread, Timeline } from "./timeline.js";
 
-/** A log on a simulated disk, and the time in which it works. */
+/** A WAL on a simulated disk, with its own timeline. */
 class Harness {
   readonly timeline = new Timeline();
   readonly disk: LogDisk;
@@ -42,7 +42,7 @@ class Harness {
     return { dir: "", onDurable, onFatal: () => void (this.failed = true) };
   }
 
-  /** Lets time pass until nothing more happens. */
+  /** Advances simulated time until no events remain. */
   async settle(): Promise<void> {
     for (let idle = 0; idle < 20; idle++) {
       await Promise.resolve();
@@ -76,7 +76,7 @@ function append(token: number, term: number, ...batches: EntryBatch[]): WalAppen
   return { batches, hardState: { term, vote: 5n, commit: 0 }, token };
 }
 
-/** What a log gives back: entries as text, and its hard state's term. */
+/** Replays the WAL and returns its entries as strings, its hard state's term and its snapshot mark's index. */
 async function replayed(harness: Harness): Promise<{ entries: string[]; term: number; mark: number }> {
   const wal = await harness.open();
   const found = { entries: [] as string[], term: 0, mark: 0 };
@@ -136,13 +136,13 @@ test("an unsynced batch is recovered completely or not at all after a crash", as
     wal.append(append(1, 1, entries(1, 1, "kept")));
     await harness.settle();
     wal.append(append(2, 1, entries(1, 2, "x".repeat(1500))));
-    // The write, not yet the sync.
+    // Run the write but not the sync.
     harness.timeline.step();
     harness.disk.crash(harness.random);
     const { entries: found } = await replayed(new Harness(harness.disk));
     assert.equal(found[0], "1:1:kept");
     seen.add(String(found.length));
-    // The log goes on behind what was cut.
+    // New entries can be appended after the truncation.
     const restarted = new Harness(harness.disk, seed);
     const reopened = await restarted.open();
     await Promise.all([

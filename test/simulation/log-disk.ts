@@ -1,10 +1,10 @@
 /**
- * The twin of the write-ahead log's disk: what a member's log leaves on a platter, sector by sector, and how it is
- * read back. Batches have the checks of the real ones (native/core/src/wal): a CRC over all of a batch that begins
- * with its place, chained to the batch before; so a torn last batch is told from damage by the same rule.
+ * Simulates the disk under a member's WAL: which sectors are stored, and how they are read back. Batches have the same
+ * checks as real ones (native/core/src/wal): CRCs that cover the whole batch, including its position, and that are
+ * chained to the previous batch. A torn last batch is therefore distinguished from corruption by the same rule.
  *
- * Invariants: what `sync` has made durable stays, unless a fault damages it; what was only written survives a crash
- * sector by sector, as chance has it.
+ * Invariants: data made durable by `sync` persists unless a fault corrupts it. Of data that was written but not synced,
+ * a random subset of sectors survives a crash.
  */
 import { copyOf } from "../../src/platform/base/index.js";
 import { crc32c } from "../../src/platform/native/index.js";
@@ -12,15 +12,15 @@ import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { Random } from "./random.js";
 import { LogState, readRecords, type LogRecord } from "./log-records.js";
 
-/** Far smaller than a real one, so that batches of the small entries here have several, and a crash can tear them. */
+/** Much smaller than a real sector, so that the simulation's small batches span several and a crash can tear them. */
 const sectorBytes = 64;
 const headBytes = 32;
 const magic = 0x5774_4531;
 const segmentName = "0000000000000001-00000001.seg";
-/** Released batches are dropped when there are so many. */
+/** Released batches are dropped once there are at least this many. */
 const droppedMin = 64;
 
-/** Where a batch goes, in sectors, and what it follows. */
+/** A batch's position: its first sector, its sequence number and the CRC of the previous batch. */
 interface BatchPosition {
   readonly sector: number;
   readonly number: number;
@@ -30,58 +30,60 @@ interface BatchPosition {
 interface Batch {
   readonly sector: number;
   readonly sectors: number;
-  /** No entry in it has a higher index. */
+  /** The highest entry index in the batch, or 0 if it has no entries. */
   readonly maxIndex: number;
 }
 
 interface UnsyncedBatch {
-  /** Where it lands: where it belongs, unless it is misdirected. */
+  /** The sector at which the batch is stored. It differs from the intended one if the write is misdirected. */
   readonly sector: number;
   readonly bytes: Uint8Array;
   readonly records: readonly LogRecord[];
   readonly misdirected: boolean;
 }
 
-/** What reading one batch gives. */
+/** The result of reading one batch. */
 type ReadResult =
   | { readonly kind: "batch"; readonly records: readonly LogRecord[]; readonly next: BatchPosition }
   | { readonly kind: "end" }
-  /** Some of its sectors never got there. `sectors`: its length, where its head says so. */
+  /** Some of the batch's sectors were never written. `sectors` is its length, or null if the header is missing. */
   | { readonly kind: "torn"; readonly sectors: number | null }
   | { readonly kind: "damaged"; readonly reason: string };
 
-/** What opening the log finds. */
+/** The result of recovering the WAL. */
 interface Recovered {
   readonly metadata: Uint8Array;
   readonly state: LogState;
-  /** A torn batch was cut. */
+  /** Whether a torn last batch was truncated. */
   readonly truncated: boolean;
 }
 
 export class LogDisk {
   /** Cluster and member ID, once durable. */
   metadata: Uint8Array | null = null;
-  /** What a correct reader finds, damage aside. */
+  /** The state that a correct reader would recover, ignoring injected corruption. */
   durable = new LogState();
-  /** Terms of all entries that were durable here, by index, as replaced since. */
+  /**
+   * The term of each durable entry, by index. Includes released entries, and is updated when entries are overwritten.
+   */
   readonly terms: number[] = [];
-  /** Entries up to here came as a snapshot. */
+  /** Entries up to this index were installed from a snapshot. */
   installedIndex = 0;
-  /** The next batch is written over an earlier one. */
+  /** If true, the next batch overwrites an earlier one. */
   misdirectNext = false;
-  /** What is on the platter is not what was written, so a reader must refuse it. */
+  /** Whether the stored sectors differ from what was written, in which case recovery must fail. */
   isCorrupt = false;
   readonly #sectors = new Map<number, Uint8Array>();
   #batches: Batch[] = [];
-  /** State and place before the first batch that is kept. */
+  /** The state before the first retained batch. `#first` is that batch's position. */
   #head = new LogState();
   #first: BatchPosition = { sector: 0, number: 0, crc: 0 };
   #next: BatchPosition = this.#first;
   #unsynced: UnsyncedBatch | null = null;
-  /** Sectors before this one were synced. */
+  /** Sectors before this one have been synced. */
   #syncedEnd = 0;
 
-  /** Writes one batch of whole records; it is not durable yet. Tells where it will land. */
+  /** Writes one batch of complete records without making it durable. Returns whether the write was misdirected. */
   write(records: Uint8Array, random: Random): "in its place" | "misdirected" {
     if (this.#unsynced !== null) throw new Error("simulated WAL: write while another batch is in flight");
     const bytes = encodeBatch(records, this.#next);
@@ -101,7 +103,7 @@ export class LogDisk {
     return this.#batches[random.below(this.#batches.length)]!.sector;
   }
 
-  /** What was written is durable. */
+  /** Makes the last written batch durable. */
   sync(): void {
     const written = this.#unsynced;
     if (written === null) return;
@@ -131,12 +133,15 @@ export class LogDisk {
     }
   }
 
-  /** Whether entry `index` of `term` is durable here, or was until a snapshot covered it. */
+  /** Returns whether entry `index` of `term` is durable on this disk, or is covered by a snapshot. */
   holds(index: number, term: number): boolean {
     return index < this.installedIndex || this.terms[index] === term;
   }
 
-  /** Power is lost: of what was written and not synced, any sectors survive. Tells what has become of it. */
+  /**
+   * Simulates a power failure, in which a random subset of the unsynced sectors survives. Returns what became of the
+   * batch.
+   */
   crash(random: Random): "nothing" | "lost" | "torn" | "whole" {
     const written = this.#unsynced;
     this.#unsynced = null;
@@ -149,12 +154,12 @@ export class LogDisk {
       this.#put(written, i);
       kept++;
     }
-    // All of it got there: a reader will find it, so it counts from now on.
+    // Every sector survived, so recovery will find the batch and it counts as durable.
     if (kept === sectors) this.#markDurable(written.records);
     return kept === 0 ? "lost" : kept === sectors ? "whole" : "torn";
   }
 
-  /** One bit of what is durable turns over. False: there is nothing yet. */
+  /** Flips one bit of durable data. Returns false if there is none yet. */
   flipBit(random: Random): boolean {
     const sectors = [...this.#sectors.keys()].filter((sector) => sector < this.#syncedEnd);
     if (sectors.length === 0) return false;
@@ -163,7 +168,7 @@ export class LogDisk {
     return true;
   }
 
-  /** Entries up to `index` are not needed any more; those behind the newest mark are kept all the same. */
+  /** Releases entries up to `index`. Entries after the newest snapshot mark are always kept. */
   release(index: number): void {
     const until = Math.min(index, this.durable.mark?.index ?? 0);
     const kept = this.#batches.findIndex(({ maxIndex }) => maxIndex > until);
@@ -171,11 +176,12 @@ export class LogDisk {
     if (count >= droppedMin && this.#unsynced === null) this.#drop(count);
   }
 
-  /** Forgets the first batches; the state that they came to is the head now. */
+  /** Drops the first `count` batches and folds their state into `#head`. */
   #drop(count: number): void {
     for (const { sector, sectors } of this.#batches.splice(0, count)) {
       const found = this.#read(this.#first);
-      // Damage in what is not needed is never noticed, nor need it be; here the chain stays whole.
+      // A real WAL never notices corruption in released data, nor does it need to. Here, stop so that the chain stays
+      // intact.
       if (found.kind !== "batch") return;
       for (const record of found.records) if (record.kind === "hardState") this.#head.apply(record);
       this.#first = found.next;
@@ -184,7 +190,7 @@ export class LogDisk {
     this.#head.mark = this.durable.mark;
   }
 
-  /** Reads the whole log, and cuts a torn last batch. Throws WalCorruptError. */
+  /** Reads the whole WAL and truncates a torn last batch. Throws `WalCorruptError` on corruption. */
   recover(): Recovered {
     if (this.metadata === null) throw new Error("simulated WAL: not created");
     const state = this.#head.clone();
@@ -237,7 +243,7 @@ export class LogDisk {
     return { kind: "batch", records, next: { sector: place.sector + sectors, number: place.number + 1, crc } };
   }
 
-  /** A batch at `place` is torn: nothing can follow it. */
+  /** Truncates a torn batch at `place`. Throws if any data follows it, since only the last batch can be torn. */
   #truncate(place: BatchPosition, sectors: number | null): void {
     const remaining = [...this.#sectors.keys()].filter((sector) => sector >= place.sector);
     const follows = remaining.some((sector) =>
@@ -254,7 +260,10 @@ function corrupt(sector: number, reason: string): WalCorruptError {
   return new WalCorruptError(message, { segment: segmentName, offset, reason });
 }
 
-/** A batch with its head: CRC of the head, magic, body's length and CRC, the former batch's CRC, number, place. */
+/**
+ * Encodes a batch. Its header holds, in order: the header CRC, the magic number, the body's length and CRC, the
+ * previous batch's CRC, the sequence number and the sector.
+ */
 function encodeBatch(records: Uint8Array, { sector, number, crc }: BatchPosition): Uint8Array {
   const length = Math.ceil((headBytes + records.length) / sectorBytes) * sectorBytes;
   const bytes = new Uint8Array(length).fill(0xff);
@@ -274,13 +283,13 @@ function bodyCrcOf(batch: Uint8Array): number {
   return new DataView(batch.buffer).getUint32(12, true);
 }
 
-/** Whether a sector is the head of some batch that belongs there. */
+/** Returns whether the sector holds a valid header of any batch that was meant for sector `at`. */
 function isHeadAnywhere(sector: Uint8Array, at: number): boolean {
   const view = new DataView(sector.buffer);
   return view.getUint32(0, true) === crc32c(0, sector.subarray(4, headBytes)) && view.getFloat64(24, true) === at;
 }
 
-/** Whether a sector is the head of the very batch that belongs there. */
+/** Returns whether the sector holds the header of exactly the batch expected at `place`. */
 function isHead(sector: Uint8Array, place: BatchPosition): boolean {
   const view = new DataView(sector.buffer);
   const follows = view.getUint32(16, true) === place.crc && view.getUint32(20, true) === place.number;

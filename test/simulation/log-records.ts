@@ -1,6 +1,6 @@
 /**
- * Records of the log as `src/storage/wal` hands them to its disk (native/core/src/wal/codec/ describes the bytes),
- * read for the twin of that disk; and the state that a log's records come to.
+ * Decodes, for the simulated disk, the WAL records that `src/storage/wal` produces, and computes the state that they
+ * represent. native/core/src/wal/codec/ describes the format.
  */
 import { copyOf } from "../../src/platform/base/index.js";
 
@@ -24,7 +24,7 @@ interface Mark {
   readonly confState: Uint8Array;
 }
 
-/** One entries record; `bytes` is the whole record. */
+/** One entries record. `bytes` is the complete encoded record. */
 interface EntriesRecord {
   readonly firstIndex: number;
   readonly lastIndex: number;
@@ -50,7 +50,7 @@ function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** Reads `bytes[0, length)`, which holds whole records. */
+/** Decodes `bytes[0, length)`, which must contain only complete records. */
 export function readRecords(bytes: Uint8Array, length: number): LogRecord[] {
   const records: LogRecord[] = [];
   const view = viewOf(bytes);
@@ -84,7 +84,7 @@ function readRecord(bytes: Uint8Array): LogRecord {
   }
 }
 
-/** The record with the entries `first` to `last` alone. */
+/** Returns a record that contains only the entries `first` to `last`. */
 function sliceEntries(record: EntriesRecord, first: number, last: number): EntriesRecord {
   if (first === record.firstIndex && last === record.lastIndex) return record;
   const view = viewOf(record.bytes);
@@ -111,7 +111,7 @@ function sliceEntries(record: EntriesRecord, first: number, last: number): Entri
   return { firstIndex: first, lastIndex: last, term: record.term, bytes };
 }
 
-/** What a log holds: its newest mark and hard state, and the entries behind the mark. */
+/** The contents of a WAL: its newest snapshot mark and hard state, and the entries after the mark. */
 export class LogState {
   mark: Mark | null = null;
   hardState: HardState | null = null;
@@ -129,12 +129,12 @@ export class LogState {
     return this.entries.at(-1)?.lastIndex ?? this.mark?.index ?? 0;
   }
 
-  /** The term of the entry there. */
+  /** The term of the entry at `lastIndex`. */
   get lastTerm(): number {
     return this.entries.at(-1)?.term ?? this.mark?.term ?? 0;
   }
 
-  /** The term of entry `index`; 0 when it is not here. */
+  /** Returns the term of entry `index`, or 0 if the WAL does not contain it. */
   termOf(index: number): number {
     let lo = 0;
     let hi = this.entries.length - 1;

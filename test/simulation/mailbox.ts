@@ -1,4 +1,4 @@
-/** The twin of the addon's mailbox: messages from one simulated thread to another, whole and in order. */
+/** Simulates the addon's mailbox, which delivers complete messages in order from one thread to another. */
 import { copyOf } from "../../src/platform/base/index.js";
 import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
 import type { Random } from "./random.js";
@@ -31,7 +31,10 @@ export class SimulatedMailbox {
     return true;
   }
 
-  /** As the addon's: each message behind its length, padded to 8 bytes; −n: the first takes n bytes and does not fit. */
+  /**
+   * Copies messages into `into` in the addon's format: each is prefixed by its length and padded to 8 bytes. Returns
+   * the number of bytes copied, or -n if the first message needs n bytes and does not fit.
+   */
   receive(into: Uint8Array): number {
     const view = new DataView(into.buffer, into.byteOffset, into.byteLength);
     let at = 0;

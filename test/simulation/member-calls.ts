@@ -1,6 +1,6 @@
 /**
- * The calls and streams of one run of a member, from their arrival to their one answer: what the edge, the dispatcher
- * and the replies are in a real one.
+ * Tracks the calls and streams of one member process from arrival to their single response. It stands in for the real
+ * server's edge, dispatcher and `Replies`.
  */
 import { LeaseService } from "../../src/api/grpc/index.js";
 import type { EntryBatch } from "../../src/platform/base/index.js";
@@ -12,40 +12,42 @@ import { RequireLeaderChecker } from "./require-leader.js";
 import type { SimulatedMember } from "./member.js";
 import type { Thread } from "./timeline.js";
 
-/** A call on its way to or in a member. */
+/** A unary call that is in transit to a member or being processed by it. */
 export interface ServerCall {
-  /** A write: the message of InternalRaftRequest's `field`. A read: a method's request. */
+  /**
+   * For a write, `message` is the value of InternalRaftRequest's `field`. For a read, it is the request for `method`.
+   */
   readonly kind: "write" | "read" | "localRead" | "grant" | "timeToLive" | "tenants";
   readonly field: number;
   readonly method: number;
   readonly message: Uint8Array;
-  /** The client sends `hasleader`. */
+  /** Whether the client sends `hasleader`. */
   readonly needsLeader?: boolean;
-  /** Its entry has this index; known once it is committed. */
+  /** Index of the call's Raft entry. Set once the entry is committed. */
   index: number;
-  /** Hears of the one answer; null: the member is gone. */
+  /** Called exactly once with the reply, or with null if the member has exited. */
   readonly onReply: (reply: Reply | null) => void;
 }
 
-/** A stream on its way to or in a member. */
+/** A stream that is in transit to a member or being served by it. */
 export interface ServerStream {
   readonly kind: "watch" | "keepAlive";
-  /** The client sends `hasleader`. */
+  /** Whether the client sends `hasleader`. */
   readonly needsLeader?: boolean;
-  /** A message leaves the member; `asks`: the member wants to hear when the client has taken it. */
+  /** Called when the member sends a message. `wantsAck` means that it wants to know when the client has consumed it. */
   readonly message: (bytes: Uint8Array, wantsAck: boolean) => void;
-  /** Hears of the one end; null: the member is gone. */
+  /** Called exactly once when the stream ends, with null if the member has exited. */
   readonly ended: (reply: Reply | null) => void;
 }
 
-/** What has come of a stream: its opening, a message, that it takes more, or its end. */
+/** An event from a stream's client: open, message, writable or cancel. */
 interface StreamRecord {
   readonly callId: number;
   readonly kind: CallKind;
   readonly message: Uint8Array;
 }
 
-/** Methods that reads may have. */
+/** The methods that the simulation sends to the apply thread. */
 export const methods = [
   "/etcdserverpb.KV/Range",
   "/etcdserverpb.KV/Txn",
@@ -64,15 +66,15 @@ export class MemberCalls {
   #inbox: ServerCall[] = [];
   readonly #streams = new Map<number, ServerStream>();
   #streamInbox: StreamRecord[] = [];
-  /** Streams that their clients have left. */
+  /** Streams that have been canceled. */
   readonly #canceled = new Set<number>();
   #leaseService: LeaseService | null = null;
   #requireLeader: RequireLeaderChecker | null = null;
   #woken = false;
-  /** Nothing is taken any more. */
+  /** Whether the member has stopped accepting calls. */
   #stopping = false;
   #errors: { readonly callId: number; readonly error: EtcdError }[] = [];
-  /** Where the core's errors go. */
+  /** Collects the errors that `MemberCore` sends to clients. */
   readonly replies = {
     error: (callId: number, error: EtcdError): void => void this.#errors.push({ callId, error }),
     flush: (): void => this.#flushErrors(),
@@ -87,7 +89,7 @@ export class MemberCalls {
     return this.#calls.size + this.#inbox.length;
   }
 
-  /** From now on calls are taken. */
+  /** Starts accepting calls. */
   start(core: MemberCore): void {
     this.#core = core;
     this.#leaseService = new LeaseService({ core, replies: this.replies });
@@ -100,7 +102,7 @@ export class MemberCalls {
     this.#requireLeader?.tick();
   }
 
-  /** The member is gone: nobody gets an answer any more. */
+  /** Called when the process dies. Ends all calls and streams without a response. */
   kill(): void {
     for (const call of [...this.#inbox, ...this.#calls.values()]) call.onReply(null);
     this.#calls.clear();
@@ -109,13 +111,13 @@ export class MemberCalls {
     this.#streams.clear();
   }
 
-  /** The member stops: what it has not taken is refused. */
+  /** Called on graceful shutdown. Ends the calls that have not been dispatched yet. */
   stop(): void {
     this.#stopping = true;
     for (const call of this.#inbox.splice(0)) call.onReply(null);
   }
 
-  /** Entries go to apply, and with them those who wait for them. */
+  /** Called when entries are sent to the apply thread, with the IDs of the calls that wait for them. */
   onEntriesSent(batch: EntryBatch, callIds: Uint32Array): void {
     for (let i = 0; i < callIds.length; i++) {
       const call = this.#calls.get(callIds[i]!);
@@ -128,13 +130,13 @@ export class MemberCalls {
     }
   }
 
-  /** Requests go into entries as they came. */
+  /** Reports a call that was matched with an entry that does not contain its request bytes. */
   #failWrongEntry({ index, field }: ServerCall): never {
     const detail = `${this.#member.name} matches entry ${index} with a different request (field ${field})`;
     return this.#member.world.fail("a response belongs to the proposed entry", detail);
   }
 
-  /** A client's call arrives. */
+  /** Called when a client's call arrives. */
   call(call: ServerCall): void {
     if (this.#stopping) {
       call.onReply(null);
@@ -144,7 +146,7 @@ export class MemberCalls {
     this.wake();
   }
 
-  /** A client opens a stream; returns its ID here. */
+  /** Called when a client opens a stream. Returns the stream's call ID. */
   openStream(stream: ServerStream): number {
     const callId = this.#nextCall++;
     this.#streams.set(callId, stream);
@@ -152,14 +154,14 @@ export class MemberCalls {
     return callId;
   }
 
-  /** A record of a stream arrives. */
+  /** Called when a stream event arrives from the client. */
   streamRecord(callId: number, kind: CallKind, message: Uint8Array): void {
     if (!this.#streams.has(callId)) return;
     this.#streamInbox.push({ callId, kind, message });
     this.wake();
   }
 
-  /** Takes what has come, soon. */
+  /** Schedules dispatching of the pending calls on the main thread. */
   wake(): void {
     if (this.#woken) return;
     this.#woken = true;
@@ -169,7 +171,7 @@ export class MemberCalls {
     });
   }
 
-  /** One wake-up: all calls that have come, then one flush, as the dispatcher does. */
+  /** Dispatches all pending calls and then flushes once, as the real dispatcher does on each wake-up. */
   #dispatchPending(): void {
     const core = this.#core;
     if (core === null || this.#stopping || core.requests.blocked) return;
@@ -242,14 +244,16 @@ export class MemberCalls {
     this.#deliver({ callId, kind: ReplyKind.End, code, text, message: nothing });
   }
 
-  /** Whatever still comes of the stream is nobody's. */
+  /** Forgets a stream. Any later replies for it are discarded. */
   #forgetStream(callId: number): void {
     this.#streams.delete(callId);
     this.#canceled.add(callId);
     this.#requireLeader!.ended(callId);
   }
 
-  /** The member ends a stream; who serves it hears of that as of the client's going, as with the dispatcher. */
+  /**
+   * Fails a stream from the server side. As with the real dispatcher, its handler sees this as a client cancellation.
+   */
   #endStream(core: MemberCore, callId: number, error: EtcdError): void {
     this.#leaseService!.cancel(callId);
     const record = callRecord(callId, watchMethod, nothing, CallKind.Cancel);
@@ -258,12 +262,15 @@ export class MemberCalls {
     this.#forgetStream(callId);
   }
 
-  /** Answers of apply. */
+  /** Delivers replies from the apply thread. */
   replied(replies: readonly Reply[]): void {
     for (const reply of replies) this.#deliver(reply);
   }
 
-  /** True: it is a stream's. What a client has left behind may get answers that nobody hears. */
+  /**
+   * Delivers a reply to its stream, and returns false if it does not belong to one. Replies to a canceled stream are
+   * discarded.
+   */
   #deliverToStream(reply: Reply): boolean {
     if (reply.kind === ReplyKind.Message) {
       this.#streams.get(reply.callId)?.message(reply.message, reply.code === 1);
@@ -277,7 +284,7 @@ export class MemberCalls {
     return true;
   }
 
-  /** Exactly one answer a call. */
+  /** Delivers a reply, and checks that each call gets only one. */
   #deliver(reply: Reply): void {
     const call = this.#calls.get(reply.callId);
     if (call === undefined && this.#deliverToStream(reply)) return;

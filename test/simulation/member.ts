@@ -1,4 +1,4 @@
-/** One member over all its runs: its disk, its clock, and what becomes of it. */
+/** The state of a simulated member that outlives its processes: its disk, its clock and its lifecycle. */
 import type { ReplayedLog, MemberIdentity } from "../../src/server/index.js";
 import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
@@ -8,24 +8,24 @@ import type { DiskBehavior, FaultPoint } from "./simulated-wal.js";
 import { MemberProcess } from "./process.js";
 import type { World } from "./world.js";
 
-/** A disk at its best. */
+/** The behavior of a disk without faults. */
 export const healthyDisk = { writeMs: 0.1, syncMs: 0.5, flushMs: 100, hungUntil: 0, failNext: false } as const;
-/** 2026, in ms since 1970. */
+/** The wall clock at the start of a run: a date in 2026, in milliseconds since the epoch. */
 const wallStartMs = 1_780_000_000_000;
 const restartMs = 500;
-/** Between a member's removal and its stop, as the server's. */
+/** Delay between a member's removal and its shutdown, as in the real server. */
 const removedDelayMs = 1000;
 
-/** What a process takes for time. */
+/** A member's monotonic and wall clocks. */
 class MemberClock {
-  /** How fast it runs. */
+  /** Speed of the monotonic clock relative to simulated time. */
   rate = 1;
-  /** Added to the wall clock; may be negative. */
+  /** Offset added to the wall clock. May be negative. */
   wallOffsetMs = 0;
   #value = 0;
   #readAt = 0;
 
-  /** Milliseconds that never go back. */
+  /** Returns the monotonic time, in milliseconds. */
   monotonicMs(now: number): number {
     this.#value += (now - this.#readAt) * this.rate;
     this.#readAt = now;
@@ -54,22 +54,22 @@ export class SimulatedMember implements CheckedMember {
   readonly behavior: DiskBehavior & { flushMs: number } = { ...healthyDisk };
   disk = new LogDisk();
   backend = this.#newBackend();
-  /** Snapshots of other members that are whole on its disk, by path. */
+  /** Snapshots received from peers and completely stored on disk, by path. */
   readonly snapshots = new Map<string, MemoryBackend>();
-  /** Its first entries are durable. */
+  /** Whether the member's bootstrap entries are durable. */
   bootstrapped = false;
   process: MemberProcess | null = null;
-  /** It has refused to start, as its disk is damaged, and stays away. */
+  /** Whether the member has stopped permanently because it detected corruption. */
   stoppedOnCorruption = false;
-  /** What of its database is not what was written; null: nothing. */
+  /** Describes the corruption injected into the backend, or null if there is none. */
   storeCorruption: string | null = null;
-  /** It was removed from the cluster, and has stopped for good. */
+  /** Whether the member has been removed from the cluster and has stopped. */
   removed = false;
-  /** It comes to a cluster that is there: its log begins with what others send. */
+  /** Whether the member joins an existing cluster, in which case it starts with an empty WAL. */
   readonly joins: boolean;
-  /** How long apply's turns wait. */
+  /** Mean delay before each turn of the apply thread. */
   applyTurnMs = 0.05;
-  /** It crashes when it comes to this point so many times more. */
+  /** A pending crash, which fires once the member has reached `point` another `count` times. */
   pendingCrash: { readonly point: FaultPoint; count: number; readonly downMs: number } | null = null;
   #stopping = false;
 
@@ -86,7 +86,7 @@ export class SimulatedMember implements CheckedMember {
   get appliedIndex(): number {
     return this.process?.knownAppliedIndex ?? 0;
   }
-  /** It runs, as far as others can see. */
+  /** Whether the member has finished starting and is visible to its peers. */
   get up(): boolean {
     return this.process !== null && this.process.core !== null;
   }
@@ -96,7 +96,10 @@ export class SimulatedMember implements CheckedMember {
     this.process = new MemberProcess(this);
   }
 
-  /** It is removed: by its own log, or by what another member says to it. It stops, if it has not crashed before. */
+  /**
+   * Called when the member learns of its removal, from its own log or from a peer. It stops after a delay, unless it
+   * crashes first.
+   */
   onRemoved(): void {
     const { process } = this;
     if (process === null) return;
@@ -111,20 +114,20 @@ export class SimulatedMember implements CheckedMember {
     });
   }
 
-  /** An operator starts it although it was removed. */
+  /** Restarts a removed member, as an operator might. */
   rejoin(): void {
     this.removed = false;
     this.start();
   }
 
-  /** A new data folder. */
+  /** Gives the member an empty data directory. */
   wipe(): void {
     this.disk = new LogDisk();
     this.backend = this.#newBackend();
     this.storeCorruption = null;
   }
 
-  /** A bit of its database turns over while it is down. */
+  /** Flips a bit in the member's database while the member is down. */
   flipBitOfStore(place: number): void {
     const corruption = this.backend.flipBit(place);
     if (corruption !== null) this.world.faultCounts.note("database bit flipped");
@@ -143,7 +146,7 @@ export class SimulatedMember implements CheckedMember {
     this.world.trace?.note(this, "start");
   }
 
-  /** The process ends, and what was not synced may be lost. */
+  /** Kills the process. Unsynced data may be lost. */
   crash(): void {
     if (this.process === null) return;
     this.#stopping = false;
@@ -161,7 +164,10 @@ export class SimulatedMember implements CheckedMember {
     if (fate === "lost" || fate === "torn") this.world.faultCounts.note(`unsynced write ${fate}`);
   }
 
-  /** What a start will find; where it begins is read here already. */
+  /**
+   * Reverts the backend to what the next start will find on disk. This already reads its metadata, so it may detect
+   * corruption.
+   */
   #crashBackend(): void {
     try {
       this.backend = this.backend.crashed();
@@ -171,19 +177,19 @@ export class SimulatedMember implements CheckedMember {
     }
   }
 
-  /** Crashes, and is started again. */
+  /** Crashes the member and restarts it after `downMs`. */
   restartAfter(downMs: number): void {
     this.crash();
     this.world.timeline.after(downMs, () => this.start());
   }
 
-  /** The process has ended itself because it must not go on; whoever watches over it starts it again. */
+  /** Called when the process exits on a fatal error. It is restarted, as a supervisor would do. */
   exit(reason: string): void {
     this.world.trace?.note(this, "exit", reason);
     this.restartAfter(restartMs);
   }
 
-  /** Ends in order, then starts again. */
+  /** Shuts the member down gracefully and restarts it after `downMs`. */
   stop(downMs: number): void {
     const { process } = this;
     if (process === null || this.#stopping) return;
@@ -211,18 +217,24 @@ export class SimulatedMember implements CheckedMember {
     this.restartAfter(pendingCrash.downMs);
   }
 
-  /** Its log was read and found good. */
+  /** Called when the WAL has been opened without errors. */
   recovered(): void {
     if (this.disk.isCorrupt) this.world.fail("corruption is detected", `${this.name} starts from a corrupt WAL`);
   }
 
-  /** It has read all its records. Of the small buckets some may be read later, or written anew before. */
+  /**
+   * Called when the member has read all revision records. Corruption in the small buckets is exempt, because they may
+   * be read later or overwritten first.
+   */
   storeRead(): void {
     if (this.storeCorruption?.startsWith("revision ") === true)
       this.world.fail("corruption is detected", `${this.name} starts from a corrupt database: ${this.storeCorruption}`);
   }
 
-  /** As the server checks at start: the store holds what the log has let go, and no more than the log. */
+  /**
+   * Checks, as the server does at startup, that the backend covers everything the WAL has released and is not ahead of
+   * the WAL.
+   */
   verifyWalMatchesBackend(log: ReplayedLog, consistentIndex: number): void {
     if (consistentIndex > log.lastIndex || consistentIndex < log.mark.index) {
       const detail = `WAL from ${log.mark.index} to ${log.lastIndex}, backend at ${consistentIndex}`;
@@ -230,9 +242,9 @@ export class SimulatedMember implements CheckedMember {
     }
   }
 
-  /** Something in `process` threw. */
+  /** Called when code running in `process` throws. */
   processFailed(process: MemberProcess, error: unknown): void {
-    // It was killed while it was failing.
+    // The process has already been killed.
     if (this.process !== process) return;
     const isInjectedCorruption =
       (error instanceof WalCorruptError && this.disk.isCorrupt) ||
@@ -241,7 +253,7 @@ export class SimulatedMember implements CheckedMember {
     else this.world.failed(error, this.name);
   }
 
-  /** Its disk is damaged: it ends, and does not come back. */
+  /** Stops the member permanently because it has detected corruption. */
   stopOnCorruption(process: MemberProcess, component: "log" | "database" = "database"): void {
     process.kill();
     this.process = null;

@@ -1,9 +1,9 @@
 /**
- * `npm run mutants`: breaks the server in each way of mutations.ts, in a copy of what was compiled, and runs seeds
- * until one fails. Prints a table; fails if a mutation is not found within the seeds.
+ * `npm run mutants`: applies each mutation from mutations.ts to a copy of the compiled server and runs seeds until one
+ * fails. Prints a table, and exits with an error if a mutation is not detected within the given number of seeds.
  *
- *   npm run mutants                       all of them, up to 500 seeds each
- *   npm run mutants -- --seeds 2000 vote  those whose names hold "vote"
+ *   npm run mutants                       all mutations, up to 500 seeds each
+ *   npm run mutants -- --seeds 2000 vote  mutations whose names contain "vote"
  */
 import { parseArgs } from "node:util";
 import { MutatedTree } from "./mutated-tree.js";
@@ -30,7 +30,7 @@ const { values, positionals } = parseArgs({
   },
 });
 
-// On a signal, too, what is mutated ends with this process, and the copy goes.
+// Exit normally on a signal, so that the exit handlers kill the workers and delete the copy.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => process.exit(1));
 const tree = new MutatedTree("mutants");
 const chosen = mutations.filter(

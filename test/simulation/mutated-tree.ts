@@ -1,4 +1,4 @@
-/** A copy of the compiled server and simulation, to be broken on purpose. */
+/** A copy of the compiled server and simulation to which mutations can be applied. */
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -8,10 +8,10 @@ import { compiledPath, type Mutation } from "./mutation.js";
 const compiled = fileURLToPath(new URL("../../", import.meta.url));
 
 export class MutatedTree {
-  /** Of this process and purpose alone, so that several may go on at a time. */
+  /** Root of the copy. It is unique per process and purpose, so that several copies can be used concurrently. */
   readonly root: string;
 
-  /** Copies what was compiled. The copy is gone when the process ends, or after `remove`. */
+  /** Copies the compiled output. The copy is deleted by `remove` or when the process exits. */
   constructor(purpose: string) {
     this.root = join(packageRoot(), ".build", `${purpose}-${process.pid}`);
     process.on("exit", () => this.remove());
@@ -25,12 +25,15 @@ export class MutatedTree {
     }
   }
 
-  /** Path of a module of test/simulation in the copy. */
+  /** Returns the path of a test/simulation module in the copy. */
   simulationModule(name: string): string {
     return join(this.root, "test", "simulation", `${name}.js`);
   }
 
-  /** Applies the edits; returns what takes them back. Throws when one does not find its place. */
+  /**
+   * Applies the mutation's edits and returns a function that reverts them. Throws unless each edit matches exactly
+   * once.
+   */
   apply({ name, edits }: Mutation): () => void {
     const originals = new Map<string, string>();
     for (const each of edits) {

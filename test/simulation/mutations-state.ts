@@ -1,17 +1,17 @@
-/** Deliberate breaks of what stands upon Raft: leases, watches, compaction, membership, snapshots, and the disks. */
+/** Mutations of the layers above Raft: leases, watches, compaction, membership, snapshots and storage. */
 import { edit, type Mutation } from "./mutation.js";
 import { watchMutations } from "./mutations-watches.js";
 
 /**
- * Not here, as a leader that asks in time has answered its last renewal before the next one is elected: that a renewal
- * at a new leader takes what the former one may have promised. lease-clock.test.ts has it: "a renewal at a new leader
- * does not shorten what the former leader may promise meanwhile".
+ * One rule has no mutation here: a renewal on a new leader must not shorten a TTL that the previous leader may have
+ * promised. The simulation cannot violate it, because a leader that confirms its quorum in time serves its last renewal
+ * before its successor is elected. src/state/lease/lease-clock.test.ts covers it.
  */
 const leases: readonly Mutation[] = [
   {
     name: "a non-leader expires leases",
     rule: "only the leader expires leases",
-    // The clock of who leads no longer has no ends to name, so that has to go, too.
+    // A demoted leader's lease clock reports no expiries, so demotion has to be disabled too.
     edits: [
       edit("state/lease/lease-clock", "demote() {", "demote() {\n        if (this.#leads)\n            return;"),
       edit(
@@ -41,7 +41,7 @@ const leases: readonly Mutation[] = [
   {
     name: "a leader renews on a stale quorum confirmation",
     rule: "a leader that may have been deposed confirms its quorum before it renews (thesis §6.4.1)",
-    // The quorum check ends its leadership by then, nearly always early enough.
+    // Check-quorum is disabled too, because it would almost always make the leader step down in time.
     edits: [
       edit("server/leases/lease-keeper", "const confirmedFor = 0.5;", "const confirmedFor = 4;"),
       edit("raft/step", "checkQuorum(raft);", ";"),
@@ -295,7 +295,7 @@ const snapshots: readonly Mutation[] = [
   },
 ];
 
-/** How the store's files are written is the twin's in memory here; the real ones have tests of their own. */
+/** These mutate the in-memory backend that the simulation uses. The real backend has its own tests. */
 const database: readonly Mutation[] = [
   {
     name: "the stored applied index lags by one entry",
@@ -318,7 +318,7 @@ const database: readonly Mutation[] = [
   },
 ];
 
-/** The disks are the simulation's own, so are their readers; those of the real ones have tests of their own. */
+/** These mutate the simulation's own WAL reader. The real one has its own tests. */
 const disks: readonly Mutation[] = [
   {
     name: "a WAL record with a flipped bit is accepted",

@@ -1,4 +1,4 @@
-/** Deliberate breaks of what watchers are promised, and of what those are told who need a leader. */
+/** Mutations of the watch guarantees and of the handling of clients that require a leader. */
 import { edit, type Mutation } from "./mutation.js";
 
 const events: readonly Mutation[] = [

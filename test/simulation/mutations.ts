@@ -1,6 +1,6 @@
 /**
- * Deliberate breaks of the rules that the server lives by, as replacements in the compiled files. The simulation must
- * find each of them: `npm run mutants`.
+ * Deliberate violations of the server's correctness rules, expressed as text replacements in the compiled files. The
+ * simulation must detect each of them: `npm run mutants`.
  */
 
 import { edit, type Mutation } from "./mutation.js";

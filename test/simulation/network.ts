@@ -1,30 +1,31 @@
 /**
- * The network between members: it loses, delays, reorders and repeats messages, and cuts links, each in one direction.
+ * The simulated network between members. It drops, delays, reorders and duplicates messages, and cuts links one
+ * direction at a time.
  *
- * As the real transport, it never repeats a proposal: TCP delivers a byte at most once, and Raft does not guard
- * against a proposal that comes twice.
+ * Like the real transport, it never duplicates a proposal: TCP delivers each byte at most once, and Raft does not
+ * deduplicate proposals.
  */
 import { MessageType, type Message } from "../../src/raft/index.js";
 import type { SimulatedMember } from "./member.js";
 import type { SimulatedFile } from "./peers.js";
 import type { World } from "./world.js";
 
-/** Messages to a member that is down wait for it now and then, as in a peer's queue while it reconnects. */
+/** A message to a member that is down is sometimes held and retried, as in the queue of a reconnecting peer. */
 const retryDelayMs = 100;
 const retriesMax = 8;
 
-/** A snapshot takes so many times as long as a message, and is given up after so long. */
+/** A snapshot transfer takes this many times as long as a message. It times out after `snapshotTimeoutMs`. */
 const snapshotDelayFactor = 20;
 const snapshotTimeoutMs = 10_000;
 
-/** How messages fare at present. */
+/** Current network conditions. Scenarios store them in the field `weather`. */
 export interface NetworkConditions {
-  /** One message in so many is lost; 0: none. */
+  /** One message in this many is lost. 0 means no loss. */
   readonly lossOneIn: number;
   readonly duplicateOneIn: number;
   /** Mean one-way delay. */
   readonly delayMs: number;
-  /** Messages of one link stay in order. */
+  /** Whether messages on one link arrive in order. */
   readonly ordered: boolean;
 }
 
@@ -33,11 +34,11 @@ export const healthyNetwork: NetworkConditions = { lossOneIn: 0, duplicateOneIn:
 export class Network {
   readonly #world: World;
   conditions: NetworkConditions = healthyNetwork;
-  /** Links that are cut, by "from>to", and until when. */
+  /** The time until which each link is cut, keyed by "from>to". */
   readonly #cuts = new Map<string, number>();
-  /** When a link that had been cut was whole again, where that was before its time. */
+  /** The time at which `heal` restored each link that had been cut. */
   readonly #restoredAt = new Map<string, number>();
-  /** When the last message of a link arrives. */
+  /** Arrival time of the last message sent on each link. */
   readonly #arrivals = new Map<string, number>();
   sent = 0;
   snapshots = 0;
@@ -79,14 +80,16 @@ export class Network {
     this.#scheduleDelivery(from, to, message, link);
   }
 
-  /** Carries something that is no message of Raft, unless it is lost. */
+  /** Transmits something other than a Raft message. Calls `arrive` after the network delay, unless it is lost. */
   transmit(from: SimulatedMember, to: SimulatedMember, arrive: () => void): void {
     const { netRandom, timeline } = this.#world;
     if (this.#isCut(from, to) || netRandom.oneIn(this.conditions.lossOneIn)) return;
     timeline.after(netRandom.around(this.conditions.delayMs), arrive);
   }
 
-  /** Since when two members have been up with their links whole; null: they are not. */
+  /**
+   * Returns the time since which both members have been up and connected in both directions, or null if they are not.
+   */
   connectedSince(a: SimulatedMember, b: SimulatedMember | undefined): number | null {
     if (b === undefined || !a.up || !b.up || this.#isCut(a, b) || this.#isCut(b, a)) return null;
     const links = [`${a.name}>${b.name}`, `${b.name}>${a.name}`];
@@ -94,7 +97,10 @@ export class Network {
     return Math.max(a.process!.startedAt, b.process!.startedAt, ...restoredAt);
   }
 
-  /** A process has ended: the others find its connections closed and its port shut, unless they are cut off from it. */
+  /**
+   * Called when a member's process exits. Peers that are not partitioned from it detect its closed connections and
+   * port.
+   */
   onProcessExit(member: SimulatedMember): void {
     const { members, netRandom, scenario, timeline } = this.#world;
     const { noticeMs = 0 } = scenario;
@@ -123,7 +129,10 @@ export class Network {
       faultCounts.note("message cut off from a member that a third one reaches");
   }
 
-  /** Sends a message with a snapshot's file; `ended` hears whether the other has both, maybe more than once. */
+  /**
+   * Sends a snapshot message with its file. `ended` is called, possibly more than once, with whether the peer received
+   * both.
+   */
   sendSnapshot(
     from: SimulatedMember,
     message: Message,
@@ -165,7 +174,7 @@ export class Network {
     const arrive = (times: number): void => {
       const { process } = to;
       if (process?.peers.handler?.isRemoved(from.id) === true) {
-        // As the real transport does: who was removed is told so, and is not listened to.
+        // Like the real transport, drop a removed member's message and notify the sender of its removal.
         this.#lose(from, to, message);
         this.transmit(to, from, () => from.process?.peers.handler?.removed());
       } else if (process !== null && to.up) {

@@ -1,6 +1,6 @@
 /**
- * The operator: changes who belongs to the cluster while everything else goes on. New members start as soon as the
- * cluster has taken them, removed ones must stop and are refused when they come back.
+ * The simulated operator, which changes the cluster's membership during a run. It starts new members as soon as the
+ * cluster has added them. Removed members must stop, and must be rejected if they are restarted.
  */
 import type { ConfChangeOutcome } from "../../src/server/index.js";
 import type { Member } from "../../src/state/membership/index.js";
@@ -14,19 +14,19 @@ type Change = Extract<
   { kind: "addMember" | "removeMember" | "updateMember" | "promoteMember" | "moveLeader" | "rejoin" }
 >;
 
-/** A request that is not answered is given up. */
+/** Time after which a request without a response is canceled. */
 const requestTimeoutMs = 3000;
-/** How often the operator looks who belongs to the cluster, once everything has healed. */
+/** Interval at which the operator polls the membership once all faults have healed. */
 const pollMs = 100;
-/** Never more members than Raft is run with here. */
+/** Maximum cluster size in the simulation. */
 const membersMax = 7;
 
-/** A learner lags when it has just been added: its promotion is asked for again, so often. */
+/** The error for a learner that has not caught up yet. Its promotion is retried up to `triesMax` times. */
 const notInSync = "etcdserver: can only promote a learner member which is in sync with leader";
 const retryDelayMs = 300;
 const triesMax = 5;
 
-/** What a change of membership may be answered with. */
+/** The errors with which a membership change may legitimately fail. */
 const expectedErrors: ReadonlySet<string> = new Set([
   "etcdserver: re-configuration failed due to not enough started members",
   "etcdserver: unhealthy cluster",
@@ -45,7 +45,7 @@ const expectedErrors: ReadonlySet<string> = new Set([
 
 export class Operator {
   readonly #world: World;
-  /** Numbers of members, so that none is used twice. */
+  /** Number of members added so far, used to give each a unique name. */
   #added = 0;
   done = 0;
   rejected = 0;
@@ -54,7 +54,7 @@ export class Operator {
     this.#world = world;
   }
 
-  /** Does what a fault of the scenario says, at the member that it names. */
+  /** Sends a scenario's membership change to the member `at`. */
   change(change: Change, at: SimulatedMember): void {
     if (change.kind === "rejoin") {
       const member = this.#world.members.find(({ removed }) => removed);
@@ -69,21 +69,23 @@ export class Operator {
   }
 
   /**
-   * From now on all that belong to the cluster run. A change whose answer was lost may still wait in the log, to be
-   * committed or applied at any time; as soon as a second voter is, the first can do nothing without it.
+   * From now on, keeps every member of the cluster running. A change whose response was lost may still be in the Raft
+   * log and can be committed or applied at any time. If it adds a second voter, the first can make no progress without
+   * it.
    */
   startReconciling(): void {
     this.#startMissing();
     this.#world.timeline.after(pollMs, () => this.startReconciling());
   }
 
-  /** Members that the cluster has taken, but whose operator never heard of it, start, too. */
+  /** Starts members that the cluster has added without the operator receiving a response. */
   #startMissing(): void {
     const known = this.#world.members.map(({ process }) => process?.core);
     const newest = known.reduce((a, b) => ((b?.commitIndex ?? 0) > (a?.commitIndex ?? 0) ? b : a), null);
     const view = newest?.cluster.view;
     for (const member of view?.members.values() ?? []) this.#start(member);
-    // One that sends nothing would not be told; the real transport's connections would be refused.
+    // A removed member that sends nothing would never be notified here. The real transport would reject its
+    // connections.
     for (const member of this.#world.members) if (view?.removed.has(member.id) === true) member.onRemoved();
   }
 
@@ -125,7 +127,7 @@ export class Operator {
     });
   }
 
-  /** Whom an operator promotes is a learner, if there is one. */
+  /** Returns the ID of a change's target. A promotion targets a learner if there is one. */
   #targetOf({ kind, target }: { kind: Fault["kind"]; target: number }, known: Iterable<Member>): bigint {
     const { members } = this.#world;
     const learners = [...known].filter(({ isLearner }) => isLearner);

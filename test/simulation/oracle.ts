@@ -1,6 +1,6 @@
 /**
- * A slow and obvious store, fed with the committed entries in their order: what every request must have been answered,
- * and what every key was at every revision. It shares no code with the server but the protobuf decoder.
+ * A simple reference store that applies the committed entries in order. It provides the expected response to every
+ * request and the state of every key at every revision. It shares no code with the server except the protobuf decoder.
  */
 import {
   decodeInternalRaftRequest,
@@ -26,13 +26,13 @@ interface Stored {
   readonly version: number;
 }
 
-/** A key's states, by the revision from which each holds; null: deleted. */
+/** A key's history: each state with the revision from which it applies. A null state means deleted. */
 type KeyHistory = { readonly from: number; readonly stored: Stored | null }[];
 
 const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
 
-/** A key as an answer shows it, in one line. */
+/** Formats a key-value pair from a response as one line. */
 export function describeKeyValue(kv: KeyValue): string {
   const { createRevision: create, modRevision: mod, version, lease } = kv;
   return describeStored(textOf(kv.key), { value: textOf(kv.value), create, mod, version, lease });
@@ -67,42 +67,42 @@ export function describeTxn({ succeeded, responses }: TxnResponse): string {
   return `txn(${succeeded}:${parts.join()})`;
 }
 
-/** A change of a key, as watchers are told of it. */
+/** A change to a key, as a watcher should see it. */
 export interface OracleEvent {
   readonly revision: number;
   readonly key: string;
   readonly isDelete: boolean;
-  /** The key after the change, in one line; and before it, "" when it was not there. */
+  /** The formatted key after the change. `before` is the same before the change, or "" if the key did not exist. */
   readonly formatted: string;
   readonly before: string;
 }
 
-/** A lease, as the log has made it. */
+/** A lease, as determined by the committed entries. */
 interface OracleLease {
-  /** Seconds. */
+  /** In seconds. */
   readonly ttl: number;
-  /** Of the entry that granted it. */
+  /** Index of the entry that granted the lease. */
   readonly index: number;
   readonly keys: Set<string>;
 }
 
-/** How much may live under a prefix; 0: as much as wants to. */
+/** Limits on the live keys and bytes under a prefix. 0 means unlimited. */
 interface Quota {
   readonly keys: number;
   readonly bytes: number;
 }
 
-/** What a request puts. */
+/** The keys and values that a request writes. */
 type Puts = readonly { readonly key: Uint8Array; readonly value: Uint8Array }[];
 
-/** The shortest TTL, in seconds. */
+/** Minimum TTL, in seconds. */
 const leaseTtlMin = 2;
-/** What a refused request is answered. */
+/** The expected response text of a rejected request. */
 export const rejectedText = "rejected";
 
 export class Oracle {
   readonly #histories = new Map<string, KeyHistory>();
-  /** By index: what the entry's request is answered, and at which revision. */
+  /** The expected response and revision of each entry's request, by index. */
   readonly #responses = new Map<number, { readonly text: string; readonly revision: number }>();
   revision = 1;
   compactRevision = -1;
@@ -112,7 +112,7 @@ export class Oracle {
   readonly #quotas = new Map<string, Quota>();
   readonly #fields = new RaftRequestFields();
 
-  /** Takes the next committed entry's data. */
+  /** Applies the next committed entry. */
   apply(index: number, data: Uint8Array): void {
     this.#fields.read(data, 0, data.length);
     const { field, start, end } = this.#fields;
@@ -138,18 +138,18 @@ export class Oracle {
     this.#responses.set(index, { text, revision: this.revision });
   }
 
-  /** What the request of entry `index` must be answered. */
+  /** Returns the expected response to the request in entry `index`. */
   expectedResponse(index: number): { readonly text: string; readonly revision: number } | undefined {
     return this.#responses.get(index);
   }
 
-  /** What a range of one key must show at a revision. */
+  /** Returns the expected result of a single-key range at `revision`. */
   rangeAt(key: string, revision: number): string {
     const shown = this.#describeAt(key, revision);
     return `range(${shown === "" ? 0 : 1}:${shown})`;
   }
 
-  /** What a range of all keys must show now. */
+  /** Returns the expected result of a range over all keys at the current revision. */
   all(): string {
     const shown = [...this.#histories.keys()].sort().map((key) => this.#describeAt(key, this.revision));
     const there = shown.filter((each) => each !== "");
@@ -209,7 +209,7 @@ export class Oracle {
     return `grant(${id}:${granted})`;
   }
 
-  /** A lease's keys go in one revision, in the order of their names. */
+  /** Revokes a lease. Its keys are deleted in one revision, in key order. */
   #revoke(id: bigint, main: number): string {
     const lease = this.leases.get(id);
     if (lease === undefined) return rejectedText;
@@ -240,7 +240,7 @@ export class Oracle {
     else this.#quotas.set(textOf(prefix), { keys, bytes });
   }
 
-  /** The puts would take some prefix beyond its quota. */
+  /** Returns whether the puts would exceed the quota of any prefix. */
   #exceedsQuota(puts: Puts): boolean {
     const live = new Map<string, number>();
     for (const key of this.#histories.keys()) {
@@ -257,7 +257,7 @@ export class Oracle {
     });
   }
 
-  /** Only equality is asked for here. */
+  /** Evaluates a comparison. The simulation's clients only compare for equality. */
   #holds({ key, targetUnion }: Compare): boolean {
     const stored = this.#at(textOf(key), this.revision);
     switch (targetUnion?.case) {
@@ -290,7 +290,7 @@ export class Oracle {
   }
 }
 
-/** `sizes`: bytes of each key and its value. */
+/** Returns the usage under `prefix`. `sizes` maps each key to the combined length of the key and its value. */
 function usageOf(sizes: ReadonlyMap<string, number>, prefix: string): Quota {
   const under = [...sizes].filter(([key]) => key.startsWith(prefix));
   return { keys: under.length, bytes: under.reduce((sum, [, bytes]) => sum + bytes, 0) };

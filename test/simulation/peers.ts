@@ -1,7 +1,7 @@
 /**
- * The network as one simulated member has it: messages, snapshots and questions go over the world's. Messages are what the
- * other one reads in the bytes that real members send. Each question is answered, or given up as lost. Clocks of two members
- * are not compared: a connection's age is told by the asker's own.
+ * One simulated member's `PeerNetwork`. Raft messages, snapshots and peer RPCs travel over the world's network.
+ * Messages are encoded and decoded in the real wire format. Each RPC either gets a response or times out. Clocks of
+ * different members are never compared: a connection's age is expressed on the caller's clock.
  */
 import { fail } from "node:assert/strict";
 import type { Member } from "../../src/state/membership/index.js";
@@ -18,10 +18,10 @@ import type { Message } from "../../src/raft/index.js";
 import type { MemoryBackend } from "../../src/storage/backend/index.js";
 import type { MemberProcess } from "./process.js";
 
-/** A snapshot's file on its way: the store itself, of which a simulated disk reads no bytes. */
+/** A snapshot file in transit. It carries the backend object itself, because a simulated disk does not read bytes. */
 export class SimulatedFile implements SnapshotBytes {
   readonly backend: MemoryBackend;
-  /** It is whole on the other disk. */
+  /** Called once the file is completely stored on the receiver's disk. */
   stored: () => void = () => {};
 
   constructor(backend: MemoryBackend) {
@@ -36,7 +36,7 @@ export class SimulatedFile implements SnapshotBytes {
 export class SimulatedPeers implements PeerNetwork {
   readonly #process: MemberProcess;
   readonly #wire = new Wire();
-  /** null: the member does not listen yet, or no longer. */
+  /** Null before the member starts listening and after it stops. */
   handler: PeerHandler | null = null;
 
   constructor(process: MemberProcess) {
@@ -71,7 +71,7 @@ export class SimulatedPeers implements PeerNetwork {
     );
   }
 
-  /** Its disks know no files. */
+  /** Always false, because simulated disks have no LMDB files. */
   acceptsLmdb(): boolean {
     return false;
   }
@@ -85,7 +85,7 @@ export class SimulatedPeers implements PeerNetwork {
       isOver = true;
       done(response);
     };
-    /** After so long without an answer a request is given up. */
+    /** Time out if there is no response within an election timeout. */
     main.run(world.config.electionTimeout, () => end(null));
     const to = world.memberOf(id);
     if (to === undefined) return;
@@ -101,12 +101,12 @@ export class SimulatedPeers implements PeerNetwork {
     });
   }
 
-  /** No simulated member starts with a damaged store. */
+  /** Never needed, because simulated members do not repair a corrupt backend. */
   fetchStore(): Promise<null> {
     return Promise.resolve(null);
   }
 
-  /** All members of a simulation are ours. */
+  /** Nothing to do, because every simulated member is an etcd-ts member. */
   requireTenants(): void {}
 
   activeSince(id: bigint): number | null {

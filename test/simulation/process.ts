@@ -1,6 +1,7 @@
 /**
- * One run of one member: the real core, log, apply thread and store, on simulated threads, disk and network.
- * It ends by a crash, a stop, or because it must not go on; the member's disk then holds what it left.
+ * One process of a simulated member: the real `MemberCore`, WAL, apply thread and store, running on simulated threads,
+ * disk and network. It ends with a crash, a graceful shutdown or a fatal error, and the member's disk keeps what it
+ * wrote.
  */
 import { ApplyThread, type ApplyInit, type FromApply, type InstallMark } from "../../src/apply/index.js";
 import { silentLogger, type EntryBatch } from "../../src/platform/base/index.js";
@@ -57,7 +58,7 @@ export class MemberProcess {
   #wal: Wal | null = null;
   #lastPost = 0;
   #confChangedIndex = 0;
-  /** It takes no more messages, calls or ticks. */
+  /** Whether the process has stopped accepting messages, calls and ticks. */
   #stopping = false;
 
   constructor(member: SimulatedMember) {
@@ -79,7 +80,9 @@ export class MemberProcess {
   get appliedIndex(): number {
     return this.#apply?.progress.appliedIndex ?? 0;
   }
-  /** Main knows that so much is applied: of a change of the configuration it hears by itself. */
+  /**
+   * The applied index as known to the main thread, which learns of applied config changes through separate messages.
+   */
   get knownAppliedIndex(): number {
     return Math.max(this.appliedIndex, this.#confChangedIndex);
   }
@@ -87,14 +90,16 @@ export class MemberProcess {
     return this.calls.open;
   }
 
-  /** The process is gone from one moment to the next. */
+  /** Kills the process instantly. */
   kill(): void {
     for (const thread of [this.main, this.applier, this.#walWriter, this.#flusher]) thread.kill();
     this.calls.kill();
     this.member.world.network.onProcessExit(this.member);
   }
 
-  /** Stops in order, as EtcdServer does, once the core is there; `done` when everything is closed. */
+  /**
+   * Shuts down gracefully, as `EtcdServer` does, and calls `done` when everything is closed. Requires `core` to be set.
+   */
   stop(done: () => void): void {
     const [core, wal, applyThread] = [this.#core!, this.#wal!, this.#applyThread!];
     this.#stopping = true;
@@ -108,7 +113,7 @@ export class MemberProcess {
     stopAll().catch((error: unknown) => this.member.processFailed(this, error));
   }
 
-  /** Milliseconds that never go back. */
+  /** Returns the member's monotonic time, in milliseconds. */
   readonly #nowMs = (): number => this.member.clock.monotonicMs(this.member.world.timeline.now);
 
   async #boot(): Promise<void> {
@@ -130,7 +135,7 @@ export class MemberProcess {
     this.#run(log, ready);
   }
 
-  /** The first entries are durable before anything else happens. */
+  /** Creates the WAL and waits until the bootstrap entries are durable. */
   async #createLog(log: ReplayedLog): Promise<void> {
     const { member } = this;
     const wal = await Wal.create(
@@ -238,7 +243,7 @@ export class MemberProcess {
     };
   }
 
-  /** The backend flushes some time after a change, as its disk has it. */
+  /** Opens the backend and makes it flush some time after each change, depending on the disk's speed. */
   #openBackend(onCommit: (report: CommitReport) => void): Backend {
     const { member } = this;
     const { world, backend } = member;
@@ -263,7 +268,7 @@ export class MemberProcess {
       world.checker.applied(member, index, term, digest);
       schedule();
     });
-    // A compaction waits for what no entry follows.
+    // A compaction waits for a flush even if no entry follows it, so an explicit flush must schedule one too.
     const flushed = MemoryBackend.prototype.flush;
     backend.flush = () => {
       schedule();
@@ -272,7 +277,7 @@ export class MemberProcess {
     return backend;
   }
 
-  /** Apply's port to main: in order, apart from the mailbox. */
+  /** Simulates the apply thread's message port to the main thread, which is ordered but independent of the mailbox. */
   #posted(message: Exclude<FromApply, { type: "ready" }>): void {
     const { world, checker } = { world: this.member.world, checker: this.member.world.checker };
     if (message.type === "fatal") return this.#applyFailed(message);
@@ -287,7 +292,7 @@ export class MemberProcess {
     });
   }
 
-  /** Apply cannot go on; it may be as it should, where it has met damage. */
+  /** Handles a fatal error on the apply thread. It is expected only if the thread detected injected corruption. */
   #applyFailed({ message, stack }: Extract<FromApply, { type: "fatal" }>): void {
     const { member } = this;
     if (member.storeCorruption !== null && message.includes("fails its checksum")) member.stopOnCorruption(this);
@@ -371,23 +376,24 @@ export class MemberProcess {
 
   #openStore(message: Message): OpenSnapshot {
     const { backend, storeCorruption } = this.member;
-    // What the store's disk holds now, as EtcdServer does.
+    // Send the backend's durable state, as `EtcdServer` does.
     const file = backend.crashed();
-    // Building the file reads everything.
+    // Building a real snapshot file reads every record, which detects corruption.
     if (storeCorruption !== null) backendDigest(file, smallBuckets);
     const confState = parseConfState(file.get(Bucket.Meta, metaKey.confState)!);
     const snapshot = { ...message.snapshot!, index: file.consistentIndex, term: file.term, confState };
     return { message: { ...message, snapshot }, size: 0, bytes: new SimulatedFile(file), drop: () => {} };
   }
 
-  /** The store as other members get it, and what they send. */
+  /** Opens snapshots to send to peers, and stores those received from them. */
   readonly #snapshots: MemberSnapshots = {
     open: (message, opened) => {
       let snapshot: OpenSnapshot;
       try {
         snapshot = this.#openStore(message);
       } catch (error) {
-        // The store is damaged. This may be a microtask, whose errors no thread would hear of.
+        // The backend is corrupt. Report it on the main thread, because this may be a microtask whose errors no thread
+        // would catch.
         return this.main.run(0, () => this.member.processFailed(this, error));
       }
       opened(snapshot);
@@ -412,14 +418,14 @@ export class MemberProcess {
     },
   };
 
-  /** A message with a snapshot's file arrives. */
+  /** Called when a snapshot message and its file arrive. */
   receiveSnapshot(message: Message, file: SimulatedFile): void {
     this.peers
       .handler!.receiveSnapshot(message, file)
       .catch((error: unknown) => this.member.processFailed(this, error));
   }
 
-  /** A message from another member arrives. */
+  /** Called when a message from a peer arrives. */
   deliver(message: Message): void {
     this.main.run(0, () => {
       if (this.#core === null || this.#stopping) return;
@@ -427,14 +433,14 @@ export class MemberProcess {
     });
   }
 
-  /** Raft has taken a message, or not. */
+  /** Called with the result of stepping a message into Raft. */
   received(message: Message, result: StepResult): void {
     this.#traceRole();
     this.member.world.received(this.member, message, result);
   }
 }
 
-/** The member's own, under the world's eyes. */
+/** The member's real `PeerService`, extended to report the result of each message to the simulation. */
 class ObservedPeerService extends PeerService {
   readonly #process: MemberProcess;
 

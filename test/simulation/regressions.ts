@@ -1,6 +1,6 @@
 /**
- * `node regressions.js`: runs the scenarios that once failed, kept in test/simulation/seeds.json. Prints a line for
- * each that fails again.
+ * `node regressions.js`: runs the regression scenarios in test/simulation/seeds.json and prints a line for each that
+ * fails.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,11 +8,11 @@ import { packageRoot } from "../../src/platform/base/index.js";
 import { runScenario } from "./run-scenario.js";
 import type { Scenario } from "./scenario.js";
 
-/** A scenario that once failed. */
+/** A scenario that failed in the past. */
 interface RegressionScenario {
-  /** What it showed. */
+  /** Description of the bug that it exposed. */
   readonly name: string;
-  /** How it failed. */
+  /** The kind of failure that it produced. */
   readonly kind: string;
   readonly scenario: Scenario;
 }

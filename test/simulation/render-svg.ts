@@ -1,6 +1,6 @@
 /**
- * Draws what happened in a run: one lane a member, time from left to right, messages as arrows, and crashes, faults,
- * leaders and clients' calls in their places. Quiet time is shortened.
+ * Renders a run's trace as an SVG: one lane per member, time from left to right, messages as lines, and markers for
+ * crashes, faults, leaders and client calls. Idle periods are compressed.
  */
 import { MessageType } from "../../src/raft/index.js";
 import type { Scenario } from "./scenario.js";
@@ -9,12 +9,12 @@ import type { Note, Trace, TracedCall, TracedMessage } from "./trace.js";
 const laneHeight = 130;
 const left = 70;
 const top = 100;
-/** Between two times that are written down, at least. */
+/** Minimum distance between two time labels, in pixels. */
 const tickGap = 90;
-/** The most that lies between two neighbouring moments. */
+/** Maximum distance between two consecutive events, in pixels. */
 const gapMax = 46;
 const pixelsPerMs = 3;
-/** So many messages at most, the last ones: an SVG must open. */
+/** Maximum number of messages shown, so that a viewer can still open the SVG. The most recent ones are kept. */
 const messagesMax = 4000;
 
 const typeNames: ReadonlyMap<number, string> = new Map(Object.entries(MessageType).map(([name, type]) => [type, name]));
@@ -35,13 +35,13 @@ const colors: Readonly<Record<string, string>> = {
   TimeoutNow: "#bf3989",
 };
 
-/** Of the line that says what the colours are. */
+/** Width of the color legend, in pixels. */
 const legendWidth = 1150;
 
 const escaped = (text: string): string =>
   text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;").replaceAll('"', "&quot;");
 
-/** Places moments, so that those close together are told apart and quiet time takes no room. */
+/** Maps times to x coordinates, separating events that are close together and compressing idle periods. */
 class Axis {
   readonly #times: readonly number[];
   readonly #positions: number[] = [];
@@ -59,7 +59,7 @@ class Axis {
     return (this.#positions.at(-1) ?? left) + 20;
   }
 
-  /** Times to write down, and where. */
+  /** Returns the times to label and their x coordinates. */
   ticks(): { readonly time: number; readonly x: number }[] {
     const ticks: { readonly time: number; readonly x: number }[] = [];
     this.#times.forEach((time, i) => {
@@ -116,7 +116,7 @@ class SvgRenderer {
     );
   }
 
-  /** What the colours of the messages are. */
+  /** Draws the legend of message colors. */
   #legend(): void {
     let x = 10;
     for (const [name, color] of Object.entries(colors)) {
@@ -148,7 +148,7 @@ class SvgRenderer {
     );
   }
 
-  /** A line while the member is up, thick while it leads. */
+  /** Draws a member's lane: a line while it is running, and a thick line while it is leader. */
   #lane(lane: string): void {
     const y = this.#y(lane);
     this.#parts.push(`<text x="10" y="${y + 4}" font-size="14">${lane}</text>`);
@@ -236,7 +236,7 @@ function shortFault(text: string): string {
   return point === undefined ? kind : `${kind} ${point}`;
 }
 
-/** The picture as SVG text. */
+/** Returns the trace as SVG text. */
 export function renderSvg(scenario: Scenario, trace: Trace): string {
   return new SvgRenderer(scenario, trace).draw();
 }

@@ -1,6 +1,6 @@
 /**
- * Calls and streams whose clients want a leader (`hasleader`), in one run of a member: the real rules on the member's
- * own ticks, and what must hold of them at each tick.
+ * Handles calls and streams that require a leader (`hasleader`) for one process of a member. It runs the server's real
+ * admission code on the member's ticks, and checks the expected behavior at every tick.
  */
 import { LeaderStreams, admissionError } from "../../src/api/grpc/index.js";
 import { ErrNoLeader, type EtcdError } from "../../src/proto/errors/index.js";
@@ -8,7 +8,7 @@ import { CallFlag } from "../../src/platform/native/index.js";
 import type { MemberCore } from "../../src/server/index.js";
 import type { SimulatedMember } from "./member.js";
 
-/** etcd ends such streams after so many election timeouts without a leader (v3rpc, maxNoLeaderCnt). */
+/** etcd ends such streams after this many election timeouts without a leader (v3rpc, maxNoLeaderCnt). */
 const electionTimeoutsMax = 3;
 
 const rule = "hasleader: clients that require a leader get an error when there is none";
@@ -17,14 +17,14 @@ export class RequireLeaderChecker {
   readonly #member: SimulatedMember;
   readonly #core: MemberCore;
   readonly #streams: LeaderStreams;
-  /** Streams that are under way, by the simulation's own account. */
+  /** Open streams, as tracked independently by the simulation. */
   readonly #open = new Set<number>();
-  /** What is to run at a later tick. */
+  /** Callbacks scheduled for a later tick. */
   #timers: { ticks: number; readonly run: () => void }[] = [];
-  /** Ticks in a row at which the member knew no leader. */
+  /** Number of consecutive ticks at which the member knew of no leader. */
   #leaderlessTicks = 0;
 
-  /** `end` ends a stream with the error. */
+  /** `end` terminates a stream with the given error. */
   constructor(member: SimulatedMember, core: MemberCore, end: (callId: number, error: EtcdError) => void) {
     const { electionTimeout, heartbeatInterval } = member.world.config;
     this.#member = member;
@@ -40,7 +40,7 @@ export class RequireLeaderChecker {
     });
   }
 
-  /** Why a call or stream is refused as it comes; null: it is taken. */
+  /** Returns the error with which a new call or stream is rejected, or null if it is accepted. */
   admissionError(needsLeader: boolean): EtcdError | null {
     const { clusterVersion, leader } = this.#core;
     const error = admissionError(this.#core, needsLeader ? CallFlag.RequireLeader : 0, false);
@@ -52,13 +52,13 @@ export class RequireLeaderChecker {
     return error;
   }
 
-  /** A stream that needs a leader was taken. */
+  /** Called when a stream that requires a leader is accepted. */
   opened(callId: number): void {
     this.#open.add(callId);
     this.#streams.add(callId, 0);
   }
 
-  /** A stream has ended, whoever ended it. */
+  /** Called when a stream has ended, from either side. */
   ended(callId: number): void {
     this.#open.delete(callId);
     this.#streams.delete(callId);

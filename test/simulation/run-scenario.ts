@@ -1,11 +1,11 @@
-/** Runs a scenario in this process, where nothing else may run meanwhile. */
+/** Runs a scenario in the current process. Nothing else may run in the process at the same time. */
 import type { Scenario } from "./scenario.js";
 import { Trace } from "./trace.js";
 import { World, type Outcome } from "./world.js";
 
 let current: World | null = null;
 
-/** What throws in a microtask or a promise belongs to the run in hand. */
+/** Attributes uncaught exceptions and unhandled rejections to the current run. */
 function captureUncaughtErrors(): void {
   for (const name of ["uncaughtException", "unhandledRejection"] as const) {
     if (process.listenerCount(name) > 0) continue;
@@ -16,7 +16,7 @@ function captureUncaughtErrors(): void {
   }
 }
 
-/** Runs it to its end. With `traced`, the outcome comes with what happened. */
+/** Runs a scenario to completion. If `traced` is set, the outcome includes a trace of the run. */
 export async function runScenario(
   scenario: Scenario,
   traced = false,

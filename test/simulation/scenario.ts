@@ -1,17 +1,17 @@
 /**
- * What a run consists of: its size, its faults and its clients' operations, each with its time. All of it is plain
- * data, so that a failing run can be shrunk piece by piece and kept; what is left to chance (delays, losses, which
- * sectors survive) follows from `seed`.
+ * Defines a scenario: the cluster size, the faults and the client operations, each with its time. A scenario is plain
+ * data, so that a failing one can be shrunk and saved as JSON. All remaining randomness (delays, message loss, which
+ * sectors survive a crash) derives from `seed`.
  */
 import type { RaftLimits } from "../../src/server/index.js";
 import type { FaultPoint } from "./simulated-wal.js";
 import type { NetworkConditions } from "./network.js";
 
-/** A member by its number; `leader`: whoever leads when the fault begins. */
+/** Special member number that refers to whichever member is leader when the fault starts. */
 export const leader = -1;
 
 export type Fault =
-  /** The process ends; with `point`, when it comes there for the `count`th time from now. */
+  /** Kills the process: immediately or, if `point` is set, the `count`th time that it reaches that point. */
   | {
       readonly kind: "crash";
       readonly atMs: number;
@@ -22,9 +22,9 @@ export type Fault =
     }
   /** All members crash at once. */
   | { readonly kind: "blackout"; readonly atMs: number; readonly downMs: number }
-  /** Ends in order and starts again. */
+  /** Shuts the member down gracefully and restarts it. */
   | { readonly kind: "stop"; readonly atMs: number; readonly member: number; readonly downMs: number }
-  /** A thread stands still. */
+  /** Pauses one or both threads. */
   | {
       readonly kind: "pause";
       readonly atMs: number;
@@ -32,7 +32,7 @@ export type Fault =
       readonly forMs: number;
       readonly threads: "main" | "apply" | "both";
     }
-  /** Links cut, each in one direction: [from, to]. */
+  /** Cuts links. Each [from, to] pair is one direction. */
   | {
       readonly kind: "cut";
       readonly atMs: number;
@@ -40,7 +40,7 @@ export type Fault =
       readonly links: readonly (readonly [number, number])[];
     }
   | { readonly kind: "weather"; readonly atMs: number; readonly forMs: number; readonly weather: NetworkConditions }
-  /** Writes and syncs take so long. */
+  /** Sets the latency of WAL syncs and backend flushes. */
   | {
       readonly kind: "slowDisk";
       readonly atMs: number;
@@ -49,9 +49,9 @@ export type Fault =
       readonly syncMs: number;
       readonly flushMs: number;
     }
-  /** Nothing is written or synced. */
+  /** Blocks all WAL writes and syncs. */
   | { readonly kind: "hungDisk"; readonly atMs: number; readonly member: number; readonly forMs: number }
-  /** The next sync of the log fails. */
+  /** Makes the next WAL sync fail. */
   | { readonly kind: "failedSync"; readonly atMs: number; readonly member: number }
   | {
       readonly kind: "slowApply";
@@ -60,9 +60,9 @@ export type Fault =
       readonly forMs: number;
       readonly turnMs: number;
     }
-  /** A bit of the log turns over while the member is down; it must refuse to start. */
+  /** Flips a bit in the WAL while the member is down. The member must then fail to start. */
   | { readonly kind: "bitFlip"; readonly atMs: number; readonly member: number; readonly downMs: number }
-  /** The same in the database, at some place in it: the member must refuse as soon as it reads there. */
+  /** Flips a bit in the database while the member is down. The member must stop as soon as it reads that data. */
   | {
       readonly kind: "dbFlip";
       readonly atMs: number;
@@ -70,9 +70,9 @@ export type Fault =
       readonly downMs: number;
       readonly place: number;
     }
-  /** A write lands on another's place; the member must refuse to start once it has ended. */
+  /** Makes a WAL write overwrite an earlier batch, then restarts the member, which must fail to start. */
   | { readonly kind: "misdirect"; readonly atMs: number; readonly member: number; readonly downMs: number }
-  /** The monotonic clock jumps forward, the wall clock anywhere. */
+  /** Moves the monotonic clock forward and the wall clock in either direction. */
   | {
       readonly kind: "clockJump";
       readonly atMs: number;
@@ -81,7 +81,7 @@ export type Fault =
       readonly wallMs: number;
     }
   | { readonly kind: "clockRate"; readonly atMs: number; readonly member: number; readonly rate: number }
-  /** The operator asks `member` for a change of the membership; `target`: of whom, by number. */
+  /** The operator sends a membership change to `member`. `target` is the number of the affected member. */
   | { readonly kind: "addMember"; readonly atMs: number; readonly member: number; readonly learner: boolean }
   | {
       readonly kind: "removeMember" | "updateMember" | "promoteMember" | "moveLeader";
@@ -89,7 +89,7 @@ export type Fault =
       readonly member: number;
       readonly target: number;
     }
-  /** A removed member is started again. */
+  /** Restarts a removed member. */
   | { readonly kind: "rejoin"; readonly atMs: number };
 
 export const operationKinds = [
@@ -106,67 +106,70 @@ export const operationKinds = [
 ] as const;
 export type OperationKind = (typeof operationKinds)[number];
 
-/** Something that a client does, after what it does before. */
+/** A client operation. It starts at `atMs`, or when the client's previous operation finishes if that is later. */
 export interface Operation {
   readonly atMs: number;
   readonly client: number;
   readonly member: number;
   readonly kind: OperationKind;
   readonly keys: readonly string[];
-  /** Differs from all others of the run. */
+  /** Unique within the run. */
   readonly value: string;
   readonly timeoutMs: number;
-  /** So long is the value; as long as it is when this is not given. */
+  /** If set, the value is padded to this length. */
   readonly bytes?: number;
-  /** getOld: so many revisions before the newest that the clients know of; 0 when it is not given. */
+  /** For getOld: how many revisions before the newest one seen by any client to read. Default: 0. */
   readonly back?: number;
-  /** The call is to be refused at once where no leader is known (`hasleader`). */
+  /** Whether the call is rejected immediately if the member knows of no leader (`hasleader`). */
   readonly needsLeader?: boolean;
 }
 
-/** A client's lease. */
+/** Describes a lease and what its client does with it. */
 export interface LeaseSpec {
   readonly atMs: number;
   readonly member: number;
-  /** Seconds. */
+  /** In seconds. */
   readonly ttl: number;
-  /** The client chooses the ID. */
+  /** Whether the client chooses the lease ID. */
   readonly chooses: boolean;
   readonly keys: readonly string[];
   readonly value: string;
   readonly keepAliveMs: number;
-  /** 0: it is not kept alive. */
+  /** How long the lease is kept alive. 0 means that it is never renewed. */
   readonly keepAliveForMs: number;
-  /** null: it ends by itself. */
+  /** Delay from grant to revocation. If null, the lease is left to expire. */
   readonly revokeAfterMs: number | null;
-  /** So long after the grant its first key is put once more, without the lease; absent: none is. */
+  /** If set, the first key is overwritten without the lease this long after the grant. */
   readonly detachAfterMs?: number;
 }
 
-/** A client's watch. */
+/** Describes a watch and what its client does with it. */
 export interface WatchSpec {
   readonly atMs: number;
   readonly member: number;
   readonly key: string;
-  /** As in WatchCreateRequest: "" is the key alone, "\0" all from it on. */
+  /** As in WatchCreateRequest: "" watches the key alone, and "\0" watches all keys from it onward. */
   readonly rangeEnd: string;
-  /** So far from the newest revision that the clients know of; null: from now. */
+  /**
+   * Start revision, as an offset from the newest one seen by any client. If null, the watch starts at the current
+   * revision.
+   */
   readonly start: number | null;
   readonly prevKv: boolean;
   readonly noPut: boolean;
   readonly noDelete: boolean;
   readonly progressNotify: boolean;
-  /** 0: the member chooses. */
+  /** If 0, the member assigns the ID. */
   readonly watchId: number;
-  /** How long the client takes over each message. */
+  /** Time that the client takes to process each message. */
   readonly slowMs: number;
   readonly cancelAfterMs: number | null;
   readonly progressEveryMs: number | null;
-  /** The stream is to end where no leader is known (`hasleader`). */
+  /** Whether the stream fails if the member knows of no leader (`hasleader`). */
   readonly needsLeader?: boolean;
 }
 
-/** A client compacts to `back` revisions before the newest that the clients know of. */
+/** A compaction to `back` revisions before the newest one seen by any client. */
 export interface CompactionCall {
   readonly atMs: number;
   readonly member: number;
@@ -174,15 +177,15 @@ export interface CompactionCall {
   readonly physical: boolean;
 }
 
-/** An operator sets a quota for a prefix, or a rate, or ends it. */
+/** An operator call that sets or removes a quota or rate limit for a prefix. */
 export interface TenantCall {
   readonly atMs: number;
   readonly member: number;
   readonly prefix: string;
-  /** The quota; 0: it has no such limit. */
+  /** The quota's limits on keys and bytes. 0 means unlimited. */
   readonly keys: number;
   readonly bytes: number;
-  /** 0: it is about the quota. */
+  /** The rate limit. If 0, the call changes the quota instead. */
   readonly perSecond: number;
   readonly remove: boolean;
 }
@@ -193,29 +196,31 @@ export interface Scenario {
   readonly heartbeatMs: number;
   readonly electionMs: number;
   readonly preVote: boolean;
-  /** --strict-reconfig-check; true when it is not given. */
+  /** Value of --strict-reconfig-check. Default: true. */
   readonly strict?: boolean;
   readonly snapshotCount: number;
   readonly catchupEntries: number;
-  /** The log is cut when it has so many bytes; a member's own limit when not given. */
+  /** Size in bytes at which the Raft log is compacted. Default: the server's own limit. */
   readonly logBytesMax?: number | undefined;
   readonly limits: RaftLimits;
-  /** Faults happen until then; afterwards everything heals. */
+  /** How long faults are injected. After that, all faults heal. */
   readonly durationMs: number;
   readonly weather: NetworkConditions;
-  /** A member notices up to so long later that another's process has ended, each in its own time; absent: all at once. */
+  /**
+   * Maximum random delay before each member detects a peer's exit. If absent, all members detect it at the same time.
+   */
   readonly noticeMs?: number;
   readonly faults: readonly Fault[];
   readonly operations: readonly Operation[];
   readonly leases?: readonly LeaseSpec[];
   readonly watches?: readonly WatchSpec[];
   readonly compactions?: readonly CompactionCall[];
-  /** Only where the membership stays as it is, since a change of it can refuse one of these. */
+  /** Used only in scenarios without membership changes, which could cause these calls to be rejected. */
   readonly tenantCalls?: readonly TenantCall[];
   /** --auto-compaction-mode and --auto-compaction-retention. */
   readonly autoCompaction?: readonly ["periodic" | "revision", string];
   /** --watch-progress-notify-interval, in ms. */
   readonly watchProgressMs?: number;
-  /** Leaders write checkpoints of leases, so long after one another; absent: none. */
+  /** Interval between lease checkpoints. If absent, checkpoints are disabled. */
   readonly leaseCheckpointMs?: number;
 }

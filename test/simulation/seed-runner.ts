@@ -1,4 +1,4 @@
-/** Runs many seeds in several processes, and gathers what came of them. */
+/** Runs many seeds in parallel worker processes and aggregates the results. */
 import { fork, type ChildProcess } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -9,9 +9,9 @@ interface SeedRun {
   readonly count: number;
   readonly isLong: boolean;
   readonly workers?: number;
-  /** Compiled file of the worker; another one for a mutant. */
+  /** Path of the compiled worker. Mutation tests point it into their mutated copy. */
   readonly workerFile?: string;
-  /** End at the first failure. */
+  /** Whether to stop at the first failure. */
   readonly untilFailure?: boolean;
   readonly onResult?: (summary: SeedSummary) => void;
 }
@@ -28,15 +28,15 @@ export interface SeedSummary {
   cpuMs: number;
   events: number;
   readonly counts: Record<string, number>;
-  /** What the faults have done, by kind. */
+  /** Number of faults that took effect, by kind. */
   readonly faultCounts: Record<string, number>;
   readonly failures: SeedFailure[];
 }
 
-/** A failure of the process rather than of a check. */
+/** The failure kind used when a worker process exits, as opposed to a check failing. */
 export const workerExited = "worker exited";
 
-/** Seeds that a worker gets at a time. */
+/** Number of seeds sent to a worker at a time. */
 const chunkSize = 10;
 
 class SeedRunner {
@@ -54,7 +54,7 @@ class SeedRunner {
   readonly #workers = new Set<ChildProcess>();
   #next: number;
   #over = false;
-  /** A seed that goes on forever would outlive this process. */
+  /** Also runs on exit, because a worker stuck in an endless seed would outlive this process. */
   readonly #killWorkers = (): void => {
     for (const worker of this.#workers) worker.kill();
   };
@@ -104,7 +104,7 @@ class SeedRunner {
       this.#workers.delete(worker);
       if (expected.length > 0 && !this.#over) {
         this.#recordWorkerExit(expected, `worker exited with ${code ?? signal}`);
-        // One that cannot even begin would do no better the next time.
+        // If the worker produced no result at all, a replacement would fail in the same way.
         if (results === 0) this.#end();
         else if (this.#next < this.#run.firstSeed + this.#run.count) this.#startWorker();
       }
@@ -115,7 +115,7 @@ class SeedRunner {
     sendNextTask();
   }
 
-  /** The worker died in the first of these seeds. */
+  /** Records that a worker died while running the first of `seeds`. */
   #recordWorkerExit(seeds: readonly number[], message: string): void {
     this.#summary.failures.push({ seed: seeds[0]!, kind: workerExited, message });
     this.#summary.done += seeds.length;
@@ -144,7 +144,7 @@ function addTo(sums: Record<string, number>, counts: Readonly<Record<string, num
   for (const [name, value] of Object.entries(counts)) sums[name] = (sums[name] ?? 0) + value;
 }
 
-/** Resolves when all seeds are done. */
+/** Runs the seeds and resolves with the summary when all are done. */
 export function runSeeds(run: SeedRun): Promise<SeedSummary> {
   return new Promise((resolve) => void new SeedRunner(run, resolve));
 }

@@ -1,24 +1,24 @@
-/** A process of the runner's: runs the seeds that it is sent, one after another, and tells what came of each. */
+/** Worker process for seed-runner.ts. It runs the seeds that it receives one at a time and reports each result. */
 import { generateScenario, longRun, shortRun } from "./generate-scenario.js";
 import { runScenario } from "./run-scenario.js";
 
-/** Runner → worker. */
+/** Message from the runner to a worker. */
 export interface SeedTask {
   readonly firstSeed: number;
   readonly count: number;
   readonly isLong: boolean;
 }
 
-/** Worker → runner, one a seed. */
+/** Message from a worker to the runner, one per seed. */
 export interface SeedResult {
   readonly seed: number;
-  /** null: nothing failed. */
+  /** Null if the seed passed. */
   readonly failure: { readonly kind: string; readonly message: string } | null;
   readonly simulatedMs: number;
   readonly cpuMs: number;
   readonly events: number;
   readonly counts: Readonly<Record<string, number>>;
-  /** What the faults have done, by kind. */
+  /** Number of faults that took effect, by kind. */
   readonly faultCounts: Readonly<Record<string, number>>;
 }
 

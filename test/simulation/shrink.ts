@@ -1,17 +1,18 @@
 /**
- * Makes a failing scenario as small as it will go and still fail in the same way: fewer faults, operations,
- * leases, watches, compactions and members, less time, fair weather. Delta debugging (Zeller and Hildebrandt, 2002) on the scenario's lists.
+ * Shrinks a failing scenario to the smallest one that still fails in the same way: fewer faults, operations, leases,
+ * watches, compactions and members, a shorter duration, and a healthy network. Uses delta debugging (Zeller and
+ * Hildebrandt, 2002) on the scenario's lists.
  */
 import { healthyNetwork } from "./network.js";
 import type { Scenario } from "./scenario.js";
 
-/** What of a scenario is left out piece by piece. Steps of the membership are faults. */
+/** The scenario's lists from which items are removed. Membership changes are part of `faults`. */
 const lists = ["faults", "operations", "leases", "watches", "compactions", "tenantCalls"] as const;
 type List = (typeof lists)[number];
 
 const itemsOf = (scenario: Scenario, list: List): readonly { readonly atMs: number }[] => scenario[list] ?? [];
 
-/** The plainest that a lease or a watch can be. */
+/** The simplest value of each lease and watch field. */
 const simplestFields = [
   { list: "leases", fields: { keys: [], keepAliveForMs: 0, revokeAfterMs: null, value: "v", chooses: false } },
   {
@@ -31,11 +32,11 @@ const simplestFields = [
   },
 ] as const;
 
-/** Whether a scenario still fails in the way that is looked into. */
+/** Returns whether a scenario still fails in the way under investigation. */
 type StillFails = (scenario: Scenario) => Promise<boolean>;
 
 interface ShrinkLimits {
-  /** Runs that may be spent. */
+  /** Maximum number of candidate scenarios to run. */
   readonly runsMax: number;
   readonly progress?: (scenario: Scenario, runs: number) => void;
 }
@@ -66,7 +67,7 @@ class Shrinker {
     return this.#runs < this.#limits.runsMax;
   }
 
-  /** Takes the candidate if it fails, too. */
+  /** Runs the candidate and adopts it if it still fails. */
   async #try(candidate: Scenario): Promise<boolean> {
     if (!this.#hasRunsLeft) return false;
     this.#runs++;
@@ -86,14 +87,14 @@ class Shrinker {
     }
   }
 
-  /** Leaves out pieces of a list, large ones first. */
+  /** Tries removing chunks of a list, largest first. */
   async #drop(list: List): Promise<void> {
     const count = (): number => itemsOf(this.#best, list).length;
     for (let size = Math.ceil(count() / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
       for (let at = 0; at < count() && this.#hasRunsLeft;) {
         const items = itemsOf(this.#best, list);
         const left = [...items.slice(0, at), ...items.slice(at + size)];
-        // The list keeps its type: items are only left out.
+        // The cast is safe because items are only removed.
         if (!(await this.#try({ ...this.#best, [list]: left } as Scenario))) at += size;
       }
     }
@@ -117,7 +118,7 @@ class Shrinker {
     if (this.#best[name] !== undefined) await this.#try(rest);
   }
 
-  /** Takes from each lease and watch what it can do without. */
+  /** Tries resetting each field of each lease or watch to its simplest value. */
   async #simplifyFields({ list, fields }: (typeof simplestFields)[number]): Promise<void> {
     for (let i = 0; i < itemsOf(this.#best, list).length; i++) {
       for (const [name, value] of Object.entries(fields)) {
@@ -125,14 +126,14 @@ class Shrinker {
         const item = items[i]! as unknown as Record<string, unknown>;
         if (JSON.stringify(item[name]) === JSON.stringify(value)) continue;
         items[i] = { ...items[i]!, [name]: value };
-        // The fields are of the list's items.
+        // The cast is safe because the fields belong to this list's item type.
         await this.#try({ ...this.#best, [list]: items } as Scenario);
       }
     }
   }
 }
 
-/** The smallest scenario found that `stillFails`; `scenario` itself must. */
+/** Returns the smallest scenario found that satisfies `stillFails`. `scenario` itself must satisfy it. */
 export function shrink(scenario: Scenario, stillFails: StillFails, limits: ShrinkLimits): Promise<Scenario> {
   return new Shrinker(scenario, stillFails, limits).run();
 }

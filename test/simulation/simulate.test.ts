@@ -1,4 +1,4 @@
-/** `npm run simulate` as its user meets it, on a server that breaks a rule of Raft. */
+/** End-to-end tests of `npm run simulate`, against a server that is mutated to violate a Raft rule. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -12,7 +12,7 @@ import { mutations } from "./mutations.js";
 import type { Scenario } from "./scenario.js";
 
 const broken = mutations.find(({ name }) => name === "acknowledge before fsync")!;
-/** Some of them show it. */
+/** At least one of these seeds detects the mutation. */
 const seeds = { first: 1, count: 40 };
 
 let tree: MutatedTree;
@@ -22,7 +22,7 @@ before(() => {
 });
 
 interface Run {
-  /** Null: ended by a signal. */
+  /** Null if the process was killed by a signal. */
   readonly code: number | null;
   readonly lines: readonly string[];
   readonly stderr: string;

@@ -1,6 +1,6 @@
 /**
- * `npm run simulate`: many seeds in parallel, or one again; `usage` below says how.
- * A failing seed is shrunk to a short history; its scenario and its drawing go to .build/simulation/.
+ * `npm run simulate`: runs many seeds in parallel, or replays one. See `usage` below. A failing seed is shrunk to a
+ * short history, and its scenario and an SVG of its trace are written to .build/simulation/.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -62,7 +62,7 @@ function summaryLines({ done, simulatedMs, cpuMs, events, counts, faultCounts, f
   ];
 }
 
-/** A line now and then on how far the run is, and at once for each failure. */
+/** Returns a callback that prints progress periodically and each failure immediately. */
 function progress(total: number): (summary: SeedSummary) => void {
   const isTty = process.stdout.isTTY;
   let printed = Date.now();
@@ -81,7 +81,7 @@ function progress(total: number): (summary: SeedSummary) => void {
   };
 }
 
-/** Keeps what shows a failure. */
+/** Saves a failing scenario and an SVG of its trace. */
 async function saveFailure(scenario: Scenario, name: string): Promise<void> {
   mkdirSync(outDir, { recursive: true });
   const { trace } = await runScenario(scenario, true);
@@ -99,7 +99,7 @@ function sizeOf({ members, durationMs, ...lists }: Scenario): string {
   return [`${members} members`, ...counted, `${durationMs} ms`].join(", ");
 }
 
-/** Runs one scenario; when it fails, shrinks and draws it. Returns whether it held. */
+/** Runs one scenario, and shrinks and saves it if it fails. Returns whether it passed. */
 async function runOne(scenario: Scenario, mayShrink: boolean): Promise<boolean> {
   const { failure, simulatedMs, events, counts } = await runScenario(scenario);
   print(`${(simulatedMs / 1000).toFixed(1)} simulated seconds, ${events} events, ${JSON.stringify(counts)}`);
@@ -130,11 +130,11 @@ interface Options {
   readonly workers: number | null;
   readonly scenario: string | null;
   readonly mayShrink: boolean;
-  /** The one seed to run; null: many. */
+  /** The single seed to run, or null to run many. */
   readonly seed: number | null;
 }
 
-/** What was asked for makes no sense; told without a stack. */
+/** Invalid command-line usage. Reported without a stack trace. */
 class UsageError extends Error {}
 
 function parseInteger(name: string, text: string, lo: number, hi: number): number {
@@ -185,7 +185,7 @@ function readScenario(path: string): Scenario {
     for (const field of ["seed", "members", "durationMs", "faults", "operations", "weather", "limits"] as const) {
       if (scenario[field] === undefined) throw new Error(`missing field "${field}"`);
     }
-    // The fields that a run begins with are there; it says itself what it cannot do.
+    // The required fields are present. The run itself reports any other problem.
     return scenario as Scenario;
   } catch (error) {
     throw new UsageError(`cannot use the scenario ${path}: ${error instanceof Error ? error.message : String(error)}`);
@@ -203,7 +203,7 @@ async function runMany({ count, first, isLong, workers, mayShrink }: Options): P
     onResult: progress(count),
   });
   for (const line of summaryLines(summary)) print(line);
-  // One of each kind, the first.
+  // Rerun the first failure of each kind.
   const kinds = new Map(summary.failures.toReversed().map((failure) => [failure.kind, failure]));
   for (const { seed } of kinds.values())
     await runOne(generateScenario(seed, isLong ? longRun : shortRun), mayShrink && !isLong);

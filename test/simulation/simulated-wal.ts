@@ -1,6 +1,6 @@
 /**
- * The door to a simulated log disk: what native/ gives for the real one. It queues records, writes them as batches,
- * syncs, and wakes its owner, each after the time that the disk takes.
+ * Implements the native WAL interface on a simulated disk. It queues records, writes them in batches, syncs them and
+ * wakes its owner, each after a simulated disk delay.
  */
 import { copyOf } from "../../src/platform/base/index.js";
 import type { WalHandle } from "../../src/platform/native/index.js";
@@ -12,30 +12,30 @@ import type { Thread, Timeline } from "./timeline.js";
 
 const batchBytesMax = 4 << 20;
 const failedFlag = 1;
-/** A sync that takes so long is slow. */
+/** A sync that takes at least this long counts as slow. */
 const slowMs = 5;
 
-/** How a disk behaves at present. */
+/** A disk's current behavior. */
 export interface DiskBehavior {
-  /** Mean times. */
+  /** Mean latencies. */
   writeMs: number;
   syncMs: number;
-  /** Nothing is done before this time. */
+  /** No write or sync completes before this time. */
   hungUntil: number;
-  /** The next sync fails. */
+  /** If true, the next sync fails. */
   failNext: boolean;
 }
 
-/** Moments at which a crash is most telling. */
+/** Crash points around WAL writes and backend flushes, where a crash is most likely to expose a bug. */
 export const writePoints = ["beforeWrite", "beforeSync", "afterSync", "beforeFlush", "afterFlush"] as const;
 /**
- * Likewise with a snapshot from another member: its file is on the disk; building the store from it begins; that is
- * done; the store is about to take the other's place; it has.
+ * Crash points during the installation of a peer's snapshot: after its file is stored, before and after the new backend
+ * is built from it, and before and after that backend replaces the old one.
  */
 export const installPoints = ["snapshotStored", "beforeBuild", "afterBuild", "beforeReplace", "afterReplace"] as const;
 export type FaultPoint = (typeof writePoints)[number] | (typeof installPoints)[number];
 
-/** What a fault of the disk has done. */
+/** Effects of disk faults that are counted. */
 type DiskFaultEffect = "disk hung" | "sync slow" | "sync failed" | "write misdirected" | "torn write cut";
 
 interface SimulatedWalDependencies {
@@ -43,11 +43,11 @@ interface SimulatedWalDependencies {
   readonly behavior: DiskBehavior;
   readonly timeline: Timeline;
   readonly random: Random;
-  /** The writer's thread, and the one that owns the log. */
+  /** The WAL's writer thread. `owner` is the thread that uses the WAL. */
   readonly writer: Thread;
   readonly owner: Thread;
   readonly faultPoint: (faultPoint: FaultPoint) => void;
-  /** Something has become durable. */
+  /** Called after each successful sync. */
   readonly synced: () => void;
   readonly released: (index: number) => void;
   readonly noteFault: (what: DiskFaultEffect) => void;
@@ -65,7 +65,7 @@ class SimulatedWal implements WalHandle {
   #busy = false;
   #durableToken = -1;
   #failed = false;
-  /** Set while closing: to be called when nothing waits any more. */
+  /** Set while closing. Called once the queue is empty. */
   #onIdle: (() => void) | null = null;
   #closed = false;
 
@@ -99,7 +99,10 @@ class SimulatedWal implements WalHandle {
     return this.#waitingBytes;
   }
 
-  /** Half of the times when the log rests, at once: there a crash comes before or after, not within. */
+  /**
+   * If the WAL is idle, writes and syncs synchronously half of the time. A crash can then happen only before or after
+   * the write.
+   */
   appendInline(records: Uint8Array, length: number, token: number): boolean {
     const { disk, behavior, timeline, random, synced, noteFault } = this.#dependencies;
     const isIdle =
@@ -115,7 +118,7 @@ class SimulatedWal implements WalHandle {
     return true;
   }
 
-  /** Begins the next batch with all that waits. */
+  /** Starts the next batch with the queued records. */
   #next(): void {
     if (this.#busy || this.#failed) return;
     if (this.#queue.length === 0) {
@@ -133,7 +136,7 @@ class SimulatedWal implements WalHandle {
     this.#later(behavior.writeMs, () => this.#write(joined(taken.map(({ records }) => records)), taken.at(-1)!.token));
   }
 
-  /** After about `meanMs`, and not while the disk hangs. */
+  /** Calls `run` after about `meanMs`, or once the disk stops hanging. */
   #later(meanMs: number, run: () => void): void {
     const { timeline, writer, random, behavior, noteFault } = this.#dependencies;
     writer.run(random.around(meanMs), () => {
@@ -223,7 +226,7 @@ function recoveredOf(metadata: Uint8Array, state: LogState): Recovered {
   };
 }
 
-/** Makes and opens logs on the surroundings' disk. */
+/** Returns the functions that create and open a WAL on the simulated disk. */
 export function simulatedWalFactory(dependencies: SimulatedWalDependencies): WalHandleFactory {
   const { disk, owner, random, noteFault } = dependencies;
   const soon = (): Promise<void> => new Promise((resolve) => owner.run(random.around(1), resolve));

@@ -1,4 +1,4 @@
-/** Seeds in CI: a thousand short ones, and the scenarios that once failed. `npm run simulate` runs more. */
+/** The simulation as run in CI: a thousand short seeds and the regression scenarios. `npm run simulate` runs more. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
@@ -21,7 +21,7 @@ test(`${seeds} seeds pass`, async (t) => {
     [],
   );
   assert.equal(done, seeds);
-  // Fewer seeds need not have everything.
+  // A smaller number of seeds may not trigger every kind of fault.
   if (seeds >= 1000)
     assert.deepEqual(
       faultEffects.filter((what) => (faultCounts[what] ?? 0) === 0),

@@ -1,10 +1,10 @@
 /**
- * Digests of what apply changes, entry by entry: two members that have applied the same entries must have made the
- * same changes, down to the bytes. And a digest of a whole store.
+ * Computes a digest of the changes that each applied entry makes, and a digest of a whole backend. Members that have
+ * applied the same entries must have made byte-identical changes.
  */
 import type { Backend, MemoryBackend, SmallBucket } from "../../src/storage/backend/index.js";
 
-/** FNV-1a over bytes, in two halves that differ in their start, as one safe integer. */
+/** Mixes bytes into a digest, using two FNV-1a hashes combined into one safe integer. */
 function mixed(digest: number, bytes: Uint8Array, from: number, to: number): number {
   let low = digest >>> 0;
   let high = Math.floor(digest / 2 ** 32) >>> 0;
@@ -25,7 +25,7 @@ const numberView = new Uint8Array(numberBytes.buffer);
 const text = new TextEncoder();
 const start = 0x811c9dc5;
 
-/** Makes `backend` tell `ended` of every entry, with a digest of what the entry has changed. */
+/** Instruments `backend` to call `ended` after every entry, with a digest of the entry's changes. */
 export function observeState(
   backend: MemoryBackend,
   ended: (index: number, term: number, digest: number) => void,
@@ -57,14 +57,14 @@ export function observeState(
   backend.endEntry = (index, term, confState) => {
     if (confState !== undefined) note(confState);
     const entryDigest = digest;
-    // The backend itself stores index and term now, by `put`.
+    // The backend stores the index and term through `put` here, which must not affect either entry's digest.
     endEntry.call(backend, index, term, confState);
     digest = start;
     ended(index, term, entryDigest);
   };
 }
 
-/** A digest of all that a backend holds. */
+/** Returns a digest of the backend's entire contents. */
 export function backendDigest(backend: Backend, buckets: readonly SmallBucket[]): number {
   let digest = start;
   for (const bucket of buckets) {

@@ -1,6 +1,6 @@
 /**
- * What a client does over a connection to one member: calls with one answer, and streams. A connection keeps what it
- * carries in order, and its other end may go at any time.
+ * Simulates a client's connection to one member, for unary calls and streams. A connection delivers in order, and the
+ * member may exit at any time.
  */
 import { CallKind } from "../../src/platform/native/index.js";
 import type { Reply } from "./calls.js";
@@ -13,16 +13,16 @@ import type { World } from "./world.js";
 const oneWayMs = 0.3;
 const nothing = new Uint8Array(0);
 
-/** What a unary call comes to: a reply, or nothing within its time; `refused`: it has certainly not been done. */
+/** The outcome of a unary call: a reply, or none. `rejected` means that the call was certainly not executed. */
 type CallOutcome = { readonly reply: Reply } | { readonly reply: null; readonly rejected: boolean };
 
 export interface UnaryCall extends Pick<ServerCall, "kind" | "field" | "message"> {
   readonly timeoutMs: number;
-  /** The reply leaves the member. */
+  /** Called when the reply leaves the member. */
   readonly onReplySent?: (reply: Reply, index: number) => void;
 }
 
-/** Sends a call to a member; `done` hears of its outcome once. */
+/** Sends a call to a member and calls `done` exactly once with the outcome. */
 export function callUnary(
   world: World,
   member: SimulatedMember,
@@ -57,15 +57,15 @@ export function callUnary(
 
 interface StreamHandlers {
   readonly message: (bytes: Uint8Array) => void;
-  /** The one end, unless the client closes it; null: the connection is gone. */
+  /** Called once when the stream ends, unless the client closed it. The reply is null if the connection was lost. */
   readonly ended: (reply: Reply | null) => void;
 }
 
 interface StreamOptions {
   readonly kind: ServerStream["kind"];
-  /** It sends `hasleader`. */
+  /** Whether the client sends `hasleader`. */
   readonly needsLeader?: boolean;
-  /** How long the client takes over each message, at present. */
+  /** Returns the time that the client currently takes to process each message. */
   readonly readMs?: () => number;
 }
 
@@ -76,12 +76,12 @@ export class StreamCall {
   readonly #kind: ServerStream["kind"];
   readonly #needsLeader: boolean;
   readonly #readMs: () => number;
-  /** What has arrived and is not read yet, in order. */
+  /** Events that have arrived but have not been processed yet, in order. */
   readonly #unread: (() => void)[] = [];
   #process: MemberProcess | null = null;
   #callId = 0;
   #closed = false;
-  /** When the last record of each direction arrives. */
+  /** Arrival time of the last record sent in each direction. */
   #toMemberAt = 0;
   #toClientAt = 0;
 
@@ -103,7 +103,7 @@ export class StreamCall {
     this.#toMember(() => this.#process?.calls.streamRecord(this.#callId, CallKind.Message, message));
   }
 
-  /** The client wants no more of it. */
+  /** Cancels the stream from the client side. */
   close(): void {
     if (this.#closed) return;
     this.#closed = true;

@@ -1,6 +1,6 @@
 /**
- * An operator bounds what clients may put. A call that fails is made again: the first setting needs the word of all
- * members.
+ * Simulates an operator that sets prefix quotas and rate limits. Failed calls are retried, because the first setting
+ * needs confirmation from all members.
  */
 import { GrpcCode } from "../../src/proto/errors/index.js";
 import { encodeTenantChangeRequest } from "../../src/proto/index.js";

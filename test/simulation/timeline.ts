@@ -1,6 +1,6 @@
 /**
- * Simulated time: what happens when. Equal times happen in the order in which they were asked for, so a run is the
- * same whenever its seed is. Milliseconds.
+ * The simulation's event queue and clock, in milliseconds. Events scheduled for the same time run in the order in which
+ * they were scheduled, so a run is determined by its seed.
  */
 
 interface Event {
@@ -14,7 +14,7 @@ export class Timeline {
   readonly #events: Event[] = [];
   #now = 0;
   #order = 0;
-  /** Events that have happened. */
+  /** Number of events that have run. */
   count = 0;
 
   get now(): number {
@@ -23,12 +23,12 @@ export class Timeline {
   get size(): number {
     return this.#events.length;
   }
-  /** When the next event happens; Infinity: none will. */
+  /** Time of the next event, or Infinity if there is none. */
   get nextAt(): number {
     return this.#events[0]?.at ?? Infinity;
   }
 
-  /** `run` happens `delayMs` from now. */
+  /** Schedules `run` for `delayMs` from now. */
   after(delayMs: number, run: () => void): void {
     this.at(this.#now + delayMs, run);
   }
@@ -37,7 +37,7 @@ export class Timeline {
     this.#push({ at: Math.max(time, this.#now), order: this.#order++, run });
   }
 
-  /** Lets the next event happen. */
+  /** Advances to the next event and runs it. */
   step(): void {
     const event = this.#pop();
     this.#now = event.at;
@@ -45,7 +45,7 @@ export class Timeline {
     event.run();
   }
 
-  /** Time passes without an event. */
+  /** Advances the clock without running any event. */
   skipTo(time: number): void {
     this.#now = Math.max(this.#now, time);
   }
@@ -85,18 +85,16 @@ function before(a: Event, b: Event): boolean {
   return a.at < b.at || (a.at === b.at && a.order < b.order);
 }
 
-/**
- * One thread of one process: what it is to do waits while it is paused, and is dropped once it is dead.
- */
+/** A simulated thread. Its tasks are deferred while it is paused, and dropped once it is killed. */
 export class Thread {
   readonly #timeline: Timeline;
   readonly #failed: (error: unknown) => void;
   #alive = true;
   #pausedUntil = 0;
-  /** What has come up while it is paused, in order. */
+  /** Tasks that became due while the thread was paused, in order. */
   #held: (() => void)[] = [];
 
-  /** `failed`: something that it did threw. */
+  /** `failed` is called when a task throws. */
   constructor(timeline: Timeline, failed: (error: unknown) => void) {
     this.#timeline = timeline;
     this.#failed = failed;
@@ -120,13 +118,13 @@ export class Thread {
     this.#release();
   }
 
-  /** What was held happens now, each as an event of its own. */
+  /** Schedules each deferred task as a separate event, if the pause is over. */
   #release(): void {
     if (this.#timeline.now < this.#pausedUntil) return;
     for (const run of this.#held.splice(0)) this.#timeline.after(0, () => this.#runTask(run));
   }
 
-  /** `run` happens on this thread after `delayMs`, or when it is not paused any more. */
+  /** Runs a task on this thread after `delayMs`, or when the thread resumes if it is paused then. */
   run(delayMs: number, run: () => void): void {
     this.#timeline.after(delayMs, () => this.#runTask(run));
   }

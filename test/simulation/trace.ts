@@ -1,4 +1,4 @@
-/** What happened in a run, for its drawing. */
+/** Records the events of a run, for rendering as an SVG. */
 import type { Message } from "../../src/raft/index.js";
 import type { SimulatedMember } from "./member.js";
 
@@ -18,7 +18,7 @@ type NoteKind =
 
 export interface Note {
   readonly atMs: number;
-  /** null: of the whole cluster. */
+  /** Null for an event that concerns the whole cluster. */
   readonly member: string | null;
   readonly kind: NoteKind;
   readonly text: string;
@@ -58,7 +58,7 @@ export class Trace {
     if (member !== null && kind !== "fault") this.#leads.delete(member.name);
   }
 
-  /** A member leads in `term`, or (0) in none. */
+  /** Records that a member is leader in `term`, or is not leader if `term` is 0. */
   leads(member: SimulatedMember, term: number): void {
     if ((this.#leads.get(member.name) ?? 0) === term) return;
     this.note(member, term === 0 ? "follower" : "leader", String(term));

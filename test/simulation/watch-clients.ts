@@ -1,7 +1,7 @@
 /**
- * Clients that watch: each a stream with one watcher, which it creates again where it stood whenever its stream is
- * gone. Every response is checked against the oracle: each event of the range exactly once, in order, whole revisions,
- * progress only when nothing before it is missing.
+ * Simulated watch clients. Each has one stream with one watcher, and resumes from its last revision when the stream
+ * breaks. Every response is checked against the oracle: each event in the range must arrive exactly once and in order,
+ * revisions must not be split, and a progress notification must not skip any event.
  */
 import {
   decodeWatchResponse,
@@ -60,7 +60,7 @@ export class WatchClients {
     };
   }
 
-  /** Everyone has all that there is. */
+  /** Whether every watcher has received all of its events. */
   get done(): boolean {
     return this.#watchers.every(({ isComplete }) => isComplete);
   }
@@ -77,14 +77,17 @@ class WatchClient {
   #watchId = noWatchId;
   #created = false;
   #cancelled = false;
-  /** The next event is of this revision or a later one; 0: from wherever the creation is answered. */
+  /**
+   * Lowest revision that the next event may have. 0 until the creation response, for a watch that starts at the current
+   * revision.
+   */
   #nextRevision: number;
-  /** The place in the oracle's events from which to look. */
+  /** Position in the oracle's events from which to search for the next expected one. */
   #eventCursor = 0;
   received = 0;
   progressed = 0;
   resumed = 0;
-  /** Streams that were refused, or ended, as their member knew no leader. */
+  /** Number of streams that were rejected or ended because the member knew of no leader. */
   leaderless = 0;
 
   constructor(world: World, spec: WatchSpec) {
@@ -96,7 +99,7 @@ class WatchClient {
     if (spec.progressEveryMs !== null) this.#requestProgress(spec.progressEveryMs);
   }
 
-  /** No event is missing; or it is over. */
+  /** Whether the watcher has received all of its events or has been canceled. */
   get isComplete(): boolean {
     return this.#cancelled || (this.#created && this.#nextExpected() === null);
   }
@@ -147,11 +150,11 @@ class WatchClient {
     return { requestUnion: { case: "createRequest", value } };
   }
 
-  /** The stream is gone: another, a little later. */
+  /** Abandons the current stream and opens a new one after a short delay. */
   #reconnect(): void {
     this.#stream = null;
     this.#created = false;
-    // The rest of a revision that came in fragments is not known to the member.
+    // Rewind the cursor, because the member resends a revision that was only partly received in fragments.
     this.#eventCursor = 0;
     this.resumed++;
     this.#world.timeline.after(this.#world.netRandom.around(50), () => this.open());
@@ -201,7 +204,7 @@ class WatchClient {
     const { oracle } = this.#world.checker;
     if (compactRevision === 0 || compactRevision > oracle.compactRevision || this.#nextRevision > compactRevision)
       this.#fail(from, `canceled at ${this.#nextRevision}, compacted to ${compactRevision}`);
-    // What is gone is gone: it goes on with what there is, on a new stream.
+    // The compacted events are lost, so resume after the compaction revision on a new stream.
     this.#nextRevision = compactRevision + 1;
     this.#stream?.close();
     this.#reconnect();
@@ -222,7 +225,7 @@ class WatchClient {
     if (expected === null || formatted !== expected.formatted)
       this.#fail(from, `${formatted.slice(0, 80)}, not ${expected?.formatted.slice(0, 80) ?? "nothing"}`);
     const before = event.prevKv === undefined ? "" : describeKeyValue(event.prevKv);
-    // Of a key whose former state is compacted there may be none.
+    // The previous value may be absent if it has been compacted.
     const isRight = this.#spec.prevKv
       ? before === expected.before ||
         (before === "" && expected.revision <= this.#world.checker.oracle.compactRevision + 1)
@@ -233,7 +236,10 @@ class WatchClient {
     this.#eventCursor++;
   }
 
-  /** The first event that it has not had and should have; null: none. Moves `#at` there. */
+  /**
+   * Returns the first expected event that has not been received, or null if there is none. Advances `#eventCursor` to
+   * it.
+   */
   #nextExpected(): OracleEvent | null {
     const { events } = this.#world.checker.oracle;
     if (this.#nextRevision === 0) return null;

@@ -1,7 +1,7 @@
 /**
- * One run: members, network, clients and faults on one timeline, all from one scenario. First anything may fail; then
- * everything heals, and what was asked for must finish (liveness); in the end all members must be equal and the
- * clients' history linearizable.
+ * One simulation run: the members, network, clients and faults of a scenario, on one timeline. In the first phase,
+ * faults are injected. They then heal, and all outstanding requests must complete (liveness). At the end, all members
+ * must have equal state and the clients' history must be linearizable.
  */
 import { makeConfig, type Config, type OptionName } from "../../src/platform/config/index.js";
 import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership/index.js";
@@ -27,7 +27,7 @@ import { Timeline } from "./timeline.js";
 import type { Trace } from "./trace.js";
 import { WatchClients } from "./watch-clients.js";
 
-/** What may become of a message between honest members. */
+/** The results that Raft may return for a message from a correct peer. */
 const allowedStepResults: ReadonlySet<StepResult> = new Set([
   "ok",
   "unknownPeer",
@@ -36,28 +36,28 @@ const allowedStepResults: ReadonlySet<StepResult> = new Set([
   "leaderTransfer",
 ]);
 
-/** So long after everything has healed, requests must have ended; etcd's own limit of them is 7 s. */
+/** Time after healing within which all requests must complete. etcd's own request timeout is 7 s. */
 const finishMs = 30_000;
-/** What clients could not do in an outage they do after it, unless it is older than this: an hour's would not finish. */
+/** After healing, clients skip queued operations older than this. An hour's backlog would never finish in time. */
 const backlogMs = 10_000;
-/** Whoever was down when everything healed has started after this. */
+/** Time for members that were down to start after healing. */
 const startedMs = 100;
-/** A new write succeeds within this, at every member. */
+/** Time within which a new write must succeed on every member. */
 const writeMs = 30_000;
-/** Watchers have all events within this, members have removed what is compacted. */
+/** Time within which watchers must receive all events and members must finish compacting. */
 const catchUpMs = 15_000;
-/** A lease ends so long after its time. */
+/** Extra time allowed for a lease to expire after its TTL. */
 const expirySlackMs = 5_000;
-/** All members have applied everything within this. */
+/** Time within which all members must apply all committed entries. */
 const convergeMs = 20_000;
 
-/** What a run comes to. */
+/** The result of a run. */
 export interface Outcome {
   readonly failure: SimulationFailure | null;
   readonly simulatedMs: number;
   readonly events: number;
   readonly counts: Readonly<Record<string, number>>;
-  /** What the faults have done, by kind. */
+  /** Number of faults that took effect, by kind. */
   readonly faultCounts: Readonly<Record<string, number>>;
 }
 
@@ -66,7 +66,7 @@ export class World {
   readonly timeline = new Timeline();
   readonly config: Config;
   readonly founders: readonly Member[];
-  /** In the order in which they came. */
+  /** All members, in the order in which they joined. */
   readonly members: SimulatedMember[];
   readonly network = new Network(this);
   readonly checker: Checker;
@@ -84,11 +84,11 @@ export class World {
   readonly #faults: FaultInjector;
   readonly faultCounts = new FaultCounts();
   readonly #byId = new Map<bigint, SimulatedMember>();
-  /** The faults are over. */
+  /** Whether the fault phase is over. */
   healed = false;
   crashes = 0;
   refusals = 0;
-  /** Snapshots that have become a member's state. */
+  /** Number of snapshots that members have installed. */
   installs = 0;
   #failure: SimulationFailure | null = null;
   #undecided = 0;
@@ -120,7 +120,7 @@ export class World {
     if (trace !== null) trace.now = () => this.timeline.now;
   }
 
-  /** A member comes to the cluster. */
+  /** Adds a new member to the world and starts it. */
   join(member: SimulatedMember): void {
     this.members.push(member);
     this.#byId.set(member.id, member);
@@ -131,7 +131,7 @@ export class World {
     return this.#byId.get(id);
   }
 
-  /** Who leads in the newest term; the first member while nobody does. */
+  /** The leader of the newest term, or the first member if there is no leader. */
   get leader(): SimulatedMember {
     let found = this.members[0]!;
     for (const member of this.members) {
@@ -142,13 +142,13 @@ export class World {
     return found;
   }
 
-  /** A promise is broken: the run is over. */
+  /** Fails the run with an invariant violation. */
   fail(kind: string, detail: string): never {
     this.#failure ??= new SimulationFailure(kind, detail);
     throw this.#failure;
   }
 
-  /** Something threw in a member. */
+  /** Records an exception as the run's failure, unless it has already failed. */
   failed(error: unknown, where: string): void {
     if (this.#failure !== null) return;
     if (error instanceof SimulationFailure) this.#failure = error;
@@ -158,13 +158,13 @@ export class World {
     }
   }
 
-  /** A message was taken by a member, or not. */
+  /** Checks the result with which a member's Raft processed a message. */
   received(member: SimulatedMember, message: Message, result: StepResult): void {
     if (!allowedStepResults.has(result))
       this.fail("valid messages are accepted", `${member.name}: ${result} for type ${message.type}`);
   }
 
-  /** Runs to the end. Nothing else may happen in this process meanwhile. */
+  /** Runs the scenario to completion. Nothing else may run in this process at the same time. */
   async run(): Promise<Outcome> {
     try {
       await this.#runAll();
@@ -198,7 +198,7 @@ export class World {
   }
 
   async #runAll(): Promise<void> {
-    // From here on this is a promise's work itself, so that `settled` waits for all of that, whoever has called.
+    // Continue in a microtask, so that `settled` waits for all microtasks regardless of the caller's context.
     await settled();
     for (const member of this.members) member.start();
     this.clients.start();
@@ -209,7 +209,7 @@ export class World {
     this.#faults.schedule();
     await this.#until(this.scenario.durationMs, () => false);
     this.#heal();
-    // Those that were down may know of members that nobody else does.
+    // Members that were down may know of members that no other member knows of.
     await this.#until(this.timeline.now + startedMs, () => false);
     await this.#expect("liveness: requests finish", finishMs, () => this.clients.done && this.#noOpenCalls());
     await this.#writeEverywhere();
@@ -222,7 +222,7 @@ export class World {
     this.#checkHistory();
   }
 
-  /** Lets time pass until it is `time` or `done`. */
+  /** Runs events until `time`, or until `done` returns true. Returns whether it did. */
   async #until(time: number, done: () => boolean): Promise<boolean> {
     const { timeline } = this;
     while (timeline.nextAt <= time) {
@@ -254,7 +254,7 @@ export class World {
     return watches === "" ? members : `${members}; ${watches}`;
   }
 
-  /** All faults end; who can, comes back. */
+  /** Ends all faults and restarts every member that can start. */
   #heal(): void {
     this.trace?.note(null, "heal");
     this.healed = true;
@@ -281,15 +281,16 @@ export class World {
   async #writeEverywhere(): Promise<void> {
     const missing = new Set(this.members);
     this.members.forEach((member, i) => this.#writeAt(i, 0, () => missing.delete(member)));
-    // A member may be removed yet by a change that was under way.
+    // A membership change that is still in flight may yet remove a member.
     const isMissing = (member: SimulatedMember): boolean => missing.has(member) && this.#isActive(member);
     const withinMs = writeMs + this.#backlog() * healthyDisk.flushMs;
     await this.#expect("liveness: a new write succeeds", withinMs, () => !this.members.some(isMissing));
   }
 
   /**
-   * Entries that some member has to apply yet. Where the limit on what is being applied takes one at a time, each waits
-   * for apply's word that the one before it is done, which comes with every flush.
+   * Returns the largest number of committed entries that any member has yet to apply. If `maxApplyingSize` admits only
+   * one entry at a time, each must wait for the apply thread's progress report on the previous one, which comes with
+   * each flush.
    */
   #backlog(): number {
     const { committedIndex } = this.checker;
@@ -316,23 +317,26 @@ export class World {
     });
   }
 
-  /** Neither damaged nor removed. */
+  /** Returns whether the member is neither corrupt nor removed. */
   #isActive({ stoppedOnCorruption, removed, id }: SimulatedMember): boolean {
     if (stoppedOnCorruption || removed) return false;
     return this.members.every(({ process }) => process?.core?.cluster.view.removed.has(id) !== true);
   }
 
-  /** All follow one who takes part: a removal that came late may have taken the leader itself away. */
+  /**
+   * Returns whether all active members follow the same active leader. A late removal may have removed the leader
+   * itself.
+   */
   #agreeOnLeader(): boolean {
     const active = this.members.filter((member) => this.#isActive(member));
     const leaders = new Set(active.map(({ process }) => process?.core?.leader ?? 0n));
     return active.length === 0 || (leaders.size === 1 && active.some(({ id }) => leaders.has(id)));
   }
 
-  /** While nothing fails, the leader stays. */
+  /** Checks that the leader does not change while there are no faults. */
   async #checkStableLeader(): Promise<void> {
     await this.#expect("liveness: members converge", convergeMs, () => this.#agreeOnLeader());
-    // The newest term alone: a member that was taken late starts meanwhile.
+    // Compare only the newest term, because a member that was added late may start during the check.
     const newestTerm = (): number => {
       const members = this.members.filter((member) => this.#isActive(member));
       return Math.max(...members.map(({ process }) => process?.core?.term ?? 0));
@@ -343,9 +347,9 @@ export class World {
     if (after !== before) this.fail("liveness: the leader stays", `term ${before}, then ${after}`);
   }
 
-  /** All that is stored is equal on all members, byte by byte, once each has removed what is compacted. */
+  /** Returns whether all members store byte-identical data, which must hold once they have all finished compacting. */
   #areEqual(): boolean {
-    // Whoever reads all of a damaged store, as HashKV does, meets the damage.
+    // Reading a corrupt backend in full, as HashKV does, must detect the corruption.
     for (const member of this.members) if (member.storeCorruption !== null && this.#isActive(member)) readAll(member);
     const [first, ...others] = this.members.filter((member) => this.#isActive(member));
     if (first === undefined) return true;
@@ -363,7 +367,7 @@ export class World {
     await this.#expect("liveness: all keys are read", catchUpMs, () => isDone);
   }
 
-  /** Nobody renews any more: all leases end in their time. */
+  /** Checks that all leases expire on time now that no client renews them. */
   async #checkLeasesExpire(): Promise<void> {
     const { leases } = this.checker.oracle;
     const ttlMax = Math.max(0, ...[...leases.values()].map(({ ttl }) => ttl));
@@ -380,7 +384,7 @@ export class World {
   }
 }
 
-/** What promises and microtasks do belongs to the event that set them off: resolves when none is left. */
+/** Resolves once no microtasks are pending, so that promise callbacks run as part of the event that triggered them. */
 function settled(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));
 }
@@ -393,7 +397,7 @@ function readAll(member: SimulatedMember): void {
   }
 }
 
-/** Who belongs to the cluster, as a member's main thread has it. */
+/** Formats the cluster's membership as a member's main thread sees it. */
 function describeMembers({ process }: SimulatedMember): string {
   const { members } = process!.core!.cluster.view;
   return [...members.values()].map(({ id, isLearner, peerURLs }) => `${id} ${isLearner} ${peerURLs.join()}`).join("; ");

@@ -1,10 +1,10 @@
-/** Calls that must succeed, for tests that are about something else. */
+/** Helpers for gRPC calls that must succeed, for tests whose subject is something else. */
 import assert from "node:assert/strict";
 import { GrpcClient } from "./grpc.js";
 import { base64, decodeMessage, encodeMessage, rpcTypes, type JsonObject } from "./proto.js";
 import { until } from "./until.js";
 
-/** The answer, in plain form, of a method of etcd's own such as "KV/Put". */
+/** Calls an etcdserverpb method such as "KV/Put" and returns the response in plain form (see proto.ts). */
 export const callOn = async (
   client: GrpcClient,
   path: string,
@@ -18,7 +18,7 @@ export const callOn = async (
   return decodeMessage(types.response, reply.messages[0]!).plain;
 };
 
-/** The same on a connection of its own to `port`. */
+/** Like `callOn`, but on a new connection to `port`. */
 export const callAt = async (
   port: number,
   path: string,
@@ -34,8 +34,8 @@ export const callAt = async (
 };
 
 /**
- * Puts a key with a new lease of `ttl` seconds, and returns the lease's ID. On a slow machine a short lease may end before
- * the key is there: then both are tried anew.
+ * Puts a key with a new lease of `ttl` seconds and returns the lease ID. On a slow machine a short lease may expire
+ * before the put, in which case both steps are retried.
  */
 export const putWithLease = async (port: number, key: string, ttl: number): Promise<string> => {
   let id = "";

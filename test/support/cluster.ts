@@ -1,4 +1,6 @@
-/** A cluster of real processes on this machine, of ours, of etcd's or of both, which may grow and shrink. */
+/**
+ * A cluster of real processes on this machine. Its members can be etcd-ts, etcd or a mix, and can be added and removed.
+ */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { callAt } from "./call.js";
@@ -7,29 +9,29 @@ import type { JsonObject } from "./proto.js";
 import { SmallDisk } from "./small-disk.js";
 import { until } from "./until.js";
 
-/** Enough for whatever a test writes, until it makes the disk smaller. */
+/** Initial size of a small disk. It is enough for any test's writes until the test shrinks it. */
 const diskMegabytes = 1_000;
 
 type Command = readonly string[];
 
-/** Something between the members, such as `FaultyNetwork`. */
+/** A proxy between the members, such as `FaultyNetwork`. */
 interface Network {
-  /** Accepts connections at the peer URL, and passes them on to the port at which the member listens. */
+  /** Accepts connections at the peer URL and forwards them to the port on which the member listens. */
   listen(url: string, port: number): Promise<void>;
   close(): void;
 }
 
-/** What all members of a cluster have in common. */
+/** Settings common to all members of a cluster. */
 interface SharedSettings {
   readonly flags: readonly string[];
   readonly scheme: "http" | "https";
   readonly domain: string | undefined;
 }
 
-/** For clusters whose leader changes only on purpose: one on a machine that is busy elsewhere may be silent for seconds. */
+/** Flags for a cluster whose leader must not change unexpectedly. On a busy machine, a leader may stall for seconds. */
 export const stableLeaderFlags: readonly string[] = ["--election-timeout=5000"];
 
-/** One place in the cluster: who serves there may end and start again. */
+/** A member's name, ports and data directory. Its process can be stopped and restarted. */
 export class ClusterMember {
   readonly name: string;
   readonly peerUrl: string;
@@ -37,13 +39,13 @@ export class ClusterMember {
   readonly dataDir: string;
   readonly #listenUrl: string;
   readonly #flags: readonly string[];
-  /** What the last process here was started with. */
+  /** The arguments with which the last process was launched. */
   #launched: Parameters<ClusterMember["launch"]> | null = null;
   member: Member | null = null;
-  /** On which it keeps its data, if it has one of its own. */
+  /** The disk that holds the member's data, if it has a dedicated one. */
   disk: SmallDisk | null = null;
 
-  /** Others reach it at the first peer port, and it listens at the last one: something may lie between. */
+  /** Peers dial the first peer port and the member listens on the last, so that a proxy can sit between the two. */
   constructor(
     name: string,
     [clientPort, ...peerPorts]: readonly [number, number, ...number[]],
@@ -58,7 +60,7 @@ export class ClusterMember {
     this.#flags = flags;
   }
 
-  /** Starts a process there; `ready` tells when it serves. */
+  /** Starts a process for this member. Use the result's `ready` to wait until it serves clients. */
   launch(
     command: Command,
     initialCluster: string,
@@ -83,7 +85,7 @@ export class ClusterMember {
     return this.member;
   }
 
-  /** Starts a process there as the last one, which has ended. */
+  /** Starts a new process like the previous one, which must have exited. */
   relaunch(): Member {
     return this.launch(...this.#launched!);
   }
@@ -92,7 +94,10 @@ export class ClusterMember {
     return callAt(this.clientPort, path, request);
   }
 
-  /** The same for what may be done twice, again until it is answered: a member without a leader, or time, gives calls up. */
+  /**
+   * Like `call`, but retries until it succeeds, so the request must be idempotent. A member fails calls when it has no
+   * leader or times out.
+   */
   async callWithRetry(path: string, request: JsonObject = {}): Promise<JsonObject> {
     let response: JsonObject = {};
     const tryCall = (): Promise<boolean> =>
@@ -104,7 +109,7 @@ export class ClusterMember {
     return response;
   }
 
-  /** ID, leader and so on, as numbers in texts. */
+  /** Returns the Maintenance/Status response. IDs and other 64-bit numbers are decimal strings. */
   status(): Promise<JsonObject> {
     return this.call("Maintenance/Status");
   }
@@ -116,17 +121,20 @@ export class ClusterMember {
 }
 
 interface ClusterOptions {
-  /** Lies between the members; it is closed with the cluster. */
+  /** A proxy between the members. It is closed with the cluster. */
   readonly network?: Network;
-  /** How members reach each other; the flags have the certificates. */
+  /** Scheme of the peer URLs. For https, pass the certificates as flags. */
   readonly peerScheme?: "http" | "https";
   /** Peer URLs have the host NAME.DOMAIN instead of 127.0.0.1. The test provides the DNS server. */
   readonly peerDomain?: string;
-  /** Where the folder of all members is made. */
+  /** Directory in which the cluster's temporary directory is created. */
   readonly parent?: string;
-  /** Called for each founder before it starts, such as to give it data. */
+  /** Called for each initial member before it starts, for example to populate its data directory. */
   readonly prepare?: (founder: ClusterMember) => Promise<unknown>;
-  /** The first founder gets a disk of its own, so that it can run full: where the machine lets us mount one. */
+  /**
+   * Whether the first member gets a dedicated disk that the test can fill. Ignored if the machine does not allow
+   * mounting one.
+   */
   readonly hasSmallDisk?: boolean;
 }
 
@@ -148,7 +156,7 @@ export class Cluster {
     this.#network = network;
   }
 
-  /** One member for each command; all serve when it resolves. */
+  /** Starts one member per command, and resolves when all of them serve clients. */
   static async start(
     commands: readonly Command[],
     flags: readonly string[] = [],
@@ -171,14 +179,14 @@ export class Cluster {
     return cluster;
   }
 
-  /** Adds a member by the API of the first one, and starts it; it serves, with a vote, when this resolves. */
+  /** Adds a member through the first member's API and starts it. Resolves when it is serving as a voter. */
   async add(command: Command, { isLearner = false } = {}): Promise<ClusterMember> {
     const added = await this.#join(command, isLearner);
     if (isLearner) await this.promote(added, this.members[0]!);
     return added;
   }
 
-  /** Adds a member that serves, without a vote, when this resolves. */
+  /** Adds a learner and starts it. Resolves when it is serving. */
   addLearner(command: Command): Promise<ClusterMember> {
     return this.#join(command, true);
   }
@@ -193,7 +201,7 @@ export class Cluster {
     return added;
   }
 
-  /** Gives a learner its vote, by the API of `by`, as soon as it has caught up. */
+  /** Promotes a learner through the API of `by`, as soon as it has caught up. */
   async promote(learner: ClusterMember, by: ClusterMember): Promise<void> {
     const id = await learner.id();
     const isVoter = (peers: readonly JsonObject[]): boolean =>
@@ -201,13 +209,13 @@ export class Cluster {
     await this.#changeMembership(by, "MemberPromote", { ID: id }, isVoter);
   }
 
-  /** Takes a member out by the API of another, and ends its process. */
+  /** Removes a member through another member's API, and kills its process. */
   async remove(member: ClusterMember): Promise<void> {
     await this.removeWithoutKilling(member);
     await member.member!.kill();
   }
 
-  /** Takes a member out by the API of another; its process should end by itself. */
+  /** Removes a member through another member's API. Its process is expected to exit by itself. */
   async removeWithoutKilling(member: ClusterMember): Promise<void> {
     const id = await member.id();
     const other = this.members.find((each) => each !== member)!;
@@ -218,9 +226,9 @@ export class Cluster {
   }
 
   /**
-   * Asks for a change of the members until it is done: a cluster whose last change is fresh may say that it is unhealthy,
-   * and one without a leader leaves it open what came of the call. A change that meets another one is dropped without an
-   * answer, as by etcd: the client's time-out ends the call.
+   * Retries a membership change until it has taken effect. A cluster may report itself as unhealthy shortly after a
+   * change, and without a leader the outcome of a call is unknown. As in etcd, a change that overlaps another one is
+   * dropped without a response, so the call needs a client timeout.
    */
   async #changeMembership(
     at: ClusterMember,
@@ -242,7 +250,7 @@ export class Cluster {
     await until(tried, () => `${method}: ${lastError}`);
   }
 
-  /** The one that leads, once all agree on it. */
+  /** Returns the leader, once all running members agree on it. */
   async leader(): Promise<ClusterMember> {
     let leader: ClusterMember | undefined;
     await until(async () => {
@@ -256,7 +264,7 @@ export class Cluster {
     return leader!;
   }
 
-  /** Has `to` lead. Somebody else may come to lead meanwhile, and is asked then. */
+  /** Transfers leadership to `to`. If a third member becomes leader first, the request is sent to that member. */
   async moveLeader(to: ClusterMember): Promise<void> {
     const targetID = await to.id();
     const leads = async (): Promise<boolean> => {
@@ -270,13 +278,16 @@ export class Cluster {
     await until(leads, `${to.name} is leader`);
   }
 
-  /** HashKV of each member at `revision`, once all have applied it. */
+  /** Returns each member's HashKV at `revision`, waiting until all have applied it. */
   async hashes(revision: string): Promise<readonly string[]> {
     const responses = this.members.map((each) => each.callWithRetry("Maintenance/HashKV", { revision }));
     return (await Promise.all(responses)).map(({ hash }) => String(hash));
   }
 
-  /** Has `end` called by `stop`, also that of a test that has failed: clients that go on would keep its process. */
+  /**
+   * Registers a function for `stop` to call, even after a failed test. Clients left running would keep the test process
+   * alive.
+   */
   onStop(cleanup: () => void): void {
     this.#cleanups.push(cleanup);
   }

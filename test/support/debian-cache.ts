@@ -13,7 +13,7 @@ export async function debianDaemon(name: string): Promise<readonly string[] | nu
   requireExtendedTier(name);
   if (spawnSync("apt-get", ["--version"]).status !== 0) return null;
   const root = await cached(`debian-${name}`, async (directory) => {
-    // Package lists of its own need no root, and are current.
+    // Private package lists are always current and do not require root.
     const lists = join(directory, "lists");
     await mkdir(join(lists, "partial"), { recursive: true });
     const options = ["-o", `Dir::State::Lists=${lists}`, "-o", `Dir::Cache=${lists}`, "-o", "APT::Sandbox::User=root"];

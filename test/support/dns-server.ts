@@ -1,4 +1,4 @@
-/** A DNS server for tests of names: it knows SRV, A and PTR records, and says of all else that it is not there. */
+/** A DNS server for name resolution tests. It serves SRV, A and PTR records, and returns NXDOMAIN for unknown names. */
 import { execFile, spawnSync } from "node:child_process";
 import { createSocket, type Socket } from "node:dgram";
 import { writeFile } from "node:fs/promises";
@@ -27,7 +27,7 @@ const typeA = 1;
 const typePtr = 12;
 const typeSrv = 33;
 const noSuchName = 3;
-/** Header of 12 bytes; where the question's name begins, which answers refer to. */
+/** Offset of the question's name, after the 12-byte header. Answer records point to it. */
 const questionAt = 12;
 
 const uint16 = (...values: readonly number[]): Buffer =>
@@ -62,14 +62,14 @@ const replyTo = (query: Buffer, records: DnsRecords): Buffer => {
   const { name, type, end } = readQuestion(query);
   const answers = answersOf(records, name, type);
   const isKnown = answers.length > 0 || records.srv[name] !== undefined || records.addresses[name] !== undefined;
-  // An answer, authoritative, recursion there if it is wanted.
+  // Flags: response, authoritative, recursion desired and recursion available.
   const flags = 0x8580 | (isKnown ? 0 : noSuchName);
   const encoded = answers.flatMap((data) => [uint16(0xc000 | questionAt, type, 1, 0, 60, data.length), data]);
   const counts = uint16(1, answers.length, 0, 0);
   return Buffer.concat([query.subarray(0, 2), uint16(flags), counts, query.subarray(questionAt, end), ...encoded]);
 };
 
-/** Serves until the socket is closed. */
+/** Starts the server on `port`. It runs until the returned socket is closed. */
 export const serveDns = (records: DnsRecords, port: number): Promise<Socket> =>
   new Promise((resolve, reject) => {
     const socket = createSocket("udp4");

@@ -1,7 +1,8 @@
 /**
- * The real etcd 3.7.5, built once from its Go modules into ${XDG_CACHE_HOME:-~/.cache}/etcd-ts/bin-VERSION.
- * It is what our server is compared with. Builds are serialised by a lock folder that names its
- * owner's process, so that two test runs never build at once and a killed build blocks nobody.
+ * Builds and caches the real etcd 3.7.5, against which our server is compared, and other Go programs that tests need.
+ * etcd is built once from its Go modules into ${XDG_CACHE_HOME:-~/.cache}/etcd-ts/bin-VERSION. Builds are serialized by
+ * a lock directory that records its owner's process ID, so that two test runs never build at once and a killed build
+ * does not block later ones.
  */
 import { execFile, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -16,9 +17,9 @@ import { packageRoot } from "./package-root.js";
 
 const run = promisify(execFile);
 
-/** The release that we are compared with. */
+/** The etcd release that etcd-ts is compared with. */
 export const etcdVersion = "3.7.5";
-/** The newest one of the minor version before, with which a cluster shares its members during an upgrade. */
+/** The latest release of the previous minor version, which runs in the same cluster during an upgrade. */
 export const previousEtcdVersion = "3.6.17";
 
 /** Paths of the built programs. */
@@ -28,14 +29,14 @@ export interface EtcdBinaries {
   readonly etcdutl: string;
 }
 
-/** Either the programs, or why the tests that need them cannot run here. */
+/** The built programs, or the reason why tests that need them must be skipped. */
 export type CacheResult =
   | { readonly kind: "ready"; readonly binaries: EtcdBinaries }
   | { readonly kind: "skipped"; readonly reason: string };
 
 const lockPollMs = 250;
 
-/** Where all that is made once for the tests is kept. */
+/** Returns the directory that caches everything built or downloaded for tests. */
 export const cacheRoot = (): string => join(process.env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "etcd-ts");
 
 /** CI must run every comparison, so there a missing prerequisite is an error instead of a reason to skip. */
@@ -54,7 +55,7 @@ const progress = (line: string): void => {
   process.stderr.write(`etcd-cache: ${line}\n`);
 };
 
-/** A wrong or half-written cache must not pass for that etcd. */
+/** Returns whether all binaries exist and have the right version, so that a wrong or partial cache is never used. */
 const isComplete = async (binaries: EtcdBinaries, version: string): Promise<boolean> => {
   const { etcd, etcdctl, etcdutl } = binaries;
   if (![etcd, etcdctl, etcdutl].every((path) => existsSync(path))) return false;
@@ -86,7 +87,9 @@ const isAlive = (pid: number): boolean => {
   }
 };
 
-/** Removes a lock whose owner is gone. A lock without a readable owner is one being taken: leave it. */
+/**
+ * Removes a lock whose owner has exited. A lock without a readable owner is still being acquired, so it is left alone.
+ */
 const breakStaleLock = async (lock: string): Promise<void> => {
   const owner = Number(await readFile(join(lock, "pid"), "utf8").catch(() => "NaN"));
   if (Number.isInteger(owner) && owner > 0 && !isAlive(owner)) await rm(lock, { recursive: true, force: true });
@@ -131,13 +134,19 @@ export async function cached(name: string, install: (directory: string) => Promi
 
 const goEnv = (): NodeJS.ProcessEnv => ({ ...process.env, GOFLAGS: "-mod=mod", CGO_ENABLED: "0" });
 
-/** For all programs alike, as Go shares a compiled package only between builds with the same flags. Nobody debugs them. */
+/**
+ * Flags shared by all builds, because Go reuses a compiled package only if the flags match. Debug information is
+ * omitted.
+ */
 const buildFlags = ["-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w"];
 
-/** For programs of hundreds of packages in other versions than etcd's: all but Go's own are compiled as fast as can be. */
+/**
+ * Flags for programs with hundreds of packages that they do not share with etcd. Optimization is disabled outside the
+ * standard library, to compile faster.
+ */
 const fastCompileFlags = [...buildFlags, "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false"];
 
-/** Runs a Go command; its own output goes to our stderr, so that a slow build is seen to move. */
+/** Runs a Go command with its output passed through, so that a slow build shows progress. */
 const go = async (args: readonly string[], cwd: string): Promise<void> => {
   requireExtendedTier("Go");
   progress(`go ${args.join(" ")}`);
@@ -153,7 +162,7 @@ const go = async (args: readonly string[], cwd: string): Promise<void> => {
   if (code !== 0) throw new Error(`go ${args.join(" ")} exited with ${String(code)}`);
 };
 
-/** Renames are atomic within the cache folder: a reader sees no program or a whole one. */
+/** Moves a program into place. The rename is atomic within the cache directory, so readers never see a partial file. */
 const install = async (from: string, to: string): Promise<void> => {
   await chmod(from, 0o755);
   await rename(from, to);
@@ -176,7 +185,7 @@ const buildEtcd = async (dir: string, version: string): Promise<void> => {
   }
 };
 
-/** The programs of a real etcd, built when they are not there yet. */
+/** Returns the binaries of a real etcd, building them if they are not cached. */
 export const etcdBinaries = async (version = etcdVersion): Promise<CacheResult> => {
   requireExtendedTier("a real etcd");
   const dir = join(cacheRoot(), `bin-${version}`);
@@ -193,7 +202,7 @@ export const etcdBinaries = async (version = etcdVersion): Promise<CacheResult> 
   return { kind: "ready", binaries };
 };
 
-/** Of all Go files below the folder, in whatever depth. */
+/** Returns a hash of all Go source and module files under the directory, recursively. */
 const sourceHash = async (source: string): Promise<string> => {
   const hash = createHash("sha256");
   const names = (await readdir(source, { recursive: true })).filter((name) => /(^|\/)go\.(mod|sum)$|\.go$/.test(name));
@@ -201,7 +210,10 @@ const sourceHash = async (source: string): Promise<string> => {
   return hash.digest("hex").slice(0, 16);
 };
 
-/** Builds `name` from the sources once for each state of them; null when Go is missing. `build` works in a copy. */
+/**
+ * Builds `name` once per version of its sources and returns its path, or null if Go is missing. `build` runs in a copy
+ * of the sources.
+ */
 const cachedGoProgram = async (
   name: string,
   source: string,
@@ -227,30 +239,30 @@ const cachedGoProgram = async (
   return target;
 };
 
-/** A Go program of our tests, built once for each state of its sources; null when Go is missing. */
+/** Returns the path of one of our Go test programs, built once per version of its sources, or null if Go is missing. */
 export const goProgram = (name: string, source: string, flags = buildFlags): Promise<string | null> =>
   cachedGoProgram(name, source, (work, target) => go(["build", ...flags, "-o", target, "."], work));
 
-/** A small Prometheus, which tells the alerts that fire; null when Go is missing. */
+/** Returns the path of a minimal Prometheus that reports which alerts fire, or null if Go is missing. */
 export const alertsProgram = (): Promise<string | null> =>
   goProgram("alerts", join(packageRoot, "test", "e2e", "alerts"), fastCompileFlags);
 
-/** A package of a Go module whose own tests are to run. */
+/** A package in another Go module whose tests are to be run. */
 interface GoTestPackage {
   readonly module: string;
-  /** Within the module. */
+  /** Path of the package within the module. */
   readonly package: string;
   readonly flags: readonly string[];
-  /** Changes the copy of the module in `module`; `source` is that of our own files. */
+  /** Patches the copy of the module in the directory `module`. `source` is the directory with our own files. */
   readonly patch: (module: string, source: string) => Promise<void>;
 }
 
-/** Another module's own tests as a program, with a few changes; null when Go is missing. */
+/** Builds a patched copy of another module's tests as a program. Returns its path, or null if Go is missing. */
 const goTestProgram = (name: string, source: string, tests: GoTestPackage): Promise<string | null> =>
   cachedGoProgram(name, source, async (work, target) => {
     await go(["mod", "download", tests.module], work);
     const { stdout } = await run("go", ["list", "-m", "-f", "{{.Dir}}", tests.module], { cwd: work, env: goEnv() });
-    // Modules in Go's own cache must not be changed, and are read-only.
+    // Work on a copy, because Go's module cache is read-only and must not be modified.
     const copy = join(work, "module");
     await cp(stdout.trim(), copy, { recursive: true });
     await run("chmod", ["-R", "u+w", copy]);
@@ -260,8 +272,8 @@ const goTestProgram = (name: string, source: string, tests: GoTestPackage): Prom
   });
 
 /**
- * The tests of the kube-apiserver's storage layer, or those of how it connects to its servers, with one of ours; null when
- * Go is missing.
+ * Builds the tests of kube-apiserver's storage layer ("storage") or of its etcd client setup ("factory"), the latter
+ * with one added test of ours. Returns the program's path, or null if Go is missing.
  */
 export const apiserverTests = (part: "storage" | "factory"): Promise<string | null> =>
   goTestProgram(`apiserver-${part}`, join(packageRoot, "test", "e2e", "apiserver"), {
@@ -275,7 +287,7 @@ export const apiserverTests = (part: "storage" | "factory"): Promise<string | nu
     },
   });
 
-/** What a text has once gives way to another. */
+/** Applies text replacements to a file. Each search string must occur exactly once. */
 const edit = async (path: string, ...changes: readonly (readonly [string, string])[]): Promise<void> => {
   let text = await readFile(path, "utf8");
   for (const [from, to] of changes) {
@@ -285,7 +297,7 @@ const edit = async (path: string, ...changes: readonly (readonly [string, string
   await writeFile(path, text);
 };
 
-/** A file or folder of a module of etcd's. */
+/** Returns the path of a file or directory in one of etcd's Go modules, downloading the module if needed. */
 const inEtcdModule = async (module: string, path: string): Promise<string> => {
   const [source, name] = [join(packageRoot, "test", "e2e", "etcd-tests"), `go.etcd.io/etcd/${module}/v3`];
   await go(["mod", "download", name], source);
@@ -293,16 +305,16 @@ const inEtcdModule = async (module: string, path: string): Promise<string> => {
   return join(stdout.trim(), path);
 };
 
-/** The folder of certificates and keys that etcd's own tests use. */
+/** Returns the directory of certificates and keys that etcd's own tests use. */
 export const etcdTestFixtures = (): Promise<string> => inEtcdModule("tests", "fixtures");
 
-/** The guide to all commands of etcdctl, with examples; empty when Go is missing. */
+/** Returns etcdctl's README, which documents all commands with examples, or "" if Go is missing. */
 export const etcdctlGuide = async (): Promise<string> =>
   (await hasGo()) ? readFile(await inEtcdModule("etcdctl", "README.md"), "utf8") : "";
 
 /**
- * Its members are of two kinds, of which the tests may replace or kill any. Those that need TLS between members or
- * failpoints within the program are left out, and a slow machine does not fail them.
+ * Patches etcd's robustness tests, which mix two server binaries and may replace or kill any member. Disables the
+ * scenarios that need peer TLS or failpoints inside the program, and keeps a slow machine from failing the rest.
  */
 const editRobustness = async (dir: string): Promise<void> => {
   const scenarios = join(dir, "scenarios", "scenarios.go");
@@ -312,7 +324,10 @@ const editRobustness = async (dir: string): Promise<void> => {
   await edit(join(dir, "traffic", "traffic.go"), ['t.Errorf("Requiring minimal', 't.Logf("Requiring minimal']);
 };
 
-/** A test has 10 s for the start of its members as well: a busy machine takes longer. */
+/**
+ * Raises the tests' 10-second timeout to a minute. It includes starting the members, which takes longer on a busy
+ * machine.
+ */
 const extendTimeouts = async (dir: string): Promise<void> => {
   for (const name of await readdir(dir)) {
     const text = await readFile(join(dir, name), "utf8");
@@ -321,9 +336,9 @@ const extendTimeouts = async (dir: string): Promise<void> => {
 };
 
 /**
- * etcd's own tests that start a program and use it: those of its commands and features (e2e), those that it runs on
- * clusters in one process as well (common), and those that check a history under faults (robustness). Null when Go is
- * missing. The robustness tests run without TLS.
+ * Builds one of etcd's own test suites that run a server binary: its command and feature tests (e2e), those that it
+ * also runs on in-process clusters (common), or those that check a history under faults (robustness). The robustness
+ * tests run without TLS. Returns the program's path, or null if Go is missing.
  */
 export const etcdTests = (name: "e2e" | "common" | "robustness"): Promise<string | null> =>
   goTestProgram(`etcd-tests-${name}`, join(packageRoot, "test", "e2e", "etcd-tests"), {

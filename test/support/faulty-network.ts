@@ -1,23 +1,23 @@
 /**
- * A network between members that delays what one sends to another, or holds it back in one direction or both. A proxy
- * lies before each peer port; members tell with each request which peer URLs are their own, and so who has connected.
- * What is held back is not lost, as TCP would send it again: it arrives when the way is free.
+ * A network between real member processes that can delay traffic or block it in one or both directions. A proxy sits in
+ * front of each peer port, and identifies the sender by the X-PeerURLs header that members send with each request.
+ * Blocked data is not lost: it is delivered once the link is restored, as TCP retransmission would do.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 
-/** The way from one member to another, each named by its peer URL. */
+/** A directed link between two members, each identified by its peer URL. */
 interface Link {
   readonly from: string;
   readonly to: string;
 }
 
-/** Kept for one connection in one direction before its sender has to wait. */
+/** Maximum number of bytes buffered per connection and direction before the sender is paused. */
 const heldBytesMax = 1 << 20;
 const headBytesMax = 1 << 16;
 
-/** One direction of one connection. */
+/** Forwards one direction of one connection. */
 class Forwarder {
-  /** null: the sender has closed. */
+  /** Chunks waiting to be forwarded. Null `bytes` means that the sender has closed the connection. */
   readonly #waiting: { readonly bytes: Buffer | null; readonly dueMs: number }[] = [];
   readonly #source: Socket;
   readonly #target: Socket;
@@ -43,7 +43,7 @@ class Forwarder {
     this.pump();
   }
 
-  /** Passes on what may go. */
+  /** Forwards the chunks that are due, unless the link is cut. */
   pump(): void {
     const isOpen = this.#link === null || !this.#network.isCut(this.#link);
     while (isOpen && !this.#target.writableNeedDrain && this.#waiting.length > 0) {
@@ -67,9 +67,11 @@ class Forwarder {
 }
 
 export class FaultyNetwork {
-  /** Every piece takes so long, also of a member that does not say who it is, as when it asks whether another one is there. */
+  /**
+   * Delay added to every chunk. It also applies to connections that do not identify their sender, such as peer probes.
+   */
   delayMs = 0;
-  /** By peer URL. */
+  /** Proxies by peer URL. */
   readonly #proxies = new Map<
     string,
     { readonly server: Server; readonly port: number; readonly clients: Set<Socket> }
@@ -78,7 +80,7 @@ export class FaultyNetwork {
   readonly #sockets = new Set<Socket>();
   readonly #cuts = new Set<string>();
 
-  /** Takes connections at `url` and passes them on to the port at which that member listens. */
+  /** Accepts connections at `url` and forwards them to the port on which that member listens. */
   async listen(url: string, port: number): Promise<void> {
     const clients = new Set<Socket>();
     const server = createServer((socket) => {
@@ -93,7 +95,7 @@ export class FaultyNetwork {
     });
   }
 
-  /** Closes and refuses the connections to `url` until `during` settles. Those that its member dials keep working. */
+  /** Closes and refuses connections to `url` until `during` settles. The member's outgoing connections keep working. */
   async refuseConnections(url: string, during: () => Promise<unknown>): Promise<void> {
     const { server, port, clients } = this.#proxies.get(url)!;
     server.close();
@@ -102,12 +104,12 @@ export class FaultyNetwork {
     await this.listen(url, port);
   }
 
-  /** Holds back all that `from` sends to `to`. */
+  /** Blocks everything that `from` sends to `to`. */
   cut(from: string, to: string): void {
     this.#cuts.add(`${from} ${to}`);
   }
 
-  /** All ways are free, and nothing is delayed. */
+  /** Restores all links and removes the delay. */
   heal(): void {
     this.#cuts.clear();
     this.delayMs = 0;
@@ -128,7 +130,7 @@ export class FaultyNetwork {
     client.setNoDelay(true);
     for (const socket of [client, member]) {
       this.#sockets.add(socket);
-      // Whatever ends a connection is passed on as its end.
+      // Ignore errors: the close that follows is forwarded.
       socket.on("error", () => {});
       socket.once("close", () => this.#sockets.delete(socket));
     }
@@ -141,13 +143,13 @@ export class FaultyNetwork {
       const toMember = new Forwarder(client, member, this, from === undefined ? null : { from, to });
       const toClient = new Forwarder(member, client, this, from === undefined ? null : { from: to, to: from });
       for (const forwarder of [toMember, toClient]) this.#forwarders.add(forwarder);
-      // An end that is held back is still to be passed on.
+      // Keep a forwarder until its target closes, because it may still have a blocked close to deliver.
       member.once("close", () => this.#forwarders.delete(toMember));
       client.once("close", () => this.#forwarders.delete(toClient));
       toMember.add(head);
     };
     client.on("data", onHead);
-    // Before it is known who has connected, nothing holds back that one side has closed.
+    // Until the sender is identified, a close on either side is propagated immediately.
     const endBoth = (): void => {
       if (client.listeners("data").includes(onHead)) for (const socket of [client, member]) socket.destroy();
     };

@@ -1,17 +1,17 @@
-/** One bidirectional gRPC stream on a connection of its own: messages out as given, messages in as they come. */
+/** A bidirectional gRPC stream on a dedicated connection, which sends and receives raw encoded messages. */
 import http2 from "node:http2";
 import { frame } from "./grpc.js";
 import { hangMs } from "./until.js";
 
-/** A request for progress may come too early to be answered. */
+/** Interval at which `next` repeats its request. A watch progress request that comes too early gets no response. */
 const retryIntervalMs = 100;
 
 export class GrpcStream {
-  /** Messages that have come and were not taken. */
+  /** Messages that have arrived and have not been consumed yet. */
   readonly #arrived: Buffer[] = [];
   readonly #session: http2.ClientHttp2Session;
   readonly #stream: http2.ClientHttp2Stream;
-  /** What has come of a message that is not whole, and how long that must be for a further look. */
+  /** The chunks of an incomplete message. `#bytesNeeded` is the length required before parsing can continue. */
   #partial: Buffer[] = [];
   #partialBytes = 0;
   #bytesNeeded = 5;
@@ -46,12 +46,15 @@ export class GrpcStream {
     this.#stream.write(frame(message));
   }
 
-  /** All that has come since the last call. */
+  /** Returns and removes all messages received since the last call. */
   drainMessages(): Buffer[] {
     return this.#arrived.splice(0);
   }
 
-  /** Waits for messages and takes all that have come. `ask` is called first, and again for as long as none comes. */
+  /**
+   * Waits for at least one message and returns all that have arrived. `sendRequest` is called first, and repeatedly
+   * until one arrives.
+   */
   async next(sendRequest: () => void = () => {}): Promise<Buffer[]> {
     for (const end = performance.now() + hangMs; this.#end === null && performance.now() < end;) {
       sendRequest();
@@ -63,7 +66,10 @@ export class GrpcStream {
     );
   }
 
-  /** Resolves when something comes or the stream ends or is reset, or after so long; at once when something waits. */
+  /**
+   * Resolves when a message arrives, the stream ends or is reset, or `msMax` elapses. Resolves immediately if a message
+   * is waiting.
+   */
   async changed(msMax: number): Promise<void> {
     if (this.#arrived.length > 0 || this.#end !== null) return;
     await new Promise<void>((resolve) => {
@@ -76,7 +82,7 @@ export class GrpcStream {
     this.#wake = null;
   }
 
-  /** Whether more may come. */
+  /** Whether more messages may arrive. */
   get isOpen(): boolean {
     return !this.#stream.closed && !this.#stream.destroyed;
   }
@@ -85,7 +91,7 @@ export class GrpcStream {
     return this.#end;
   }
 
-  /** Ends this side; the server may go on. */
+  /** Closes the sending side. The server can continue to send. */
   halfClose(): void {
     this.#stream.end();
   }

@@ -1,42 +1,41 @@
 /**
- * A gRPC client on node:http2 that sends exactly the bytes and headers it is told to, right or
- * wrong, and hands back all that came: the tests are about the wire, so nothing is interpreted
- * but the length-prefixed frames.
+ * A gRPC client on node:http2 for wire-level tests. It sends exactly the given bytes and headers, valid or not, and
+ * returns everything it receives. It interprets nothing but the length-prefixed framing.
  */
 import http2 from "node:http2";
 import { gunzipSync } from "node:zlib";
 import { hangMs } from "./until.js";
 
-/** What a server answered. */
+/** A server's complete response to a call. */
 export interface GrpcReply {
-  /** HTTP status; 0 when no headers came. */
+  /** The HTTP status, or 0 if no headers arrived. */
   readonly httpStatus: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly trailers: Readonly<Record<string, string>>;
-  /** grpc-status from the trailers or, for an answer of headers only, from the headers; -1 if absent. */
+  /** grpc-status from the trailers, or from the headers of a trailers-only response. -1 if absent. */
   readonly status: number;
   /** grpc-message, percent-decoded; "" if absent. */
   readonly message: string;
   /** Messages without their 5-byte prefix. */
   readonly messages: readonly Buffer[];
-  /** HTTP/2 error code of a reset stream; 0 if it ended well. */
+  /** The HTTP/2 error code if the stream was reset, otherwise 0. */
   readonly reset: number;
 }
 
 /** A raw call. */
 export interface RawCall {
   readonly path: string;
-  /** Whole HTTP/2 body: use `frame` for a message. */
+  /** The complete HTTP/2 body. Use `frame` to encode a message. */
   readonly body: Uint8Array;
-  /** Added to, or replacing, the usual headers; null removes one. */
+  /** Headers that add to or replace the defaults. A null value removes a header. */
   readonly headers?: Readonly<Record<string, string | null>>;
-  /** Give up after so long: the harness's own guard, not sent as a deadline. */
+  /** Client-side timeout. It is not sent to the server as a deadline. */
   readonly guardMs?: number;
-  /** For streams: cancel once so many messages came. */
+  /** For streams: cancel after receiving this many messages. */
   readonly messagesMax?: number;
 }
 
-/** One length-prefixed gRPC message. */
+/** Encodes one length-prefixed gRPC message. */
 export const frame = (message: Uint8Array, flag = 0): Buffer => {
   const head = Buffer.alloc(5);
   head[0] = flag;
@@ -44,7 +43,7 @@ export const frame = (message: Uint8Array, flag = 0): Buffer => {
   return Buffer.concat([head, message]);
 };
 
-/** All whole messages in a body, decompressed. A server may answer gzip to a client that sent it. */
+/** Returns all complete messages in a body, decompressed. A server may respond with gzip to a client that used it. */
 export const unframe = (body: Buffer): Buffer[] => {
   const messages: Buffer[] = [];
   for (let at = 0; at + 5 <= body.length;) {
@@ -85,7 +84,7 @@ const requestHeaders = (call: RawCall): http2.OutgoingHttpHeaders => {
   return headers;
 };
 
-/** Gathers one stream's answer. */
+/** Collects the response of one stream. */
 class ResponseCollector {
   #headers: Record<string, string> = {};
   #trailers: Record<string, string> = {};
@@ -95,7 +94,7 @@ class ResponseCollector {
     return this.#headers[":status"] !== undefined;
   }
 
-  /** The grpc-status is there. */
+  /** Whether grpc-status has arrived. */
   get hasStatus(): boolean {
     return this.#trailers["grpc-status"] !== undefined || this.#headers["grpc-status"] !== undefined;
   }
@@ -134,9 +133,9 @@ class ResponseCollector {
 const chunkBytes = 32 * 1024;
 
 /**
- * A long body goes out piece by piece and stops when the server has answered: Node loses the answer
- * when it comes while a large write is under way. The last DATA frame is sent even if it is empty,
- * as grpc-go never answers a call that ends with its headers.
+ * Sends the body in chunks and stops once the server has responded, because Node loses a response that arrives during a
+ * large write. The final DATA frame is sent even if it is empty, because grpc-go never responds to a call that ends
+ * with its headers.
  */
 const sendBody = (stream: http2.ClientHttp2Stream, body: Uint8Array, from: number): void => {
   if (stream.closed || stream.destroyed || stream.readableEnded) return;
@@ -145,22 +144,22 @@ const sendBody = (stream: http2.ClientHttp2Stream, body: Uint8Array, from: numbe
   else stream.write(body.subarray(from, to), () => sendBody(stream, body, to));
 };
 
-/** One HTTP/2 connection, made again by the next call when it broke. */
+/** A client with one HTTP/2 connection. If the connection breaks, the next call reconnects. */
 export class GrpcClient {
   readonly #url: string;
   #session: http2.ClientHttp2Session | null = null;
 
-  /** `host` is a name or an IP address, one of version 6 in brackets. */
+  /** `host` is a name or an IP address. IPv6 addresses must be in brackets. */
   constructor(port: number, host = "127.0.0.1") {
     this.#url = `http://${host}:${port}`;
   }
 
-  /** A unary call with one well-framed message. */
+  /** Makes a unary call with one correctly framed message. */
   unary(path: string, message: Uint8Array, headers?: Readonly<Record<string, string>>): Promise<GrpcReply> {
     return this.raw({ path, body: frame(message), ...(headers === undefined ? {} : { headers }) });
   }
 
-  /** Sends `call` as it is. Rejects only when the connection fails or nothing ends within the guard time. */
+  /** Sends `call` unmodified. Rejects only if the connection fails or the call does not end within `guardMs`. */
   raw(call: RawCall): Promise<GrpcReply> {
     return new Promise((resolve, reject) => {
       const session = this.#connected();
@@ -180,8 +179,8 @@ export class GrpcClient {
         reject(error);
       };
       session.once("error", onSessionError);
-      // A server may answer before it has read the request, and never read the rest; Node then tells of
-      // the end before it tells of the headers, and never of the close.
+      // A server may respond before it has read the request, and never read the rest. Node then emits "end" before the
+      // headers, and never emits "close".
       const settleIfComplete = (): void => {
         if (!stream.readableEnded || !collector.hasStatus) return;
         settle();
@@ -203,7 +202,7 @@ export class GrpcClient {
           stream.close(http2.constants.NGHTTP2_CANCEL);
         }
       });
-      // A reset arrives as an error and then as "close": the code is read there.
+      // A reset emits "error" and then "close". The "close" handler reads the code.
       stream.on("error", () => {});
       stream.once("close", () => {
         settle();
@@ -224,7 +223,7 @@ export class GrpcClient {
     const session = http2.connect(this.#url, { settings: { initialWindowSize: 1 << 24 } });
     session.once("connect", () => session.setLocalWindowSize(1 << 24));
     session.on("error", () => {});
-    // One listener a call that is under way.
+    // Each call in flight adds a listener.
     session.setMaxListeners(0);
     this.#session = session;
     return session;

@@ -1,6 +1,6 @@
 /**
- * An HTTP/1.1 client on a bare socket that sends exactly the request line and headers it is told
- * to, so that malformed URLs reach the server. Connections are kept and used again.
+ * An HTTP/1.1 client on a plain socket. It sends exactly the given request line and headers, so that malformed URLs
+ * reach the server. Connections are kept alive and reused.
  */
 import { connect, type Socket } from "node:net";
 import { hangMs } from "./until.js";
@@ -13,7 +13,7 @@ export interface HttpRequest {
   readonly body?: Uint8Array;
 }
 
-/** The answer; header names in lower case. */
+/** A response. Header names are in lower case. */
 export interface HttpReply {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
@@ -52,7 +52,7 @@ const parseHead = (bytes: Buffer): Head | null => {
   return { status: Number(statusLine.split(" ")[1]), headers, length: end + 4 };
 };
 
-/** Body of a chunked message, or null while it is not all there. */
+/** Returns the body of a chunked message, or null if it is still incomplete. */
 const parseChunked = (bytes: Buffer): Buffer | null => {
   const parts: Buffer[] = [];
   for (let at = 0; ;) {
@@ -70,7 +70,10 @@ const parseChunked = (bytes: Buffer): Buffer | null => {
 const hasNoBody = (request: HttpRequest, status: number): boolean =>
   request.method === "HEAD" || status === 204 || status === 304 || status < 200;
 
-/** The whole reply if `bytes` holds it; `ended`: the peer has closed. */
+/**
+ * Returns the response if `bytes` contains all of it, otherwise null. `ended` means that the server has closed the
+ * connection.
+ */
 const parseReply = (request: HttpRequest, bytes: Buffer, ended: boolean): HttpReply | null => {
   const head = parseHead(bytes);
   if (head === null) return null;
@@ -86,7 +89,7 @@ const parseReply = (request: HttpRequest, bytes: Buffer, ended: boolean): HttpRe
   return rest.length >= Number(length) ? { status, headers, body: rest.subarray(0, Number(length)) } : null;
 };
 
-/** One request after another over one connection; made again when the server closes it. */
+/** Sends requests sequentially over one connection, and reconnects when the server closes it. */
 export class HttpClient {
   readonly #port: number;
   #socket: Socket | null = null;
@@ -95,7 +98,7 @@ export class HttpClient {
     this.#port = port;
   }
 
-  /** Sends one request; calls must not overlap. A kept connection that was closed meanwhile is made again. */
+  /** Sends one request. Calls must not overlap. Retries on a new connection if a reused one turns out to be closed. */
   async send(request: HttpRequest): Promise<HttpReply> {
     const reused = this.#socket !== null;
     try {

@@ -1,6 +1,10 @@
 /**
- * What tests that cross folders stand on: the real etcd, member processes, raw clients, chance.
- * Nothing under src/ may import this.
+ * Shared helpers for tests that span directories: real etcd binaries, member processes, raw protocol clients and seeded
+ * randomness. Nothing under src/ may import this.
+ *
+ * const cluster = await Cluster.start([ourCommand(), ourCommand(), ourCommand()]);
+ * t.after(() => cluster.stop());
+ * await cluster.members[0]!.call("KV/Put", { key: base64("a"), value: base64("1") });
  */
 export {
   alertsProgram,

@@ -1,18 +1,18 @@
-/** An HTTP request whose answer comes line by line, and may never end. All waiting is on what comes. */
+/** An HTTP client for responses that arrive line by line and may never end. All waits are event-driven. */
 import { type ClientRequest, type IncomingMessage, request } from "node:http";
 import { hangMs } from "./until.js";
 
-/** How it is asked for. */
+/** The request to send. */
 interface LineRequest {
   readonly port: number;
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Sent at once; with `keepsOpen` more may follow by `send`. */
+  /** Sent immediately. If `keepsOpen` is set, more can be sent with `send`. */
   readonly body?: string;
   readonly keepsOpen?: boolean;
 }
 
-/** See the module. */
+/** Sends a POST request and reads its response one line at a time. */
 export class LineStream {
   readonly #request: ClientRequest;
   readonly #response: Promise<IncomingMessage>;
@@ -33,19 +33,19 @@ export class LineStream {
     else this.#request.end(body);
   }
 
-  /** The status line and headers, once they have come. */
+  /** Waits for the response's status and headers. */
   async head(): Promise<{ status: number; headers: IncomingMessage["headers"] }> {
     const { statusCode = 0, headers } = await this.#response;
     return { status: statusCode, headers };
   }
 
-  /** The next line; undefined when the body has ended. */
+  /** Waits for the next line. Returns undefined once the body has ended. */
   async line(): Promise<string | undefined> {
     await this.#until(() => this.#lines.length > 0 || this.#ended !== "no");
     return this.#lines.shift();
   }
 
-  /** All lines until the body's end, and whether it ended well. */
+  /** Waits for the body to end. Returns the remaining lines and whether the body was complete. */
   async rest(): Promise<{ lines: string[]; whole: boolean }> {
     await this.#until(() => this.#ended !== "no");
     return { lines: this.#lines.splice(0), whole: this.#ended === "whole" };
@@ -56,14 +56,14 @@ export class LineStream {
     this.#request.write(text);
   }
 
-  /** Stops reading, or reads on. */
+  /** Pauses or resumes reading. */
   async pause(isPaused: boolean): Promise<void> {
     const response = await this.#response;
     if (isPaused) response.pause();
     else response.resume();
   }
 
-  /** Goes away. */
+  /** Aborts the request. */
   close(): void {
     this.#request.on("error", () => {});
     this.#request.destroy();

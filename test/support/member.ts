@@ -1,6 +1,6 @@
 /**
- * One member process, ours or the real etcd, on free ports of 127.0.0.1 with a data folder of its
- * own. All waiting is on events: log lines and the process's end.
+ * Runs one member process, etcd-ts or the real etcd, on free ports of 127.0.0.1 with its own data directory. All waits
+ * are driven by events: log lines and the process's exit.
  */
 import { spawn, type ChildProcessByStdio } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -13,33 +13,34 @@ import type { Readable } from "node:stream";
 import { packageRoot } from "./package-root.js";
 import { hangMs } from "./until.js";
 
-/** How a process ended: one of the two is null. */
+/** How a process exited. One of the two fields is null. */
 interface Exit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
 }
 
-/** What to start. `flags` come after the ones the harness gives, so they win. */
+/** Options for starting a member. `flags` are passed after the harness's own flags, so they take precedence. */
 export interface MemberOptions {
   /** Program and leading arguments. */
   readonly command: readonly string[];
   readonly dataDir: string;
   readonly clientPort: number;
   readonly peerPort: number;
-  /** Told to others as this member's peer URL; IDs are derived from it. Default: the real one. */
+  /** The advertised peer URL, from which the member and cluster IDs are derived. Default: the URL it listens on. */
   readonly advertisePeerUrl?: string;
   readonly advertiseClientUrl?: string;
   readonly flags?: readonly string[];
-  /** The whole environment; default: PATH alone. */
+  /** The complete environment. Default: only PATH. */
   readonly env?: NodeJS.ProcessEnv;
   readonly cwd?: string;
-  /** User and group to run as; for tests that run as root. */
+  /** User and group ID to run as, for tests that run as root. */
   readonly userId?: number;
 }
 
 /**
- * For a member of ours that is alone, and leads whatever its election timeout is: on a slow disk no request is given up, as
- * each has two election timeouts and 5 s. No lease is shorter than 75 s then.
+ * Flags that keep requests from timing out on a slow disk: the request timeout is two election timeouts plus 5 s. Only
+ * for a single etcd-ts member, which becomes leader regardless of its election timeout. They also raise the minimum
+ * lease TTL to 75 s.
  */
 export const longTimeoutFlags: readonly string[] = ["--election-timeout=50000"];
 
@@ -50,7 +51,7 @@ const killAll = (): void => {
   for (const child of running) child.kill("SIGKILL");
 };
 process.once("exit", killAll);
-// A signal ends a process without "exit": no member may outlive its test.
+// A signal ends the process without an "exit" event, and no member may outlive its test.
 for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) {
   process.once(signal, () => {
     killAll();
@@ -59,14 +60,14 @@ for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) {
 }
 
 /**
- * Ports are below the range from which Linux takes those of outgoing connections, and each process has some for itself:
- * test files run side by side, and between the look at a port and its use another would take it.
+ * Ports are taken from below Linux's ephemeral range, and each test process reserves its own block. Test files run
+ * concurrently, so another process could otherwise take a port between the check that it is free and its use.
  */
 const portMin = 10_240;
 const portMax = 32_767;
 const portsPerProcess = 256;
 
-/** Listens on `port`; null when it is taken. */
+/** Listens on `port`. Returns null if the port is in use. */
 const listenOn = (port: number): Promise<Server | null> =>
   new Promise((resolve) => {
     const server = createServer();
@@ -74,7 +75,7 @@ const listenOn = (port: number): Promise<Server | null> =>
     server.listen(port, "127.0.0.1", () => resolve(server));
   });
 
-/** The first of this process's ports, on which it listens to its end: that is what makes the others its own. */
+/** Reserves a block of ports by listening on its first port until this process exits. Returns that port. */
 const reservePortBlock = async (): Promise<number> => {
   const blockCount = Math.floor((portMax + 1 - portMin) / portsPerProcess);
   const from = process.pid % blockCount;
@@ -91,12 +92,12 @@ const reservePortBlock = async (): Promise<number> => {
 let firstPort: Promise<number> | undefined;
 let portsAllocated = 0;
 
-/** `count` free ports, all different; a process gives none of them twice for long. */
+/** Returns `count` distinct free ports. A port is not reused until the process has cycled through its whole block. */
 export const freePorts = async (count: number): Promise<number[]> => {
   const first = await (firstPort ??= reservePortBlock());
   const ports: number[] = [];
   for (let tries = 0; ports.length < count && tries < portsPerProcess; tries++) {
-    // Another call may go on to the next one while this one waits.
+    // Advance the counter before awaiting, so that a concurrent call tries a different port.
     const port = first + 1 + (portsAllocated++ % (portsPerProcess - 1));
     const server = await listenOn(port);
     if (server === null) continue;
@@ -107,7 +108,7 @@ export const freePorts = async (count: number): Promise<number[]> => {
   return ports;
 };
 
-/** A temporary folder and how to remove it. */
+/** Creates a temporary directory. Returns its path and a function that removes it. */
 export const temporaryDir = async (
   parent = process.env["ETCD_TS_TEST_TMP"] ?? tmpdir(),
 ): Promise<{ path: string; remove: () => Promise<void> }> => {
@@ -116,8 +117,8 @@ export const temporaryDir = async (
 };
 
 /**
- * How the server under test is started: OURS=<command> if given, else the built one. That it is not
- * built is a failure, not a reason to skip: a run that tested nothing must not pass.
+ * Returns the command that starts the server under test: OURS=<command> if set, otherwise the built server. A missing
+ * build is an error rather than a reason to skip, because a run that tested nothing must not pass.
  */
 export const ourCommand = (): readonly string[] => {
   const given = process.env["OURS"];
@@ -128,8 +129,8 @@ export const ourCommand = (): readonly string[] => {
 };
 
 /**
- * Options of a new member on free ports which tells the same URLs to the outside as every other one made so: members
- * whose IDs, and all that follows from them, are equal.
+ * Returns options for a new member that listens on free ports but advertises fixed URLs. All members created this way
+ * have the same member and cluster IDs, and everything derived from them is the same.
  */
 export const optionsWithFixedIds = async (
   command: readonly string[],
@@ -160,10 +161,10 @@ interface Waiter {
   readonly reject: (error: Error) => void;
 }
 
-/** A started process and what it has logged. */
+/** A running member process and its log output. */
 export class Member {
   readonly options: MemberOptions;
-  /** Settles when the process has ended and its output is closed. */
+  /** Resolves when the process has exited and its output is closed. */
   readonly exited: Promise<Exit>;
   readonly #args: readonly string[];
   readonly #child: ChildProcessByStdio<null, Readable, Readable>;
@@ -192,17 +193,17 @@ export class Member {
     });
   }
 
-  /** Starts the program with the harness's flags and returns at once. */
+  /** Starts the program with the harness's flags and returns immediately. */
   static launch(options: MemberOptions): Member {
     return new Member(options, baseFlags(options));
   }
 
-  /** Starts the program with these arguments only. */
+  /** Starts the program with only the given arguments. */
   static launchBare(options: MemberOptions, args: readonly string[]): Member {
     return new Member(options, args);
   }
 
-  /** Starts the program and returns when it serves clients. */
+  /** Starts the program and waits until it serves clients. */
   static async start(options: MemberOptions): Promise<Member> {
     const member = Member.launch(options);
     await member.ready();
@@ -217,7 +218,7 @@ export class Member {
     return this.options.clientPort;
   }
 
-  /** Everything it has written to stderr so far (the newest lines of a chatty one). */
+  /** The lines written to stderr so far. Only the most recent ones are kept if there are many. */
   get log(): readonly string[] {
     return this.#lines;
   }
@@ -226,13 +227,13 @@ export class Member {
     return this.#stdout;
   }
 
-  /** Returns when both lines that mean "clients are served" were logged. */
+  /** Waits for the two log lines that show that the member is serving clients. */
   async ready(): Promise<void> {
     await this.waitForLog("ready to serve client requests");
     await this.waitForLog("serving client traffic ");
   }
 
-  /** The first line, past or to come, that contains `text`. */
+  /** Returns the first log line that contains `text`, waiting for it if it has not been logged yet. */
   waitForLog(text: string, msMax = hangMs): Promise<string> {
     const matches = (line: string): boolean => line.includes(text);
     const past = this.#lines.find(matches);
@@ -254,7 +255,7 @@ export class Member {
     });
   }
 
-  /** Lets the log wait in its pipe, reads on, or closes the pipe. */
+  /** Controls reading of the log pipe: "later" pauses, "on" resumes, and "never" closes the pipe. */
   readLog(when: "later" | "on" | "never"): void {
     const { stderr } = this.#child;
     if (when === "later") stderr.pause();
@@ -266,7 +267,7 @@ export class Member {
     this.#child.kill(name);
   }
 
-  /** SIGTERM, then the way it ended; one that does not end is killed and reported. */
+  /** Sends SIGTERM and returns how the process exited. If it does not exit in time, kills it and throws. */
   async stop(): Promise<Exit> {
     if (this.#exit !== null) return this.#exit;
     this.#child.kill("SIGTERM");
@@ -282,8 +283,8 @@ export class Member {
   }
 
   /**
-   * Stops a member of ours with nothing left to be done. A stop that takes longer than a second is cut off, and leaves the
-   * rest to the next start: then it starts again, and stops.
+   * Stops an etcd-ts member so that no shutdown work is left over. The server cuts a shutdown short after one second
+   * and leaves the rest to the next start. In that case the member is restarted and stopped again.
    */
   async stopCleanly(triesLeft = 5): Promise<void> {
     await this.stop();
@@ -294,7 +295,7 @@ export class Member {
     await restarted.stopCleanly(triesLeft - 1);
   }
 
-  /** kill -9. */
+  /** Kills the process with SIGKILL and waits for it to exit. */
   async kill(): Promise<Exit> {
     this.#child.kill("SIGKILL");
     return this.exited;

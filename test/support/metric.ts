@@ -1,8 +1,11 @@
-/** What a member counts, for tests that look at one figure. */
+/** Helpers for tests that check a single metric of a member. */
 import { HttpClient } from "./http.js";
 import { until } from "./until.js";
 
-/** The value of a metric; `pattern` is a regular expression of its name and labels. NaN when /metrics has none. */
+/**
+ * Returns a metric's value, or NaN if /metrics does not have it. `pattern` is a regular expression for its name and
+ * labels.
+ */
 export const readMetric = async (port: number, pattern: string): Promise<number> => {
   const client = new HttpClient(port);
   try {
@@ -13,7 +16,7 @@ export const readMetric = async (port: number, pattern: string): Promise<number>
   }
 };
 
-/** Returns once the metric has this value; no event tells of it. */
+/** Polls until the metric has the given value. */
 export const metricBecomes = async (port: number, name: string, value: number): Promise<void> => {
   let seen = Number.NaN;
   const hasValue = async (): Promise<boolean> => (seen = await readMetric(port, name)) === value;

@@ -1,6 +1,6 @@
 /**
- * Where the checkout is. Tests run compiled, from an output folder of any depth,
- * so nothing may count ".." from its own place.
+ * Locates the root of the checkout. Compiled tests run from an output directory of any depth, so they must not use
+ * paths relative to their own location.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -20,5 +20,5 @@ const findPackageRoot = (): string => {
   }
 };
 
-/** The folder of the package.json named "etcd-ts". */
+/** The directory that contains the package.json named "etcd-ts". */
 export const packageRoot: string = findPackageRoot();

@@ -1,9 +1,9 @@
-/** The built server as it is where its optional packages did not come with it, or do not load. */
+/** Creates an installation of the built server in which the optional packages are missing. */
 import { cpSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { packageRoot } from "./package-root.js";
 
-/** Lays the package into `folder` with its regular dependencies alone; returns its `etcd` command. */
+/** Installs the package into `dir` with only its required dependencies. Returns the path of its `etcd` command. */
 export const installWithoutOptional = (dir: string): string => {
   const manifest = readFileSync(join(packageRoot, "package.json"), "utf8");
   const { dependencies } = JSON.parse(manifest) as { dependencies: Record<string, string> };

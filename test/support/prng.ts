@@ -1,6 +1,6 @@
 /**
- * The tests' source of chance: xoshiro128** seeded by splitmix32. Equal seeds give equal sequences
- * on every machine, which is what lets a failing run be replayed.
+ * Seeded randomness for tests: xoshiro128** seeded by splitmix32. A seed produces the same sequence on every machine,
+ * so a failing run can be replayed.
  */
 
 const splitmix = (state: number): number => {
@@ -12,7 +12,7 @@ const splitmix = (state: number): number => {
 
 const rotateLeft = (x: number, bits: number): number => (x << bits) | (x >>> (32 - bits));
 
-/** A seeded generator of pseudo-random choices. */
+/** A seeded pseudo-random number generator. */
 export class Prng {
   #a: number;
   #b: number;
@@ -27,7 +27,7 @@ export class Prng {
     this.#d = splitmix(Math.floor(seed / 2 ** 32) ^ 0x27d4eb2f) | 1;
   }
 
-  /** 32 random bits, unsigned. */
+  /** Returns a random unsigned 32-bit integer. */
   u32(): number {
     const result = Math.imul(rotateLeft(Math.imul(this.#b, 5), 7), 9) >>> 0;
     const t = this.#b << 9;
@@ -40,29 +40,29 @@ export class Prng {
     return result;
   }
 
-  /** An integer in [0, bound). */
+  /** Returns an integer in [0, bound). */
   below(bound: number): number {
     return this.u32() % bound;
   }
 
-  /** An integer in [lo, hi], both included. */
+  /** Returns an integer in [lo, hi]. */
   between(lo: number, hi: number): number {
     return lo + this.below(hi - lo + 1);
   }
 
-  /** True once in `times` on average. */
+  /** Returns true with probability 1/`times`. */
   oneIn(times: number): boolean {
     return this.below(times) === 0;
   }
 
-  /** One of `items`, all equally likely. */
+  /** Returns one of `items`, chosen uniformly. */
   pick<T>(items: readonly [T, ...T[]] | readonly T[]): T {
     const item = items[this.below(items.length)];
     if (item === undefined) throw new Error("cannot pick from an empty list");
     return item;
   }
 
-  /** One of the names, as likely as its weight says. */
+  /** Returns one of the keys of `weights`, with probability proportional to its weight. */
   weighted<T extends string>(weights: Readonly<Record<T, number>>): T {
     const entries = Object.entries(weights) as [T, number][];
     let at = this.below(entries.reduce((sum, [, weight]) => sum + weight, 0));
@@ -73,7 +73,7 @@ export class Prng {
     throw new Error("weights changed while choosing");
   }
 
-  /** `length` random bytes. */
+  /** Returns `length` random bytes. */
   bytes(length: number): Buffer {
     const bytes = Buffer.alloc(length);
     for (let i = 0; i < length; i++) bytes[i] = this.u32() & 0xff;
@@ -81,7 +81,7 @@ export class Prng {
   }
 }
 
-/** A seed from SEED in the environment: a number, or "new" for one that was never used. */
+/** Parses a value of the SEED environment variable: a number, or "new" for a random seed. */
 const seedFrom = (given: string): number => {
   if (given === "new") return Math.floor(Math.random() * 2 ** 32);
   const seed = Number(given);
@@ -90,8 +90,8 @@ const seedFrom = (given: string): number => {
   return seed;
 };
 
-/** The seed of a test: the same each time unless SEED says otherwise, so that a commit which passed passes again. */
+/** Returns the seed for a test. It is fixed unless SEED is set, so that a commit that passed once passes again. */
 export const chooseSeed = (): number => seedFrom(process.env["SEED"] ?? "1");
 
-/** The first seed of a search for faults. */
+/** Returns the first seed for a search for new bugs. It is random unless SEED is set. */
 export const newSeed = (): number => seedFrom(process.env["SEED"] ?? "new");

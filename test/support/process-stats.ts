@@ -1,13 +1,16 @@
-/** What Linux tells of another process. */
+/** Reads statistics about another process from /proc. */
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 
-/** Bytes of memory that are the process's own: pages of mapped files come and go as the system sees fit. */
+/**
+ * Returns the process's resident anonymous memory, in bytes. File-backed pages are excluded, because the kernel loads
+ * and evicts them at will.
+ */
 export const anonymousMemoryBytes = (pid: number): number => {
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
   return Number(/^RssAnon:\s+(\d+) kB$/m.exec(status)?.[1]) * 1024;
 };
 
-/** Open sockets; one may close while they are counted. */
+/** Returns the number of open sockets. A socket that closes during the count is skipped. */
 export const socketCount = (pid: number): number => {
   const dir = `/proc/${pid}/fd`;
   const isSocket = (name: string): boolean => {
@@ -21,8 +24,8 @@ export const socketCount = (pid: number): number => {
 };
 
 /**
- * How often a thread has gone to sleep, to wait for something. One that is busy asking does not, however slow the machine
- * is.
+ * Returns how many times a thread has blocked (voluntary context switches). A busy-polling thread never does, however
+ * slow the machine is.
  */
 export const sleepCount = (pid: number, threadName: string): number => {
   for (const thread of readdirSync(`/proc/${pid}/task`)) {

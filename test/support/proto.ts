@@ -1,10 +1,9 @@
 /**
- * Messages by name, through protobufjs and src/proto/*.proto: on purpose not our own codecs,
- * so that a mistake in those cannot hide itself.
+ * Encodes and decodes protobuf messages by name, using protobufjs and the .proto files in src/proto. It deliberately
+ * avoids our own codecs, so that a bug in them cannot mask itself.
  *
- * Plain form of a message: proto field names, 64-bit integers as decimal strings, bytes as base64,
- * enums as numbers; a field that is absent on the wire is absent here, and one that is there
- * with its default value is there.
+ * The plain form of a message uses proto field names, decimal strings for 64-bit integers, base64 for bytes and numbers
+ * for enums. A field is present in plain form exactly when it is present on the wire, even if it has its default value.
  */
 import { readdirSync } from "node:fs";
 import { basename, join, relative } from "node:path";
@@ -19,10 +18,10 @@ export interface JsonObject {
   readonly [name: string]: Json;
 }
 
-/** TypeScript's own `Array.isArray` makes `any[]` of a read-only list. */
+/** Type guard for lists. `Array.isArray` would narrow a read-only array to `any[]`. */
 export const isJsonList = (value: Json | undefined): value is readonly Json[] => Array.isArray(value);
 
-/** An object, and neither a list nor null. */
+/** Type guard for objects, excluding lists and null. */
 export const isJsonObject = (value: Json | undefined): value is JsonObject =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
@@ -35,7 +34,8 @@ const loadRoot = (): protobuf.Root => {
   const dir = join(packageRoot, "src", "proto");
   const files = protoFiles(dir);
   const root = new protobuf.Root();
-  // Imports may name etcd's own paths ("etcd/api/mvccpb/kv.proto"): all files are loaded anyhow.
+  // Imports may use etcd's own paths ("etcd/api/mvccpb/kv.proto"). Matching by file name suffices, since all files are
+  // loaded anyway.
   root.resolvePath = (_origin, target) => {
     if (files.includes(target)) return target;
     const here = files.find((file) => relative(dir, file) === target || basename(file) === basename(target));
@@ -55,34 +55,34 @@ const typeOf = (name: string): protobuf.Type => {
   return type;
 };
 
-/** Bytes of a message given in plain form; enums may also be given by name. */
+/** Encodes a message given in plain form. Enums may also be given by name. */
 export const encodeMessage = (name: string, plain: JsonObject): Buffer => {
   const type = typeOf(name);
   return Buffer.from(type.encode(type.fromObject(plain)).finish());
 };
 
-/** What a decoded message looked like on the wire. */
+/** A decoded message, and whether its encoding was canonical. */
 export interface Decoded {
   readonly plain: JsonObject;
-  /** False when the bytes hold unknown fields or are not in the order and form that Go writes. */
+  /** False if the bytes contain unknown fields, or differ from the order and encoding that Go produces. */
   readonly canonical: boolean;
 }
 
-/** Decodes a message; throws when the bytes are not one. */
+/** Decodes a message. Throws if the bytes are invalid. */
 export const decodeMessage = (name: string, bytes: Uint8Array): Decoded => {
   const type = typeOf(name);
   const message = type.decode(bytes);
   const plain = type.toObject(message, { longs: String, bytes: String, enums: Number, oneofs: false });
   return {
     plain: plain as JsonObject,
-    // Few ask, and it costs as much as all else.
+    // Computed lazily, because few callers need it and it doubles the cost.
     get canonical() {
       return Buffer.from(type.encode(message).finish()).equals(bytes);
     },
   };
 };
 
-/** Request and response type of an RPC, e.g. "etcdserverpb.KV", "Put". */
+/** Returns the request and response type names of an RPC, such as ("etcdserverpb.KV", "Put"). */
 export const rpcTypes = (service: string, method: string): { request: string; response: string } => {
   loaded ??= loadRoot();
   const found = loaded.lookupService(service).methods[method];
@@ -96,5 +96,5 @@ export const rpcTypes = (service: string, method: string): { request: string; re
   };
 };
 
-/** Bytes, or a text's in UTF-8, as fields of bytes have them in plain form. */
+/** Encodes bytes, or a string as UTF-8, in the plain form of a bytes field. */
 export const base64 = (bytes: Uint8Array | string): string => Buffer.from(bytes as string).toString("base64");

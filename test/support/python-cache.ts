@@ -1,6 +1,6 @@
 /**
- * A Python environment with given packages, made once into ${XDG_CACHE_HOME:-~/.cache}/etcd-ts/ and put there by a
- * rename: whoever finds the folder finds it whole.
+ * Creates a Python environment with the given packages, once, in ${XDG_CACHE_HOME:-~/.cache}/etcd-ts/. The directory is
+ * renamed into place, so it is complete if it exists.
  */
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -14,7 +14,7 @@ import { cacheRoot } from "./etcd-cache.js";
 const run = promisify(execFile);
 const installMsMax = 600_000;
 
-/** Either the interpreter, or why the tests that need it cannot run here. */
+/** The interpreter, or the reason why tests that need it must be skipped. */
 type PythonResult =
   | { readonly kind: "ready"; readonly python: string }
   | { readonly kind: "skipped"; readonly reason: string };
@@ -28,7 +28,9 @@ const succeeds = async (program: string, args: readonly string[]): Promise<boole
   }
 };
 
-/** An environment with exactly these packages, as "name==version"; all that they need must be among them. */
+/**
+ * Returns an environment with exactly these packages, given as "name==version". The list must include all dependencies.
+ */
 export const pythonWith = async (packages: readonly string[]): Promise<PythonResult> => {
   requireExtendedTier("Python");
   if (!(await succeeds("python3", ["-m", "venv", "--help"])))
@@ -47,13 +49,13 @@ export const pythonWith = async (packages: readonly string[]): Promise<PythonRes
   await mkdir(dir, { recursive: true });
   const work = await mkdtemp(join(dir, "python-build-"));
   try {
-    // Some systems have both and yet no package to make an environment with.
+    // Some systems have the venv and pip modules but lack the package that is needed to create an environment.
     if (!(await succeeds("python3", ["-m", "venv", work]))) {
       return { kind: "skipped", reason: "skipped: python3 -m venv does not work here" };
     }
     const install = ["-m", "pip", "install", "--quiet", "--no-deps", "--only-binary=:all:", ...packages];
     await run(join(work, "bin", "python"), install, { timeout: installMsMax });
-    // Another run may have been first; its environment is the same.
+    // A concurrent run may have created the same environment first.
     await rename(work, target).catch((error: unknown) => {
       if (!existsSync(python)) throw error;
     });

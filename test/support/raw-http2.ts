@@ -1,6 +1,6 @@
 /**
- * HTTP/2 frame by frame: a client that may send what no HTTP/2 library would. It answers nothing by itself, neither
- * SETTINGS nor PING, and reads only when told to.
+ * A frame-level HTTP/2 client that can send what no HTTP/2 library would. It sends nothing automatically, not even
+ * SETTINGS or PING acknowledgments, and the test controls reading through `socket`.
  */
 import net from "node:net";
 
@@ -19,7 +19,7 @@ export const FrameKind = {
 
 export const FrameFlag = { EndStream: 1, Ack: 1, EndHeaders: 4, Padded: 8, Priority: 0x20 } as const;
 
-/** RFC 9113 §7, the codes that are met here. */
+/** Names of the error codes from RFC 9113 §7 that tests encounter. */
 export const errorCodes: Readonly<Record<number, string>> = {
   0: "NO_ERROR",
   1: "PROTOCOL_ERROR",
@@ -43,7 +43,7 @@ interface RawFrame {
 const headerBytes = 9;
 const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 
-/** One frame as bytes; `length` may lie. */
+/** Encodes one frame. `length` may differ from the payload's real length. */
 export function rawFrame(
   kind: number,
   flags: number,
@@ -58,19 +58,19 @@ export function rawFrame(
   return Buffer.concat([header, payload]);
 }
 
-/** A 32-bit number, big-endian. */
+/** Encodes a 32-bit big-endian integer. */
 export function uint32(value: number): Buffer {
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32BE(value >>> 0);
   return bytes;
 }
 
-/** One entry of a SETTINGS frame. */
+/** Encodes one entry of a SETTINGS frame. */
 export function setting(id: number, value: number): Buffer {
   return Buffer.concat([Buffer.of(id >> 8, id & 255), uint32(value)]);
 }
 
-/** A string of HPACK without Huffman codes. */
+/** Encodes an HPACK string without Huffman coding. */
 export function hpackString(text: string | Uint8Array): Buffer {
   const bytes = Buffer.from(text);
   if (bytes.length < 127) return Buffer.concat([Buffer.of(bytes.length), bytes]);
@@ -80,12 +80,12 @@ export function hpackString(text: string | Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(...length, rest), bytes]);
 }
 
-/** A header field that no table keeps. */
+/** Encodes an HPACK literal header field without indexing. */
 export function hpackField(name: string, value: string | Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(0), hpackString(name), hpackString(value)]);
 }
 
-/** The header block of a gRPC request. */
+/** Encodes the header block of a gRPC request. */
 export function requestBlock(path: string, more: Readonly<Record<string, string>> = {}): Buffer {
   return Buffer.concat([
     Buffer.of(0x83, 0x86),
@@ -97,11 +97,11 @@ export function requestBlock(path: string, more: Readonly<Record<string, string>
   ]);
 }
 
-/** A connection whose preface and empty SETTINGS have been sent. */
+/** A connection that starts by sending the preface and a SETTINGS frame, which is empty by default. */
 export class RawHttp2 {
   readonly socket: net.Socket;
   readonly frames: RawFrame[] = [];
-  /** The server has closed, or the connection has failed. */
+  /** Whether the server has closed the connection or the connection has failed. */
   closed = false;
   #rest: Buffer = Buffer.alloc(0);
   readonly #waiting = new Set<() => void>();
@@ -124,7 +124,7 @@ export class RawHttp2 {
     return this;
   }
 
-  /** Sends a part at a time, as the server takes it; ends early when it has closed. */
+  /** Writes `bytes` and, if the socket's buffer is full, waits until it drains or the connection closes. */
   async sendWithBackpressure(bytes: Uint8Array): Promise<void> {
     if (this.closed || this.socket.destroyed || this.socket.write(bytes)) return;
     await new Promise<void>((resolve) => {
@@ -138,7 +138,7 @@ export class RawHttp2 {
     });
   }
 
-  /** Resolves once `fits` holds, or the server has closed. */
+  /** Resolves once `condition` is true or the connection has closed. */
   async until(condition: () => boolean): Promise<void> {
     while (!condition() && !this.closed) await new Promise<void>((resolve) => this.#waiting.add(resolve));
   }

@@ -14,7 +14,7 @@ const run = promisify(execFile);
 /** etcd 3.4 is not a Go module, so it comes from conda-forge. */
 export const etcd34Version = "3.4.16";
 export const etcd35Version = "3.5.36";
-/** One release of each minor version whose data directories etcd-ts meets. */
+/** One release of each etcd minor version whose data directories etcd-ts must handle. */
 export const etcdVersions: readonly string[] = [etcd34Version, etcd35Version, previousEtcdVersion, etcdVersion];
 
 const succeeds = (program: string, args: readonly string[]): Promise<boolean> =>
@@ -35,10 +35,13 @@ export async function etcdRelease(version: string): Promise<CacheResult> {
   return { kind: "ready", binaries: { etcd, etcdctl, etcdutl: etcdctl } };
 }
 
-/** The last commit that kept the database in `member/db`. */
+/** The last commit that stored the database in `member/db`. */
 export const previousRelease = "e226809";
 
-/** Builds it from this repository's history and returns its `etcd`; null in a clone without that history. */
+/**
+ * Builds `previousRelease` from this repository's history and returns its `etcd`, or null if the clone lacks that
+ * commit.
+ */
 export async function previousServer(): Promise<string | null> {
   requireExtendedTier(`a build of ${previousRelease}`);
   if (!(await succeeds("git", ["cat-file", "-e", `${previousRelease}^{commit}`]))) return null;

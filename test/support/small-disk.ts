@@ -1,10 +1,10 @@
-/** Disks of a test's own, which run full or stand still when it wants. Only root may mount them. */
+/** Dedicated file systems that a test can fill up or freeze. Mounting them requires root. */
 import { spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { statfsSync } from "node:fs";
 
 const mount = (...args: string[]) => spawnSync("mount", args, { encoding: "utf8" });
 
-/** A file system in memory, whose size a test changes. */
+/** A tmpfs whose size a test can change. */
 export class SmallDisk {
   readonly path: string;
 
@@ -12,7 +12,7 @@ export class SmallDisk {
     this.path = path;
   }
 
-  /** At the folder `path`, which is there; a string says why there is none. */
+  /** Mounts the disk on the existing directory `path`. Returns the reason as a string if that fails. */
   static mount(path: string, megabytes: number): SmallDisk | string {
     const made = mount("-t", "tmpfs", "-o", `size=${megabytes}m,mode=700`, "none", path);
     if (made.status !== 0) return `cannot mount a tmpfs: ${made.error?.message ?? made.stderr.trim()}`;
@@ -24,22 +24,25 @@ export class SmallDisk {
     if (changed.status !== 0) throw new Error(changed.stderr);
   }
 
-  /** Makes it so small that only so much is free. */
+  /** Resizes the disk so that only `freeMegabytes` remain free. */
   setFreeSpace(freeMegabytes: number): void {
     const { blocks, bfree, bsize } = statfsSync(this.path);
     this.resize(Math.ceil(((blocks - bfree) * bsize) / 2 ** 20) + freeMegabytes);
   }
 
-  /** Also while somebody still has files open there. */
+  /** Unmounts the disk, even if files on it are still open. */
   unmount(): void {
     spawnSync("umount", ["-l", this.path]);
   }
 }
 
-/** After so long a disk that stands still goes on by itself: no process on it could be ended, whatever became of the test. */
+/**
+ * A frozen disk thaws automatically after this long. Otherwise a test that died would leave unkillable processes
+ * blocked on it.
+ */
 const freezeSecondsMax = 120;
 
-/** A file system of its own on which every write and flush waits for as long as the test wants. */
+/** A file system that a test can freeze, which blocks every write and flush until it is thawed. */
 export class FreezableDisk {
   readonly path: string;
   #guard: ChildProcess | null = null;
@@ -48,7 +51,10 @@ export class FreezableDisk {
     this.path = path;
   }
 
-  /** At the folder `path`, which is there, and in the file `image`, which is made; a string says why there is none. */
+  /**
+   * Creates the file `image` and mounts it on the existing directory `path`. Returns the reason as a string if that
+   * fails.
+   */
   static mount(path: string, image: string, megabytes: number): FreezableDisk | string {
     const script = `truncate -s ${megabytes}M "$1" && mkfs.ext4 -q "$1" && mount -o loop "$1" "$0" && fsfreeze --version`;
     const made = spawnSync("sh", ["-c", script, path, image], { encoding: "utf8" });
@@ -68,7 +74,7 @@ export class FreezableDisk {
   thaw(): void {
     if (this.#guard === null) return;
     spawnSync("fsfreeze", ["-u", this.path]);
-    // With the `sleep` that it waits for.
+    // Kill the whole process group, including the guard's `sleep`.
     process.kill(-this.#guard.pid!, "SIGKILL");
     this.#guard = null;
   }

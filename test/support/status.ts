@@ -1,9 +1,9 @@
-/** What a member says about itself, for tests that must wait until it has settled. */
+/** Reads a member's status, for tests that must wait until the member has settled. */
 import { GrpcClient } from "./grpc.js";
 import { decodeMessage, encodeMessage, type JsonObject } from "./proto.js";
 import { until } from "./until.js";
 
-/** The answer of Maintenance.Status in plain form; empty when there was none. */
+/** Returns the Maintenance/Status response in plain form, or an empty object if the call returns an error. */
 export const readStatus = async (port: number): Promise<JsonObject> => {
   const client = new GrpcClient(port);
   try {
@@ -19,7 +19,10 @@ export const readStatus = async (port: number): Promise<JsonObject> => {
   }
 };
 
-/** The storage version follows the cluster version a moment after the member serves; no event tells of it. */
+/**
+ * Polls until the storage version is set, which happens shortly after the member starts serving and follows the cluster
+ * version.
+ */
 export const waitForStorageVersion = (port: number): Promise<void> =>
   until(async () => {
     const { storageVersion } = await readStatus(port);

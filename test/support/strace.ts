@@ -1,4 +1,4 @@
-/** Members below strace, which tells their system calls in order and can delay them or let them fail. */
+/** Runs members under strace, which records their system calls in order and can delay them or make them fail. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { requireExtendedTier, runsTier } from "../../src/platform/base/test-tier.test-support.js";
@@ -11,18 +11,18 @@ export const hasStrace = !runsTier("extended") || spawnSync("strace", ["-o", "/d
 /** One system call, from its first line in the trace to its last. */
 export interface SystemCall {
   readonly name: string;
-  /** As strace writes them, descriptors with their paths. */
+  /** The arguments as strace prints them, with descriptors followed by their paths. */
   readonly args: string;
-  /** −1 for a failed one; null for one that did not return. */
+  /** The return value: -1 on failure, or null if the call did not return. */
   result: number | null;
-  /** What strace says after the number: a descriptor's path, an error's name. */
+  /** The text that strace prints after the return value, such as a descriptor's path or an error name. */
   outcome: string;
-  /** Places in the trace; `end` is Infinity for a call that did not return. */
+  /** Line numbers in the trace. `end` is Infinity if the call did not return. */
   readonly begin: number;
   end: number;
 }
 
-/** Calls in the order of their beginning. */
+/** Parses a trace into calls, ordered by their start. */
 const parseTrace = (text: string): SystemCall[] => {
   const calls: SystemCall[] = [];
   const open = new Map<string, SystemCall>();
@@ -48,15 +48,15 @@ const parseTrace = (text: string): SystemCall[] => {
 
 /** A member, and the trace of its system calls. */
 export class TracedMember {
-  /** The process that is waited for is strace, which ends as the member ends. */
+  /** The spawned process is strace, which exits with the member's status. */
   readonly member: Member;
   readonly #path: string;
 
-  /** `flags` are strace's: what to trace, and how to disturb it. The trace goes to the file `path`. */
+  /** `flags` are extra strace flags, such as fault injection. The trace is written to the file `path`. */
   constructor(options: MemberOptions, path: string, calls: readonly string[], flags: readonly string[] = []) {
     requireExtendedTier("strace");
     this.#path = path;
-    // execve is there for the process's ID; not every machine has every call.
+    // execve is traced to get the process ID. The "?" prefix tolerates calls that this machine does not have.
     const traced = ["execve", ...calls].map((name) => `?${name}`).join(",");
     const strace = ["strace", "-f", "-y", "-s", "4096", "-o", path, "-e", `trace=${traced}`, ...flags];
     this.member = Member.launch({ ...options, command: [...strace, ...options.command] });
@@ -66,18 +66,18 @@ export class TracedMember {
     return parseTrace(readFileSync(this.#path, "utf8"));
   }
 
-  /** Returns once `holds`; the trace is a file, and no event tells that it has grown. */
+  /** Polls until `condition` is true. Polling is needed because the trace is a file. */
   until(condition: () => boolean): Promise<void> {
     return until(condition, "the expected system calls appear in the trace");
   }
 
-  /** kill -9 of the member itself: strace takes no signals. */
+  /** Sends SIGKILL to the member itself, because strace does not act on signals. */
   async kill(): Promise<void> {
     const [processId] = /^\d+/.exec(readFileSync(this.#path, "utf8")) ?? [];
     try {
       process.kill(Number(processId ?? this.member.pid), "SIGKILL");
     } catch {
-      // It has ended by itself.
+      // The process has already exited.
     }
     await this.member.exited;
   }

@@ -1,17 +1,17 @@
-/** Waiting, in tests, for what no event tells of. */
+/** Polling for tests that wait on a condition for which there is no event. */
 import { setTimeout as delay } from "node:timers/promises";
 
-/** PATIENCE=10: on a machine that is busy elsewhere everything may take ten times as long. */
+/** Multiplier for timeouts. For example, PATIENCE=10 allows ten times as long on a busy machine. */
 export const patience = Number(process.env["PATIENCE"] ?? 1);
 
 /**
- * What has not come after so long hangs. It decides nothing else: a test must pass on a machine that is slow, and busy
- * with other things.
+ * Timeout after which a wait is considered hung. It only detects hangs and must not be used to assert speed, because
+ * tests must pass on a slow, busy machine.
  */
 export const hangMs = 300_000 * patience;
 const pollMs = 20;
 
-/** Returns once `holds`; `what` names it in the error of a test that hangs. */
+/** Polls until `condition` is true. `what` describes the condition in the timeout error. */
 export const until = async (
   condition: () => boolean | Promise<boolean>,
   what: string | (() => string),

@@ -1,25 +1,28 @@
-/** TypeScript text taken apart as far as the tidy rules need it: code without comments and strings, and imports. */
+/** Minimal TypeScript parsing for the tidy rules: strips comments and strings from code, and extracts imports. */
 
-/** Tokens that hide code-like text: comments, strings, templates, and regular expressions after an operator. */
+/**
+ * Matches tokens whose contents may look like code: comments, strings, templates, and regular expressions after an
+ * operator.
+ */
 const nonCodeTokens =
   /\/\/[^\n]*|\/\*[\s\S]*?\*\/|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`(?:[^`\\]|\\.)*`|(?<=(?:[=(,:;!&|?{}[+]|return|=>)\s*)\/(?![*/])(?:[^/\\\n[]|\\.|\[(?:[^\]\\\n]|\\.)*\])+\//g;
 
-/** The text with comments, strings and regular expressions blanked out; line numbers stay. */
+/** Returns the text with comments, strings and regular expressions replaced by spaces. Line numbers are preserved. */
 export function codeOnly(text: string): string {
   return text.replace(nonCodeTokens, (token) => token.replace(/[^\n]/g, " "));
 }
 
 interface Import {
-  /** As written. */
+  /** The module specifier as written. */
   readonly specifier: string;
-  /** Erased when compiled: `import type` and `export type`. */
+  /** Whether this is an `import type` or `export type`, which the compiler erases. */
   readonly isType: boolean;
 }
 
 const importForms =
   /^(?:import|export)\s+(type\s+)?(?:[\w$*{][^;"]*?\sfrom\s+)?"([^"\n]+)"|\bimport\(\s*"([^"\n]+)"\s*\)/gm;
 
-/** Everything that the file imports or re-exports; what only looks like it, inside a string, is left out. */
+/** Returns the file's imports and re-exports, ignoring lookalikes inside strings and comments. */
 export function importsOf(text: string): Import[] {
   const code = codeOnly(text);
   return [...text.matchAll(importForms)]
@@ -37,13 +40,13 @@ function normalize(path: string): string {
   return parts.join("/");
 }
 
-/** The source file that a relative specifier means; undefined for packages. */
+/** Resolves a relative specifier to its source file. Returns undefined for a package. */
 export function targetOf(from: string, specifier: string): string | undefined {
   if (!specifier.startsWith(".")) return undefined;
   return normalize(`${from.slice(0, from.lastIndexOf("/"))}/${specifier}`).replace(/\.js$/, ".ts");
 }
 
-/** "@a/b/c" → "@a/b", "yaml/x" → "yaml". */
+/** Returns a specifier's package name: "@a/b/c" → "@a/b", "yaml/x" → "yaml". */
 export function packageOf(specifier: string): string {
   const parts = specifier.split("/");
   return specifier.startsWith("@") ? parts.slice(0, 2).join("/") : parts[0]!;

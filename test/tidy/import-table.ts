@@ -1,19 +1,21 @@
 /**
- * Which folder of src/ may import which, and which packages. Whoever needs another edge changes this table and says
- * why in the commit. Every folder may import base.
+ * Defines which directories and packages each directory of src/ may import. To add a dependency, change this table and
+ * give the reason in the commit message. Every directory may import platform/base.
  *
- * Edges beyond the plan's first table, each with its reason: storage/wal → native, for the writer's thread and
- * crc32c; api → config and membership, for listeners and the version text; bin → membership, metrics and native, for
- * the version text, the process's own series and the exit that runs no cleanup; apply → storage/snap, for the
- * files of snapshots, and → jobs, which build another store beside its own; jobs → errors, for passwords that too many
- * wait for.
+ * Reasons for the less obvious dependencies:
+ * - storage/wal → native: the writer thread and crc32c.
+ * - api → config and membership: listeners and the version string.
+ * - bin → membership, metrics and native: the version string, process metrics, and exiting without cleanup.
+ * - apply → storage/snap: snapshot files.
+ * - apply → jobs: building a second backend alongside the current one.
+ * - jobs → errors: the error returned when too many password checks are queued.
  */
 
 export interface DirectoryRule {
   readonly dirs: readonly string[];
-  /** npm packages; Node's own modules are free except in `pure` folders. */
+  /** Allowed npm packages. Node's built-in modules are always allowed, except in `pure` directories. */
   readonly packages?: readonly string[];
-  /** No I/O, no clock, no async: neither Node's modules nor promises. */
+  /** Forbids I/O, clocks and async code: no Node modules and no promises. */
   readonly pure?: boolean;
 }
 
@@ -26,10 +28,10 @@ const serverDependencies = [
   "platform/config",
   "platform/native",
   "raft",
-  // For the snapshot that a member's data is made from.
+  // For the snapshot from which a member's data is restored.
   "storage/bolt",
   "storage/wal",
-  // For the data of a real etcd.
+  // For reading a real etcd's data.
   "storage/etcd-log",
   "storage/snap",
   "storage/backend",
@@ -41,12 +43,12 @@ const serverDependencies = [
   "backup",
   "jobs",
   "peer",
-  // For the state of another member, and the discovery service.
+  // For fetching a peer's state, and for the discovery service.
   "client",
   "platform/tls",
 ];
 
-/** A folder not yet there may be listed; one that is there and is not listed is a finding. */
+/** A directory may be listed before it exists. A directory that exists but is not listed is a violation. */
 export const importTable: Readonly<Record<string, DirectoryRule>> = {
   "platform/base": { dirs: [], packages: ["pino"] },
   proto: { dirs: [] },
@@ -62,7 +64,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   "storage/backend": { dirs: ["platform/metrics", "platform/native"], packages: ["lmdb"] },
   "storage/mvcc": { dirs: state },
   "state/lease": { dirs: state },
-  // config: the options of tokens stand in one flag's text.
+  // config: the token options are encoded in the value of a single flag.
   "state/auth": { dirs: [...state, "platform/config"] },
   "state/membership": { dirs: ["proto", "proto/errors", "storage/backend"] },
   // tls: certificates for the tests of the S3 store.
@@ -107,7 +109,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   server: { dirs: serverDependencies },
   "platform/tls": { dirs: ["platform/config", "platform/metrics", "platform/native"] },
   api: {
-    // client: spans go to a collector by gRPC.
+    // client: spans are exported to a collector over gRPC.
     dirs: [
       "proto",
       "proto/errors",
@@ -122,10 +124,10 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
     ],
     packages: ["@btc-vision/uwebsockets.js", "@rjweb/uws", "ws"],
   },
-  // native: TLS, and the call of a command that makes no other.
+  // native: TLS, and the fast path for commands that make a single call.
   client: { dirs: ["proto", "proto/errors", "platform/native"] },
   "tools/cli": { dirs: [] },
-  // config: how URLs of members are read, which is all of it that comes into the command's bundle.
+  // config: member URL parsing, which is the only part of it that ends up in the command's bundle.
   "tools/etcdctl": { dirs: ["proto", "proto/errors", "platform/config", "client", "tools/cli"], packages: ["diff"] },
   "tools/proxy": {
     dirs: [
@@ -140,7 +142,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
     ],
   },
   "tools/etcdutl": {
-    // The server knows what a member's folder has to hold.
+    // server: it defines the contents of a member's data directory.
     dirs: [
       "tools/cli",
       "proto",
@@ -175,16 +177,16 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
 };
 
 /**
- * Rooms within a folder, from the lowest to the highest: a room imports itself and those before it. What stands at the
- * folder's top imports them all, and none of them imports that.
+ * The layers (subdirectories) within a directory, from lowest to highest. A layer may import itself and lower layers.
+ * Files at the directory's top level may import every layer, and no layer may import them.
  */
 export const layerOrder: Readonly<Record<string, readonly string[]>> = {
   apply: ["messages", "requests", "leases", "read", "write", "watch", "maintenance"],
 };
 
 /**
- * Single imports past an index.ts. The generator cannot load the index.ts that re-exports what it is to generate; the
- * list of served RPCs goes into the docs, and is nobody else's business.
+ * Individual imports that may bypass an index.ts. The protobuf generator cannot load the index.ts that re-exports its
+ * own output. The list of served RPCs is needed only to generate the docs, so it is not exported.
  */
 export const allowedDeepImports: ReadonlySet<string> = new Set([
   "scripts/proto/decoder.ts → src/proto/descriptor.ts",

@@ -1,4 +1,7 @@
-/** The import table held against a tree, and cycles between folders and between files. */
+/**
+ * Checks a tree against the import table and the layer order, and finds import cycles between directories and between
+ * files.
+ */
 import { importsOf, packageOf, targetOf } from "./code.js";
 import { allowedDeepImports, type DirectoryRule } from "./import-table.js";
 import type { Tree } from "./tree.js";
@@ -9,13 +12,13 @@ const isTest = (path: string): boolean => /\.test(-support)?\.ts$/.test(path);
 
 const isCode = (path: string): boolean => /^(src|test|bench|scripts)\/.*\.ts$/.test(path);
 
-/** The folder of the table that a file of src/ belongs to: the longest that fits. */
+/** Returns the table directory that a file in src/ belongs to. The longest match wins. */
 function tableDirOf(path: string, table: Table): string | undefined {
   const dirs = Object.keys(table).filter((dir) => path.startsWith(`src/${dir}/`));
   return dirs.sort((a, b) => b.length - a.length)[0];
 }
 
-/** Every import that the table does not allow. */
+/** Returns a finding for every import that the table does not allow. */
 export function importFindings(tree: Tree, table: Table): string[] {
   const findings: string[] = [];
   for (const [path, text] of tree) {
@@ -50,7 +53,8 @@ function fileFinding(path: string, target: string, table: Table): string | undef
   const to = tableDirOf(target, table);
   if (to === undefined) return "its directory is not in the import table";
   if (from === to || allowedDeepImports.has(`${path} → ${target}`)) return undefined;
-  // From outside src/, the index.ts of a part such as api/http/ will do, and what is there for tests.
+  // Code outside src/ may import any index.ts, including that of a subdirectory such as api/http/, and test support
+  // files.
   if (from === undefined)
     return /\/index\.ts$|\.test-support\.ts$/.test(target)
       ? undefined
@@ -61,13 +65,13 @@ function fileFinding(path: string, target: string, table: Table): string | undef
   return `${from} may not import ${to}`;
 }
 
-/** The room of a file within `folder`; "" at its top. */
+/** Returns the layer of a file within `dir`, or "" for a file at its top level. */
 function layerOf(path: string, dir: string): string {
   const rest = path.slice(`src/${dir}/`.length);
   return rest.includes("/") ? rest.slice(0, rest.indexOf("/")) : "";
 }
 
-/** Imports that climb from a room to a higher one, and rooms that have no place in the order. */
+/** Finds imports from a lower layer to a higher one, and layers that are missing from `order`. */
 export function layerFindings(tree: Tree, order: Readonly<Record<string, readonly string[]>>): string[] {
   const findings: string[] = [];
   for (const [path, text] of tree) {
@@ -94,7 +98,7 @@ function addEdge(graph: Graph, from: string, to: string): void {
   graph.set(from, (graph.get(from) ?? new Set()).add(to));
 }
 
-/** One cycle as text, or none. */
+/** Returns one cycle as a string, or undefined if there is none. */
 function cycleIn(graph: Graph): string | undefined {
   const done = new Set<string>();
   const path: string[] = [];

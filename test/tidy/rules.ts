@@ -1,8 +1,8 @@
-/** The tidy rules beside imports. Each takes a tree and gives a line for every finding. */
+/** The tidy rules other than those for imports. Each takes a tree and returns one line per violation. */
 import { codeOnly } from "./code.js";
 import type { Tree } from "./tree.js";
 
-/** Tables, whose rows say what they are. */
+/** Data tables and generated files, which are self-explanatory and need no header comment. */
 const tables = /^src\/(platform\/config\/options|platform\/metrics\/definitions|proto\/errors\/errors)\.ts$|\/gen\//;
 
 const topLevel = new Set([
@@ -33,7 +33,7 @@ function findInFiles(
     .flatMap(([path, text]) => find(path, text).map((what) => `${path}: ${what}`));
 }
 
-/** Every source file opens with its contract: a doc comment in TypeScript, //! in Rust. */
+/** Every source file must start with a header comment: a doc comment in TypeScript, or //! in Rust. */
 export function headerFindings(tree: Tree): string[] {
   return [
     ...findInFiles(
@@ -55,8 +55,8 @@ const banned: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Language that is not used here and that neither the compiler (erasableSyntaxOnly) nor lint refuses. What is
- * generated is re-exported as a whole.
+ * Bans language features that neither the compiler (erasableSyntaxOnly) nor the linter rejects. Generated code may be
+ * re-exported with a wildcard.
  */
 export function languageFindings(tree: Tree): string[] {
   return findInFiles(tree, isCode, (_, text) => {
@@ -67,7 +67,7 @@ export function languageFindings(tree: Tree): string[] {
   });
 }
 
-/** raft/ is pure: it neither waits nor knows of promises. */
+/** src/raft/ must be pure: no async functions, await or promises. */
 export function pureFindings(tree: Tree): string[] {
   return findInFiles(
     tree,
@@ -76,12 +76,13 @@ export function pureFindings(tree: Tree): string[] {
   );
 }
 
-/** `===`, `<` and the like, but for null and undefined; `=>` is none. */
+/** Matches `===`, `<` and similar comparisons, except those with null or undefined. Does not match `=>`. */
 const comparison = /===(?!\s*(?:null|undefined)\b)|(?<!=)[<>]/;
 
 /**
- * An assertion that compares shows the values that were wrong: `if (a !== b) fail("…", { a, b })`. `assert` is for what
- * says all when it fails: a flag, null, undefined, and `!==`, whose two sides were equal then.
+ * An assertion that compares values must report them: `if (a !== b) fail("…", { a, b })`. `assert` is only for
+ * conditions whose failure needs no further detail: a flag, null, undefined, or `!==`, whose operands must then have
+ * been equal.
  */
 export function assertionFindings(tree: Tree): string[] {
   return findInFiles(
@@ -97,7 +98,7 @@ export function assertionFindings(tree: Tree): string[] {
   );
 }
 
-/** The environment and the arguments are read in one place. */
+/** Only src/bin/ may read the environment and the command-line arguments. */
 export function environmentFindings(tree: Tree): string[] {
   return findInFiles(
     tree,
@@ -106,10 +107,10 @@ export function environmentFindings(tree: Tree): string[] {
   );
 }
 
-/** Paths of one machine; put together here so that this file is not itself a finding. */
+/** Matches machine-specific paths. The pattern is assembled at run time so that this file does not match it. */
 const machinePaths = new RegExp(`(?<![\\w.])/(?:${["work", "root", "home/\\w+", "Users/\\w+"].join("|")})/`);
 
-/** What only exists on the machine where it was written. */
+/** Finds paths and registry addresses that exist only on one developer's machine. */
 export function machineFindings(tree: Tree): string[] {
   return findInFiles(
     tree,
@@ -123,7 +124,7 @@ export function machineFindings(tree: Tree): string[] {
   );
 }
 
-/** A TODO names its issue. */
+/** Every TODO must reference an issue. */
 export function todoFindings(tree: Tree): string[] {
   return findInFiles(
     tree,
@@ -135,7 +136,7 @@ export function todoFindings(tree: Tree): string[] {
   );
 }
 
-/** No other top-level folders but those of the layout and dot-folders. */
+/** The top level may contain only the entries in `topLevel` and names that start with a dot. */
 export function layoutFindings(tree: Tree): string[] {
   const tops = new Set([...tree.keys()].map((path) => path.split("/")[0]!));
   return [...tops]
@@ -143,7 +144,7 @@ export function layoutFindings(tree: Tree): string[] {
     .map((top) => `${top}: not an allowed top-level entry`);
 }
 
-/** Versions are pinned exactly; an upgrade is its own commit. */
+/** Dependency versions must be pinned exactly, so that each upgrade is a separate commit. */
 export function pinFindings(tree: Tree): string[] {
   const manifest = JSON.parse(tree.get("package.json") ?? "{}") as Record<string, Record<string, string> | undefined>;
   const groups = ["dependencies", "devDependencies", "optionalDependencies"];
@@ -154,12 +155,12 @@ export function pinFindings(tree: Tree): string[] {
   );
 }
 
-/** What tidy needs to know of an option. */
+/** The part of an option's definition that `optionFindings` needs. */
 export interface OptionInfo {
   readonly noEffect?: string;
 }
 
-/** An option that is taken in earnest is read by something; one that says it has no effect is read by nothing. */
+/** Every option must be read somewhere, unless it is marked `noEffect`, in which case it must not be read. */
 export function optionFindings(tree: Tree, table: Readonly<Record<string, OptionInfo>>): string[] {
   const code = [...tree]
     .filter(
@@ -181,14 +182,14 @@ export function optionFindings(tree: Tree, table: Readonly<Record<string, Option
 const isCodePath = /^(?:src|test|scripts|native)\/[\w./-]+$/;
 const member = /^(\w+)(?:\.|::)(#?[a-z]\w*)$/;
 
-/** Whether some file declares the class, interface or Rust type, and has the member in it. */
+/** Returns whether some file declares the class, interface or Rust type `typeName` and mentions the member `name`. */
 function hasMember(tree: Tree, typeName: string, name: string): boolean {
   const declares = new RegExp(`\\b(?:class|interface|impl) ${typeName}\\b`);
   const names = new RegExp(`(?:^|[^\\w#])${name}\\b`);
   return [...tree].some(([path, text]) => /\.(ts|rs)$/.test(path) && declares.test(text) && names.test(text));
 }
 
-/** Code that the docs name is there: files, folders, and members of classes as `Class.member`. */
+/** Code named in the docs must exist: files, directories, and class members written as `Class.member`. */
 export function namedCodeFindings(tree: Tree): string[] {
   const paths = [...tree.keys()];
   const exists = (named: string): boolean => {

@@ -1,4 +1,4 @@
-/** Files of the repository as the tidy rules see them: paths from its root, and their text. */
+/** The repository's files as the tidy rules see them: a map from root-relative path to contents. */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ function list(root: string, args: readonly string[]): string[] {
   return text.split("\0");
 }
 
-/** Committed files, and code about to be; without git, all that is not built. */
+/** Returns tracked files and untracked code files. Without git, returns all files except build output. */
 function paths(root: string): string[] {
   try {
     const untracked = list(root, ["--others", "--exclude-standard", "src", "test", "bench", "scripts", "native"]);
@@ -34,7 +34,7 @@ function paths(root: string): string[] {
   }
 }
 
-/** Reads the repository at `root`. A file that git knows and that is gone is left out. */
+/** Reads the repository at `root`. Files that git tracks but that have been deleted are skipped. */
 export function readTree(root: string): Tree {
   const tree = new Map<string, string>();
   for (const path of paths(root).sort()) {

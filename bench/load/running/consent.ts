@@ -1,4 +1,4 @@
-/** Asks before a cluster that others use is loaded. */
+/** Asks for confirmation before loading a cluster that holds other data. */
 import { createInterface } from "node:readline/promises";
 import type { Readable, Writable } from "node:stream";
 
@@ -7,7 +7,7 @@ interface Terminal {
   readonly output: Writable;
 }
 
-/** Whether the load may begin; throws when there is nobody to ask. */
+/** Returns whether the load may start. Throws if confirmation is required but the input is not a terminal. */
 export async function confirmLoad(
   otherKeys: number,
   isConfirmed: boolean,
@@ -20,7 +20,7 @@ export async function confirmLoad(
   );
   if (isConfirmed) return true;
   if (input.isTTY !== true) throw new Error("--yes is required to load a cluster that holds other data");
-  // Without a terminal of its own, so that Ctrl-C ends the program here as anywhere.
+  // Disable readline's terminal mode, so that Ctrl-C terminates the program as usual.
   const lines = createInterface({ input, output, terminal: false });
   try {
     return /^y(es)?$/i.test((await lines.question("Continue? [y/N] ")).trim());

@@ -4,7 +4,7 @@ import type { Histogram } from "../metrics.js";
 import { isNearlyFull, type MemberReading } from "./monitor.js";
 import { budgetsOf, latencyBottleneck, throughputBottleneck } from "./diagnosis.js";
 
-/** So many observations of the same length. */
+/** Returns a histogram of `count` observations with the same duration. */
 const uniformHistogram = (count: number, seconds: number): Histogram => ({
   count,
   sum: count * seconds,

@@ -1,4 +1,6 @@
-/** What figures of a running cluster mean: the budgets that its machines keep, and what holds it back. */
+/**
+ * Interprets the results for an existing cluster: which latency budgets its machines meet, and where the bottleneck is.
+ */
 import { quantile, type Histogram } from "../metrics.js";
 import type { MemberReading } from "./monitor.js";
 
@@ -14,8 +16,8 @@ const worstMs = (readings: readonly MemberReading[], pick: (reading: MemberReadi
   1000 * Math.max(...readings.map((reading) => quantile(pick(reading), 0.99)).filter((value) => !Number.isNaN(value)));
 
 /**
- * The first two are what etcd's documentation asks of disks. Round trips must be shorter than the default
- * --heartbeat-interval; above 100 ms etcd logs a request as slow.
+ * Evaluates the latency budgets. The first two are the disk requirements in etcd's documentation. Round trips must be
+ * shorter than the default --heartbeat-interval, and etcd logs a request that takes over 100 ms as slow.
  */
 export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number): Budget[] {
   const budget = (what: string, value: number, max: number, unit: Budget["unit"] = "ms"): Budget[] =>
@@ -44,7 +46,7 @@ export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number):
 
 type Bottleneck = "disk" | "network" | "CPU" | "load generator" | "other work on the members' machines";
 
-/** The parts of something, and the largest one. */
+/** A breakdown by resource, and the resource that is the bottleneck. */
 export interface Diagnosis {
   readonly limit: Bottleneck;
   readonly parts: Readonly<Partial<Record<Bottleneck, number>>>;
@@ -58,8 +60,8 @@ const largest = (parts: Diagnosis["parts"]): Diagnosis => {
 const meanMs = ({ sum, count }: Histogram): number => (count === 0 ? 0 : (1000 * sum) / count);
 
 /**
- * Where the time of one put at a time goes, in ms: it waits for a round trip and for a quorum's fsyncs; the rest is
- * work. A quorum without the slowest members is enough, hence the median.
+ * Breaks down the latency of sequential puts, in ms. A put waits for one round trip and for a quorum's fsyncs; the rest
+ * is CPU time. It uses the median member, because a quorum does not need the slowest ones.
  */
 export function latencyBottleneck(readings: readonly MemberReading[], putMeanMs: number): Diagnosis {
   const middle = (pick: (reading: MemberReading) => Histogram): number => {
@@ -74,14 +76,15 @@ export function latencyBottleneck(readings: readonly MemberReading[], putMeanMs:
   return largest({ disk, network, CPU: putMeanMs - disk - network });
 }
 
-/** What is busy enough to be the reason that there are no more puts. */
+/** Minimum utilization at which a resource counts as the throughput bottleneck. */
 const busyMin = 0.6;
-/** Of a put: it waits for the batch before it, and goes through a follower. */
+/** Maximum number of round trips in a put's latency: it waits for the previous batch, and may go through a follower. */
 const roundTripsMax = 5;
 
 /**
- * How busy the busiest of each is when as many puts come as get through, from 0 to 1; members on one machine share its
- * CPU. When none of it is busy, puts wait for the network, or the members for a CPU that others have.
+ * Computes the highest utilization (0 to 1) of each resource at maximum throughput. Members on the same machine share
+ * its CPU. If no resource is busy, then either puts wait for the network, or members compete with other processes for
+ * the CPU.
  */
 export function throughputBottleneck(
   readings: readonly MemberReading[],

@@ -1,16 +1,16 @@
-/** An endpoint as a user writes it. */
+/** Parses and resolves the endpoints given on the command line. */
 import { lookup } from "node:dns/promises";
 import { isIPv6 } from "node:net";
 
 export interface Endpoint {
-  /** As it was given. */
+  /** The endpoint as the user gave it. */
   readonly name: string;
-  /** An IP address, in brackets if it is one of version 6. */
+  /** The IP address, in brackets if it is IPv6. */
   readonly host: string;
   readonly port: number;
 }
 
-/** Host and port of `host:port` or `http://host:port`; throws on anything else. */
+/** Parses `host:port` or `http://host:port`. Throws for anything else. */
 export function readEndpoint(text: string): { readonly host: string; readonly port: number } {
   if (/^https:/i.test(text)) throw new Error(`${text}: the load generator does not support TLS`);
   const [, host, digits] = /^(?:http:\/\/)?(\[[0-9a-fA-F:.]+\]|[^/:\s]+):(\d+)\/?$/i.exec(text) ?? [];
@@ -19,7 +19,7 @@ export function readEndpoint(text: string): { readonly host: string; readonly po
   return { host, port };
 }
 
-/** Looks its name up. */
+/** Parses an endpoint and resolves its host name. */
 export async function resolveEndpoint(text: string): Promise<Endpoint> {
   const { host, port } = readEndpoint(text);
   const { address } = await lookup(host.replace(/^\[|\]$/g, ""));

@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- --endpoints a:2379,b:2379,c:2379`: drives a running cluster with the scenarios of clusters, and says
- * what its machines can do. What it writes lies below a prefix of its own, and goes at the end, however that comes.
+ * `npm run bench -- --endpoints a:2379,b:2379,c:2379`: runs the cluster scenarios against an existing cluster and
+ * reports what its machines can sustain. All keys are written under a dedicated prefix and deleted at the end, even
+ * after a failure or an interrupt.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,7 +16,7 @@ import { isNearlyFull, runMonitored } from "./monitor.js";
 import { memberTable, reportRun, type ScenarioMeasurement } from "./report.js";
 import { prefix, RunningCluster } from "./running-cluster.js";
 
-/** Loads it and prints what was found; false when the user would not have it. */
+/** Loads the cluster and prints the results. Returns false if the user declined. */
 export async function benchRunningCluster(options: BenchOptions): Promise<boolean> {
   const cluster = await RunningCluster.connect(await Promise.all(options.endpoints.map(resolveEndpoint)));
   console.log(`${memberTable(cluster.members)}\n`);
@@ -37,7 +38,7 @@ export async function benchRunningCluster(options: BenchOptions): Promise<boolea
   return true;
 }
 
-/** Those whose places are among the endpoints. */
+/** Returns the selected scenarios whose destination is among the endpoints. */
 function selectScenarios(cluster: RunningCluster, only: readonly string[]): Scenario[] {
   const names = clusterScenarios.map(({ name }) => name);
   for (const name of only)
@@ -56,7 +57,7 @@ interface RunContext {
   readonly interruption: Interruption;
 }
 
-/** One scenario after the other, until the user or a database that fills up ends it. */
+/** Runs the scenarios in order. Stops early on an interrupt or if the database is nearly full. */
 async function measureAll(
   cluster: RunningCluster,
   chosen: readonly Scenario[],
@@ -81,7 +82,7 @@ async function measureAll(
     }
     if (interruption.signal === null && cluster.isOnlyWriter) await cluster.check();
   } catch (error) {
-    // The load generator gets the signal, too, and ends.
+    // The load generator receives the signal too and exits, so an error is expected after an interrupt.
     if (interruption.signal === null) throw error;
   }
   return measured;
@@ -90,7 +91,7 @@ async function measureAll(
 async function clean(cluster: RunningCluster, keys: number): Promise<void> {
   try {
     await cluster.clean(keys);
-    // Where others keep a history, it is theirs to end.
+    // Do not compact a cluster that holds other data: its users may need the history.
     if (cluster.isOnlyWriter) await cluster.call("KV/Compact", { revision: String(await cluster.revision()) });
     console.error(`bench: deleted all keys under ${prefix}`);
   } catch (error) {

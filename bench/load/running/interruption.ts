@@ -1,15 +1,17 @@
-/** Ctrl-C, and what else ends a program: the load ends at once, the program when it has cleaned up. */
+/**
+ * Handles Ctrl-C and other termination signals: the load stops immediately, and the program exits after cleaning up.
+ */
 import { rmSync } from "node:fs";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 export class Interruption {
-  /** The load lasts no longer than this file is there. */
+  /** The load runs only while this file exists. */
   readonly whileFile: string;
-  /** The first one that came. */
+  /** The first signal received, or null. */
   signal: NodeJS.Signals | null = null;
   readonly #onSignal = (signal: NodeJS.Signals): void => {
-    // npm passes on what the terminal has sent already: the second one is no second wish.
+    // npm forwards the signal that the terminal has already sent, so a second signal does not mean a second interrupt.
     if (this.signal === null) process.stderr.write(`\nbench: ${signal}: stopping the load and deleting its keys\n`);
     this.signal ??= signal;
     rmSync(this.whileFile, { force: true });
@@ -20,7 +22,7 @@ export class Interruption {
     for (const signal of signals) process.removeAllListeners(signal).on(signal, this.#onSignal);
   }
 
-  /** From now on signals end the program; one that came does so now. */
+  /** Restores the default signal handling, and re-raises the signal if one was received. */
   end(): void {
     for (const signal of signals) process.off(signal, this.#onSignal);
     if (this.signal !== null) process.kill(process.pid, this.signal);

@@ -1,19 +1,22 @@
-/** Reads every member's /metrics around a scenario, and ends the load before the database fills its quota. */
+/**
+ * Scrapes every member's /metrics before and after a scenario, and stops the load before the database reaches its
+ * quota.
+ */
 import { rmSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { histogramDelta, Metrics, walFsync, type Histogram } from "../metrics.js";
 import type { RunningCluster, RunningMember } from "./running-cluster.js";
 
-/** What a member did in the time of one scenario. */
+/** One member's metrics over the duration of a scenario. */
 export interface MemberReading {
   readonly member: RunningMember;
   readonly seconds: number;
   readonly fsyncs: Histogram;
   readonly commits: Histogram;
-  /** Of all its life: members measure them only now and then. */
+  /** Covers the member's whole lifetime, because members measure round trips only occasionally. */
   readonly roundTrips: Histogram;
   readonly cpuSeconds: number;
-  /** Of its machine, as far as it says; else this machine's. */
+  /** Number of cores of the member's machine, if it reports them; otherwise of this machine. */
   readonly cores: number;
   readonly leaderChanges: number;
 }
@@ -24,9 +27,9 @@ const leaderChanges = "etcd_server_leader_changes_seen_total";
 const processCpu = "process_cpu_seconds_total";
 
 const pollMs = 250;
-/** Of the quota. Beyond it the cluster's other clients would soon be refused. */
+/** Maximum fraction of the quota to use. Beyond it, the cluster would soon reject its other clients' writes. */
 const quotaShareMax = 0.6;
-/** What etcd takes when --quota-backend-bytes is 0. */
+/** etcd's quota when --quota-backend-bytes is 0. */
 const quotaDefault = 2 * 2 ** 30;
 
 export const isNearlyFull = ({ dbBytes, quotaBytes }: Pick<RunningMember, "dbBytes" | "quotaBytes">): boolean =>
@@ -47,7 +50,7 @@ function readingOf(member: RunningMember, seconds: number, before: Metrics, afte
   };
 }
 
-/** Runs `load`, which lasts no longer than the file is there. */
+/** Runs `load`, which must stop when `whileFile` is removed. Returns its result and each member's metrics. */
 export async function runMonitored<T>(
   cluster: RunningCluster,
   whileFile: string,
@@ -64,7 +67,7 @@ export async function runMonitored<T>(
       () => {
         if (cluster.members.some(isNearlyFull)) rmSync(whileFile, { force: true });
       },
-      // Whoever does not answer under load is the load's finding, not the watch's.
+      // Ignore polling errors. An unresponsive member shows up in the load's own results.
       () => {},
     );
   }, pollMs);

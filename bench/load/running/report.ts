@@ -1,4 +1,4 @@
-/** What was found of a running cluster, as text and as one JSON line. */
+/** Prints the results for an existing cluster, as text and as one JSON line. */
 import type { LoadResult } from "../generators.js";
 import { quantile } from "../metrics.js";
 import { formatNumber, table } from "../report.js";

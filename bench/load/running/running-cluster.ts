@@ -1,10 +1,10 @@
-/** A cluster that runs already, of ours or of etcd, as its endpoints show it. */
+/** An existing etcd-ts or etcd cluster, accessed through its endpoints. */
 import { setTimeout as delay } from "node:timers/promises";
 import { base64, type JsonObject } from "../../../test/support/index.js";
 import { callMember, SystemUnderTest, type Destination, type Target } from "../system-under-test.js";
 import type { Endpoint } from "./endpoint.js";
 
-/** All that the bench writes is below it. */
+/** Prefix of all keys that the benchmark writes. */
 export const prefix = "etcd-ts-bench/";
 
 export interface RunningMember extends Endpoint {
@@ -12,16 +12,16 @@ export interface RunningMember extends Endpoint {
   readonly isLeader: boolean;
   readonly version: string;
   readonly dbBytes: number;
-  /** Of the database; 0: the server does not say. */
+  /** The database's quota, or 0 if the server does not report it. */
   readonly quotaBytes: number;
 }
 
-/** Keys of a delete: one of all keys would hold up the cluster's other clients. */
+/** Number of keys per delete request. Deleting all keys at once would stall the cluster's other clients. */
 const deleteBatchKeys = 5000;
 const retryMs = 500;
-/** A member that is there says so sooner. */
+/** Timeout for a status request. A live member responds much sooner. */
 const statusTimeoutMs = 10_000;
-/** A cluster that has lost its leader has another one by then. */
+/** Maximum number of retries: enough for a cluster that has lost its leader to elect a new one. */
 const retriesMax = 60;
 
 export class RunningCluster extends SystemUnderTest {
@@ -35,14 +35,17 @@ export class RunningCluster extends SystemUnderTest {
     this.#endpoints = endpoints;
   }
 
-  /** Throws when an endpoint does not answer, or when they are not members of one cluster, each once. */
+  /**
+   * Connects to the cluster. Throws if an endpoint does not respond, or if the endpoints are not distinct members of
+   * one cluster.
+   */
   static async connect(endpoints: readonly Endpoint[]): Promise<RunningCluster> {
     const cluster = new RunningCluster(endpoints);
     await cluster.refresh();
     return cluster;
   }
 
-  /** The one that leads, if it is among them. */
+  /** The member that `call` uses: the leader if it is among the endpoints, otherwise the first one. */
   get #preferredMember(): RunningMember {
     return this.members.find(({ isLeader }) => isLeader) ?? this.members[0]!;
   }
@@ -53,7 +56,7 @@ export class RunningCluster extends SystemUnderTest {
     return this.#preferredMember.port;
   }
 
-  /** Asks all members who they are, and who leads. */
+  /** Queries the status of all endpoints to update their identities and roles. */
   async refresh(): Promise<void> {
     const statuses = await Promise.all(this.#endpoints.map(readStatus));
     this.members = statuses.map(({ member }) => member);
@@ -79,7 +82,7 @@ export class RunningCluster extends SystemUnderTest {
     return { address: (destination === "all" ? addresses : addresses.slice(0, 1)).join(), pids: [] };
   }
 
-  /** Keys that are not the bench's. */
+  /** Counts the keys outside the benchmark's prefix. */
   async countOtherKeys(): Promise<number> {
     const count = async (from: string, to: string): Promise<number> => {
       const request = { key: base64(from), range_end: base64(to), count_only: true };
@@ -88,7 +91,10 @@ export class RunningCluster extends SystemUnderTest {
     return (await count("\0", "\0")) - (await count(prefix, endOf(prefix)));
   }
 
-  /** All members hold the same; for a cluster without much other data, as each has to read all that it holds. */
+  /**
+   * Checks that all members have the same data. Use it only on a cluster with little other data, because each member
+   * reads its whole database.
+   */
   async check(): Promise<void> {
     const revision = String(await this.revision());
     const hashes = await Promise.all(
@@ -97,7 +103,7 @@ export class RunningCluster extends SystemUnderTest {
     if (new Set(hashes.map(({ hash }) => hash)).size > 1) throw new Error(`members differ at revision ${revision}`);
   }
 
-  /** Deletes what the bench has put: keys below `prefix` with numbers below `keys`, and then any other one there. */
+  /** Deletes the benchmark's keys: those numbered below `keys` in batches, then anything else under `prefix`. */
   async clean(keys: number): Promise<void> {
     const key = (number: number): string => `${prefix}${String(number).padStart(12, "0")}`;
     for (let from = 0; from < keys; from += deleteBatchKeys) await this.#delete(key(from), key(from + deleteBatchKeys));
@@ -105,7 +111,7 @@ export class RunningCluster extends SystemUnderTest {
   }
 
   async #delete(from: string, to: string): Promise<void> {
-    // Whoever answers: a member may be gone by now.
+    // Try the members in rotation, because one may have gone down.
     await withRetries((tries) =>
       callMember(this.members[tries % this.members.length]!, "KV/DeleteRange", {
         key: base64(from),
@@ -114,7 +120,7 @@ export class RunningCluster extends SystemUnderTest {
     );
   }
 
-  /** They are not the bench's to end. */
+  /** Does nothing: the benchmark did not start these servers. */
   async stop(): Promise<void> {}
   async discard(): Promise<void> {}
 }

@@ -1,4 +1,4 @@
-/** What TLS, users and logins cost. */
+/** Workloads that measure the cost of TLS, authentication and logins. */
 import { setTimeout as delay } from "node:timers/promises";
 import { base64 } from "../../../test/support/index.js";
 import { median } from "../statistics.js";
@@ -6,7 +6,10 @@ import { rangeKey } from "../system-under-test.js";
 import { ratioToEtcd, type WorkloadContext, type Readings, type Workload } from "./workload.js";
 
 const measureMs = 4000;
-/** Without and with what is measured: what drifts meanwhile counts for both. */
+/**
+ * Order of the measurements without (false) and with (true) the feature. It is symmetric, so that drift affects both
+ * equally.
+ */
 const featureOrder = [false, true, true, false];
 
 const tlsPuts: Workload = {
@@ -64,7 +67,7 @@ const tlsConnect: Workload = {
     const connections = context.scaled(1000);
     const { address, tls } = context.server.secureTarget;
     const found = { ms: [] as number[], cpu: [] as number[] };
-    // The first one finds code that has never run.
+    // The first round runs cold code and is discarded.
     for (let round = 0; round < 6; round++) {
       const connected = await context.load<ConnectOutput>({ call: "connect", connections, address, ...tls });
       if (connected.failed > 0) throw new Error(`${context.server.name}: ${connected.failed} gets failed`);
@@ -79,7 +82,7 @@ const tlsConnect: Workload = {
 
 const password = "a password";
 
-/** One who may do all, and one with a role for the keys that are put. */
+/** Adds root, and a user "app" whose role covers the keys that are put. */
 async function addUsers({ server }: WorkloadContext): Promise<void> {
   const perm = { permType: 2, key: base64("key/"), range_end: base64("key0") };
   await server.call("Auth/UserAdd", { name: "root", password });
@@ -114,7 +117,7 @@ const authCalls: Workload = {
     await context.warmUp();
     const found: Record<string, number[]> = {};
     const measure = async (name: string, call: "put" | "range", token: string | undefined): Promise<void> => {
-      // Of short turns more come, and what goes on beside them counts for both sides.
+      // Use more and shorter measurements, so that background noise affects both variants equally.
       const settings = {
         call,
         measureMs: context.scaled(measureMs / 2),
@@ -178,7 +181,7 @@ const logins: Workload = {
   ],
 };
 
-/** So many logins, each begun when it is due; how long each took, in ms. */
+/** Starts `count` logins at a fixed rate and returns the duration of each, in ms. */
 async function runLogins(context: WorkloadContext, count: number): Promise<number[]> {
   const pending: Promise<number>[] = [];
   for (let i = 0; i < count; i++) {

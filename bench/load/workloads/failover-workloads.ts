@@ -1,6 +1,6 @@
 /**
- * The leader of a cluster is killed, stands still, or stops in order, while puts come through the other members: they
- * are what clients of a cluster see of it. A put that the old leader took with it is not tried again.
+ * Failover workloads. The leader is killed, paused or shut down gracefully while puts arrive through the other members,
+ * which shows the outage as clients see it. A put that is lost with the old leader is not retried.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { ClusterMember } from "../../../test/support/index.js";
@@ -9,15 +9,18 @@ import { readTimeline, type Timeline } from "../timeline.js";
 import type { WorkloadContext, Readings, Workload } from "./workload.js";
 
 const rate = 2000;
-/** Before the leader goes, and after it: etcd waits for up to two election timeouts, and votes may be split. */
+/**
+ * Duration of the load before and after the leader fails. etcd waits for up to two election timeouts, and votes may be
+ * split.
+ */
 const beforeMs = 2000;
 const afterMs = 6000;
 const stepMs = 100;
 
-/** Pauses that begin later than this after the leader went are the machine's. */
+/** A pause that starts later than this after the failure is attributed to the machine, not to the failover. */
 const failoverWindowUs = 1_000_000;
 
-/** The longest time, in ms, in which no put was answered that was due after the leader went. */
+/** Returns the longest time, in ms, without a response to any put that was scheduled after the leader failed. */
 export function outageMs(timeline: Timeline, failureUs: number, untilUs: number): number {
   let last = failureUs;
   let longest = 0;
@@ -29,7 +32,7 @@ export function outageMs(timeline: Timeline, failureUs: number, untilUs: number)
   return longest / 1000;
 }
 
-/** Puts a second around the moment in steps of 0.1 s. */
+/** Returns the puts per second around the failure, in steps of 0.1 s. */
 export function ratesAround(timeline: Timeline, failureUs: number): [seconds: number, rate: number][] {
   const steps = (beforeMs + afterMs) / stepMs;
   const counts = Array.from({ length: steps }, () => 0);
@@ -45,14 +48,17 @@ async function restart(member: ClusterMember): Promise<void> {
   await member.relaunch().ready();
 }
 
-/** What to do to a leader, and how long puts come before and after it. */
+/** The signal to send to the leader, and the duration of the load before and after it. */
 interface LeaderFailure {
   readonly signal: NodeJS.Signals;
   readonly beforeMs: number;
   readonly afterMs: number;
 }
 
-/** Puts through the other members, while the leader goes; it is back when this resolves, and no answered put is lost. */
+/**
+ * Signals the leader while puts go through the other members. On return, that member is running again, and the revision
+ * has been checked to show that no acknowledged put was lost.
+ */
 export async function failLeaderUnderLoad(
   context: WorkloadContext<ServerCluster>,
   { signal, beforeMs, afterMs }: LeaderFailure,

@@ -1,4 +1,7 @@
-/** All trials, the medians of their turns, and their tables. */
+/**
+ * The list of all workloads, with functions that compute the medians of their runs and format their tables. See
+ * workload.ts for what a workload is.
+ */
 import { formatNumber, type Rows } from "../report.js";
 import { median } from "../statistics.js";
 import type { Server } from "../server.js";
@@ -17,7 +20,7 @@ import { watchWorkloads } from "./watch-workloads.js";
 
 export { WorkloadContext, type WorkloadContextOptions, type Readings, type Workload } from "./workload.js";
 
-/** Of one server. */
+/** Workloads for a single server. */
 export const serverWorkloads: readonly Workload<Server>[] = [
   ...watchWorkloads,
   ...leaseWorkloads,
@@ -26,7 +29,7 @@ export const serverWorkloads: readonly Workload<Server>[] = [
   ...accessWorkloads,
   kubernetesWorkload,
 ];
-/** Of a cluster. */
+/** Workloads for a cluster. */
 export const clusterWorkloads: readonly Workload<ServerCluster>[] = [
   ...failoverWorkloads,
   joinWorkload,
@@ -39,7 +42,7 @@ export interface WorkloadSummary {
   readonly etcd: Readings;
 }
 
-/** What a table needs of a trial, whatever it runs on. */
+/** The parts of a workload that its table needs, independent of what it runs on. */
 type WorkloadDescription = Omit<Workload, "run">;
 
 export function summarizeWorkload(

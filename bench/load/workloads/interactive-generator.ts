@@ -1,4 +1,4 @@
-/** A run of the load generator that obeys line by line, and answers each with a line of JSON. */
+/** A load generator process that reads commands line by line and responds to each with a line of JSON. */
 import { spawn, type ChildProcessByStdio } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
@@ -26,7 +26,7 @@ export class InteractiveGenerator {
     return await this.readOutput();
   }
 
-  /** The next line, for which nothing need be asked. */
+  /** Reads the next line of output without sending a command. */
   async readOutput<Output>(): Promise<Output> {
     const timer = setTimeout(() => this.close(), responseTimeoutMs);
     const line: IteratorResult<string, unknown> = await this.#lines.next();

@@ -1,4 +1,4 @@
-/** A member without data joins a cluster that holds 1 GB, beside puts. */
+/** Workload in which an empty member joins a cluster that holds 1 GB, while puts are measured. */
 import type { ServerCluster } from "../server-cluster.js";
 import { fill } from "./store-workloads.js";
 import { putResultRows, putGoal, ratioToEtcd, type Workload } from "./workload.js";
@@ -12,7 +12,7 @@ export const joinWorkload: Workload<ServerCluster> = {
   },
   run: async (context) => {
     const { server } = context;
-    // Values of 4 KiB, so that the fill is short; each new key is a page of its own, nearly.
+    // 4 KiB values keep the fill short. Each new key takes roughly one page.
     const count = context.scaled(230_000);
     await fill(context, count, count * 1000, 4096);
     const calmP99 = await context.putsP99(context.scaled(8000));

@@ -1,6 +1,6 @@
 /**
- * What a kube-apiserver asks for clusters of more and more nodes (native/loadgen/src/kubernetes), until the server
- * is too slow for one.
+ * Simulates a kube-apiserver's load for Kubernetes clusters of increasing size (native/loadgen/src/kubernetes), until
+ * the server can no longer keep up.
  */
 import { ForeignCpuMeter } from "../generators.js";
 import { InteractiveGenerator } from "./interactive-generator.js";
@@ -9,16 +9,19 @@ import { ratioToEtcd, type WorkloadContext, type Readings, type Workload } from 
 const sizes = [1000, 2000, 3000, 5000, 7500, 10_000, 15_000, 20_000, 30_000, 40_000, 50_000, 60_000, 80_000, 100_000];
 const steadyMs = 10_000;
 const compactingMs = 4000;
-/** No further size is begun after it. */
+/** Time limit per server. No further size is started after it. */
 const serverMsMax = 360_000;
 
-/** As docs/kubernetes.md advises, but with room for more than the 50,000 nodes that fill 8 GiB. */
+/** The flags that docs/kubernetes.md recommends, with a larger quota, because 50,000 nodes already fill 8 GiB. */
 export const kubernetesFlags = ["--quota-backend-bytes=32000000000", "--watch-progress-notify-interval=5s"] as const;
 
-/** What a write may take, p99; and, p99 as well, beside a compaction, and until watches tell of it. */
+/**
+ * Limits on p99 latency: `writeMsMax` for writes, and `lateMsMax` for writes during a compaction and for watch
+ * delivery.
+ */
 const writeMsMax = 50;
 const lateMsMax = 1000;
-/** Beyond this share of a core the generator has no time left to be prompt. */
+/** Above this fraction of a core, the generator can no longer send requests on schedule. */
 const generatorShareMax = 0.8;
 
 interface LatencySummary {
@@ -28,25 +31,25 @@ interface LatencySummary {
   readonly max: number;
 }
 
-/** One size, as the generator has seen it; times are in ms. */
+/** The generator's results for one cluster size. Latencies are in ms. */
 export interface Step {
   readonly nodes: number;
   readonly seconds: number;
   readonly writes: LatencySummary;
   readonly pages: LatencySummary;
   readonly watched: LatencySummary;
-  /** Until calls were sent. */
+  /** Delay between a call's scheduled time and its sending. */
   readonly unsent: LatencySummary;
   readonly writesCompacting: LatencySummary;
   readonly failed: number;
   readonly unfinished: number;
-  /** Changes of which no watch has told. */
+  /** Number of changes that no watch delivered. */
   readonly untold: number;
   readonly serverCpuSeconds: number;
   readonly ownCpuSeconds: number;
 }
 
-/** Why the server does not serve a cluster of this size; null: it does. */
+/** Returns the reason why the server fails to sustain this cluster size, or null if it succeeds. */
 function failureReason(step: Step): string | null {
   if (step.failed > 0) return `${step.failed} calls failed`;
   if (step.unfinished > 0) return `${step.unfinished} calls timed out`;
@@ -89,7 +92,7 @@ async function run(context: WorkloadContext): Promise<Readings> {
     for (const size of sizes) {
       const nodes = context.scaled(size);
       let step = await measure(nodes);
-      // The machine may have been busy with something else: what is slow twice is slow.
+      // Repeat a failed step once, in case the machine was busy with something else.
       if (failureReason(step) !== null) step = await measure(nodes);
       if (step.writes.count > 0) {
         readings[`p99At${size}`] = step.writes.p99;
@@ -106,7 +109,7 @@ async function run(context: WorkloadContext): Promise<Readings> {
     }
   } catch (error) {
     if (points.length === 0) throw error;
-    // What breaks down at one size has served the smaller ones.
+    // Keep the results for the smaller sizes that the server sustained.
     console.error(error);
     process.exitCode = 1;
   } finally {

@@ -1,4 +1,7 @@
-/** Long lists and large databases: what they cost, and what gets and puts beside them wait. */
+/**
+ * Workloads with long lists and large databases: their cost, and their effect on the latency of concurrent gets and
+ * puts.
+ */
 import { setTimeout as delay } from "node:timers/promises";
 import { encodeMessage, frame, GrpcClient, rpcTypes } from "../../../test/support/index.js";
 import { measureDuring } from "../interference.js";
@@ -34,7 +37,7 @@ const hash: Workload = {
       return performance.now() - startMs;
     };
     try {
-      // The connection is there, and the client compiled, by then.
+      // Warm up the connection and the client's JIT-compiled code.
       for (let i = 0; i < hashes; i++) await timed("Status");
       const first = await timed("HashKV");
       const next: number[] = [];
@@ -69,13 +72,13 @@ const putsDuringLists: Workload = {
 
 const baselineMs = 10_000;
 const callsMsMax = 3_600_000;
-/** Of each transaction of the generator's `fill`. */
+/** Number of puts in each transaction of the generator's `fill` call. */
 const fillPuts = 10;
-/** Of one run of the generator, whose time is bounded. */
+/** Maximum number of transactions per generator invocation, which has a time limit. */
 const fillsMax = 100_000;
 const largeValueBytes = 1024;
 
-/** What a server does with a large database while it goes on serving. */
+/** Maintenance operations that run on a large database while the server keeps serving. */
 const maintenanceOperations: Readonly<
   Record<string, { title: string; run: (context: WorkloadContext) => Promise<unknown> }>
 > = {
@@ -88,7 +91,7 @@ const maintenanceOperations: Readonly<
   snapshot: { title: "snapshot", run: (context) => context.load({ call: "snapshot" }) },
 };
 
-/** The first so many transactions of the generator's, by which a real etcd is filled in minutes instead of an hour. */
+/** Executes the generator's first `fills` transactions. Using transactions fills etcd in minutes instead of an hour. */
 async function fillByTransactions(context: WorkloadContext, fills: number): Promise<void> {
   const shape = { call: "fill", connections: 20, "value-bytes": largeValueBytes, "warmup-ms": 0 };
   for (let first = 0; first < fills; first += fillsMax) {
@@ -100,8 +103,9 @@ async function fillByTransactions(context: WorkloadContext, fills: number): Prom
 }
 
 /**
- * Puts, and gets of keys that are there, 1,000 a second each, while `run` lasts. Linearizable gets pass through every
- * thread that serves clients, and wait for no flush: none of these has paused for longer than they have.
+ * Measures puts, and gets of existing keys, at 1,000 per second each while `run` lasts. Linearizable gets pass through
+ * every thread that serves clients and do not wait for an fsync, so their longest pause is an upper bound on any stall
+ * of those threads.
  */
 async function measureCallsDuring(
   context: WorkloadContext,
@@ -166,7 +170,7 @@ const large: Workload = {
     await fillByTransactions(context, fills);
     const readings: Record<string, number> = { puts: (1000 * fills * fillPuts) / (performance.now() - startMs) };
     readings["memory"] = await memory();
-    // What the compaction removes.
+    // Overwrite a tenth of the keys, so that the compaction has revisions to remove.
     await fillByTransactions(context, Math.ceil(fills / 10));
     for (const [name, { title, run }] of Object.entries(maintenanceOperations)) {
       const results = await measureCallsDuring(context, fills, () => run(context));

@@ -1,4 +1,4 @@
-/** Leases: granted, kept alive, held in memory, and ending together. */
+/** Lease workloads: grant and keepalive throughput, memory per lease, and many leases expiring together. */
 import { readFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { putResultRows, putGoal, ratioToEtcd, type WorkloadContext, type Readings, type Workload } from "./workload.js";
@@ -73,8 +73,9 @@ const memory: Workload = {
 };
 
 /**
- * Leases with a key each, granted as fast as that goes, end; a watcher sees when each key is deleted, and that no two
- * are in one revision. etcd revokes 1,000 a second: it is measured for as long as ours would need.
+ * Grants leases at full speed, attaches one key to each, and lets them expire. A watcher records when each key is
+ * deleted and checks that no two deletes share a revision. etcd revokes only 1,000 leases per second, so it is measured
+ * only for as long as etcd-ts would need.
  */
 function expiryWorkload(count: number, ttl: number, withinMs: number): Workload {
   return {
@@ -103,7 +104,7 @@ async function runExpiry(context: WorkloadContext, leases: number, ttl: number, 
   const settings = { watched: "lease-keys", connections: 1, answered: context.file("granted"), ttl };
   const readings = await withWatchers(context, settings, async (watchers) => {
     const end = granted + ttl * 1000;
-    // The puts' warm-up is over when the first leases end.
+    // Start early enough for the puts' warm-up to finish before the first leases expire.
     const lead = 1000 + 500 + (granted - (await firstGranted(context)));
     if (end - lead < Date.now())
       throw new Error(`${context.server.name}: the leases expire before the setup is complete`);
@@ -118,7 +119,7 @@ async function runExpiry(context: WorkloadContext, leases: number, ttl: number, 
   return readings;
 }
 
-/** When the first of the leases was granted, in ms since the epoch. */
+/** Returns the time at which the first lease was granted, in ms since the epoch. */
 async function firstGranted(context: WorkloadContext): Promise<number> {
   return Number((await readFile(context.file("granted"))).readBigUInt64LE(0) / 1000n);
 }

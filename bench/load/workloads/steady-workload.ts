@@ -1,6 +1,6 @@
 /**
- * Minutes of puts with the default --snapshot-count and a compaction now and then, as clusters have it: memory must stay
- * where it is after the first part, and the log and the database must not grow for ever.
+ * Runs puts for several minutes with the default --snapshot-count and periodic compactions, as in a production cluster.
+ * Memory must level off after the initial phase, and the WAL and the database must not grow without bound.
  */
 import type { ServerCluster } from "../server-cluster.js";
 import { median, percentileMs } from "../statistics.js";
@@ -8,11 +8,14 @@ import type { Workload } from "./workload.js";
 
 const minutes = 10;
 const rate = 5000;
-/** Of the whole time: memory and log are measured at the end of each, and before each there is a compaction. */
+/**
+ * Number of intervals that the time is divided into. After each, memory and WAL size are sampled and the store is
+ * compacted.
+ */
 const parts = 10;
-/** Memory may differ by where in its cycle a member is. */
+/** Allowed memory growth factor. Usage varies with where a member is in its cycle. */
 const growthMax = 1.25;
-/** Five files of 64 MB, as many as etcd keeps (--max-wals). */
+/** Five segments of 64 MB, which is what etcd retains (--max-wals). */
 const walMiBMax = 5 * 64;
 
 export const steadyWorkload: Workload<ServerCluster> = {

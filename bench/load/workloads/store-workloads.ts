@@ -1,4 +1,4 @@
-/** A compaction of a large history, and a snapshot of a large database, beside puts. */
+/** Workloads on a filled store: compaction and snapshot with concurrent puts, lists, and restart. */
 import { idleResidentMiB } from "../machine.js";
 import type { SystemUnderTest } from "../system-under-test.js";
 import {
@@ -11,13 +11,13 @@ import {
 } from "./workload.js";
 
 const valueBytes = 256;
-/** A snapshot ends with its SHA-256, which is not announced. */
+/** A snapshot ends with its SHA-256 digest, which the announced size does not include. */
 const hashBytes = 32;
 
-/** Of one run of the generator, whose time is bounded. */
+/** Maximum number of puts per generator invocation, which has a time limit. */
 const putsMax = 1_000_000;
 
-/** Puts as fast as they go until the revision is reached; returns it. */
+/** Puts at full speed until the store reaches `revisions`. Returns the revision. */
 export async function fill<S extends SystemUnderTest>(
   context: WorkloadContext<S>,
   revisions: number,
@@ -67,7 +67,7 @@ const snapshot: Workload = {
     cpu: ["server CPU for the snapshot and the puts, s", 1],
   },
   run: async (context) => {
-    // Values of 4 KiB, so that the fill is short; each new key is a page of its own, nearly.
+    // 4 KiB values keep the fill short. Each new key takes roughly one page.
     const count = context.scaled(230_000);
     await fill(context, count, count * 1000, 4096);
     const calmP99 = await context.putsP99(context.scaled(8000));
@@ -84,7 +84,7 @@ const snapshot: Workload = {
   ],
 };
 
-/** What is asked of the keys, with how many clients, and the goal as a multiple of etcd's rate. */
+/** The list variants: the request, the number of clients, and the minimum throughput relative to etcd. */
 const lists: Readonly<Record<string, { title: string; clients: number; request: LoadArguments; min: number }>> = {
   list: { title: "10,000 keys, one client", clients: 1, request: { call: "list", limit: 10_000 }, min: 3 },
   lists: { title: "10,000 keys, 40 clients", clients: 40, request: { call: "list", limit: 10_000 }, min: 3 },

@@ -1,4 +1,7 @@
-/** Many watchers on one key, many watches on many keys, watchers that do not read, and one that reads history. */
+/**
+ * Watch workloads: many watchers on one key, many watches on many keys, watchers that do not read, and a watcher that
+ * replays history.
+ */
 import { processCpuSeconds } from "../machine.js";
 import { median } from "../statistics.js";
 import { fill } from "./store-workloads.js";
@@ -8,7 +11,7 @@ import { withWatchers } from "./watchers.js";
 const drainMs = 120_000;
 const drainedReadersMax = 10;
 
-/** 100 connections with a stream of 100 watches each, as clients of clientv3 have them. */
+/** Uses 100 connections, each with one stream of 100 watches, as clientv3 multiplexes them. */
 const fanOut: Workload = {
   name: "watch-fanout",
   title: "10,000 watchers on one key",
@@ -45,7 +48,7 @@ const manyKeys: Workload = {
     cpu: ["server CPU per put, µs", 1],
   },
   run: async (context) => {
-    // Without puts before it: they leave more in the memory of who takes more of them.
+    // No warm-up: the faster server would accept more puts and so start with more memory in use.
     const watches = context.scaled(1000);
     const before = await context.settledMemory();
     const settings = { watched: "each-key", connections: 100, watches };
@@ -70,8 +73,8 @@ const manyKeys: Workload = {
 };
 
 /**
- * Connections with the smallest windows that watch all that is put and read nothing. At the end some of them are read,
- * and must have every event.
+ * Opens connections with minimal flow-control windows that watch all keys and read nothing. At the end, some of them
+ * are drained and must receive every event.
  */
 const slowReaders: Workload = {
   name: "watch-slow",
@@ -90,7 +93,7 @@ const slowReaders: Workload = {
     const drained = Math.min(drainedReadersMax, connections);
     return await withWatchers(context, { watched: "all-keys", connections, drained }, async (watchers) => {
       const revision = await context.server.settledRevision();
-      // They cost most until their windows are full, in the first second.
+      // Skip the warm-up: the watchers cost the most in the first second, until their windows are full.
       const putP99 = await context.putsP99(context.scaled(20_000), { warmupMs: 0 });
       const memory = context.memory();
       const events = (await context.server.settledRevision()) - revision;
@@ -107,7 +110,7 @@ const history: Workload = {
   resultRows: { ms: ["time to receive all events, ms", 0], cpu: ["server CPU per event, µs", 2] },
   run: async (context) => {
     const count = context.scaled(100_000);
-    // The first revision is that of an empty store.
+    // Revision 1 is the empty store and has no event.
     const events = (await fill(context, count, count * 1000, 256)) - 1;
     const cpuBefore = processCpuSeconds(context.server.pid);
     return await withWatchers(context, { watched: "all-keys", connections: 1, from: 2 }, async (watchers) => {

@@ -1,6 +1,7 @@
 /**
- * A trial measures what a server or a cluster does beside, or under, something particular: each on fresh processes with
- * empty folders. It gives named figures; medians of turns are compared with the real etcd's.
+ * A workload measures a server or cluster in one particular situation, such as a compaction or a failover. Each run
+ * uses fresh processes with empty data directories and produces named results. Their medians over the runs are compared
+ * with etcd's.
  */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -14,10 +15,10 @@ import type { Server } from "../server.js";
 import { percentileMs } from "../statistics.js";
 import type { SystemUnderTest, Target } from "../system-under-test.js";
 
-/** Figures by name; NaN: not measured of this server. */
+/** Results by name. NaN means that a result was not measured for this server. */
 export type Readings = Readonly<Record<string, number>>;
 
-/** A goal of the project, from medians. */
+/** A performance goal of the project, computed from the medians. */
 interface WorkloadGoal {
   readonly goal: string;
   readonly value: number;
@@ -28,30 +29,30 @@ interface WorkloadGoal {
 export interface Workload<S extends SystemUnderTest = Server> {
   readonly name: string;
   readonly title: string;
-  /** It needs a port with TLS. */
+  /** The server must also listen on a TLS port. */
   readonly hasTls?: boolean;
-  /** It takes most of an hour, and runs only when it is named. */
+  /** The workload takes most of an hour, and runs only if it is named in --only. */
   readonly isLong?: boolean;
-  /** Options of the server, of both sides'. */
+  /** Additional server flags, used for both etcd-ts and etcd. */
   readonly flags?: readonly string[];
-  /** Titles of the figures and their decimals, in the order of the table. */
+  /** Label and number of decimals of each result, in table order. */
   readonly resultRows: Readonly<Record<string, readonly [title: string, decimals: number]>>;
   readonly run: (context: WorkloadContext<S>) => Promise<Readings>;
   readonly goals: (ours: Readings, etcd: Readings) => WorkloadGoal[];
 }
 
-/** Puts in open loop: what disturbances are measured by. */
+/** Rate of the open-loop puts whose latency shows the impact of a background operation. */
 const openLoopRate = 2000;
 const generatorTimeoutMs = 3_600_000;
 const settleMs = 20_000;
 
 export type LoadArguments = Readonly<Record<string, string | number>>;
 
-/** One server or cluster with the generator. */
+/** What a workload runs against: one server or cluster, and the load generator. */
 export class WorkloadContext<S extends SystemUnderTest = Server> {
   readonly server: S;
   readonly seed: number;
-  /** 1, or less for a run that only shows that it works. */
+  /** Scale factor for sizes: 1, or less for a smoke test. */
   readonly scale: number;
   readonly #program: string;
   readonly #dir: string;
@@ -66,7 +67,7 @@ export class WorkloadContext<S extends SystemUnderTest = Server> {
     this.scale = scale;
   }
 
-  /** Runs one trial on what was started for it, and ends that. */
+  /** Runs a workload on a started server or cluster, and then stops it. */
   static async run<S extends SystemUnderTest>(
     workload: Pick<Workload<S>, "run">,
     server: S,
@@ -90,28 +91,28 @@ export class WorkloadContext<S extends SystemUnderTest = Server> {
     return join(this.#dir, name);
   }
 
-  /** Resident memory of the whole process or processes, in MiB, when collectors have had time to give back what a burst has left. */
+  /** Waits for garbage collectors to release the memory left by a burst, then returns `memory()`. */
   async settledMemory(): Promise<number> {
     await delay(settleMs);
     return this.memory();
   }
 
-  /** The same now. */
+  /** Returns the resident memory of all server processes, in MiB. */
   memory(): number {
     return this.server.pids.reduce((sum, pid) => sum + residentMiB(pid).total, 0);
   }
 
-  /** So many at full scale. */
+  /** Applies the scale factor to a full-scale count. */
   scaled(count: number): number {
     return Math.max(1, Math.round(count * this.scale));
   }
 
-  /** Keeps a curve for the pictures of this run. */
+  /** Adds a curve to this benchmark's plots. */
   addCurve(plot: Curve["plot"], title: string, points: Curve["points"]): void {
     this.#curves.push({ plot, title, serverKind: this.isEtcd ? "etcd" : "ours", points });
   }
 
-  /** Runs the generator to its end and reads the line that it prints. */
+  /** Runs the generator to completion and parses the JSON line that it prints. */
   async load<Printed>(settings: LoadArguments): Promise<Printed> {
     return JSON.parse(await runForOutput(this.#program, this.arguments(settings), generatorTimeoutMs)) as Printed;
   }
@@ -127,7 +128,7 @@ export class WorkloadContext<S extends SystemUnderTest = Server> {
     return this.#program;
   }
 
-  /** A usual load of unary calls. */
+  /** Runs a standard load of unary calls. */
   requests(settings: Partial<LoadSettings>, target: Target = this.server): Promise<LoadResult> {
     return runLoad(this.#program, target, {
       call: "put",
@@ -144,19 +145,25 @@ export class WorkloadContext<S extends SystemUnderTest = Server> {
     });
   }
 
-  /** Code that is compiled as it runs is compiled by then. */
+  /** Warms up the JIT compiler. */
   async warmUp(): Promise<void> {
     await this.requests({ measureMs: 1000 });
   }
 
-  /** p99 in ms of puts that come at a fixed rate. Of those that succeed, if any, for an overloaded etcd refuses some. */
+  /**
+   * Returns the p99 latency, in ms, of puts at a fixed rate. Only successful puts count, because an overloaded etcd
+   * rejects some. Returns NaN if none succeeded.
+   */
   async putsP99(measureMs: number, settings: Partial<LoadSettings> = {}): Promise<number> {
     const { latency, failed } = await this.requests({ connections: 10, rate: openLoopRate, measureMs, ...settings });
     if (failed > 0 && !this.isEtcd) throw new Error(`${this.server.name}: ${failed} puts failed`);
     return latency!.totalCount === 0 ? Number.NaN : percentileMs(latency!, 99);
   }
 
-  /** The same while a disturbance lasts, which begins after the warm-up; and what came of that. */
+  /**
+   * Like `putsP99`, but for as long as `operation` lasts, which starts after the warm-up. Also returns the operation's
+   * result.
+   */
   async putsP99While<T>(operation: () => Promise<T>, settings: Partial<LoadSettings> = {}): Promise<[number, T]> {
     return await measureDuring(this.file("disturbed"), operation, (whileFile) =>
       this.putsP99(interferenceMsMax, { ...settings, whileFile }),
@@ -170,27 +177,27 @@ export class WorkloadContext<S extends SystemUnderTest = Server> {
 
 export interface WorkloadContextOptions {
   readonly program: string;
-  /** For files of a run. */
+  /** Directory for a run's temporary files. */
   readonly dir: string;
   readonly seed: number;
   readonly scale: number;
-  /** Gets what trials draw. */
+  /** Receives the curves that workloads add. */
   readonly curves: Curve[];
 }
 
-/** The figures of every trial that disturbs puts. */
+/** Result rows shared by all workloads that measure the impact on puts. */
 export const putResultRows = {
   calmP99: ["baseline put p99, ms", 2],
   putP99: ["put p99 during the workload, ms", 2],
 } as const;
 
-/** A disturbance may raise puts' p99 to twice what it is without, or to half of etcd's. */
+/** Goal for the impact on puts: their p99 may rise to twice the baseline or to half of etcd's, whichever is higher. */
 export function putGoal(ours: Readings, etcd: Readings): WorkloadGoal {
   const allowed = Math.max(2 * ours["calmP99"]!, 0.5 * (etcd["putP99"] ?? 0) || 0);
   return { goal: "put p99 relative to its limit (at most)", value: ours["putP99"]! / allowed, max: 1 };
 }
 
-/** Ours as a multiple of etcd's. */
+/** Returns the ratio of etcd-ts's result to etcd's. */
 export function ratioToEtcd(name: string, ours: Readings, etcd: Readings): number {
   return ours[name]! / etcd[name]!;
 }

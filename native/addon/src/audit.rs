@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::audit`.
+//! N-API bindings for the audit log (`etcd_core::audit`).
 
 use etcd_core::audit::{self, Audit, AuditPolicy, Call, Counts, FieldSpec, Kind, Lines};
 use napi::bindgen_prelude::{Error, Result, Uint8Array};
@@ -11,9 +11,9 @@ use std::time::Duration;
 pub struct AuditField {
     pub number: u32,
     pub name: String,
-    /// 0 text, 1 number, 2 ID, 3 message, 4 texts, 5 messages
+    /// Field type: 0 string, 1 number, 2 ID, 3 message, 4 repeated string, 5 repeated message.
     pub kind: u32,
-    /// Index of a message's shape.
+    /// For a message field, the index of its shape in `EdgeAudit::shapes`.
     pub shape: u32,
 }
 
@@ -24,18 +24,18 @@ pub struct AuditMethod {
     pub shape: u32,
 }
 
-/// See `etcd_core::audit::Rules`.
+/// Audit log settings: the destination, and the contents of `etcd_core::audit::AuditPolicy`.
 #[napi(object, use_nullable = true)]
 pub struct EdgeAudit {
     pub path: String,
     pub bytes_max: f64,
-    /// By method index; null if not audited.
+    /// Indexed by method. An element is null if the method is not audited.
     pub methods: Vec<Option<AuditMethod>>,
     pub shapes: Vec<Vec<AuditField>>,
     pub prefixes: Vec<Uint8Array>,
 }
 
-/// The error has the form that `edge.rs` gives those of listeners.
+/// Opens the audit log. Errors use the same "code|operation|cause" format as `listen_error` in `edge.rs`.
 pub fn open_audit(settings: EdgeAudit) -> Result<Arc<Audit>> {
     let methods = settings.methods.into_iter();
     let shapes = settings.shapes.into_iter();
@@ -86,7 +86,7 @@ pub struct AuditedCall {
     pub microseconds: f64,
 }
 
-/// Adds the call's line, if it is audited.
+/// Writes the call's line to the audit log, if the call is audited.
 #[napi]
 pub fn audit_call(call: AuditedCall) {
     let Some(mut lines) = audit::current().map(Lines::new) else {
@@ -110,7 +110,7 @@ pub fn audit_call(call: AuditedCall) {
     });
 }
 
-/// See `Audit::close`.
+/// Waits up to `timeout_ms` for queued audit lines to be written. Any remaining lines count as dropped.
 #[napi]
 pub fn close_audit(timeout_ms: u32) {
     if let Some(audit) = audit::current() {
@@ -124,7 +124,7 @@ pub fn audit_user(token: &[u8], name: String) {
     audit::note_user(token, &name);
 }
 
-/// Lines written, and lines dropped.
+/// Returns the number of audit lines written and the number dropped.
 #[napi]
 pub fn audit_counts() -> Vec<f64> {
     let Counts { written, dropped } = audit::current()

@@ -1,11 +1,11 @@
-//! Conversions for `etcd_core::edge::client_call`.
+//! N-API bindings for the one-shot gRPC client (`etcd_core::edge::client_call`).
 
 use etcd_core::edge::client_call;
 use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
 use std::time::{Duration, Instant};
 
-/// See `src/platform/native/client-call.ts`.
+/// The response to `client_call`. `src/platform/native/client-call.ts` documents the fields.
 #[napi(object, use_nullable = true)]
 pub struct ClientResponse {
     pub status: Option<String>,
@@ -13,7 +13,8 @@ pub struct ClientResponse {
     pub messages: Buffer,
 }
 
-/// `head` has names and values in turn. Holds the calling thread; without `wait_ms` for as long as the server takes.
+/// Makes one unary gRPC call and blocks the calling thread until it completes. `headers` alternates names and values.
+/// Without `wait_ms` the call has no deadline. Returns null if the request was not sent.
 #[napi]
 pub fn client_call(
     address: String,

@@ -1,10 +1,10 @@
-//! Conversions for `etcd_core::sys::dir_lock`.
+//! N-API bindings for the data directory lock (`etcd_core::sys::dir_lock`).
 
 use napi::bindgen_prelude::{Error, Result};
 use napi_derive::napi;
 use std::path::Path;
 
-/// A held lock; it lasts until `release` or the end of the process.
+/// A file lock that is held until `release` is called or the process exits.
 #[napi]
 pub struct DirLock {
     held: Option<etcd_core::sys::dir_lock::DirLock>,
@@ -12,7 +12,7 @@ pub struct DirLock {
 
 #[napi]
 impl DirLock {
-    /// Locks the file at `path`; null when another process holds it.
+    /// Tries to lock the file at `path`. If another process holds the lock, `held` is false on the result.
     #[napi(factory)]
     pub fn acquire(path: String) -> Result<DirLock> {
         match etcd_core::sys::dir_lock::try_lock(Path::new(&path)) {
@@ -21,7 +21,7 @@ impl DirLock {
         }
     }
 
-    /// Whether the lock is held by this object.
+    /// Whether this object holds the lock.
     #[napi(getter)]
     pub fn held(&self) -> bool {
         self.held.is_some()

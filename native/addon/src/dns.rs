@@ -1,9 +1,10 @@
-//! Conversions for `etcd_core::sys::dns`.
+//! N-API bindings for DNS lookups (`etcd_core::sys::dns`).
 
 use napi::bindgen_prelude::{Env, Error, Object, Result};
 use napi_derive::napi;
 
-/// Returns a promise of the host's addresses. It waits on a thread of its own, never on libuv's pool.
+/// Returns a promise for the host's IP addresses. The lookup runs on a dedicated thread, so it never blocks libuv's
+/// thread pool.
 #[napi]
 pub fn resolve_host(env: &Env, host: String) -> Result<Object<'_>> {
     let (deferred, promise) = env.create_deferred()?;

@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::edge`.
+//! N-API bindings for the edge, the client-facing network front end (`etcd_core::edge`).
 
 use crate::audit::{EdgeAudit, open_audit};
 use crate::mailbox::encode_receive_result;
@@ -14,21 +14,21 @@ use napi::{Env, Task};
 use napi_derive::napi;
 use std::sync::Arc;
 
-/// A TCP address, or with `path` a Unix socket.
+/// Configuration of one listener: a TCP address, or a Unix socket if `path` is set.
 #[napi(object, use_nullable = true)]
 pub struct EdgeListener {
     pub host: String,
     pub port: u16,
     pub path: Option<String>,
     pub shared: bool,
-    /// 0 none, 1 as the client likes, 2 TLS alone
+    /// TLS mode: 0 plaintext only, 1 TLS or plaintext, 2 TLS only.
     pub tls: u32,
     pub grpc: bool,
     pub http_socket_path: Option<String>,
     pub checks_hosts: bool,
 }
 
-/// See `etcd_core::edge::TlsSettings`.
+/// Certificates and TLS options as JavaScript passes them. `etcd_core::edge::TlsSettings` documents the fields.
 #[napi(object, use_nullable = true)]
 pub struct NativeTlsConfig {
     pub certificate: Uint8Array,
@@ -43,16 +43,16 @@ pub struct NativeTlsConfig {
     pub identifies_users: bool,
 }
 
-/// One served method.
+/// An RPC method that the edge serves.
 #[napi(object, use_nullable = true)]
 pub struct EdgeMethod {
     pub path: String,
-    /// 0 unary, 1 client stream, 2 server stream, 3 bidi
+    /// Method kind: 0 unary, 1 client streaming, 2 server streaming, 3 bidirectional streaming.
     pub kind: u32,
     pub blocking: bool,
 }
 
-/// Times are milliseconds.
+/// gRPC keepalive settings. Times are in milliseconds.
 #[napi(object, use_nullable = true)]
 pub struct EdgeKeepalive {
     pub min_time: f64,
@@ -61,7 +61,7 @@ pub struct EdgeKeepalive {
     pub timeout: f64,
 }
 
-/// See `src/platform/native/edge.ts`.
+/// Settings for starting the edge. `src/platform/native/edge.ts` documents the fields.
 #[napi(object, use_nullable = true)]
 pub struct EdgeSettings {
     pub listeners: Vec<EdgeListener>,
@@ -71,18 +71,18 @@ pub struct EdgeSettings {
     pub receive_bytes_max: u32,
     pub max_concurrent_streams: u32,
     pub keepalive: EdgeKeepalive,
-    /// Unary calls that take longer are told of; milliseconds.
+    /// Unary calls that take at least this many milliseconds are reported as slow.
     pub slow_after: f64,
-    /// Of a million unary calls so many are traced; negative: none, whatever their clients say.
+    /// Number of unary calls per million to trace. A negative value disables tracing, even if a client requests it.
     pub traced_per_million: i32,
     pub audit: Option<EdgeAudit>,
-    /// File descriptors that clients may take; may be infinite.
+    /// Maximum number of file descriptors for client connections. May be `Infinity`.
     pub descriptors_max: f64,
     /// Microseconds since the process started.
     pub clock_offset: f64,
 }
 
-/// Calls of clients that sent the same `client-api-version`.
+/// Call counts for one value of the `client-api-version` header.
 #[napi(object, use_nullable = true)]
 pub struct ClientVersion {
     pub version: String,
@@ -90,7 +90,7 @@ pub struct ClientVersion {
     pub stream: f64,
 }
 
-/// A running edge.
+/// JavaScript's handle to a running edge.
 #[napi]
 pub struct EdgeHandle {
     edge: Arc<edge::Edge>,
@@ -98,7 +98,8 @@ pub struct EdgeHandle {
 
 #[napi]
 impl EdgeHandle {
-    /// Opens the listeners and serves. `on_wake` runs on the calling thread when calls have come.
+    /// Opens the listeners and starts serving. `on_wake` runs on the calling thread when call records are ready to be
+    /// drained.
     #[napi(factory)]
     pub fn start(
         env: Env,
@@ -115,26 +116,27 @@ impl EdgeHandle {
         let wake = wake_function(&env, on_wake, clear_wake)?;
         let edge = edge::Edge::start(options(settings)?, wake).map_err(listen_error)?;
         let edge = Arc::new(edge);
-        // It was empty until now, so this cannot fail.
+        // The slot is still empty, so this cannot fail.
         let _ = slot.set(Arc::downgrade(&edge));
         Ok(EdgeHandle { edge })
     }
 
-    /// What the listeners are bound to.
+    /// Returns the addresses that the listeners are bound to.
     #[napi(getter)]
     pub fn addresses(&self) -> Vec<String> {
         self.edge.addresses().to_vec()
     }
 
-    /// Copies whole call records into `into`; 0 when none is left.
+    /// Copies complete call records into `into`. Returns the number of bytes copied, 0 if the queue is empty, or the
+    /// negated size of the first record if it does not fit.
     #[napi]
     pub fn drain(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
-        // SAFETY: JavaScript runs on this thread and waits for us, so nobody else touches its buffer.
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the buffer.
         let into = unsafe { into.as_mut() };
         encode_receive_result(self.edge.drain(into))
     }
 
-    /// See `etcd_core::edge::Counters`.
+    /// Copies the metric counters into `into`, in the layout of `etcd_core::edge::Counters::read`.
     #[napi]
     pub fn counters(&self, mut into: Float64ArraySlice<'_>) {
         // SAFETY: as in `drain`.
@@ -154,13 +156,13 @@ impl EdgeHandle {
             .collect()
     }
 
-    /// Unary calls that take so many milliseconds, or more, are told of from now on.
+    /// Sets the duration at which a unary call is reported as slow.
     #[napi]
     pub fn set_slow_after(&self, milliseconds: f64) {
         self.edge.set_slow_after(microseconds(milliseconds));
     }
 
-    /// New certificates and rules; the error says why they cannot be had, and then the old ones stay.
+    /// Replaces the certificates and TLS options. If they are invalid, throws and keeps the previous ones.
     #[napi]
     pub fn set_tls(&self, tls: NativeTlsConfig) -> Result<()> {
         self.edge
@@ -168,7 +170,7 @@ impl EdgeHandle {
             .map_err(Error::from_reason)
     }
 
-    /// Ends within `grace_ms`; the promise resolves when the thread has ended.
+    /// Shuts down gracefully within `grace_ms`. The promise resolves when the edge thread has exited.
     #[napi(ts_return_type = "Promise<void>")]
     pub fn close(&self, grace_ms: u32) -> AsyncTask<Close> {
         AsyncTask::new(Close {
@@ -178,7 +180,8 @@ impl EdgeHandle {
     }
 }
 
-/// Waits for the edge's end off the JavaScript thread, which must go on answering calls meanwhile.
+/// Waits on libuv's thread pool for the edge to shut down, because the JavaScript thread must keep serving calls during
+/// the grace period.
 pub struct Close {
     edge: Arc<edge::Edge>,
     grace_ms: u32,
@@ -198,25 +201,26 @@ impl Task for Close {
     }
 }
 
-/// Replies, `bytes[0, length)`, from any JavaScript thread; bulk ones wait for the others.
+/// Submits the reply records in `bytes[0, length)`. Any JavaScript thread may call this. Bulk replies have lower
+/// priority than other replies.
 #[napi]
 pub fn reply_batch(bytes: &[u8], length: u32, is_bulk: bool) {
     edge::reply_batch(&bytes[..length as usize], is_bulk);
 }
 
-/// Reply bytes that wait for their clients.
+/// Returns the number of reply bytes that have not yet been sent to clients.
 #[napi]
 pub fn pending_reply_bytes() -> f64 {
     edge::pending_reply_bytes() as f64
 }
 
-/// Calls of the gateway, `bytes[0, length)`; false when there is no room now.
+/// Queues the JSON gateway's call records in `bytes[0, length)`. Returns false if the queue is full.
 #[napi]
 pub fn gateway_submit(bytes: &[u8], length: u32) -> bool {
     edge::gateway_submit(&bytes[..length as usize])
 }
 
-/// Where replies to the gateway's calls go; null ends that.
+/// Sets the mailbox that receives replies to the JSON gateway's calls. With null, those replies are discarded.
 #[napi]
 pub fn set_gateway_mailbox(handle: Option<u32>) -> Result<()> {
     let mailbox = match handle {
@@ -234,7 +238,7 @@ pub fn set_gateway_mailbox(handle: Option<u32>) -> Result<()> {
     Ok(())
 }
 
-/// The numbers per method and in total that `counters` writes.
+/// Returns how many values `counters` writes per method, and how many totals follow them.
 #[napi]
 pub fn edge_counter_counts() -> Vec<u32> {
     vec![edge::PER_METHOD as u32, edge::TOTALS as u32]
@@ -243,7 +247,7 @@ pub fn edge_counter_counts() -> Vec<u32> {
 fn options(settings: EdgeSettings) -> Result<edge::Options> {
     let mut limits = Limits::new(settings.receive_bytes_max as usize);
     limits.concurrent_streams_max = settings.max_concurrent_streams;
-    // The cast saturates.
+    // The cast saturates, so `Infinity` becomes `usize::MAX`.
     limits.descriptors_max = settings.descriptors_max as usize;
     limits.slow_after = microseconds(settings.slow_after);
     limits.traced_per_million = u32::try_from(settings.traced_per_million).ok();
@@ -323,7 +327,7 @@ fn microseconds(milliseconds: f64) -> u64 {
     (milliseconds * 1000.0) as u64
 }
 
-/// "code|what|why", which `src/platform/native/edge.ts` takes apart.
+/// Encodes a listen error as "code|operation|cause", which `src/platform/native/edge.ts` parses.
 pub fn listen_error(error: ListenError) -> Error {
     let code = match error.cause.kind() {
         std::io::ErrorKind::AddrInUse => "EADDRINUSE",

@@ -1,8 +1,8 @@
-//! Conversions for `etcd_core::sys::exit`.
+//! N-API binding for exiting the process immediately (`etcd_core::sys::exit`).
 
 use napi_derive::napi;
 
-/// Ends the process with `code`, without any cleanup.
+/// Exits the process with `code`, without running any cleanup.
 #[napi]
 pub fn exit_now(code: i32) {
     etcd_core::sys::exit::exit_now(code)

@@ -1,11 +1,12 @@
-//! Conversions for `etcd_core::sys::large_files`.
+//! N-API bindings for releasing large files and mappings incrementally (`etcd_core::sys::large_files`).
 
 use etcd_core::sys::large_files;
 use napi::bindgen_prelude::{AsyncTask, BigInt, Error, Result};
 use napi::{Env, Task};
 use napi_derive::napi;
 
-/// See `etcd_core::sys::large_files::LeavingFile`.
+/// Keeps a file open that is about to be unlinked or replaced, so that `free` can release its blocks gradually in the
+/// background.
 #[napi]
 pub struct DeferredFreeFile {
     file: Option<large_files::DeferredDeletion>,
@@ -28,11 +29,12 @@ impl DeferredFreeFile {
     }
 }
 
-/// Where /proc does not tell of maps, they are unmapped at once.
+/// Drops the resident pages from this process's mappings of a deleted file, so that unmapping it later is fast. Does
+/// nothing if /proc does not list the mappings; they are then unmapped in one step.
 #[napi]
 pub fn drop_mapped_pages(path: String, inode: BigInt) {
-    // SAFETY: the caller has the file open by LMDB, whose map stays until the last thread closes it. All other maps of it
-    // are `environment::Map`s.
+    // SAFETY: the caller has the file open through LMDB, whose mapping stays until the last thread closes it. All other
+    // mappings of the file belong to `etcd_core::lmdb::mmap`, which unmaps them through `large_files`.
     let _ = unsafe { large_files::drop_mapped_pages(path.as_ref(), inode.get_u64().1) };
 }
 
@@ -45,7 +47,7 @@ pub fn write_through(fd: i32, bytes: f64) -> AsyncTask<WriteThrough> {
     })
 }
 
-/// Runs on a thread of libuv's pool, since it waits for the disk.
+/// The task behind `write_through`. It runs on libuv's thread pool because it waits for the disk.
 pub struct WriteThrough {
     fd: i32,
     bytes: u64,

@@ -1,4 +1,5 @@
-//! N-API conversions for `etcd-core`; no logic of its own.
+//! The Node.js addon: N-API bindings for `etcd-core`. This crate converts arguments and results and has no logic of its
+//! own.
 
 mod audit;
 mod bounded_write;

@@ -1,4 +1,5 @@
-//! Conversions for `etcd_core::lmdb`. `src/platform/native/lmdb.ts` has the same names.
+//! N-API bindings for verifying, compressing and bulk loading LMDB files (`etcd_core::lmdb`).
+//! `src/platform/native/environment.ts` declares the same names.
 
 use etcd_core::lmdb::{self, BboltBucket, BboltReader, BulkLoader, compression};
 use napi::bindgen_prelude::{AsyncTask, Env, Error, Result, Task, Uint8Array, Uint8ArraySlice};
@@ -6,13 +7,14 @@ use napi_derive::napi;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Begins the check that `environment_fault` will be asked for; if that fails, it is made then.
+/// Starts verifying the LMDB file in the background. A later `find_lmdb_error` call uses the result, or runs the check
+/// itself if it could not be started here.
 #[napi]
 pub fn start_lmdb_check(path: String) {
     let _ = lmdb::start_check(Path::new(&path));
 }
 
-/// Checks the LMDB file at `path`; what is wrong with it, or null.
+/// Verifies the LMDB file at `path`. Returns a description of the first problem, or null if the file is valid.
 #[napi]
 pub fn find_lmdb_error(path: String) -> Option<String> {
     lmdb::verify_file(Path::new(&path))
@@ -20,14 +22,14 @@ pub fn find_lmdb_error(path: String) -> Option<String> {
         .map(|error| error.to_string())
 }
 
-/// The last entry of Raft's log that an environment holds.
+/// Index and term of the last Raft entry applied to an LMDB file.
 #[napi(object)]
 pub struct LmdbPosition {
     pub index: f64,
     pub term: f64,
 }
 
-/// Checks the LMDB file at `path`; throws what is wrong with it.
+/// Verifies the LMDB file at `path` and returns its last applied index and term. Throws if verification fails.
 #[napi]
 pub fn read_lmdb_position(path: String) -> Result<LmdbPosition> {
     match lmdb::verify_file(Path::new(&path)) {
@@ -39,14 +41,14 @@ pub fn read_lmdb_position(path: String) -> Result<LmdbPosition> {
     }
 }
 
-/// Writes the checksums of entries behind their values; the sum of those of records.
+/// Writes each entry's checksum after its value. Returns the sum of the checksums of the `key` bucket's records.
 #[napi]
 pub fn lmdb_write_checksums(
     keys: &[u8],
     mut values: Uint8ArraySlice<'_>,
     table: &[u32],
 ) -> Result<f64> {
-    // SAFETY: the block is the caller's alone, and no JavaScript runs while it is written here.
+    // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
     let values = unsafe { values.as_mut() };
     match lmdb::write_checksums(keys, values, table) {
         Some(sum) => Ok(sum as f64),
@@ -56,7 +58,8 @@ pub fn lmdb_write_checksums(
     }
 }
 
-/// The checksum that counts for an entry whose stored value is `stored[..length]`; −1 when it is not what was written.
+/// Verifies the stored value `stored[..length]` and returns the checksum that the entry contributes to its bucket's
+/// digest. Returns -1 if the entry is corrupt.
 #[napi]
 pub fn lmdb_entry_checksum(key: &[u8], stored: &[u8], length: u32) -> f64 {
     let checked = stored
@@ -67,13 +70,14 @@ pub fn lmdb_entry_checksum(key: &[u8], stored: &[u8], length: u32) -> f64 {
     })
 }
 
-/// The plain length of a compressed record; −1 when it cannot be one.
+/// Returns the uncompressed length of a compressed record, or -1 if `stored` is not a valid compressed record.
 #[napi]
 pub fn lmdb_uncompressed_length(stored: &[u8]) -> f64 {
     compression::plain_length(stored).map_or(-1.0, |length| length as f64)
 }
 
-/// Expands the compressed record `stored[..length]` into `room`, which has its plain length; false: it is damaged.
+/// Decompresses the record `stored[..length]` into `output`, which must have the record's uncompressed length. Returns
+/// false if the record is corrupt.
 #[napi]
 pub fn lmdb_decompress(
     key: &[u8],
@@ -81,19 +85,20 @@ pub fn lmdb_decompress(
     length: u32,
     mut output: Uint8ArraySlice<'_>,
 ) -> bool {
-    // SAFETY: the room is the caller's alone, and no JavaScript runs while it is written here.
+    // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
     let output = unsafe { output.as_mut() };
     let stored = stored.get(..length as usize);
     stored.is_some_and(|stored| compression::decompress(key, stored, output).is_some())
 }
 
-/// See `etcd_core::lmdb::compression::learn`.
+/// Makes a zstd dictionary available to all threads for decompression. Returns false if the dictionary is invalid or a
+/// different one already has its ID.
 #[napi]
 pub fn lmdb_register_dictionary(bytes: &[u8]) -> bool {
     compression::register(bytes)
 }
 
-/// See `etcd_core::lmdb::compression::Packer`.
+/// Compresses the records of a write transaction before LMDB stores them, and trains dictionaries from samples of them.
 #[napi]
 pub struct RecordCompressor {
     compressor: Arc<compression::Compressor>,
@@ -119,7 +124,7 @@ impl RecordCompressor {
         self.compressor.take_trained_dictionary().map(Into::into)
     }
 
-    /// Compresses the records that the instructions at `address` put into `database`.
+    /// Compresses the records that the lmdb-js write instructions at `address` put into `database`.
     #[napi]
     pub fn pack(&self, address: f64, database: u32) -> AsyncTask<CompressTask> {
         AsyncTask::new(CompressTask {
@@ -141,7 +146,7 @@ impl Task for CompressTask {
     type JsValue = ();
 
     fn compute(&mut self) -> Result<()> {
-        // SAFETY: whoever asks gives the instructions to LMDB only when this has ended, and leaves them alone until then.
+        // SAFETY: the caller does not touch the instructions, or pass them to LMDB, until this task has finished.
         let mut instructions = unsafe { compression::Instructions::at(self.address) };
         self.compressor
             .compress_transaction(&mut instructions, self.database);
@@ -153,7 +158,7 @@ impl Task for CompressTask {
     }
 }
 
-/// Where the records of a file of etcd's are; see `EtcdBucket`.
+/// Location of the `key` bucket in a bbolt file. `BboltBucket` documents the fields.
 #[napi(object, use_nullable = true)]
 pub struct RecordSource {
     pub path: String,
@@ -163,7 +168,7 @@ pub struct RecordSource {
     pub page: Option<Uint8Array>,
 }
 
-/// What was read: for the digest of the bucket `key`.
+/// Summary of the loaded records, used for the digest of the `key` bucket.
 #[napi(object)]
 pub struct LoadedRecords {
     pub count: f64,
@@ -171,10 +176,10 @@ pub struct LoadedRecords {
     pub last_main: f64,
 }
 
-/// A call reads on until it has so much.
+/// Minimum number of bytes that one `read` call processes, unless it reaches the end.
 const STEP_BYTES: usize = 1 << 18;
 
-/// Records on their way from a file of etcd's into a new environment, or only looked at.
+/// Copies the records of a bbolt file into a new LMDB file, or only validates them.
 #[napi]
 pub struct RecordLoader {
     from: BboltReader,
@@ -183,7 +188,7 @@ pub struct RecordLoader {
 
 #[napi]
 impl RecordLoader {
-    /// `into` is the path of the LMDB file; null: the records are only checked.
+    /// `into` is the path of the LMDB file. If it is null, the records are only validated.
     #[napi(constructor)]
     pub fn new(source: RecordSource, into: Option<String>) -> Result<RecordLoader> {
         let bucket = BboltBucket {
@@ -203,7 +208,8 @@ impl RecordLoader {
         })
     }
 
-    /// Goes on for about a millisecond, and tells how many bytes that were; 0: all records have been read.
+    /// Processes records for about a millisecond. Returns the number of bytes read, or 0 when all records have been
+    /// read.
     #[napi]
     pub fn read(&mut self) -> Result<u32> {
         let into = &mut self.into;
@@ -221,7 +227,7 @@ impl RecordLoader {
         Ok(done as u32)
     }
 
-    /// All records have been read: they are the environment's.
+    /// Completes the LMDB file after all records have been read, and returns their summary.
     #[napi]
     pub fn finish(&mut self) -> Result<LoadedRecords> {
         let digest = match self.into.take().map(BulkLoader::finish).transpose() {
@@ -235,7 +241,7 @@ impl RecordLoader {
         })
     }
 
-    /// Lets go of the LMDB file.
+    /// Closes the LMDB file.
     #[napi]
     pub fn close(&mut self) {
         self.into = None;

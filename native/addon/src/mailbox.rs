@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::queue::mailbox`.
+//! N-API bindings for mailboxes, the bounded message queues between threads (`etcd_core::queue::mailbox`).
 
 use crate::wake::wake_function;
 use etcd_core::queue::byte_queue::BufferTooSmall;
@@ -8,7 +8,7 @@ use napi::bindgen_prelude::{Error, Function, Result, Uint8ArraySlice, Unknown};
 use napi_derive::napi;
 use std::sync::Arc;
 
-/// One thread's view of a mailbox.
+/// One thread's reference to a mailbox.
 #[napi]
 pub struct MailboxHandle {
     mailbox: Arc<Mailbox>,
@@ -16,7 +16,7 @@ pub struct MailboxHandle {
 
 #[napi]
 impl MailboxHandle {
-    /// A new mailbox of `capacity_bytes`.
+    /// Creates a mailbox that holds up to `capacity_bytes`.
     #[napi(constructor)]
     pub fn new(capacity_bytes: u32) -> MailboxHandle {
         MailboxHandle {
@@ -24,7 +24,7 @@ impl MailboxHandle {
         }
     }
 
-    /// The mailbox that another thread opened as `handle`.
+    /// Attaches to a mailbox that another thread created, identified by its numeric `handle`.
     #[napi(factory)]
     pub fn attach(handle: u32) -> Result<MailboxHandle> {
         match Mailbox::find(handle) {
@@ -40,21 +40,22 @@ impl MailboxHandle {
         self.mailbox.handle()
     }
 
-    /// Sends `bytes[0, length)`; false when it does not fit.
+    /// Sends `bytes[0, length)` as one message. Returns false if the mailbox is too full.
     #[napi]
     pub fn send(&self, bytes: &[u8], length: u32) -> bool {
         self.mailbox.send(&bytes[..length as usize])
     }
 
-    /// See `etcd_core::queue::mailbox`.
+    /// Copies complete messages into `into`. Returns the number of bytes copied, 0 if the mailbox is empty, or the
+    /// negated size of the first message if it does not fit.
     #[napi]
     pub fn receive(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
-        // SAFETY: JavaScript runs on this thread and waits for us, so nobody else touches its buffer.
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the buffer.
         let into = unsafe { into.as_mut() };
         encode_receive_result(self.mailbox.receive(into))
     }
 
-    /// `callback` runs on the calling thread when messages have come.
+    /// Registers `callback` to run on the calling thread when messages arrive.
     #[napi]
     pub fn on_wake(&self, env: Env, callback: Function<'_, (), Unknown<'static>>) -> Result<()> {
         let weak = Arc::downgrade(&self.mailbox);
@@ -68,7 +69,7 @@ impl MailboxHandle {
         Ok(())
     }
 
-    /// Stops the wake-ups of `on_wake`.
+    /// Unregisters the `on_wake` callback.
     #[napi]
     pub fn clear_wake(&self) {
         self.mailbox.clear_wake();
@@ -80,7 +81,8 @@ impl MailboxHandle {
     }
 }
 
-/// How many bytes were received; negative: how many the first record has, which does not fit.
+/// Encodes the result of a queue read for JavaScript: the number of bytes received, or the negated size of the first
+/// record if it does not fit in the buffer.
 pub fn encode_receive_result(outcome: std::result::Result<usize, BufferTooSmall>) -> f64 {
     match outcome {
         Ok(filled) => filled as f64,

@@ -1,11 +1,13 @@
-//! Conversions for `etcd_core::sys::memory` and `etcd_core::sys::v8_heaps`.
+//! N-API bindings for returning unused memory to the operating system (`etcd_core::sys::memory` and
+//! `etcd_core::sys::v8_heaps`).
 
 use etcd_core::sys::v8_heaps;
 use napi::bindgen_prelude::{AsyncTask, Object};
 use napi::{Env, Result, Task};
 use napi_derive::napi;
 
-/// Each thread that loads the addon has its heap collected by `collect_garbage`, as long as it lives.
+/// Runs on each thread that loads the addon. Registers the thread's V8 heap with `collect_garbage` until the thread
+/// exits.
 #[napi(module_exports)]
 pub fn register_heap(_exports: Object<'_>, env: Env) -> Result<()> {
     if let Some(heap) = v8_heaps::register() {
@@ -14,13 +16,13 @@ pub fn register_heap(_exports: Object<'_>, env: Env) -> Result<()> {
     Ok(())
 }
 
-/// See `etcd_core::sys::v8_heaps::collect`.
+/// Requests an incremental garbage collection on every registered V8 heap.
 #[napi]
 pub fn collect_garbage() {
     v8_heaps::collect();
 }
 
-/// Runs on a thread of libuv's pool, since it takes some milliseconds.
+/// The task behind `release_memory`. It runs on libuv's thread pool because it takes a few milliseconds.
 pub struct ReleaseMemory;
 
 impl Task for ReleaseMemory {
@@ -38,7 +40,8 @@ impl Task for ReleaseMemory {
     }
 }
 
-/// Gives back what the process holds and does not use: pages of the program's file, and free memory of `malloc`.
+/// Returns unused memory to the operating system: resident pages of the executable, and memory that `malloc` holds
+/// free.
 #[napi]
 pub fn release_memory() -> AsyncTask<ReleaseMemory> {
     AsyncTask::new(ReleaseMemory)

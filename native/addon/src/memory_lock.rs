@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::sys::memory_lock`.
+//! N-API bindings for locking the database in memory (`etcd_core::sys::memory_lock`).
 
 use etcd_core::sys::memory_lock;
 use napi::bindgen_prelude::{AsyncTask, Error, Result};
@@ -6,7 +6,7 @@ use napi::{Env, Task};
 use napi_derive::napi;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// See `etcd_core::sys::memory_lock::MemoryLock`.
+/// Keeps the pages of a memory-mapped file resident with mlock(2).
 #[napi]
 pub struct MemoryLock {
     lock: Arc<Mutex<memory_lock::MemoryLock>>,
@@ -28,7 +28,8 @@ impl MemoryLock {
     }
 }
 
-/// Runs on a thread of libuv's pool, since it reads what is not in memory from the disk.
+/// Locks the pages that are not locked yet. It runs on libuv's thread pool because it reads non-resident pages from
+/// disk.
 pub struct Extend(Arc<Mutex<memory_lock::MemoryLock>>);
 
 impl Task for Extend {

@@ -1,4 +1,5 @@
-//! Conversions for `etcd_core::lmdb::reads`, and for `RecordFile` and `EtcdTree` of `etcd_core::lmdb`.
+//! N-API bindings for reading records directly from the LMDB file: large ranges, HashKV and prefetching
+//! (`etcd_core::lmdb::reads`), and conversion to bbolt pages.
 
 use etcd_core::lmdb::reads::{
     self, FramedBuffer, FramingRead, HashKvRead, HashRules, KeptRevisionSet, RangeResponse,
@@ -12,7 +13,7 @@ use std::mem;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// LMDB's file, open beside LMDB.
+/// The LMDB file, opened for direct reads while LMDB also has it open.
 #[napi]
 pub struct RecordFile {
     file: Option<lmdb::RecordFile>,
@@ -28,7 +29,7 @@ impl RecordFile {
         }
     }
 
-    /// The records as of the last transaction; null when they cannot be read.
+    /// Returns a view of the records as of the last committed transaction, or null if they cannot be read.
     #[napi]
     pub fn newest(&self) -> Option<RecordSnapshot> {
         let records = self.file.as_ref()?.newest().ok()?;
@@ -37,7 +38,8 @@ impl RecordFile {
         })
     }
 
-    /// See `etcd_core::lmdb::Fetch`.
+    /// Prefetches the record at revision `main`.`sub` into the page cache on another thread. Completion is reported to
+    /// `mailbox`, tagged with `number`.
     #[napi]
     pub fn fetch(&self, main: f64, sub: f64, number: u32, mailbox: u32) -> Result<()> {
         let Some(file) = &self.file else {
@@ -51,20 +53,20 @@ impl RecordFile {
         Ok(())
     }
 
-    /// States that are in use stay readable.
+    /// Closes the file. Views that are still in use remain readable.
     #[napi]
     pub fn close(&mut self) {
         self.file = None;
     }
 }
 
-/// See `etcd_core::lmdb::reads::page_waits`.
+/// Returns the number of major page faults on the calling thread, or 0 if the platform does not report them.
 #[napi]
 pub fn major_page_faults() -> f64 {
     reads::major_page_faults() as f64
 }
 
-/// See `etcd_core::lmdb::reads::Hash`.
+/// Parameters of a HashKV computation: the initial CRC and the revision bounds.
 #[napi(object, use_nullable = true)]
 pub struct HashBounds {
     pub crc: u32,
@@ -72,7 +74,7 @@ pub struct HashBounds {
     pub end_revision: f64,
 }
 
-/// See `etcd_core::lmdb::reads::Kept`.
+/// The set of revisions at or below the compaction revision that HashKV still includes.
 #[napi]
 #[derive(Default)]
 pub struct KeptRevisions {
@@ -86,14 +88,14 @@ impl KeptRevisions {
         KeptRevisions::default()
     }
 
-    /// A large set comes in pieces.
+    /// Appends hash table slots to the set. A large set is passed in several chunks.
     #[napi]
     pub fn append(&mut self, mains: &[f64], subs: &[u32]) {
         self.kept.append(mains, subs);
     }
 }
 
-/// All records as one transaction left them.
+/// A read-only view of all records as of one LMDB transaction.
 #[napi]
 pub struct RecordSnapshot {
     records: Option<Arc<Records>>,
@@ -101,19 +103,19 @@ pub struct RecordSnapshot {
 
 #[napi]
 impl RecordSnapshot {
-    /// One without records.
+    /// Creates a view without any records.
     #[napi(constructor)]
     pub fn new() -> RecordSnapshot {
         RecordSnapshot { records: None }
     }
 
-    /// Reads that have begun go on.
+    /// Releases the view. Reads that have already started continue.
     #[napi]
     pub fn release(&mut self) {
         self.records = None;
     }
 
-    /// What the transaction has stored of all buckets' digests; null when that cannot be read.
+    /// Returns the bucket digests that the transaction stored, or null if they cannot be read.
     #[napi]
     pub fn digests(&self) -> Option<Uint8Array> {
         let digests = self.records.as_ref()?.digests().ok()??;
@@ -127,7 +129,8 @@ impl RecordSnapshot {
         }
     }
 
-    /// Makes the pages of the records' tree in a file of etcd's, the first with this number; null: only counts them.
+    /// Returns a generator of the bbolt pages for these records, numbered from `first_page`. If `first_page` is null,
+    /// it only counts the pages.
     #[napi]
     pub fn bbolt_tree(&self, first_page: Option<f64>) -> Result<BboltTree> {
         let Some(records) = self.records.clone() else {
@@ -140,7 +143,8 @@ impl RecordSnapshot {
         Ok(BboltTree { tree: Some(tree) })
     }
 
-    /// CRC-32C over the records that count; see `etcd_core::lmdb::reads::Hash`. It takes what is in `kept`.
+    /// Starts computing the HashKV CRC-32C on the reader threads, and empties `kept`. The result is reported to
+    /// `mailbox`, tagged with `number`.
     #[napi]
     pub fn hash(
         &self,
@@ -162,7 +166,7 @@ impl RecordSnapshot {
     }
 }
 
-/// See `etcd_core::lmdb::TreeSize`.
+/// Size of the bbolt B+tree for the `key` bucket.
 #[napi(object)]
 pub struct BboltTreeSize {
     pub entries: f64,
@@ -171,10 +175,10 @@ pub struct BboltTreeSize {
     pub leaf_bytes: f64,
 }
 
-/// So many leaves of LMDB's are counted at a time.
+/// Number of LMDB leaf pages that one `count` call processes.
 const LEAVES_PER_STEP: usize = 500;
 
-/// See `etcd_core::lmdb::EtcdTree`.
+/// Generates or counts the pages of the `key` bucket of a bbolt file from the records in the LMDB file.
 #[napi]
 pub struct BboltTree {
     tree: Option<lmdb::BboltTreeWriter>,
@@ -182,7 +186,7 @@ pub struct BboltTree {
 
 #[napi]
 impl BboltTree {
-    /// Goes on counting for about a millisecond; null: there is more.
+    /// Counts pages for about a millisecond. Returns the size when done, or null if the caller must call again.
     #[napi]
     pub fn count(&mut self) -> Result<Option<BboltTreeSize>> {
         let size = self
@@ -197,15 +201,16 @@ impl BboltTree {
         }))
     }
 
-    /// Fills `into` with the next pages; with less, or nothing, only at the end.
+    /// Fills `into` with the next pages and returns the number of bytes written. The result is short only at the end of
+    /// the tree.
     #[napi]
     pub fn read(&mut self, mut into: Uint8ArraySlice<'_>) -> Result<u32> {
-        // SAFETY: the memory is the caller's alone, and no JavaScript runs while it is written here.
+        // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
         let into = unsafe { into.as_mut() };
         Ok(self.open_tree()?.read(into).map_err(to_js_error)? as u32)
     }
 
-    /// Lets go of the LMDB file.
+    /// Releases the LMDB file.
     #[napi]
     pub fn close(&mut self) {
         self.tree = None;
@@ -223,7 +228,7 @@ fn to_js_error(error: lmdb::LmdbError) -> Error {
     Error::from_reason(error.to_string())
 }
 
-/// See `etcd_core::lmdb::reads::Order`.
+/// Sort order and limit for a range that is not returned in key order.
 #[napi(object, use_nullable = true)]
 pub struct ListOrder {
     pub field: u32,
@@ -231,7 +236,7 @@ pub struct ListOrder {
     pub limit: f64,
 }
 
-/// The answer to a range, in slices.
+/// The response to a large range request, which the reader threads build and send slice by slice.
 #[napi]
 pub struct LargeRangeResponse {
     response: Arc<RangeResponse>,
@@ -253,7 +258,8 @@ impl LargeRangeResponse {
         }
     }
 
-    /// The next slice; see `etcd_core::lmdb::reads::Slice`.
+    /// Starts reading the next slice of records on a reader thread. Completion is reported to `mailbox`, tagged with
+    /// `number`.
     #[napi]
     pub fn read(
         &mut self,
@@ -275,20 +281,20 @@ impl LargeRangeResponse {
         Ok(())
     }
 
-    /// Replies to the call, `bytes[0, length)`, behind the parts that have left.
+    /// Sends the reply records in `bytes[0, length)`, ordered after the response parts that were already sent.
     #[napi]
     pub fn reply(&self, bytes: &[u8], length: u32) {
         self.response.reply(&bytes[..length as usize]);
     }
 
-    /// Nobody waits for it any more.
+    /// Cancels the response because no client is waiting for it any more.
     #[napi]
     pub fn cancel(&self) {
         self.response.cancel();
     }
 }
 
-/// See `etcd_core::lmdb::reads::Framed`.
+/// A buffer of records that a reader thread has encoded as RangeResponse fields, for a RangeStream message.
 #[napi]
 #[derive(Default)]
 pub struct FramedRecords {
@@ -302,7 +308,8 @@ impl FramedRecords {
         FramedRecords::default()
     }
 
-    /// See `etcd_core::lmdb::reads::Framing`.
+    /// Starts reading and encoding records on a reader thread, which stops once it has `bytes_max` bytes. The number of
+    /// records read is reported to `mailbox`, tagged with `number`.
     #[napi]
     pub fn read(
         &self,
@@ -327,11 +334,11 @@ impl FramedRecords {
         self.lock().bytes.len() as u32
     }
 
-    /// Moves the bytes to the beginning of `into`; returns where the last record begins.
+    /// Moves the encoded records to the start of `into`. Returns the offset of the last record.
     #[napi]
     pub fn take(&self, mut into: Uint8ArraySlice<'_>) -> u32 {
         let framed = mem::take(&mut *self.lock());
-        // SAFETY: the memory is the caller's alone, and no JavaScript runs while it is written here.
+        // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
         let into = unsafe { into.as_mut() };
         into[..framed.bytes.len()].copy_from_slice(&framed.bytes);
         framed.last_start as u32

@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::tls::sockets`.
+//! N-API bindings for TLS connections to peers and from etcd-ts's own clients (`etcd_core::tls::sockets`).
 
 use crate::edge::{NativeTlsConfig, listen_error, tls_settings};
 use crate::wake::wake_function;
@@ -10,7 +10,8 @@ use napi_derive::napi;
 use std::os::fd::IntoRawFd;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// See `src/platform/native/tls-sockets.ts`, here and below.
+/// Connection events since the last poll. `src/platform/native/tls-sockets.ts` documents this type and the following
+/// ones.
 #[napi(object, use_nullable = true)]
 pub struct TlsSocketEvents {
     pub accepted: Vec<TlsAccepted>,
@@ -78,7 +79,7 @@ pub fn system_roots() -> Buffer {
     etcd_core::tls::x509::system_roots_pem().into()
 }
 
-/// Running sockets.
+/// JavaScript's handle to the thread that runs the TLS connections.
 #[napi]
 pub struct TlsSocketsHandle {
     sockets: Arc<sockets::TlsSockets>,
@@ -86,7 +87,7 @@ pub struct TlsSocketsHandle {
 
 #[napi]
 impl TlsSocketsHandle {
-    /// `on_wake` runs on the calling thread when there is news.
+    /// Starts the TLS thread. `on_wake` runs on the calling thread when connection events are pending.
     #[napi(factory)]
     pub fn start(
         env: Env,
@@ -104,7 +105,7 @@ impl TlsSocketsHandle {
         let listening = listening.map(tls_settings);
         let sockets = sockets::TlsSockets::start(listening.as_ref(), wake);
         let sockets = Arc::new(sockets.map_err(Error::from_reason)?);
-        // It was empty until now, so this cannot fail.
+        // The slot is still empty, so this cannot fail.
         let _ = slot.set(Arc::downgrade(&sockets));
         Ok(TlsSocketsHandle { sockets })
     }
@@ -198,7 +199,8 @@ fn rejected(connection: Rejected) -> TlsRejected {
     }
 }
 
-/// JavaScript ends its side before it does anything else, so that the other one may go now.
+/// Converts a dial failure and drops the native end of its plaintext socket. That is safe because JavaScript closes its
+/// own end, with this error, before it does anything else.
 fn failed(failure: DialFailure) -> TlsFailed {
     TlsFailed {
         dial: failure.dial,

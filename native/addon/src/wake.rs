@@ -1,11 +1,11 @@
 //! Wakes a JavaScript thread from any other thread.
 //!
-//! A `uv_async_t` of our own on the environment's event loop. A threadsafe function of N-API would do the same,
-//! but sends its wake-up while it holds its queue's mutex: the thread that is woken runs at once, finds the mutex
-//! held and sleeps again, which costs a second wake-up on each of the four hops of a put.
+//! This uses a dedicated `uv_async_t` on the N-API environment's event loop. An N-API threadsafe function would also
+//! work, but it signals while holding its queue's mutex. The woken thread runs immediately, finds the mutex locked and
+//! sleeps again, which costs a second wake-up on each of the four thread hops of a put.
 //!
-//! Life of a `Waker`: `wake_function` makes it and the loop owns it. It is told to close by dropping the `Wake`,
-//! from whatever thread, or by the end of the environment; it is freed by libuv's close callback.
+//! Lifetime of a `Waker`: `wake_function` creates it and the event loop owns it. It starts closing when its `Wake` is
+//! dropped, on any thread, or when the environment is torn down. libuv's close callback frees it.
 
 use napi::bindgen_prelude::{Error, Function, JsValue, Result, Unknown};
 use napi::{Env, sys};
@@ -14,10 +14,10 @@ use std::ffi::{c_int, c_void};
 use std::ptr;
 use std::sync::{Mutex, PoisonError};
 
-/// What `wake_function` hands to the core.
+/// The wake-up function that `wake_function` creates for `etcd-core`.
 pub type Wake = Box<dyn Fn() + Send>;
 
-/// `UV_ASYNC` of `uv_handle_type`.
+/// The value of `UV_ASYNC` in libuv's `uv_handle_type`.
 const UV_ASYNC: c_int = 1;
 
 unsafe extern "C" {
@@ -33,18 +33,18 @@ unsafe extern "C" {
     fn uv_handle_get_data(handle: *const c_void) -> *mut c_void;
 }
 
-/// What stands behind one `uv_async_t`. All but `dropped` belongs to the JavaScript thread.
+/// The state attached to one `uv_async_t`. Only the JavaScript thread accesses it, except for `dropped`.
 struct Waker {
-    /// The `uv_async_t`, of the size that this libuv gives it.
+    /// Storage for the `uv_async_t`, whose size is queried from libuv at run time.
     handle: Box<[u64]>,
     env: sys::napi_env,
     callback: sys::napi_ref,
     context: sys::napi_async_context,
     hook: Cell<sys::napi_async_cleanup_hook_handle>,
-    /// Makes the core drop its `Wake`.
+    /// Called on environment teardown to make `etcd-core` drop its `Wake`.
     on_teardown: RefCell<Option<Box<dyn FnOnce()>>>,
     closing: Cell<bool>,
-    /// The core has dropped its `Wake`.
+    /// Whether `etcd-core` has dropped its `Wake`.
     dropped: Mutex<bool>,
 }
 
@@ -53,33 +53,33 @@ impl Waker {
         self.handle.as_ptr().cast_mut().cast()
     }
 
-    /// Begins the end, once; on the JavaScript thread.
+    /// Starts closing the waker. Later calls do nothing. Must run on the JavaScript thread.
     fn close(&self) {
         if self.closing.replace(true) {
             return;
         }
-        // SAFETY: `env` lives until this waker is freed, and the reference was made by `wake_function`.
+        // SAFETY: `env` lives until this waker is freed, and `wake_function` created the reference.
         unsafe { sys::napi_delete_reference(self.env, self.callback) };
         // SAFETY: as above, for the async context.
         unsafe { sys::napi_async_destroy(self.env, self.context) };
-        // SAFETY: the handle is open, as this runs once, and outlives its close callback.
+        // SAFETY: the handle is open, because this runs only once, and its memory lives until the close callback.
         unsafe { uv_close(self.handle(), on_closed) };
     }
 
-    /// Calls the JavaScript callback, with the microtasks and ticks that follow it.
+    /// Calls the JavaScript callback, and then runs pending microtasks and `nextTick` callbacks.
     fn call(&self) {
         let env = self.env;
         let mut scope = ptr::null_mut();
         // SAFETY: `env` is alive, and this is its thread.
         unsafe { sys::napi_open_handle_scope(env, &mut scope) };
         let mut function = ptr::null_mut();
-        // SAFETY: the reference lives until `close`, which has not begun.
+        // SAFETY: the reference lives until `close`, which has not been called.
         unsafe { sys::napi_get_reference_value(env, self.callback, &mut function) };
         let mut global = ptr::null_mut();
         // SAFETY: `env` is alive.
         unsafe { sys::napi_get_global(env, &mut global) };
         let mut result = ptr::null_mut();
-        // SAFETY: all values are of the open scope.
+        // SAFETY: all values belong to the open handle scope.
         let status = unsafe {
             sys::napi_make_callback(
                 env,
@@ -95,7 +95,7 @@ impl Waker {
             let mut error = ptr::null_mut();
             // SAFETY: an exception is pending.
             unsafe { sys::napi_get_and_clear_last_exception(env, &mut error) };
-            // SAFETY: `error` is of the open scope.
+            // SAFETY: `error` belongs to the open handle scope.
             unsafe { sys::napi_fatal_exception(env, error) };
         }
         // SAFETY: the scope was opened above.
@@ -103,26 +103,27 @@ impl Waker {
     }
 }
 
-/// The core's end of a waker.
+/// The sending side of a waker, which `etcd-core` owns through the `Wake`.
 struct Sender(*const Waker);
 
-// SAFETY: through the pointer it uses `uv_async_send`, which is for any thread, and a flag behind a lock.
+// SAFETY: the pointer is only used to call `uv_async_send`, which is thread-safe, and to set a mutex-protected flag.
 unsafe impl Send for Sender {}
 
 impl Sender {
     fn send(&self) {
         // SAFETY: the waker is freed only after this sender has been dropped.
         let waker = unsafe { &*self.0 };
-        // SAFETY: likewise the handle is not closed before.
+        // SAFETY: likewise, the handle is not closed until this sender has been dropped.
         unsafe { uv_async_send(waker.handle()) };
     }
 }
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        // SAFETY: the waker is not closed before it has seen the flag that is set here.
+        // SAFETY: the waker is not closed until it has seen the flag that is set here.
         let waker = unsafe { &*self.0 };
-        // The lock keeps it from being seen, and the handle from being closed, before the last wake-up is sent.
+        // Holding the lock prevents the JavaScript thread from seeing the flag, and closing the handle, before the last
+        // wake-up has been sent.
         let mut dropped = waker.dropped.lock().unwrap_or_else(PoisonError::into_inner);
         *dropped = true;
         self.send();
@@ -130,7 +131,7 @@ impl Drop for Sender {
 }
 
 extern "C" fn on_async(handle: *mut c_void) {
-    // SAFETY: the handle's data was set to its waker before it could be sent to.
+    // SAFETY: the handle's data was set to its waker before any thread could signal the handle.
     let data = unsafe { uv_handle_get_data(handle) };
     // SAFETY: as above; the waker lives until the handle is closed.
     let waker = unsafe { &*data.cast::<Waker>() };
@@ -146,15 +147,15 @@ extern "C" fn on_async(handle: *mut c_void) {
 }
 
 extern "C" fn on_closed(handle: *mut c_void) {
-    // SAFETY: as in `woken`.
+    // SAFETY: as in `on_async`.
     let data = unsafe { uv_handle_get_data(handle) };
-    // SAFETY: made by `Box::into_raw`, and this is the last use.
+    // SAFETY: the pointer came from `Box::into_raw`, and this is its last use.
     let waker = unsafe { Box::from_raw(data.cast::<Waker>()) };
-    // SAFETY: the hook was added by `wake_function`; after the environment's end this lets it go on ending.
+    // SAFETY: `wake_function` added the hook. During environment teardown, removing it lets the teardown continue.
     unsafe { sys::napi_remove_async_cleanup_hook(waker.hook.get()) };
 }
 
-/// The environment ends: the core forgets its `Wake`, then the handle is closed.
+/// Cleanup hook for environment teardown. Makes `etcd-core` drop its `Wake`, and then closes the handle.
 unsafe extern "C" fn on_env_cleanup(_hook: sys::napi_async_cleanup_hook_handle, data: *mut c_void) {
     // SAFETY: the hook is removed before the waker is freed.
     let waker = unsafe { &*data.cast::<Waker>() };
@@ -165,10 +166,10 @@ unsafe extern "C" fn on_env_cleanup(_hook: sys::napi_async_cleanup_hook_handle, 
     waker.close();
 }
 
-/// Makes `callback` callable from any thread; it runs on the calling one. It keeps its environment's event loop
-/// alive until dropped.
+/// Returns a function that any thread can call to run `callback` on the current JavaScript thread. The function keeps
+/// the environment's event loop alive until it is dropped.
 ///
-/// `forget` is called when the environment ends and must drop the returned function.
+/// `on_teardown` is called when the environment is torn down, and must drop the returned function.
 pub fn wake_function(
     env: &Env,
     callback: Function<'_, (), Unknown<'static>>,
@@ -183,14 +184,14 @@ pub fn wake_function(
     check(unsafe { sys::napi_create_reference(raw, callback.raw(), 1, &mut reference) })?;
     let mut name = ptr::null_mut();
     let text = c"etcd-ts wake";
-    // SAFETY: the text is that long.
+    // SAFETY: the length passed is the length of the string.
     check(unsafe {
         sys::napi_create_string_utf8(raw, text.as_ptr(), text.count_bytes() as isize, &mut name)
     })?;
     let mut context = ptr::null_mut();
-    // SAFETY: `name` is of the current scope.
+    // SAFETY: `name` belongs to the current scope.
     check(unsafe { sys::napi_async_init(raw, ptr::null_mut(), name, &mut context) })?;
-    // SAFETY: asks for a number.
+    // SAFETY: the function only returns a constant.
     let size = unsafe { uv_handle_size(UV_ASYNC) };
     let waker = Box::into_raw(Box::new(Waker {
         handle: vec![0u64; size.div_ceil(8)].into_boxed_slice(),
@@ -202,14 +203,14 @@ pub fn wake_function(
         closing: Cell::new(false),
         dropped: Mutex::new(false),
     }));
-    // SAFETY: just made; freed by `closed` alone.
+    // SAFETY: the waker was just allocated, and only `on_closed` frees it.
     let waker_ref = unsafe { &*waker };
-    // SAFETY: the memory is of the handle's size, and outlives the handle.
+    // SAFETY: the memory is large enough for the handle, and outlives it.
     let status = unsafe { uv_async_init(event_loop.cast(), waker_ref.handle(), on_async) };
     if status != 0 {
         return Err(Error::from_reason(format!("uv_async_init: {status}")));
     }
-    // SAFETY: the handle is initialised.
+    // SAFETY: the handle is initialized.
     unsafe { uv_handle_set_data(waker_ref.handle(), waker.cast()) };
     let mut hook = ptr::null_mut();
     // SAFETY: the waker lives until its hook has been removed.

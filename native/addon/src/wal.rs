@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::wal`, and the checksum. `src/platform/native/wal.ts` has the same names.
+//! N-API bindings for the WAL (`etcd_core::wal`) and for CRC-32C. `src/platform/native/wal.ts` declares the same names.
 
 use crate::wake::{Wake, wake_function};
 use etcd_core::wal::{Options, OsDisk, Recovered, Replay, Wal, WalError};
@@ -9,10 +9,10 @@ use napi_derive::napi;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Entries are read back in pieces of about this size.
+/// Approximate size of the chunks in which entries are replayed.
 const REPLAY_CHUNK_BYTES: usize = 1 << 20;
 
-/// CRC32C of `bytes`, continued from `crc`.
+/// Returns the CRC-32C of `bytes`, continuing from `crc`.
 #[napi(js_name = "crc32c")]
 pub fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
     ::crc32c::crc32c_append(crc, bytes)
@@ -57,7 +57,7 @@ pub struct WalSnapshotMark {
     pub conf_state: Uint8Array,
 }
 
-/// A torn batch that was cut.
+/// Describes a torn write that was truncated from the end of the WAL.
 #[napi(object)]
 pub struct WalCut {
     pub segment: String,
@@ -65,7 +65,7 @@ pub struct WalCut {
     pub bytes: f64,
 }
 
-/// What the log held when it was opened.
+/// The state recovered when the WAL was opened.
 #[napi(object)]
 pub struct WalRecovered {
     pub metadata: Uint8Array,
@@ -101,7 +101,7 @@ impl WalRecovered {
     }
 }
 
-/// Errors cross as JSON with the name of their class.
+/// Converts an error for JavaScript. Its message is a JSON object that includes the name of the error class.
 fn to_js(error: &WalError) -> Error {
     Error::from_reason(error_json(error))
 }
@@ -137,7 +137,7 @@ fn quoted(text: &str) -> String {
     out + "\""
 }
 
-/// Wakes the thread that opened the log until it is closed or that thread ends.
+/// Wakes the thread that opened the WAL. It is cleared when the WAL is closed or that thread exits.
 type SharedWake = Arc<Mutex<Option<Wake>>>;
 
 fn shared_wake(env: &Env, on_wake: Function<'_, (), Unknown<'static>>) -> Result<SharedWake> {
@@ -152,10 +152,10 @@ fn clear_wake(wake: &SharedWake) {
     wake.lock().unwrap_or_else(PoisonError::into_inner).take();
 }
 
-/// Opens or makes a log on a thread of libuv's.
+/// Opens or creates a WAL on libuv's thread pool.
 pub struct OpenTask {
     options: Options,
-    /// Of a log to be made; `None`: there is one.
+    /// Metadata for a new WAL, or `None` to open an existing one.
     metadata: Option<Vec<u8>>,
     wake: SharedWake,
 }
@@ -210,7 +210,7 @@ impl Task for OpenTask {
     }
 }
 
-/// Makes a log that begins at entry 1.
+/// Creates a WAL whose first entry has index 1.
 #[napi]
 pub fn wal_create(
     env: Env,
@@ -226,7 +226,7 @@ pub fn wal_create(
     }))
 }
 
-/// Opens the log in `options.dir`.
+/// Opens the existing WAL in `options.dir`.
 #[napi]
 pub fn wal_open(
     env: Env,
@@ -241,7 +241,7 @@ pub fn wal_open(
     }))
 }
 
-/// An open log.
+/// JavaScript's handle to an open WAL.
 #[napi]
 pub struct WalHandle {
     wal: Arc<Wal>,
@@ -252,13 +252,13 @@ pub struct WalHandle {
 
 #[napi]
 impl WalHandle {
-    /// What the log held; to be asked once.
+    /// Returns the recovered state on the first call, and null afterward.
     #[napi]
     pub fn take_recovered(&mut self) -> Option<WalRecovered> {
         self.recovered.take().map(WalRecovered::of)
     }
 
-    /// Entries records, the next piece; empty at the end.
+    /// Reads the next chunk of entry records for replay. The chunk is empty at the end of the WAL.
     #[napi]
     pub fn next_chunk(&self) -> AsyncTask<ReplayTask> {
         AsyncTask::new(ReplayTask {
@@ -266,15 +266,16 @@ impl WalHandle {
         })
     }
 
-    /// Queues the records in `records[0, length)`; returns the bytes that wait to be written.
+    /// Queues the records in `records[0, length)`. Returns the number of bytes waiting to be written.
     #[napi]
     pub fn append(&self, records: &[u8], length: u32, token: f64) -> f64 {
-        // 0 stands for nothing yet.
+        // Tokens are offset by 1, because the WAL uses 0 to mean that nothing is durable yet.
         self.wal
             .append(&records[..length as usize], token as u64 + 1) as f64
     }
 
-    /// Likewise, but may write the records itself; true: they are durable.
+    /// Like `append`, but may write and sync the records on the calling thread. Returns true if it did, in which case
+    /// they are durable.
     #[napi]
     pub fn append_inline(&self, records: &[u8], length: u32, token: f64) -> bool {
         self.wal
@@ -286,30 +287,30 @@ impl WalHandle {
         self.wal.release(index as u64);
     }
 
-    /// Fills in the newest durable token (-1: none) and the flags.
+    /// Writes the newest durable token (-1 if there is none) and the status flags to `into`.
     #[napi]
     pub fn poll(&self, mut into: Float64ArraySlice<'_>) {
         let progress = self.wal.poll();
-        // SAFETY: JavaScript runs on this thread and waits for us, so nobody else touches its array.
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
         let into = unsafe { into.as_mut() };
         into[0] = progress.durable as f64 - 1.0;
         into[1] = progress.flags.into();
     }
 
-    /// Fills in the counters, see `etcd_core::wal::Stats::read`.
+    /// Copies the WAL's counters into `into`, in the layout of `etcd_core::wal::Stats::read`.
     #[napi]
     pub fn stats(&self, mut into: Float64ArraySlice<'_>) {
-        // SAFETY: JavaScript runs on this thread and waits for us, so nobody else touches its array.
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
         self.wal.stats().read(unsafe { into.as_mut() });
     }
 
-    /// The error that ended the log's work, described.
+    /// Returns the error that stopped the WAL, as JSON, or null if it has not failed.
     #[napi]
     pub fn failure(&self) -> Option<String> {
         self.wal.failure().as_ref().map(error_json)
     }
 
-    /// Writes what is queued and gives everything back.
+    /// Writes the queued records and releases the WAL's resources.
     #[napi]
     pub fn close(&self) -> AsyncTask<CloseTask> {
         AsyncTask::new(CloseTask {
@@ -360,7 +361,7 @@ impl Task for CloseTask {
         Ok(())
     }
 
-    /// What was written last is told before the wake-ups end: JavaScript polls once more after this.
+    /// Stops the wake-ups. The last writes are still reported, because JavaScript polls once more after this.
     fn resolve(&mut self, _env: Env, _output: ()) -> Result<()> {
         clear_wake(&self.wake);
         Ok(())

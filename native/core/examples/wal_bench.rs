@@ -1,10 +1,11 @@
-//! Measures append → durable as the caller's thread sees it: one append of one 4 KiB batch at a time.
+//! Benchmarks WAL latency from append to durable, as seen by the calling thread. By default it appends one 4 KiB batch
+//! at a time.
 //!
 //! `wal_bench <dir> [seconds=5] [spin-us=0] [entry-bytes=3900] [outstanding=1]`
 //!
-//! In turns of 200 ms with it, the same thread writes and syncs 4 KiB blocks of a zero-filled file by itself:
-//! the floor, what `fio --ioengine=sync --direct=1 --fdatasync=1 --bs=4k --rw=write` does on such a file,
-//! measured under the same load of the machine. Prints one JSON line.
+//! In alternating 200 ms rounds, the same thread writes and syncs 4 KiB blocks of a zero-filled file directly. This
+//! gives a baseline ("floor" in the output) under the same machine load, equivalent to `fio --ioengine=sync --direct=1
+//! --fdatasync=1 --bs=4k --rw=write` on such a file. Prints one line of JSON.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -19,7 +20,7 @@ const ROUND: Duration = Duration::from_millis(200);
 const FLOOR_FILE_BYTES: u64 = 64 << 20;
 const BLOCK_BYTES: usize = 4096;
 
-/// Wakes the caller, as the addon wakes JavaScript.
+/// Wakes the benchmark thread, in the way that the addon wakes JavaScript.
 #[derive(Default)]
 struct Waker {
     woken: Mutex<bool>,
@@ -82,7 +83,7 @@ fn main() {
         latencies: Vec::new(),
     };
     let mut floor = Baseline::new(&dir);
-    // The first spare is made meanwhile.
+    // Give the WAL time to preallocate its first spare segment.
     std::thread::sleep(Duration::from_millis(300));
     let begin = Instant::now();
     while begin.elapsed() < Duration::from_secs(settings.seconds) {
@@ -103,7 +104,7 @@ fn main() {
     std::fs::remove_dir_all(&dir).expect("remove");
 }
 
-/// Writes and syncs without a log.
+/// The baseline: writes and syncs blocks directly, without a WAL.
 struct Baseline {
     file: Box<dyn DiskFile>,
     block: AlignedBuffer,
@@ -149,7 +150,7 @@ impl Baseline {
     }
 }
 
-/// Appends, with so many outstanding.
+/// The WAL workload: appends entries, keeping `settings.outstanding` appends in flight.
 struct Load<'a> {
     wal: &'a Wal,
     waker: &'a Waker,
@@ -210,7 +211,7 @@ fn report(latencies: Vec<u64>, floor: Vec<u64>, settings: &Settings, direct: boo
     );
 }
 
-/// In microseconds.
+/// Latency percentiles and mean, in microseconds.
 struct Percentiles {
     p50: f64,
     p90: f64,

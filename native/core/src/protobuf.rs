@@ -1,12 +1,12 @@
-//! Messages of protobuf, read where they lie.
+//! A minimal zero-copy reader for protobuf messages.
 
 /// A field of a message.
 pub struct Field<'a> {
-    /// Its number, times 8, and how it is written.
+    /// The field number shifted left by 3 bits, combined with the wire type.
     pub tag: u64,
-    /// Of a varint; of bytes their count.
+    /// The value of a varint field, or the length of a length-delimited field.
     pub value: u64,
-    /// Of bytes, texts and messages.
+    /// The contents of a bytes, string, message or fixed-width field.
     pub bytes: &'a [u8],
 }
 
@@ -16,7 +16,7 @@ impl Field<'_> {
     }
 }
 
-/// The fields of a message, up to its end or to what is none; that is left then.
+/// Iterates over the fields of a message. Stops at the end or at the first malformed field, which then remains in `.0`.
 pub struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Iterator for Fields<'a> {
@@ -42,9 +42,9 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
-/// Takes a number off the front, which has as many bytes as it needs; `None` when it is cut short.
+/// Consumes a varint from the front of `rest`. Returns `None` if it is truncated.
 pub fn varint(rest: &mut &[u8]) -> Option<u64> {
-    // Most have one byte.
+    // Fast path: most varints are one byte long.
     if let [byte @ 0..=0x7f, after @ ..] = *rest {
         *rest = after;
         return Some(u64::from(*byte));

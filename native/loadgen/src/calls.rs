@@ -1,4 +1,5 @@
-//! Calls that are measured by themselves: keepalives in closed loop, a snapshot, and the first of new clients.
+//! Scenarios with their own measurement: closed-loop keepalives, a snapshot download, and the first request of new
+//! clients.
 
 use crate::connection::Connection;
 use crate::cpu_time;
@@ -15,7 +16,7 @@ const POLL: Duration = Duration::from_millis(5);
 pub struct KeepAlives {
     pub address: SocketAddr,
     pub connections: usize,
-    /// On each connection; each with one message in flight.
+    /// Number of streams per connection, each with one message in flight.
     pub streams: usize,
     pub leases: u64,
     pub warmup: Duration,
@@ -24,7 +25,7 @@ pub struct KeepAlives {
     pub pid: u32,
 }
 
-/// Keeps random leases alive, and prints how often.
+/// Sends keepalives for random leases and prints the number completed.
 pub fn keep_alive(settings: &KeepAlives) {
     let path = "/etcdserverpb.Lease/LeaseKeepAlive";
     let mut connections: Vec<Streams> = (0..settings.connections)
@@ -67,7 +68,7 @@ pub fn keep_alive(settings: &KeepAlives) {
         event_loop.poll_once(POLL, |at, readable| {
             if readable {
                 connections[at].receive(&mut |stream, message| {
-                    // A lease that is not there has no TTL.
+                    // A lease that does not exist has no TTL.
                     completed += u64::from(number(message, 3) > 0);
                     failed += u64::from(number(message, 3) == 0);
                     responded.push(stream);
@@ -88,7 +89,7 @@ pub fn keep_alive(settings: &KeepAlives) {
     );
 }
 
-/// Reads a snapshot, and prints how long it took and how large it was.
+/// Downloads a snapshot and prints its duration and size.
 pub fn snapshot(address: SocketAddr, pid: u32) {
     let started_at = Instant::now();
     let cpu = cpu_time::cpu_ticks(&pid.to_string());
@@ -117,7 +118,7 @@ pub fn snapshot(address: SocketAddr, pid: u32) {
     );
 }
 
-/// Lets clients come at once, each with one get, and prints how long it took until all had their answers.
+/// Connects all clients simultaneously, sends one get on each, and prints the time until all have a response.
 pub fn connect(address: SocketAddr, clients: usize, pid: u32) {
     let call = Call::Range {
         serializable: false,

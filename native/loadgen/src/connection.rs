@@ -1,4 +1,4 @@
-//! One connection with unary calls: sends requests, tells how each ended.
+//! A connection for unary calls. It sends requests and reports how each one completed.
 
 use crate::grpc_status::StatusReader;
 use crate::http2::{END_HEADERS, END_STREAM, Frame, Http2Connection, kind};
@@ -6,27 +6,27 @@ use crate::request::{HeaderEncoder, Requests, grpc_frame};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// How much the server may send before it hears from us.
+/// HTTP/2 receive window: how much the server may send before our next window update.
 const RECEIVE_WINDOW: u32 = 1 << 30;
 
-/// Ended without a grpc-status.
+/// Pseudo status code: the stream ended without a grpc-status.
 pub const NO_STATUS: u8 = 255;
-/// Reset by the server.
+/// Pseudo status code: the server reset the stream.
 pub const RESET: u8 = 253;
 
-/// The time that marks a request as ended.
+/// Sentinel start time that marks a request as completed.
 const ENDED: u64 = u64::MAX;
 const PREFIX_BYTES: usize = 5;
 
-/// A request that has ended.
+/// A completed request.
 pub struct Completion {
-    /// When it was begun, as told to `send`.
+    /// The start time that was passed to `send`.
     pub begin: u64,
-    /// The number in its key or lease.
+    /// The number of its key or lease.
     pub key: u64,
-    /// Its grpc-status, or one of the codes above.
+    /// Its grpc-status, or one of the pseudo status codes.
     pub code: u8,
-    /// What was answered, if the connection keeps that.
+    /// The response message, if the connection keeps responses.
     pub response: Vec<u8>,
 }
 
@@ -36,10 +36,10 @@ pub struct Connection {
     calls: Calls,
 }
 
-/// Requests under way.
+/// The requests in flight.
 struct Calls {
     next_stream: u32,
-    /// By stream ID from `first_begun` on.
+    /// Indexed by stream, starting at `first_pending_stream`.
     pending: VecDeque<PendingCall>,
     first_pending_stream: u32,
     in_flight: usize,
@@ -50,7 +50,7 @@ struct Calls {
 struct PendingCall {
     begin: u64,
     key: u64,
-    /// The DATA frames of the answer.
+    /// The payload of the response's DATA frames.
     data: Vec<u8>,
 }
 
@@ -70,7 +70,7 @@ impl Connection {
         }
     }
 
-    /// One whose requests tell what they were answered.
+    /// Opens a connection that keeps each response message.
     pub fn open_with_responses(address: SocketAddr) -> Connection {
         let mut connection = Connection::open(address);
         connection.calls.keeps_responses = true;
@@ -81,7 +81,7 @@ impl Connection {
         self.calls.in_flight
     }
 
-    /// Queues a request; false when flow control does not allow it now.
+    /// Queues a request. Returns false if flow control does not allow it yet.
     pub fn send(&mut self, requests: &Requests, key: u64, begin: u64) -> bool {
         let Some(stream) = self.open_stream(requests.data_bytes(), key, begin) else {
             return false;
@@ -90,7 +90,8 @@ impl Connection {
         true
     }
 
-    /// The same with any method and message, on a connection whose calls are all made so.
+    /// Like `send`, for an arbitrary method and message. Do not mix it with `send` on one connection, because they keep
+    /// separate HPACK state.
     pub fn call(&mut self, path: &str, message: &[u8], key: u64, begin: u64) -> bool {
         let Some(stream) = self.open_stream(PREFIX_BYTES + message.len(), key, begin) else {
             return false;
@@ -102,7 +103,7 @@ impl Connection {
         true
     }
 
-    /// The stream of a new request, if so many bytes may be sent.
+    /// Allocates a stream for a new request, if flow control allows sending `data_bytes`.
     fn open_stream(&mut self, data_bytes: usize, key: u64, begin: u64) -> Option<u32> {
         let bytes = data_bytes as i64;
         assert!(
@@ -125,7 +126,7 @@ impl Connection {
         Some(stream)
     }
 
-    /// Reads all that has come and adds the requests that have ended.
+    /// Reads all available data and appends the completed requests to `ended`.
     pub fn receive(&mut self, ended: &mut Vec<Completion>) {
         let calls = &mut self.calls;
         self.wire.receive(&mut |_, frame| {
@@ -139,7 +140,7 @@ impl Connection {
 }
 
 impl Calls {
-    /// The code of the request that the frame ends.
+    /// Processes a frame. Returns the status code if the frame ends its request.
     fn handle_frame(&mut self, frame: &Frame<'_>) -> Option<u8> {
         let ends = frame.flags & END_STREAM != 0;
         match frame.kind {
@@ -159,12 +160,12 @@ impl Calls {
                 ends.then(|| code.unwrap_or(NO_STATUS))
             }
             kind::RST_STREAM => Some(RESET),
-            // A stream's own window never runs out: a request is one frame.
+            // Stream window updates are irrelevant, because a request is a single frame.
             _ => None,
         }
     }
 
-    /// A server may reset a stream that it has answered.
+    /// Returns whether the stream's request is still in flight. A server may reset a stream after responding.
     fn is_open(&self, stream: u32) -> bool {
         stream >= self.first_pending_stream && self.pending[self.index_of(stream)].begin != ENDED
     }
@@ -173,7 +174,7 @@ impl Calls {
         (stream - self.first_pending_stream) as usize / 2
     }
 
-    /// Ends the request on this stream.
+    /// Completes the request on this stream.
     fn complete(&mut self, stream: u32, code: u8) -> Completion {
         let at = self.index_of(stream);
         let pending = &mut self.pending[at];

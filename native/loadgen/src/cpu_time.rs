@@ -1,27 +1,27 @@
-//! CPU time of a process and of its threads, from /proc.
+//! Reads the CPU time of processes and their threads from /proc.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// What one thread has used.
+/// The CPU time that one thread has used.
 pub struct ThreadCpu {
     pub id: u32,
     pub name: String,
     pub cpu_ns: u64,
 }
 
-/// Use of CPU by some processes until one moment.
+/// The cumulative CPU time of a set of processes at one instant.
 #[derive(Default)]
 pub struct Sample {
-    /// utime + stime of the whole processes, of threads that have ended too.
+    /// utime + stime of the processes, including threads that have exited.
     pub cpu_ticks: u64,
     pub threads: Vec<ThreadCpu>,
 }
 
-/// Clock ticks a second: fixed on all of Linux's present platforms.
+/// Clock ticks per second, which is the same on all current Linux platforms.
 pub const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Samples the processes together; one that is gone counts as nothing.
+/// Samples the total of the given processes. A process that has exited counts as zero.
 pub fn sample(pids: &[u32]) -> Sample {
     Sample {
         cpu_ticks: pids.iter().map(|pid| cpu_ticks(&pid.to_string())).sum(),
@@ -29,10 +29,10 @@ pub fn sample(pids: &[u32]) -> Sample {
     }
 }
 
-/// utime + stime of "self" or of a process ID.
+/// Returns utime + stime in ticks. `process` is "self" or a process ID.
 pub fn cpu_ticks(process: &str) -> u64 {
     let text = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // The name in parentheses may hold anything.
+    // The command name in parentheses may contain any character.
     let fields = text.rsplit(')').next().unwrap_or_default();
     let ticks = |i: usize| {
         fields
@@ -66,7 +66,7 @@ fn thread(pid: u32, id: u32) -> Option<ThreadCpu> {
     })
 }
 
-/// What each thread used between two samples.
+/// Returns the CPU time that each thread used between two samples.
 pub fn between(before: &Sample, after: Sample) -> Vec<ThreadCpu> {
     let used = |thread: ThreadCpu| {
         let start = before.threads.iter().find(|other| other.id == thread.id);
@@ -76,7 +76,7 @@ pub fn between(before: &Sample, after: Sample) -> Vec<ThreadCpu> {
     after.threads.into_iter().map(used).collect()
 }
 
-/// Now, in µs since the epoch: what programs of one run have in common.
+/// Returns the current time in µs since the epoch, a clock that all processes of a run share.
 pub fn epoch_us() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.expect("the clock is after 1970").as_micros() as u64

@@ -1,17 +1,17 @@
-//! Finds `grpc-status` in the header blocks of one connection's answers.
+//! Extracts `grpc-status` from the response header blocks of one connection.
 //!
-//! An HPACK decoder (RFC 7541) that looks at nothing else: other fields are kept as "something else", and strings
-//! are compared in their encoded form. Entries are never evicted: an index counts from the newest entry, so
-//! entries that the sender has evicted are only never named again.
+//! This is a minimal HPACK decoder (RFC 7541). Other fields are stored only as placeholders, and strings are compared
+//! in encoded form. Eviction by size is not tracked: indexes count from the newest entry, and the sender never refers
+//! to an entry that it has evicted.
 
 use std::collections::VecDeque;
 
-/// Entries of the default table: 4,096 bytes of at least 32 each.
+/// Maximum number of entries in the default dynamic table: 4,096 bytes at 32 or more bytes each.
 const ENTRIES_MAX: usize = 128;
 const STATIC_ENTRIES: usize = 61;
 /// The highest gRPC status code.
 const CODE_MAX: u8 = 16;
-/// What `Status::code` is when the value is no status code.
+/// Pseudo status code: the header's value is not a valid status.
 pub const UNREADABLE: u8 = 254;
 
 #[derive(Clone, Copy)]
@@ -20,15 +20,15 @@ enum Entry {
     Other,
 }
 
-/// See the module.
+/// The HPACK state of one connection, as far as it concerns `grpc-status`.
 pub struct StatusReader {
-    /// Newest first.
+    /// The dynamic table, newest entry first.
     table: VecDeque<Entry>,
     name: Encodings,
     codes: Vec<Encodings>,
 }
 
-/// A text as it is, and in the Huffman code.
+/// A string in its plain and Huffman-coded forms.
 struct Encodings {
     plain: Vec<u8>,
     huffman: Vec<u8>,
@@ -69,7 +69,8 @@ impl StatusReader {
         }
     }
 
-    /// The status in this block. All blocks of a connection must pass here. Panics on a broken one.
+    /// Returns the status in this header block, if any. Must be called for every block of the connection, in order.
+    /// Panics on a malformed block.
     pub fn read(&mut self, block: &[u8]) -> Option<u8> {
         let mut rest = block;
         let mut found = None;
@@ -147,7 +148,7 @@ fn string<'a>(rest: &mut &'a [u8]) -> Encoded<'a> {
     Encoded { huffman, bytes }
 }
 
-/// Encodes a text of the few characters that occur here (RFC 7541, Appendix B).
+/// Huffman-codes a string of the few characters needed here (RFC 7541, Appendix B).
 fn huffman(text: &str) -> Vec<u8> {
     let mut bits = String::new();
     for character in text.chars() {
@@ -174,7 +175,7 @@ fn huffman(text: &str) -> Vec<u8> {
             _ => unreachable!("no code for {character}"),
         };
     }
-    // The rest of the last byte is filled with ones.
+    // Pad the last byte with ones.
     while !bits.len().is_multiple_of(8) {
         bits.push('1');
     }

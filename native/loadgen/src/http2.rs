@@ -1,4 +1,4 @@
-//! The socket of one HTTP/2 connection and its frames. A broken connection ends the program.
+//! Framing and flow control for one HTTP/2 connection. A connection error aborts the program.
 
 use crate::transport::Transport;
 use std::collections::HashMap;
@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// What either side may send before it hears from the other, if nothing else is said.
+/// HTTP/2's default initial flow control window.
 pub const WINDOW_DEFAULT: u32 = 65_535;
 const FRAME_HEADER_BYTES: usize = 9;
 const READ_BYTES: usize = 128 << 10;
@@ -25,7 +25,7 @@ const ACK: u8 = 1;
 pub const END_HEADERS: u8 = 4;
 const INITIAL_WINDOW_SIZE: u16 = 4;
 
-/// A frame of a stream.
+/// A received frame.
 pub struct Frame<'a> {
     pub kind: u8,
     pub flags: u8,
@@ -39,17 +39,17 @@ pub struct Http2Connection {
     written: usize,
     input: Vec<u8>,
     input_end: usize,
-    /// What we may send on the connection, and at first on a stream, before we hear from the server.
+    /// The connection's remaining send window, and the initial send window of a stream.
     pub window: i64,
     pub stream_window: i64,
     receive_window: u32,
     received: u32,
-    /// By stream: what has come since the server last heard from us.
+    /// For each stream, the bytes received since its last window update.
     unacknowledged: HashMap<u32, u32>,
 }
 
 impl Http2Connection {
-    /// `receive_window`: what the server may send before it hears from us, on the connection and on each stream.
+    /// Opens a connection. `receive_window` applies to the connection and to each stream.
     pub fn open(address: SocketAddr, receive_window: u32) -> Http2Connection {
         let mut wire = Http2Connection {
             stream: Transport::open(address),
@@ -73,7 +73,7 @@ impl Http2Connection {
         wire
     }
 
-    /// Writes what is queued, as far as the socket takes it; it says when it takes more.
+    /// Writes queued data until the socket would block. A writable event signals when to continue.
     pub fn flush(&mut self) {
         while self.written < self.out.len() {
             match self.stream.write(&self.out[self.written..]) {
@@ -88,7 +88,7 @@ impl Http2Connection {
         self.stream.flush().expect("write");
     }
 
-    /// Reads all that has come; `each` gets the frames that are not the connection's own.
+    /// Reads all available data, and calls `each` for every frame that belongs to a stream.
     pub fn receive(&mut self, each: &mut impl FnMut(&mut Http2Connection, Frame<'_>)) {
         loop {
             match self.stream.read(&mut self.input[self.input_end..]) {
@@ -134,7 +134,7 @@ impl Http2Connection {
         self.input.copy_within(left, 0);
     }
 
-    /// Handles what concerns the connection; true when that is all.
+    /// Handles the connection-level effects of a frame. Returns true if the frame needs no further processing.
     fn handle_connection_frame(&mut self, frame: &Frame<'_>) -> bool {
         let Frame { kind, flags, .. } = *frame;
         match kind {
@@ -181,7 +181,7 @@ impl Http2Connection {
     fn update_receive_windows(&mut self, stream: u32, bytes: u32) {
         let unacknowledged = self.unacknowledged.entry(stream).or_default();
         *unacknowledged += bytes;
-        // Of a narrow one at once: it may end with the next frame.
+        // Replenish a small window immediately, because the next frame could exhaust it.
         if *unacknowledged > 0
             && (self.receive_window == WINDOW_DEFAULT || *unacknowledged > self.receive_window / 2)
         {

@@ -1,34 +1,51 @@
-//! Loads a gRPC server with calls of etcd's API, over HTTP/2 with prior knowledge on one thread, and times every
-//! answer. What it has over h2load: a new key for each put, the `grpc-status` of every answer, streams, an open loop
-//! (so many requests a second, timed from when each was due), and less CPU of its own.
+//! A load generator for etcd's gRPC API. It runs on one thread, speaks HTTP/2 with prior knowledge, and times every
+//! response. Unlike h2load, it uses a new key for each put, checks the `grpc-status` of every response, supports
+//! streams and an open loop (a fixed request rate, timed from when each request was due), and needs less CPU.
 //!
-//! `load address=127.0.0.1:2379 call=put|put-pod|range|serializable|list|list-keys|list-stream|count|grant|put-lease|fill|filled
-//! [connections=100] [streams=10] [warmup-ms=1000] [measure-ms=4000] [rate=0] [keys=500000] [prefix=key/]
-//! [value-bytes=256] [seed=1] [pid=0] [total=0] [first=0] [ttl=60] [limit=10000] [latencies=FILE] [answered=FILE]
-//! [timeline=FILE] [while=FILE]`
+//! ```text
+//! load address=127.0.0.1:2379
+//!   call=put|put-pod|range|serializable|list|list-keys|list-stream|count|grant|put-lease|fill|filled
+//!   [connections=100] [streams=10] [warmup-ms=1000] [measure-ms=4000] [rate=0] [keys=500000] [prefix=key/]
+//!   [value-bytes=256] [seed=1] [pid=0] [total=0] [first=0] [ttl=60] [limit=10000]
+//!   [latencies=FILE] [answered=FILE] [timeline=FILE] [while=FILE]
+//! ```
 //!
-//! rate=0 is the closed loop: every connection keeps `streams` requests in flight. A range asks for key 0, a list for the
-//! first `limit` keys, list-keys without their values, list-stream by RangeStream. A grant is of the n-th lease, a
-//! put-lease of the n-th key with it. A fill is a transaction of ten puts, whose keys follow from its number, counted from
-//! `first`; filled asks for a random key of the first `keys` fills. A put-pod has a value of 4,000 bytes such as a
-//! kube-apiserver stores. `total` ends the run after so many requests, all measured.
-//! With `while` the measured time ends as soon as that file is gone, after `measure-ms` at the latest.
-//! `pid` is the server: its CPU time is taken at the begin and the end of the measured time.
-//! With unary calls, `address` may name several members, over which connections are spread, and `pid` several processes,
-//! whose CPU time is added up: `address=127.0.0.1:2379,127.0.0.1:3379 pid=17,18`.
-//! Prints one JSON line; `latencies` gets those of the measured time, u32 each, little-endian, in 100 ns; `answered`
-//! (with `total`) when request n was answered, u64 each, little-endian, in µs since the epoch; `timeline` when each
-//! success was begun (in the open loop: due) and when it was answered, in the same form, by the time of the answer.
+//! Unary calls:
 //!
-//! With `cert=FILE key=FILE`, both in PEM, connections have TLS and show that certificate. With `token=TEXT` calls are
-//! those of the user to whom the token was given.
+//! - `range` and `serializable` read key 0.
+//! - `list` reads the first `limit` keys. `list-keys` omits the values, and `list-stream` uses RangeStream.
+//! - `grant` grants lease n, and `put-lease` puts key n with lease n.
+//! - `fill` is a transaction of ten puts whose keys derive from its number, starting at `first`. `filled` reads a
+//!   random key of the first `keys` fills.
+//! - `put-pod` puts a 4,000-byte value like those that a kube-apiserver stores.
 //!
-//! `call=keepalive`: `streams` streams a connection with one message in flight each, for random ones of `keys` leases.
-//! `call=snapshot`: reads one.
-//! `call=connect`: `connections` clients come at once, each with one get.
-//! `call=watch watched=one-key|each-key|all-keys|lease-keys watches=N [drained=0] [from=REVISION] [answered=FILE ttl=N]`: see watch.rs;
-//! `answered` is of the grants.
-//! `call=kubernetes [event-ttl=3600]`: what a kube-apiserver asks; see kubernetes/mod.rs.
+//! Options:
+//!
+//! - `rate=0` selects the closed loop, in which every connection keeps `streams` requests in flight.
+//! - `total` ends the run after that many requests, all of which are measured.
+//! - `while` ends the measurement as soon as that file is removed, or after `measure-ms` at the latest.
+//! - `pid` is the server process. Its CPU time is sampled at the start and end of the measurement.
+//! - For unary calls, `address` may list several members, across which the connections are spread, and `pid` several
+//!   processes, whose CPU time is summed: `address=127.0.0.1:2379,127.0.0.1:3379 pid=17,18`.
+//! - `cert=FILE key=FILE`, both PEM, enable TLS with that client certificate.
+//! - `token=TEXT` authenticates all calls with that token.
+//!
+//! The result is printed as one line of JSON. The optional output files hold little-endian integers:
+//!
+//! - `latencies`: a u32 for each measured request, in units of 100 ns.
+//! - `answered` (requires `total`): a u64 for request n, the time of its response in µs since the epoch.
+//! - `timeline`: two such times for each successful request, ordered by response time: when it started (in the open
+//!   loop, when it was due) and when its response arrived.
+//!
+//! Other modes:
+//!
+//! - `call=keepalive`: `streams` streams per connection, each with one keepalive in flight for a random one of `keys`
+//!   leases.
+//! - `call=snapshot`: downloads one snapshot.
+//! - `call=connect`: `connections` clients connect simultaneously and send one get each.
+//! - `call=watch watched=one-key|each-key|all-keys|lease-keys watches=N [drained=0] [from=REVISION] [answered=FILE
+//!   ttl=N]`: see watch.rs. `answered` is the file written by a `grant` run.
+//! - `call=kubernetes [event-ttl=3600]`: simulates a kube-apiserver; see kubernetes/mod.rs.
 
 mod calls;
 mod connection;
@@ -158,7 +175,7 @@ fn watches(arguments: &Arguments, address: SocketAddr) -> watch::Settings {
     }
 }
 
-/// `name=value`, each.
+/// The command-line arguments, each of the form `name=value`.
 struct Arguments(HashMap<String, String>);
 
 impl Arguments {

@@ -1,4 +1,4 @@
-//! Reads the protobuf messages that streams bring.
+//! A minimal protobuf decoder for response messages.
 
 /// The value of a field.
 pub enum Value<'a> {
@@ -6,7 +6,7 @@ pub enum Value<'a> {
     Bytes(&'a [u8]),
 }
 
-/// The fields of a message, in order. Panics on a broken one.
+/// Iterates over the fields of a message. Panics on a malformed message.
 pub struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Iterator for Fields<'a> {
@@ -45,7 +45,7 @@ fn varint(rest: &mut &[u8]) -> u64 {
     }
 }
 
-/// What a WatchResponse says besides its events.
+/// The fields of a WatchResponse other than its events.
 #[derive(Default)]
 pub struct WatchHead {
     pub revision: u64,
@@ -54,7 +54,7 @@ pub struct WatchHead {
     pub canceled: bool,
 }
 
-/// What the checks need of an event.
+/// The fields of an event that the checks need.
 #[derive(Default)]
 pub struct Event<'a> {
     pub delete: bool,
@@ -64,7 +64,7 @@ pub struct Event<'a> {
     pub version: u64,
 }
 
-/// Reads a WatchResponse; `event` gets its events once its head is known.
+/// Decodes a WatchResponse and calls `event` for each of its events, which follow the other fields.
 pub fn watch_response(message: &[u8], mut event: impl FnMut(&WatchHead, Event<'_>)) -> WatchHead {
     let mut head = WatchHead::default();
     for field in Fields(message) {
@@ -102,7 +102,7 @@ fn event_of(bytes: &[u8]) -> Event<'_> {
     event
 }
 
-/// A number's field; 0 when it is not there.
+/// Returns a varint field, or 0 if it is absent.
 pub fn number(message: &[u8], wanted: u64) -> u64 {
     Fields(message).fold(0, |found, field| match field {
         (name, Value::Number(value)) if name == wanted => value,
@@ -110,7 +110,7 @@ pub fn number(message: &[u8], wanted: u64) -> u64 {
     })
 }
 
-/// A field of bytes, the last one of those with its number; empty when it is not there.
+/// Returns the last occurrence of a bytes field, or an empty slice if it is absent.
 pub fn bytes(message: &[u8], wanted: u64) -> &[u8] {
     Fields(message).fold(&[], |found, field| match field {
         (name, Value::Bytes(value)) if name == wanted => value,

@@ -1,4 +1,5 @@
-//! The bytes of one request: a HEADERS and a DATA frame, of which only stream ID, key, lease and pod change.
+//! Request templates. A request is one HEADERS and one DATA frame, in which only the stream ID, key, lease and pod
+//! value vary.
 
 use crate::kubernetes::Resource;
 use crate::transport::has_tls;
@@ -13,38 +14,38 @@ const FRAME_HEADER_BYTES: usize = 9;
 pub const KEY_PREFIX: &str = "key/";
 pub const LEASE_KEY_PREFIX: &str = "lease/";
 const KEY_DIGITS: usize = 12;
-/// Puts of a transaction that fills: with values of 1 KiB it is one frame.
+/// Number of puts in a fill transaction. With 1 KiB values, it fits in one frame.
 const FILL_PUTS: usize = 10;
-/// Lease IDs count from here: all up to 2^35 are varints of the same length.
+/// The first lease ID. All IDs from here to 2^35 encode as varints of the same length.
 pub const FIRST_LEASE: u64 = 1 << 28;
 const LEASE_BYTES: usize = 5;
-/// No pod has fewer.
+/// Size of a `PutPod` value, which is the minimum size of a generated pod.
 const POD_BYTES: usize = 4000;
 
-/// What is called.
+/// The kind of request to send.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Call {
-    /// A random key.
+    /// Puts a random key.
     Put,
-    /// A random key, whose value is the first `POD_BYTES` of a pod of its own.
+    /// Puts a random key whose value is the first `POD_BYTES` of a pod generated for that key.
     PutPod,
-    /// Key n, with lease n.
+    /// Puts key n with lease n.
     PutLease,
-    /// A transaction of `FILL_PUTS` puts, whose keys follow from the request's number.
+    /// A transaction of `FILL_PUTS` puts, whose keys derive from the request's number.
     Fill,
     /// A linearizable get of a random key that `Fill` has put.
     Filled,
     Range {
         serializable: bool,
     },
-    /// The first keys, so many at most.
+    /// Reads the first keys, up to `limit`.
     List {
         limit: u64,
         form: ListForm,
     },
-    /// How many keys there are.
+    /// Counts the keys.
     Count,
-    /// Lease n.
+    /// Grants lease n.
     Grant {
         ttl: u64,
     },
@@ -54,7 +55,7 @@ pub enum Call {
 pub enum ListForm {
     Whole,
     KeysOnly,
-    /// By RangeStream.
+    /// Uses RangeStream.
     Streamed,
 }
 
@@ -96,25 +97,25 @@ impl Call {
     }
 }
 
-/// A request's bytes for stream 0 and key 0.
+/// A request template, encoded for stream 0 and key 0.
 struct Frames {
     bytes: Vec<u8>,
     data_at: usize,
-    /// Where the number of a key or a lease goes.
+    /// The byte ranges to overwrite with the key's number.
     digits: Vec<Range<usize>>,
     lease: Option<usize>,
 }
 
-/// Makes the requests of every connection.
+/// Generates requests for all connections.
 pub struct Requests {
-    /// The first of a connection puts its header fields into the server's table, as gRPC's clients do.
+    /// A connection's first request, which adds its header fields to the server's HPACK table, as gRPC clients do.
     first: Frames,
     next: Frames,
     call: Call,
 }
 
 impl Requests {
-    /// `prefix` is that of the keys that `Put` puts and `Range` asks for.
+    /// `prefix` is the prefix of the keys that the requests put or read.
     pub fn new(call: Call, authority: &str, prefix: &str, value_bytes: usize) -> Requests {
         let message = message(call, prefix, value_bytes);
         let mut blocks = HeaderEncoder::new(authority);
@@ -125,12 +126,12 @@ impl Requests {
         }
     }
 
-    /// Bytes that count for flow control.
+    /// Returns the number of bytes per request that count toward flow control.
     pub fn data_bytes(&self) -> usize {
         self.next.bytes.len() - self.next.data_at - FRAME_HEADER_BYTES
     }
 
-    /// Appends the request with this key.
+    /// Appends a request for this key.
     pub fn write(&self, out: &mut Vec<u8>, stream: u32, key: u64) {
         let frames = if stream == 1 { &self.first } else { &self.next };
         let start = out.len();
@@ -160,14 +161,14 @@ fn put_digits(digits: &mut [u8], number: u64) {
     }
 }
 
-/// Writes the ID of a lease over the same place of another.
+/// Overwrites the template's lease ID with that of lease `number`.
 fn put_lease(out: &mut [u8], number: u64) {
     let mut bytes = Vec::with_capacity(LEASE_BYTES);
     put_varint(&mut bytes, FIRST_LEASE + number);
     out.copy_from_slice(&bytes);
 }
 
-/// The key with this number.
+/// Returns the key with this number.
 pub fn key_of(prefix: &str, number: u64) -> Vec<u8> {
     let mut key = prefix.as_bytes().to_vec();
     key.resize(key.len() + KEY_DIGITS, 0);
@@ -195,7 +196,7 @@ impl Frames {
     }
 }
 
-/// The message behind gRPC's prefix.
+/// Prepends gRPC's length prefix to a message.
 pub fn grpc_frame(message: &[u8]) -> Vec<u8> {
     let mut data = vec![0];
     data.extend_from_slice(&(message.len() as u32).to_be_bytes());
@@ -209,7 +210,7 @@ fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, payload: &[u8]) {
     out.extend_from_slice(payload);
 }
 
-/// A request's message, and where its numbers are.
+/// A request message, and the offsets of its key digits and lease ID.
 #[derive(Default)]
 struct Message {
     bytes: Vec<u8>,
@@ -230,7 +231,7 @@ impl Message {
             .extend(inner.digits_at.iter().map(|at| start + at));
     }
 
-    /// All keys with the prefix.
+    /// Sets the range to all keys with the prefix.
     fn prefix_range(&mut self, prefix: &str) {
         put_bytes(&mut self.bytes, 1, prefix.as_bytes());
         let mut end = prefix.as_bytes().to_vec();
@@ -314,7 +315,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 
 static TOKEN: OnceLock<String> = OnceLock::new();
 
-/// All calls from now on are made with this token of a user.
+/// Authenticates all subsequent calls with this token.
 pub fn use_token(token: &str) {
     assert!(
         TOKEN.set(token.to_owned()).is_ok(),
@@ -323,20 +324,20 @@ pub fn use_token(token: &str) {
 }
 
 const METHOD_POST: u8 = 0x83;
-/// Behind the static table, the newest entry.
+/// HPACK index of the newest dynamic table entry, which follows the static table.
 const FIRST_DYNAMIC_INDEX: u8 = 62;
 
 fn scheme() -> u8 {
     if has_tls() { 0x87 } else { 0x86 }
 }
 
-/// The header blocks of one connection's calls: each field is spelled out once, and named by its place in the server's
-/// table from then on, as gRPC's clients do.
+/// Encodes the header blocks of one connection. As in gRPC clients, each field is sent literally once and referenced by
+/// its HPACK index after that.
 pub struct HeaderEncoder {
     authority: String,
-    /// Oldest first.
+    /// The fields in the server's dynamic table, oldest first.
     table: Vec<Vec<u8>>,
-    /// The last path, and its block if that is the same for the next call.
+    /// The last path and its block, if the block can be reused for the next call.
     repeated: Option<(String, Vec<u8>)>,
 }
 
@@ -349,7 +350,7 @@ impl HeaderEncoder {
         }
     }
 
-    /// Of the next call; blocks are sent in the order in which they are made.
+    /// Returns the header block for the next call. Blocks must be sent in the order in which they are encoded.
     pub fn next(&mut self, path: &str) -> Vec<u8> {
         if let Some((known, block)) = &self.repeated
             && known == path

@@ -1,5 +1,5 @@
-//! The loop: keeps requests in flight (closed loop) or sends them when they are due (open loop), and notes
-//! what comes back within the measured time.
+//! The main loop for unary calls. It keeps a fixed number of requests in flight (closed loop) or sends them at a fixed
+//! rate (open loop), and records the responses within the measurement window.
 
 use crate::connection::{Completion, Connection};
 use crate::cpu_time::{self, Sample, TICKS_PER_SECOND, ThreadCpu};
@@ -12,19 +12,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long requests still in flight may take after the measured time.
+/// How long to wait for requests in flight after the measurement window.
 const DRAIN: Duration = Duration::from_secs(10);
-/// The loop looks at the clock at least so often.
+/// Maximum time between two checks of the clock.
 const POLL: Duration = Duration::from_millis(5);
-/// Requests in flight on one connection in the open loop; further ones wait, their time runs.
+/// Maximum number of requests in flight per connection in the open loop. Further requests wait, and the wait counts
+/// toward their latency.
 const OPEN_STREAMS_MAX: usize = 500;
 const GRPC_OK: u8 = 0;
-/// Between two looks for a file.
+/// Interval between checks of `while_file`.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// See main.rs.
+/// The options of a run, which are documented in main.rs.
 pub struct Settings {
-    /// Connection n goes to the n-th of them, and so on in turns.
+    /// Connections are assigned to these addresses round-robin.
     pub addresses: Vec<SocketAddr>,
     pub call: Call,
     pub connections: usize,
@@ -33,44 +34,45 @@ pub struct Settings {
     pub measure: Duration,
     pub rate: u64,
     pub keys: u64,
-    /// The number of the first transaction that fills.
+    /// Number of the first fill transaction.
     pub first: u64,
-    /// Of the keys that are put.
+    /// Prefix of the keys.
     pub prefix: String,
     pub value_bytes: usize,
     pub seed: u64,
     pub pids: Vec<u32>,
-    /// Ends after so many requests, and measures from the first to the last; 0: no such end.
+    /// If not 0, the run ends after this many requests, and all of them are measured.
     pub total: u64,
-    /// The measured time ends when this file is gone, if not before.
+    /// The measurement ends early when this file is removed.
     pub while_file: Option<PathBuf>,
     pub keeps_timeline: bool,
 }
 
-/// What has come of it.
+/// The results of a run.
 pub struct Outcome {
-    /// The measured time.
+    /// Length of the measurement window.
     pub seconds: f64,
-    /// Succeeded within the measured time.
+    /// Number of successful requests within the measurement window.
     pub completed: u64,
-    /// Succeeded at all, warm-up and end included.
+    /// Number of successful requests overall, including warm-up and drain.
     pub succeeded_total: u64,
-    /// By code: a gRPC status, or one of connection.rs.
+    /// Failures by gRPC status, or by one of the pseudo status codes in connection.rs.
     pub failed: BTreeMap<u8, u64>,
-    /// Not answered at the end.
+    /// Number of requests without a response at the end.
     pub unfinished: u64,
-    /// Of the successes of the measured time, in 100 ns. In the open loop: of the requests due in that time.
+    /// Latencies, in units of 100 ns, of the requests that succeeded within the window. In the open loop, of those that
+    /// were due within it.
     pub latencies: Vec<u32>,
-    /// With `total`: when the request with number n in its key or lease was answered, in µs since the epoch.
+    /// With `total`: the response time for key or lease n, in µs since the epoch.
     pub response_times: Vec<u64>,
-    /// Begin and end of each success, in µs since the epoch.
+    /// Start and end time of each successful request, in µs since the epoch.
     pub timeline: Vec<u64>,
     pub server_cpu_seconds: f64,
     pub own_cpu_seconds: f64,
     pub threads: Vec<ThreadCpu>,
 }
 
-/// The measured time, in ns since the begin of the run.
+/// The measurement window, in ns since the start of the run, and the CPU samples at both ends.
 struct Window {
     begin: u64,
     end: u64,
@@ -87,11 +89,11 @@ struct Run<'a> {
     origin: Instant,
     origin_us: u64,
     random: u64,
-    /// Requests begun so far.
+    /// Number of requests sent so far.
     sent: u64,
     ended: Vec<Completion>,
     window: Window,
-    /// When to look for `while_file` again.
+    /// When to next check `while_file`.
     next_file_check: u64,
     stopped: bool,
     completed: u64,
@@ -102,7 +104,7 @@ struct Run<'a> {
     timeline: Vec<u64>,
 }
 
-/// Runs once.
+/// Performs one run and returns its results.
 pub fn run(settings: &Settings) -> Outcome {
     let mut poll = Poll::new().expect("poll");
     let mut run = Run::new(settings);
@@ -187,7 +189,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// A connection can be read, written, or both.
+    /// Handles a connection that has become readable or writable.
     fn ready(&mut self, at: usize, readable: bool) {
         if readable {
             self.connections[at].receive(&mut self.ended);
@@ -242,7 +244,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The closed loop: a connection has as many requests in flight as it may.
+    /// In the closed loop, tops up a connection to its maximum number of requests in flight. Always flushes it.
     fn fill(&mut self, at: usize) {
         if self.settings.rate == 0 && !self.stopped {
             let begin = self.now();
@@ -275,7 +277,7 @@ impl<'a> Run<'a> {
         sent
     }
 
-    /// Once a turn: what is due, and the begin and end of the measured time.
+    /// Runs once per loop iteration. Sends the requests that are due, and opens or closes the measurement window.
     fn tick(&mut self) {
         if self.settings.rate > 0 && !self.stopped {
             self.send_due();
@@ -299,7 +301,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Whether the file is gone that the measured time lasts as long as.
+    /// Returns whether `while_file` has been removed, checking at most once per interval.
     fn is_while_file_gone(&mut self, now: u64) -> bool {
         let Some(path) = &self.settings.while_file else {
             return false;
@@ -311,7 +313,8 @@ impl<'a> Run<'a> {
         !path.exists()
     }
 
-    /// The open loop: request i, from 0 on, is due at i / rate, and goes over the next connection that has room.
+    /// Sends the requests that are due in the open loop. Request i, counted from 0, is due at i / rate and uses the
+    /// next connection with capacity.
     fn send_due(&mut self) {
         let due =
             1 + (u128::from(self.now()) * u128::from(self.settings.rate) / NANOSECONDS) as u64;
@@ -373,7 +376,7 @@ impl<'a> Run<'a> {
 const NANOSECONDS: u128 = 1_000_000_000;
 pub const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The next number of the sequence that goes on with `state + GOLDEN`.
+/// Returns the SplitMix64 output for `state`. The next state is `state + GOLDEN`.
 pub fn splitmix(state: u64) -> u64 {
     let mut z = state.wrapping_add(GOLDEN);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -381,7 +384,7 @@ pub fn splitmix(state: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Wakes the loop whenever a request is due: a poll's own timeout counts in milliseconds.
+/// Wakes the loop whenever a request is due, because the poll timeout has only millisecond resolution.
 struct Pacer {
     stop: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<()>>,
@@ -401,7 +404,7 @@ impl Pacer {
                 if at > now {
                     std::thread::sleep(at - now);
                 } else {
-                    // Late: one wake-up for all that are due by now.
+                    // Running late: use one wake-up for all requests that are due by now.
                     due = (now.as_nanos() * u128::from(rate) / NANOSECONDS) as u64;
                 }
                 waker.wake().expect("wake");

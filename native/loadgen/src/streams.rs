@@ -1,4 +1,5 @@
-//! One connection with streaming calls of one method: sends messages as the windows allow, gives out those that come.
+//! A connection with streaming calls of one method. It sends messages as flow control allows, and passes received
+//! messages to a callback.
 
 use crate::http2::{END_HEADERS, END_STREAM, Frame, Http2Connection, kind, read_u32};
 use crate::request::{HeaderEncoder, grpc_frame};
@@ -7,7 +8,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// What a reader takes before the server must hear from it: more than a run brings.
+/// The maximum HTTP/2 receive window, which is more than a run transfers.
 pub const WINDOW_MAX: u32 = (1 << 31) - 1;
 const PREFIX_BYTES: usize = 5;
 
@@ -19,15 +20,15 @@ pub struct Streams {
 #[derive(Default)]
 struct Calls {
     streams: Vec<Stream>,
-    /// Messages that wait for a window: stream and frame.
+    /// Messages waiting for send window, as stream and frame.
     waiting: VecDeque<(usize, Vec<u8>)>,
-    /// Streams that the server has ended.
+    /// Number of streams that the server has ended.
     ended: usize,
 }
 
 #[derive(Default)]
 struct Stream {
-    /// What it may send beyond its first window.
+    /// The stream's send window, relative to the initial window.
     window_offset: i64,
     input: Vec<u8>,
 }
@@ -52,18 +53,18 @@ impl Streams {
         self.calls.ended
     }
 
-    /// Queues a message of a stream.
+    /// Queues a message on a stream.
     pub fn send(&mut self, stream: usize, message: &[u8]) {
         self.calls.waiting.push_back((stream, grpc_frame(message)));
     }
 
-    /// The client has nothing more to say on the stream.
+    /// Half-closes the stream.
     pub fn close(&mut self, stream: usize) {
         assert!(self.calls.waiting.is_empty(), "a message is still queued");
         self.wire.put(kind::DATA, END_STREAM, id_of(stream), &[]);
     }
 
-    /// Writes what may be written.
+    /// Writes as many queued messages as flow control allows.
     pub fn flush(&mut self) {
         while let Some((stream, frame)) = self.calls.waiting.front() {
             let bytes = frame.len() as i64;
@@ -79,7 +80,7 @@ impl Streams {
         self.wire.flush();
     }
 
-    /// Reads what has come; `each` gets the stream and the message.
+    /// Reads all available data, and calls `each` with the stream and message for every complete message.
     pub fn receive(&mut self, each: &mut impl FnMut(usize, &[u8])) {
         let calls = &mut self.calls;
         self.wire
@@ -118,7 +119,7 @@ impl Stream {
     }
 }
 
-/// Gives out the whole messages; what is left.
+/// Calls `each` for every complete message and returns the remaining bytes.
 fn messages<'a>(mut rest: &'a [u8], each: &mut impl FnMut(&[u8])) -> &'a [u8] {
     while rest.len() >= PREFIX_BYTES {
         let end = PREFIX_BYTES + read_u32(&rest[1..]) as usize;
@@ -135,7 +136,7 @@ fn id_of(stream: usize) -> u32 {
     stream as u32 * 2 + 1
 }
 
-/// Waits for what comes on any of many connections.
+/// Polls a set of connections.
 pub struct EventLoop {
     poll: Poll,
     events: Events,
@@ -157,7 +158,7 @@ impl EventLoop {
         }
     }
 
-    /// Waits up to `timeout`; `each` is told which connections can be read or written.
+    /// Waits up to `timeout`, then calls `each` with the index of every ready connection and whether it is readable.
     pub fn poll_once(&mut self, timeout: Duration, mut each: impl FnMut(usize, bool)) {
         if let Err(error) = self.poll.poll(&mut self.events, Some(timeout)) {
             assert!(

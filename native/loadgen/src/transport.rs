@@ -1,7 +1,8 @@
-//! A connection's socket, with TLS if the run has a certificate: reads until it is empty, writes until it is full.
+//! A nonblocking client socket, with TLS if the run has a certificate. It reads until the socket is drained and writes
+//! until it is full.
 //!
-//! The server's certificate is not checked, and no session goes on from an earlier one: each connection costs the server
-//! a whole handshake, and this program as little as may be.
+//! The server's certificate is not verified and sessions are not resumed. Each connection thus costs the server a full
+//! handshake, and the load generator as little as possible.
 
 use mio::event::Source;
 use mio::net::TcpStream;
@@ -21,7 +22,7 @@ use std::sync::{Arc, OnceLock};
 
 static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
 
-/// All connections have TLS from now on, and show this certificate. Both are paths of PEM.
+/// Enables TLS with this client certificate for all subsequent connections. Both arguments are paths of PEM files.
 pub fn use_tls(certificate: &str, key: &str) {
     let mut provider = aws_lc_rs::default_provider();
     // No post-quantum group, so that releases with and without one do the same work.
@@ -57,7 +58,7 @@ pub fn has_tls() -> bool {
     CONFIG.get().is_some()
 }
 
-/// Takes every server for the right one.
+/// A verifier that accepts any server.
 #[derive(Debug)]
 struct AcceptAnyServer(Arc<CryptoProvider>);
 
@@ -119,7 +120,7 @@ impl Transport {
     }
 }
 
-/// Writes what TLS has, as far as the socket takes it.
+/// Writes pending TLS data until the socket would block.
 fn send(tls: &mut ClientConnection, socket: &mut TcpStream) -> io::Result<()> {
     while tls.wants_write() {
         match tls.write_tls(socket) {
@@ -171,7 +172,7 @@ impl Write for Transport {
         Ok(count)
     }
 
-    /// What was written may still be here.
+    /// Sends data that rustls has buffered from earlier writes.
     fn flush(&mut self) -> io::Result<()> {
         match &mut self.tls {
             Some(tls) => send(tls, &mut self.socket),

@@ -1,8 +1,10 @@
-//! Watchers, and what they must see: every event of their keys, once and in order.
+//! The watch benchmark. It creates watchers and checks that each receives every event for its keys, exactly once and in
+//! order.
 //!
-//! Prints a line when all are there, and obeys lines of standard input, each of which it answers with a line:
-//! `puts N` puts key 0 N times, each when all watchers have the one before, and times each put until all have it;
-//! `wait N MS` reads until N events have come since the start, at most MS milliseconds.
+//! It prints a line once all watchers exist. It then reads commands from standard input and prints one line for each:
+//!
+//! - `puts N` puts key 0 N times. It times each put until all watchers have received it, and only then sends the next.
+//! - `wait N MS` reads until N events have arrived since the start, for at most MS milliseconds.
 
 use crate::connection::{Completion, Connection};
 use crate::cpu_time;
@@ -20,16 +22,16 @@ const POLL: Duration = Duration::from_millis(5);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
 const PUT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the watchers watch.
+/// The keys that the watchers watch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Watched {
-    /// Key 0, all of them.
+    /// Every watcher watches key 0.
     OneKey,
-    /// Watcher n key n.
+    /// Watcher n watches key n.
     EachKey,
-    /// All that `put` puts, all of them.
+    /// Every watcher watches all keys that `call=put` writes.
     AllKeys,
-    /// All keys with leases, all of them.
+    /// Every watcher watches all keys that have leases.
     LeaseKeys,
 }
 
@@ -76,20 +78,21 @@ pub struct Settings {
     pub address: SocketAddr,
     pub connections: usize,
     pub streams: usize,
-    /// On each stream.
+    /// Number of watches per stream.
     pub watches: usize,
     pub watched: Watched,
-    /// The first revision that they want; 0: what is to come.
+    /// Start revision, or 0 for future events only.
     pub from: u64,
-    /// Read nothing between the creation and `wait`, and then on the first so many connections; 0: read always.
+    /// If not 0, simulates slow readers: nothing is read between creation and `wait`, and then only this many
+    /// connections are read.
     pub drained: usize,
     pub value_bytes: usize,
     pub pid: u32,
-    /// When the lease of key n ends, in µs since the epoch.
+    /// Expiry time of the lease of key n, in µs since the epoch.
     pub lease_ends: Vec<u64>,
 }
 
-/// What one watcher was told.
+/// The events that one watcher has received.
 #[derive(Clone, Default)]
 struct Watcher {
     events: u64,
@@ -97,15 +100,15 @@ struct Watcher {
     version: u64,
 }
 
-/// What all of them were told.
+/// Tracks and checks the events of all watchers.
 struct Tracker {
     settings: Settings,
     watchers: Vec<Watcher>,
     created: usize,
     events: u64,
-    /// Events that were missed, came again or out of order, and watchers that were cancelled.
+    /// Number of missed, duplicate or out-of-order events, plus canceled watchers.
     wrong: u64,
-    /// Of the keys with leases: how much later than its lease's end each was deleted, in µs.
+    /// For each leased key, the delay from its lease's expiry to its delete event, in µs.
     late_us: Vec<i64>,
     last_event_us: u64,
 }
@@ -141,7 +144,7 @@ impl Tracker {
                 event.mod_revision > last.mod_revision
                     && (last.version == 0 || event.version == last.version + 1)
             }
-            // A lease's keys are deleted in a revision of their own; other keys change between.
+            // Each lease's keys are deleted in a separate revision, and other keys may change in between.
             Watched::LeaseKeys => event.delete && event.mod_revision > last.mod_revision,
         };
         self.wrong += u64::from(!follows || event.mod_revision > head.revision);
@@ -162,7 +165,7 @@ struct Run {
     connections: Vec<Streams>,
     event_loop: EventLoop,
     reading: bool,
-    /// Connections that are read while `reading`.
+    /// Number of connections to read while `reading` is set.
     read_max: usize,
 }
 
@@ -209,7 +212,7 @@ pub fn run(settings: Settings) {
     run.run_commands(&commands());
 }
 
-/// The lines of standard input, read by a thread.
+/// Returns the lines of standard input, which a background thread reads.
 fn commands() -> Receiver<String> {
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
@@ -307,7 +310,7 @@ impl Run {
         if !self.reading {
             self.read_max = self.tracker.settings.drained;
             self.reading = true;
-            // What came meanwhile has been announced already.
+            // The readiness events for data that arrived during the pause have already been consumed.
             for at in 0..self.read_max {
                 let tracker = &mut self.tracker;
                 self.connections[at]
@@ -377,7 +380,7 @@ impl Putter {
         self.connection.wire.flush();
     }
 
-    /// Takes the answer, which may have come long before.
+    /// Waits for the response, which may have arrived long ago.
     fn await_response(&mut self) {
         let mut ended: Vec<Completion> = Vec::new();
         while ended.is_empty() {

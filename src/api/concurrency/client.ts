@@ -1,4 +1,4 @@
-/** What locks and elections need of a member, in the name of one caller. */
+/** The operations that locks and elections perform on the member, on behalf of one caller. */
 import type {
   DeleteRangeRequestInit,
   DeleteRangeResponse,
@@ -12,17 +12,17 @@ import type {
   WatchResponse,
 } from "../../proto/index.js";
 
-/** Every call rejects with an EtcdError when the member refuses it. */
+/** Every method rejects with an EtcdError if the member returns an error. */
 export interface ConcurrencyClient {
-  /** The caller wants no answer any more: it has cancelled, or its deadline has passed. */
+  /** True if the caller has canceled the call or its deadline has passed. */
   readonly isCanceled: boolean;
   range(request: RangeRequestInit): Promise<RangeResponse>;
   deleteRange(request: DeleteRangeRequestInit): Promise<DeleteRangeResponse>;
   txn(request: TxnRequestInit): Promise<TxnResponse>;
   grantLease(request: LeaseGrantRequestInit): Promise<LeaseGrantResponse>;
   /**
-   * What one watch answers, its creation included, until the reader stops. Throws once the caller is gone; ends when
-   * the member ends the watch.
+   * Yields the responses of one watch, including the creation response, until the consumer stops iterating. Throws if
+   * the caller cancels, and finishes if the member ends the watch.
    */
   watch(request: WatchCreateRequestInit): AsyncIterable<WatchResponse>;
 }

@@ -48,7 +48,9 @@ const watched = (revision: number, ...events: Event[]): WatchResponse => ({
 const deleted = (key: string): Event => ({ ...newEvent(), type: EventType.DELETE, kv: kv(key, 0) });
 const put = (key: string, revision: number, value: string): Event => ({ ...newEvent(), kv: kv(key, revision, value) });
 
-/** Made, or found with what its range and the owner's range say. */
+/**
+ * Returns a transaction response that contains the given range responses. `succeeded` means that the key was created.
+ */
 const txn = (revision: number, succeeded: boolean, ...ranges: RangeResponse[]): TxnResponse => ({
   ...newTxnResponse(),
   header: header(revision),
@@ -56,7 +58,7 @@ const txn = (revision: number, succeeded: boolean, ...ranges: RangeResponse[]): 
   responses: ranges.map((value) => ({ response: { case: "responseRange", value } })),
 });
 
-/** A member that answers as told, and tells what it was asked. */
+/** A member that returns scripted responses and records the requests it receives. */
 class FakeMember implements ConcurrencyClient {
   isCanceled = false;
   readonly requests: string[] = [];

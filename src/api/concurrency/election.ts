@@ -1,4 +1,4 @@
-/** v3electionpb.Election. */
+/** Implements the v3electionpb.Election service. */
 import {
   ErrElectionLeaderMissing,
   ErrElectionNoLeader,
@@ -32,10 +32,10 @@ import {
 } from "./requests.js";
 import { isDelete, leaseOf, waitForOlder, watchError } from "./wait.js";
 
-/** A key that its owner may change as long as it is the one created at `rev`. */
+/** A candidate's key. Its owner may change it as long as its create revision is still `rev`. */
 type CandidateKey = Pick<LeaderKey, "key" | "rev" | "lease">;
 
-/** Resolves when the caller leads. One who stands already proclaims the value, and goes on waiting or leading. */
+/** Resolves when the caller is the leader. An existing candidate proclaims the new value and keeps its position. */
 export async function campaign(
   client: ConcurrencyClient,
   { name, lease, value }: CampaignRequest,
@@ -51,14 +51,14 @@ export async function campaign(
   try {
     await waitForOlder(client, prefix, candidate.rev - 1);
   } catch (error) {
-    // Whoever is gone must not be elected. What is told is why the wait failed.
+    // A caller that has canceled must not be elected. Report the original error even if the cleanup fails.
     if (client.isCanceled) await deleteCandidateKey(client, candidate).catch(() => {});
     throw error;
   }
   return { header: response.header, leader: { name, ...candidate } };
 }
 
-/** Changes the value of one who leads. */
+/** Updates the leader's value. */
 export async function proclaim(
   client: ConcurrencyClient,
   { leader, value }: ProclaimRequest,
@@ -68,14 +68,14 @@ export async function proclaim(
   return { header: await putCandidateValue(client, { key, rev, lease: await leaseOf(client, leader.lease) }, value) };
 }
 
-/** Ends a leadership, or a candidacy; of one that is over it changes nothing. */
+/** Gives up leadership or candidacy. Has no effect if that has already ended. */
 export async function resign(client: ConcurrencyClient, { leader }: ResignRequest): Promise<ResignResponseInit> {
   if (leader === undefined) throw new ErrElectionLeaderMissing();
   await leaseOf(client, leader.lease);
   return { header: await deleteCandidateKey(client, leader) };
 }
 
-/** Who leads now. */
+/** Returns the current leader. */
 export async function leader(client: ConcurrencyClient, { name }: LeaderRequest): Promise<LeaderResponseInit> {
   const { header, kvs } = await client.range(oldest(prefixOf(name)));
   const kv = kvs[0];
@@ -84,8 +84,8 @@ export async function leader(client: ConcurrencyClient, { name }: LeaderRequest)
 }
 
 /**
- * Who leads, now and from now on, and what each proclaims. As in etcd it ends without an error when a read or a watch
- * fails.
+ * Yields the current leader, every later leader, and each value they proclaim. As in etcd, the stream ends without an
+ * error if a read or a watch fails.
  */
 export async function* observe(client: ConcurrencyClient, { name }: LeaderRequest): AsyncGenerator<LeaderResponseInit> {
   const prefix = prefixOf(name);
@@ -107,7 +107,7 @@ interface Elected {
   readonly kv: KeyValue;
 }
 
-/** The leader, or else the first to come; undefined: the watch has ended. */
+/** Returns the current leader, or waits for the first one. Returns undefined if the watch ends first. */
 async function currentOrNext(client: ConcurrencyClient, prefix: Uint8Array): Promise<Elected | undefined> {
   const { header, kvs } = await client.range(oldest(prefix));
   if (kvs[0] !== undefined) return { header, kv: kvs[0] };
@@ -115,18 +115,18 @@ async function currentOrNext(client: ConcurrencyClient, prefix: Uint8Array): Pro
   for await (const response of client.watch({ key: prefix, rangeEnd: prefixEnd(prefix), startRevision })) {
     if (watchError(response) !== undefined) return undefined;
     const kv = response.events.find((event) => !isDelete(event))?.kv;
-    // One response may tell of several puts; the watch of this leader starts behind its own.
+    // One response may contain several puts, so the watch on this leader must start right after the leader's own put.
     if (kv !== undefined) return { header: response.header && { ...response.header, revision: kv.modRevision }, kv };
   }
   return undefined;
 }
 
-/** What the leader proclaims. True: it leads no longer; false: the watch has ended. */
+/** Yields the leader's proclamations. Returns true when its key is deleted, or false if the watch ends. */
 async function* proclamations(
   watch: ReturnType<ConcurrencyClient["watch"]>,
 ): AsyncGenerator<LeaderResponseInit, boolean> {
   for await (const response of watch) {
-    // The stream of a cancelled watch stays open.
+    // A canceled watch does not close its stream.
     if (watchError(response) !== undefined) return false;
     const { header, events } = response;
     for (const event of events) {
@@ -137,7 +137,7 @@ async function* proclamations(
   return false;
 }
 
-/** A candidate's new value; one that cannot be told is no candidate any more. */
+/** Updates a candidate's value. If that fails, the candidacy is withdrawn. */
 async function updateCandidateValue(
   client: ConcurrencyClient,
   candidate: CandidateKey,

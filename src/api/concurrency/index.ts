@@ -1,9 +1,12 @@
 /**
- * Locks and elections as etcd's server makes them of keys, leases and watches: v3lock and v3election.
- * A contender's key is name + "/" + its lease in hex; who has the lowest create revision of the prefix holds the lock
- * or leads, and the others wait for the key just older than theirs to go.
- * Invariants: no I/O of its own, all goes by the client that is passed in; a contender that gives up while it waits
- * leaves no key behind. Errors are EtcdErrors with etcd's code and text.
+ * The v3lock and v3election services, built from keys, leases and watches as in etcd's server.
+ *
+ * A contender's key is the name, a slash, and its lease ID in hex. The contender with the lowest create revision under
+ * the prefix holds the lock or is the leader. Each of the others waits for the deletion of the key just before its own.
+ *
+ * Thread: HTTP.
+ * Invariants: all I/O goes through the `ConcurrencyClient` that is passed in. A contender that cancels while waiting
+ * leaves no key behind. Errors are EtcdErrors with etcd's code and message.
  */
 export type { ConcurrencyClient } from "./client.js";
 export { campaign, leader, observe, proclaim, resign } from "./election.js";

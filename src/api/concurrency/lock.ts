@@ -1,11 +1,11 @@
-/** v3lockpb.Lock. */
+/** Implements the v3lockpb.Lock service. */
 import { ErrMutexSessionExpired } from "../../proto/errors/index.js";
 import type { LockRequest, LockResponseInit, UnlockRequest, UnlockResponseInit } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { acquire, contenderOf, createRevisionOf, rangeResponseAt } from "./requests.js";
 import { leaseOf, waitForOlder } from "./wait.js";
 
-/** Resolves when the caller holds the lock. A lease that holds it already gets it again. */
+/** Resolves when the caller holds the lock. Succeeds immediately if the same lease already holds it. */
 export async function lock(client: ConcurrencyClient, { name, lease }: LockRequest): Promise<LockResponseInit> {
   const contender = contenderOf(name, await leaseOf(client, lease));
   const { prefix, key } = contender;
@@ -17,23 +17,23 @@ export async function lock(client: ConcurrencyClient, { name, lease }: LockReque
     await waitForOlder(client, prefix, revision - 1);
     return client.range({ key });
   });
-  // The lease has ended while it waited, or somebody has unlocked for it.
+  // The lease expired during the wait, or another client unlocked this key.
   if (own.kvs.length === 0) throw new ErrMutexSessionExpired();
   return { header: own.header, key };
 }
 
-/** Gives a lock back, or a place among those who wait; a key that is not there is none's. */
+/** Releases the lock, or a position in its queue, by deleting the key. A missing key is not an error. */
 export async function unlock(client: ConcurrencyClient, { key }: UnlockRequest): Promise<UnlockResponseInit> {
   const { header } = await client.deleteRange({ key });
   return { header };
 }
 
-/** Whoever does not wait any longer must not keep others waiting. */
+/** Runs `wait`, and deletes the key if it fails, so that a contender that has stopped waiting does not block others. */
 async function releasingOnError<T>(client: ConcurrencyClient, key: Uint8Array, wait: () => Promise<T>): Promise<T> {
   try {
     return await wait();
   } catch (error) {
-    // What is told is why the wait failed; a key that cannot be deleted goes with its lease.
+    // Report the original error. A key that cannot be deleted now is removed when its lease expires.
     await client.deleteRange({ key }).catch(() => {});
     throw error;
   }

@@ -1,4 +1,4 @@
-/** The requests that locks and elections are made of, as Go's concurrency package builds them. */
+/** Builds the KV requests for locks and elections, in the same way as Go's concurrency package. */
 import {
   CompareResult,
   CompareTarget,
@@ -13,27 +13,28 @@ import {
   type TxnResponse,
 } from "../../proto/index.js";
 
-/** Tags and lengths of a read or watch, and the slashes of its prefix: no more than this. */
+/** Upper bound on the overhead of a range or watch request: tags, lengths and the prefix's slashes. */
 const framingBytes = 128;
-/** Longer ones are not made, unless a client's own message may be as long. */
+/** Upper bound on `readBytesMax`, unless the limit on client messages is itself higher. */
 const readBytesCap = 1 << 30;
 
 /**
- * The longest read or watch, in bytes, that a client's message of `messageBytesMax` makes: an election's name is in
- * there twice, as the key and as the end of the range. What goes through the log is bounded by --max-request-bytes.
+ * Returns the maximum size of a range or watch request derived from a client message of `messageBytesMax` bytes. It
+ * contains the election's name twice, as the key and as the range end. Requests that go through Raft are still limited
+ * by --max-request-bytes.
  */
 export function readBytesMax(messageBytesMax: number): number {
   return Math.max(messageBytesMax, Math.min(2 * messageBytesMax + framingBytes, readBytesCap));
 }
 
-/** A contender's key, and the lease that it goes with. */
+/** A contender's key and the lease attached to it. */
 interface Contender {
   readonly prefix: Uint8Array;
   readonly key: Uint8Array;
   readonly lease: bigint;
 }
 
-/** The contender that `lease` makes of a lock's or election's name; a negative lease has a minus sign, as in Go. */
+/** Returns the contender for a lock or election name and a lease. As in Go, a negative lease ID has a minus sign. */
 export function contenderOf(name: Uint8Array, lease: bigint): Contender {
   const prefix = prefixOf(name);
   return { prefix, key: Buffer.concat([prefix, Buffer.from(lease.toString(16))]), lease };
@@ -43,12 +44,12 @@ export function prefixOf(name: Uint8Array): Uint8Array {
   return Buffer.concat([name, Buffer.from("/")]);
 }
 
-/** Where the keys of a prefix end: it ends in "/", and "0" is the next byte. */
+/** Returns the range end for a prefix. The prefix ends in "/", and "0" is the next byte value. */
 export function prefixEnd(prefix: Uint8Array): Uint8Array {
   return Buffer.concat([prefix.subarray(0, -1), Buffer.from("0")]);
 }
 
-/** Who holds the lock or leads: the oldest key of the prefix. */
+/** Builds the request for the oldest key under the prefix, which belongs to the lock holder or leader. */
 export function oldest(prefix: Uint8Array): RangeRequestInit {
   return {
     key: prefix,
@@ -59,12 +60,15 @@ export function oldest(prefix: Uint8Array): RangeRequestInit {
   };
 }
 
-/** The youngest key of the prefix that is at most so old as `maxCreateRevision`. */
+/** Builds the request for the newest key under the prefix that was created at or before `maxCreateRevision`. */
 export function newestUpTo(prefix: Uint8Array, maxCreateRevision: number): RangeRequestInit {
   return { ...oldest(prefix), sortOrder: SortOrder.DESCEND, maxCreateRevision };
 }
 
-/** Makes the contender's key unless it is there; in both cases tells who holds the lock. */
+/**
+ * Builds the transaction that creates the contender's key if it does not exist. Both branches also read the lock
+ * holder.
+ */
 export function acquire({ prefix, key, lease }: Contender): TxnRequestInit {
   const owner: RequestOpInit = { request: { case: "requestRange", value: oldest(prefix) } };
   return {
@@ -74,7 +78,7 @@ export function acquire({ prefix, key, lease }: Contender): TxnRequestInit {
   };
 }
 
-/** Makes the candidate's key with its value unless it is there. */
+/** Builds the transaction that creates the candidate's key with its value if it does not exist. */
 export function campaignTxn({ key, lease }: Contender, value: Uint8Array): TxnRequestInit {
   return {
     compare: [createdAt(key, 0)],
@@ -96,7 +100,7 @@ export function deleteIfCreatedAt(revision: number, key: Uint8Array): TxnRequest
   };
 }
 
-/** The answer to a transaction's operation `index`, which was a range. */
+/** Returns the response to operation `index` of a transaction, which must have been a range. */
 export function rangeResponseAt({ responses }: TxnResponse, index: number): RangeResponse {
   const response = responses[index]?.response;
   if (response?.case !== "responseRange")
@@ -104,7 +108,7 @@ export function rangeResponseAt({ responses }: TxnResponse, index: number): Rang
   return response.value;
 }
 
-/** When the contender's key was created, from the answer to `acquire` or `stand`. */
+/** Returns the create revision of the contender's key, given the response to `acquire` or `campaignTxn`. */
 export function createRevisionOf(response: TxnResponse): number {
   if (response.succeeded) return response.header?.revision ?? 0;
   return rangeResponseAt(response, 0).kvs[0]?.createRevision ?? 0;

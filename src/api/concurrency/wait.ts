@@ -1,13 +1,13 @@
-/** What locks and elections share: a lease to stand with, and the wait for older contenders to go. */
+/** Helpers shared by locks and elections: obtaining a lease, and waiting until older contenders are gone. */
 import { ErrContextCanceled, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { EventType, type Event, type WatchResponse } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { newestUpTo } from "./requests.js";
 
-/** Of the lease that a caller gets who brings none; seconds. */
+/** TTL in seconds of the lease granted to a caller that does not supply one. */
 const sessionTtl = 60;
 
-/** The caller's lease, or a new one; it is not renewed. */
+/** Returns the caller's lease, or grants a new one if it is 0. The new lease is not kept alive. */
 export async function leaseOf(client: ConcurrencyClient, lease: bigint): Promise<bigint> {
   return lease === 0n ? (await client.grantLease({ TTL: sessionTtl })).ID : lease;
 }
@@ -40,7 +40,9 @@ export function isDelete(event: Event): boolean {
   return event.type === EventType.DELETE;
 }
 
-/** Why the member has ended a watch, worded as Go's client does; undefined: it has not. */
+/**
+ * Returns the error with which the member ended a watch, worded as in Go's client, or undefined if the watch continues.
+ */
 export function watchError({ canceled, compactRevision, cancelReason }: WatchResponse): EtcdError | undefined {
   if (compactRevision !== 0)
     return new EtcdError(GrpcCode.Unknown, "etcdserver: mvcc: required revision has been compacted");

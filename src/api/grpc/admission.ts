@@ -1,4 +1,6 @@
-/** What a call is refused for before anything of its request is looked at: what etcd's interceptors check, in order. */
+/**
+ * Admission checks that run before a request is parsed. They are the checks of etcd's interceptors, in the same order.
+ */
 import {
   ErrInvalidClientApiVersion,
   ErrNoLeader,
@@ -12,8 +14,8 @@ import { decodeRangeRequest, RangeRequestDescriptor, validate } from "../../prot
 import { servedMethods } from "./methods.js";
 
 /**
- * Null: the call or stream that has just come goes on. `flags` are the call's; `isKeptFromLearner`: the member is a
- * learner, and learners do not serve this.
+ * Returns the error with which to reject a new call or stream, or null to admit it. `flags` are the call's flags.
+ * `isUnsupportedOnLearner` is true if this member is a learner and learners do not serve the call.
  */
 export function admissionError(
   core: Pick<MemberCore, "clusterVersion" | "leader">,
@@ -28,14 +30,14 @@ export function admissionError(
 }
 
 /**
- * Whether a learner answers the call that the reader stands at: it answers what it can without the others, and hands
- * out its data.
+ * Returns true if a learner serves the current call. Learners serve Status, Snapshot and serializable ranges, which
+ * need no peers.
  */
 export function isServedByLearners({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
   const { path } = servedMethods[method]!;
   if (path === "/etcdserverpb.Maintenance/Status" || path === "/etcdserverpb.Maintenance/Snapshot") return true;
   if (path !== "/etcdserverpb.KV/Range") return false;
-  // What cannot be parsed is said to be so.
+  // Admit a malformed request, so that the client gets the parse error.
   if (validate(RangeRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;
   return decodeRangeRequest(bytes, messageStart, messageEnd).serializable;
 }

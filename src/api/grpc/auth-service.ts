@@ -1,6 +1,7 @@
 /**
- * etcdserverpb.Auth on main: passwords are hashed and checked by a job before anything goes into the log, where they
- * stand as hashes only; and whoever logs in gets the token. What apply has changed it answers here, after main knows it.
+ * The main thread's part of etcdserverpb.Auth. Passwords are hashed and verified by a background job before anything is
+ * proposed, so the Raft log contains only hashes. This service also issues tokens, and sends the responses to auth
+ * changes, so that the main thread knows of a change before the client does.
  * Thread: main.
  */
 import { copyOf, type Logger } from "../../platform/base/index.js";
@@ -24,15 +25,15 @@ type AuthEvent = Parameters<AuthListener["authEvent"]>[0];
 type Credentials = Extract<AuthEvent, { type: "credentials" }>;
 type Change = Extract<AuthEvent, { type: "auth" }>;
 
-/** bcrypt looks at no more. */
+/** bcrypt uses only this many bytes of a password. */
 const passwordBytesMax = 72;
 
-/** A login on its way through the log. */
+/** A login whose proposal is in flight. */
 interface Login extends Pick<Credentials, "user" | "password" | "revision"> {
   readonly sinceMs: number;
 }
 
-/** A request whose password is not hashed yet. */
+/** A request whose password has yet to be hashed. */
 interface PasswordRequest {
   readonly password: string;
   readonly field: number;
@@ -45,7 +46,7 @@ export class AuthService implements AuthListener {
   readonly #tokens: Tokens;
   readonly #logger: Logger;
   readonly #loginMsMax: number;
-  /** By call ID. */
+  /** Logins in flight, by call ID. */
   readonly #logins = new Map<number, Login>();
 
   constructor(server: EtcdServer, logger: Logger) {
@@ -83,7 +84,7 @@ export class AuthService implements AuthListener {
     else this.#onAuthChanged(event);
   }
 
-  /** Proposes what `encode` makes of the password's hash, as requests carry it. */
+  /** Hashes the password, passes the base64-encoded hash to `encode`, and proposes the resulting request. */
   async #proposeHashed(
     { password, field, callId, caller }: PasswordRequest,
     encode: (hashedPassword: string) => Uint8Array,
@@ -112,7 +113,7 @@ export class AuthService implements AuthListener {
     }
     const sinceMs = performance.now();
     this.#logins.set(callId, { user, password, revision, sinceMs });
-    // Of a login that was refused nobody tells.
+    // No event arrives if the proposal fails, so expire the entry after a timeout.
     setTimeout(() => {
       if (this.#logins.get(callId)?.sinceMs === sinceMs) this.#logins.delete(callId);
     }, this.#loginMsMax).unref();
@@ -137,7 +138,7 @@ export class AuthService implements AuthListener {
     }
   }
 
-  /** The password may have changed after it was checked. */
+  /** Restarts a login, because the password may have changed since it was verified. */
   #retryLogin(callId: number, { user: name, password }: Login): void {
     this.#logger.info("revision when password checked became stale; retrying");
     const request = encodeAuthenticateRequest({ name, password });

@@ -28,7 +28,7 @@ export class CallContext {
     return [bytes, messageStart, messageEnd];
   }
 
-  /** Returns the call ID followed by the encoded request, as the services take them. */
+  /** Returns the call ID followed by the encoded request, which is the argument order of the services. */
   idAndRequest(): [callId: number, bytes: Uint8Array, start: number, end: number] {
     const { callId, bytes, messageStart, messageEnd } = this.record;
     return [callId, bytes, messageStart, messageEnd];

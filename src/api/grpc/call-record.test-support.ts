@@ -1,7 +1,7 @@
-/** For tests of what takes the edge's calls: their records. */
+/** Builds call records, as the edge produces them, for tests of the code that consumes them. */
 import { callHeaderBytes, CallKind, MetadataTag } from "../../platform/native/index.js";
 
-/** The record of a call with its whole request, or of what becomes of it; a batch of its own. */
+/** Returns a batch with one record: a new call with its complete request, or a later event of the given `kind`. */
 export function callRecord(
   callId: number,
   message: Uint8Array,

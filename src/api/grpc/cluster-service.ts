@@ -1,6 +1,6 @@
 /**
- * etcdserverpb.Cluster's changes, and of Maintenance what is about the cluster: MoveLeader and Downgrade.
- * A call that its client gives up is answered no more; what it has asked for may happen all the same.
+ * Handles the membership changes of etcdserverpb.Cluster, and Maintenance's MoveLeader and Downgrade. A canceled call
+ * gets no response, but the requested change may still take effect.
  * Thread: main.
  */
 import { type EtcdError, ErrMemberBadUrls } from "../../proto/errors/index.js";
@@ -29,7 +29,7 @@ import {
 } from "../../proto/index.js";
 import type { ConfChangeDone, EtcdServer } from "../../server/index.js";
 
-/** What each call's message must be. */
+/** The request type of each method. */
 export const clusterRequests = {
   memberAdd: MemberAddRequestDescriptor,
   memberRemove: MemberRemoveRequestDescriptor,
@@ -40,17 +40,20 @@ export const clusterRequests = {
 } as const;
 export type ClusterMethod = keyof typeof clusterRequests;
 
-/** Of the MemberAddRequest `bytes[start, end)`, whoever has sent it. */
+/**
+ * Validates the peer URLs of the MemberAddRequest in `bytes[start, end)`. This does not depend on the caller's
+ * identity.
+ */
 export function validateMemberAdd(bytes: Uint8Array, start: number, end: number): EtcdError | null {
   return parsePeerUrls(decodeMemberAddRequest(bytes, start, end).peerURLs) === null ? new ErrMemberBadUrls() : null;
 }
 
-/** Encodes the answer to a change after which the members are these. */
+/** Encodes the response to a membership change, given the resulting member list. */
 type EncodeMembers = (response: { header: ResponseHeaderInit; members: MemberInit[] }) => Uint8Array;
 
 export class ClusterService {
   readonly #server: EtcdServer;
-  /** Calls under way, and what ends the wait for their outcome. */
+  /** Calls in flight by call ID, each with the function that cancels the wait for its outcome. */
   readonly #calls = new Map<number, () => void>();
 
   constructor(server: EtcdServer) {
@@ -80,7 +83,7 @@ export class ClusterService {
     this.#startCall(callId, () => this.#reconfiguration.update(ID, peerURLs, done));
   }
 
-  /** `token`: the caller's, of which a leader of etcd's wants to know. */
+  /** `token` is the caller's auth token. An etcd leader requires it when the request is forwarded. */
   memberPromote(callId: number, bytes: Uint8Array, start: number, end: number, token?: string): void {
     const { ID } = decodeMemberPromoteRequest(bytes, start, end);
     const done = this.#completionFor(callId, encodeMemberPromoteResponse);
@@ -101,7 +104,7 @@ export class ClusterService {
     this.#startCall(callId, () => {
       this.#server.core.cluster.downgrades.request(action, version, (result) => {
         if ("error" in result) return this.#fail(callId, result.error);
-        // The header needs the store's revision, which apply knows.
+        // The header needs the store's revision, so the apply thread sends the response.
         if (this.#calls.delete(callId))
           this.#server.core.requests.calls.respondWithHeader(callId, encodeDowngradeResponse(result));
       });
@@ -109,7 +112,7 @@ export class ClusterService {
     });
   }
 
-  /** The caller is gone. */
+  /** Called when the client has canceled the call. */
   cancel(callId: number): void {
     const cancelWait = this.#calls.get(callId);
     this.#calls.delete(callId);
@@ -120,7 +123,9 @@ export class ClusterService {
     return this.#server.core.cluster.reconfiguration;
   }
 
-  /** `run` may end the call at once. */
+  /**
+   * Registers a call and starts it with `run`, which returns a cancel function and may complete the call synchronously.
+   */
   #startCall(callId: number, run: () => () => void): void {
     this.#calls.set(callId, () => {});
     const cancelWait = run();

@@ -1,5 +1,5 @@
 /**
- * Who is at the other end of each connection.
+ * Tracks the remote address and certificate identity of each client connection.
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
@@ -11,9 +11,9 @@ interface Origin {
   /** "ip:port"; empty for calls of the JSON gateway. */
   readonly address: string;
   /**
-   * Whom the client's certificate names: the subject's common name of the leaf of the first chain that was verified, as
-   * the edge has it from the handshake and tells in the connection's Connect record (`MetadataTag.CommonName`, in UTF-8).
-   * Empty without a certificate, and unless --client-cert-auth is set, for only then may it stand for a user.
+   * Subject common name of the leaf certificate in the client's first verified chain. The edge reports it in the
+   * connection's Connect record (`MetadataTag.CommonName`, in UTF-8). Empty if there is no certificate or
+   * --client-cert-auth is off, because only with that flag may it identify a user.
    */
   readonly commonName: string;
 }
@@ -26,11 +26,11 @@ function textOf(bytes: Uint8Array | undefined): string {
 
 export class Connections {
   readonly #origins = new Map<number, Origin>();
-  /** Calls of one connection come in runs, so the last look-up is often the next one's answer. */
+  /** Caches the last lookup, because consecutive calls usually come from the same connection. */
   #lastId = -1;
   #last = unknownOrigin;
 
-  /** A Connect record. */
+  /** Handles a Connect record. */
   opened(record: CallBatchReader): void {
     this.#lastId = -1;
     this.#origins.set(record.connectionId, {
@@ -52,15 +52,15 @@ export class Connections {
   }
 
   /**
-   * The user as whom a call without a token is made; empty: nobody. A certificate that came with a call of some gateway
-   * is that gateway's own, and says nothing of who has asked it.
+   * Returns the user for a call without a token, or "" if there is none. The certificate of a call that came through a
+   * gateway identifies the gateway and not its client, so it is ignored.
    */
   userOf({ connectionId, flags }: Pick<CallBatchReader, "connectionId" | "flags">): string {
     return (flags & CallFlag.Gateway) !== 0 ? "" : this.of(connectionId).commonName;
   }
 }
 
-/** Tells of a Rejected record. */
+/** Logs a Rejected record, which reports a failed TLS handshake. */
 export function logRejectedClient(record: CallBatchReader, logger: Logger): void {
   const listOf = (tag: number): string[] | null => {
     const names = record.metadata(tag);

@@ -1,4 +1,4 @@
-/** What becomes of a call before it reaches its service. */
+/** Tests the checks that a call passes before it reaches its service. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimpleTokens } from "../../state/auth/index.js";
@@ -12,7 +12,7 @@ import { callRecord } from "./call-record.test-support.js";
 import { Dispatcher } from "./dispatcher.js";
 import { methodIndex, servedMethods } from "./methods.js";
 
-/** A dispatcher whose server notes what reaches it. */
+/** A dispatcher with a fake server that records what reaches it. */
 class Harness {
   readonly errors: { readonly callId: number; readonly error: EtcdError }[] = [];
   readonly reached: string[] = [];
@@ -63,7 +63,7 @@ class Harness {
       cancel: (callId: number) => this.reached.push(`snapshot ${callId} cancelled`),
     };
     this.#dispatcher = new Dispatcher(
-      // Only what these calls come by.
+      // The fake has only the parts of the server that these calls use.
       {
         core: this.core,
         replies,
@@ -91,13 +91,13 @@ class Harness {
     this.#dispatcher.wake();
   }
 
-  /** A stream's client sends on. */
+  /** Sends a client message on a stream. */
   message(callId: number, method: number, message: Uint8Array): void {
     this.#batches.push(callRecord(callId, message, method, CallKind.Message));
     this.#dispatcher.wake();
   }
 
-  /** The call's client is gone. */
+  /** Cancels the call, as if its client had disconnected. */
   cancel(callId: number, method: number): void {
     this.#batches.push(callRecord(callId, new Uint8Array(0), method, CallKind.Cancel));
     this.#dispatcher.wake();

@@ -1,4 +1,4 @@
-/** A queue from which taking costs the same however much waits: an array's `shift` moves all that is left. */
+/** A queue with amortized constant-time removal. An array's `shift` would move all remaining elements. */
 export class Fifo<T> {
   readonly #items: T[] = [];
   #start = 0;

@@ -10,7 +10,7 @@ import { HandedOverCalls } from "./handed-over-calls.js";
 
 const methods = { lock: methodIndex("/v3lockpb.Lock/Lock"), observe: methodIndex("/v3electionpb.Election/Observe") };
 
-/** A reader that stands at the record of a call. */
+/** Returns a reader positioned at a call record. */
 function record(callId: number, message: Uint8Array, method = methods.lock): CallBatchReader {
   const bytes = callRecord(callId, message, method);
   const reader = new CallBatchReader();
@@ -41,7 +41,7 @@ test("rejects calls over the memory limit until others have finished", () => {
   while (calls.start(record(count, large)) === null) count++;
   assert.ok(count > 0 && 4 * large.length * count <= 256 << 20, `${count} calls were accepted`);
   assert.ok(calls.start(record(count, large)) instanceof ErrTooManyRequests);
-  // A cancelled one holds its share until it has been cleaned up.
+  // A canceled call still counts until the HTTP thread has cleaned it up.
   calls.cancel(0);
   assert.ok(calls.start(record(count, large)) instanceof ErrTooManyRequests);
   calls.ended(0);

@@ -1,7 +1,7 @@
 /**
- * Calls that the HTTP thread serves: locks and elections, which may wait for hours. Main hands them over, and what
- * happens to them afterwards.
- * Invariant: what they hold in memory is bounded; beyond that a call is refused as in an overloaded etcd.
+ * Tracks the calls that the HTTP thread serves: locks and elections, which may wait for hours. The main thread forwards
+ * each call and its later events.
+ * Invariant: their total memory is bounded. Beyond the limit, calls are rejected as by an overloaded etcd.
  * Thread: main.
  */
 import { copyOf } from "../../platform/base/index.js";
@@ -11,25 +11,29 @@ import { validate } from "../../proto/index.js";
 import type { ConcurrencyCall, ConcurrencyMessage } from "../http/index.js";
 import { servedMethods, unmarshalError } from "./methods.js";
 
-/** All calls' share of memory, as `bytesOf` reckons it: some 65,000 with short names. */
+/** Limit on the estimated memory of all calls. It allows about 65,000 calls with short names. */
 const bytesMax = 256 << 20;
-/** A call that waits: its promises and its watch, here and at apply. */
+/** Estimated fixed cost of a waiting call: its promises and its watch, on the HTTP and apply threads. */
 const callBytes = 4 << 10;
-/** The request, the names and keys made of it, and the watched key. */
+/**
+ * Estimated number of copies of a request: the request itself, the names and keys derived from it, and the watched key.
+ */
 const messageCopies = 4;
 
 export class HandedOverCalls {
   readonly #post: (message: ConcurrencyMessage, transfer?: ArrayBuffer) => void;
-  /** Bytes by call ID. */
+  /** Estimated size of each call, by call ID. */
   readonly #calls = new Map<number, number>();
   #bytes = 0;
 
-  /** `post` takes a message to the HTTP thread; `transfer` goes with it. */
+  /** `post` sends a message to the HTTP thread and transfers ownership of `transfer`. */
   constructor(post: (message: ConcurrencyMessage, transfer?: ArrayBuffer) => void) {
     this.#post = post;
   }
 
-  /** Hands the call of a record over, if it parses; the error that ends it at once, if it cannot be. */
+  /**
+   * Hands the record's call over. Returns an error instead if the request is malformed or the memory limit is reached.
+   */
   start(record: CallBatchReader): EtcdError | null {
     const { callId: id, method, connectionId, bytes, messageStart, messageEnd } = record;
     const { request } = servedMethods[method]!;
@@ -53,17 +57,17 @@ export class HandedOverCalls {
     return null;
   }
 
-  /** The call's client is gone. */
+  /** Called when the client has canceled the call. */
   cancel(callId: number): void {
     if (this.#calls.has(callId)) this.#post({ kind: "cancelCall", id: callId });
   }
 
-  /** Little waits to be sent to the call's client. */
+  /** Called when the call's send buffer has drained. */
   writable(callId: number): void {
     if (this.#calls.has(callId)) this.#post({ kind: "writableCall", id: callId });
   }
 
-  /** The HTTP thread has done with the call. */
+  /** Called when the HTTP thread has finished the call. */
   ended(callId: number): void {
     this.#bytes -= this.#calls.get(callId) ?? 0;
     this.#calls.delete(callId);

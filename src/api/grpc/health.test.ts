@@ -1,4 +1,4 @@
-/** grpc.health.v1 while the database is defragmented, with the gate StopGRPCServiceOnDefrag and without. */
+/** Tests grpc.health.v1 during defragmentation, with and without the StopGRPCServiceOnDefrag feature gate. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -9,16 +9,16 @@ import { HealthService } from "./health.js";
 const [serving, notServing, unknown] = [1, 2, 3];
 
 class Harness {
-  /** Streams whose client takes what it is told at once; the others are behind until `writable`. */
+  /** Streams whose client consumes messages immediately. The others are blocked until `writable` is called. */
   readonly fastReaders = new Set<number>();
-  /** Of each call: the statuses that it was told. */
+  /** The statuses sent to each call. */
   readonly sent = new Map<number, number[]>();
   readonly service: HealthService;
   readonly #defragmentations: Defragmentations;
 
   constructor(stopsOnDefragment: boolean) {
     const recordStatus = (callId: number, message: Uint8Array): void => {
-      // The defragmentation's own call.
+      // Ignore the response to the Defragment call itself.
       if (callId === 0) return;
       const list = this.sent.get(callId) ?? [];
       list.push(decodeHealthCheckResponse(message).status);
@@ -28,7 +28,7 @@ class Harness {
       recordStatus(callId, bytes);
       if (wantsWritable && this.fastReaders.has(callId)) queueMicrotask(() => this.service.writable(callId));
     };
-    // Only what the service uses of the replies.
+    // The fake has only the methods that the service uses.
     const replies = { answer: recordStatus, message, flush: () => {} } as unknown as Replies;
     this.#defragmentations = new Defragmentations(replies);
     this.service = new HealthService(
@@ -49,7 +49,7 @@ class Harness {
   }
 }
 
-/** Whatever is to be done in turns is done. */
+/** Waits for one iteration of the event loop. */
 const nextIteration = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("with the feature gate, reports NOT_SERVING during defragmentation and notifies streams", async () => {

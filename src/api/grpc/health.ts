@@ -1,7 +1,7 @@
 /**
- * grpc.health.v1: one service, "". As in etcd it serves as soon as calls are taken, whether there is a leader or not:
- * who wants to know that asks GET /health. With the gate StopGRPCServiceOnDefrag it does not serve while the database
- * is defragmented, so that balancing clients go elsewhere; calls are answered all the same.
+ * Implements grpc.health.v1 for the single service "". As in etcd, the status is SERVING as soon as calls are accepted,
+ * with or without a leader; GET /health reports on the leader. With the StopGRPCServiceOnDefrag feature gate, the
+ * status is NOT_SERVING during defragmentation, so that load-balancing clients go elsewhere. Calls are still served.
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
@@ -17,28 +17,28 @@ import {
 import { unmarshalMessageError, unmarshalRequestError } from "../../proto/errors/index.js";
 import type { Defragmentations, DefragmentListener, Replies } from "../../server/index.js";
 
-/** ServingStatus; `none` is told to nobody. */
+/** Values of ServingStatus. `none` is never sent. */
 const status = { none: 0, serving: 1, notServing: 2, serviceUnknown: 3 } as const;
 
 const statusChanged = "grpc service status changed";
-/** Streams that hear of a change before others have their turn on the thread. */
+/** Maximum number of streams notified before yielding to the event loop. */
 const notifyBatchSize = 1000;
 
 interface HealthOptions {
-  /** The gate StopGRPCServiceOnDefrag. */
+  /** The StopGRPCServiceOnDefrag feature gate. */
   readonly stopsOnDefragment: boolean;
   readonly logger: Logger;
 }
 
-/** A stream that is told of changes. */
+/** The state of one Health.Watch stream. */
 interface Watch {
-  /** What it was told last. */
+  /** The last status sent on the stream. */
   sentStatus: number;
-  /** The client has not taken that yet: it hears of what holds when it has. */
+  /** True until the client has consumed the last status. It is then sent the current status, if that differs. */
   isBlocked: boolean;
 }
 
-/** The member, as far as this needs it. */
+/** The parts of the member that the health service needs. */
 interface HealthOwner {
   readonly replies: Replies;
   readonly defragmentations: Defragmentations;
@@ -48,7 +48,7 @@ export class HealthService implements DefragmentListener {
   readonly #replies: Replies;
   readonly #options: HealthOptions;
   readonly #watches = new Map<number, Watch>();
-  /** Those that are still to be told of the last change; null: nobody. */
+  /** Iterates over the streams that have yet to be notified of the last change. Null if there are none. */
   #toNotify: Iterator<[number, Watch]> | null = null;
   #status: number = status.serving;
 
@@ -59,7 +59,7 @@ export class HealthService implements DefragmentListener {
     this.#logServing();
   }
 
-  /** The client has taken what it was told. */
+  /** Called when the client has consumed the last message. */
   writable(callId: number): void {
     const watch = this.#watches.get(callId);
     if (watch === undefined) return;
@@ -67,7 +67,7 @@ export class HealthService implements DefragmentListener {
     this.#sendStatus(callId, watch);
   }
 
-  /** The call is gone, whatever it was. */
+  /** Called when a call is canceled. Unknown call IDs are ignored. */
   cancel(callId: number): void {
     this.#watches.delete(callId);
   }
@@ -93,7 +93,7 @@ export class HealthService implements DefragmentListener {
     const text = validate(HealthCheckRequestDescriptor, bytes, start, end);
     if (text !== undefined) return this.#replies.error(callId, unmarshalMessageError(text));
     const { service } = decodeHealthCheckRequest(bytes, start, end);
-    // Nothing changes for a service that is not there: its stream stays open without a further message.
+    // The status of an unknown service never changes, so its stream stays open without further messages.
     if (service !== "")
       return this.#replies.message(callId, encodeHealthCheckResponse({ status: status.serviceUnknown }));
     const watch = { sentStatus: status.none, isBlocked: false };

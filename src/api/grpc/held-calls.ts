@@ -1,26 +1,26 @@
 /**
- * Calls that wait for main to know more of their caller, each with all that its client has sent since: nothing of a call
- * overtakes another part of it. Who goes away waits no longer.
+ * Buffers calls that are waiting for a token, a permission check or a rate limit. Later records of a held call are
+ * queued after its first, so that they stay in order. A canceled call is dropped.
  * Thread: main.
  */
 import { copyOf } from "../../platform/base/index.js";
 import { CallKind, type CallBatchReader } from "../../platform/native/index.js";
 import { Fifo } from "./fifo.js";
 
-/** Beyond, no call is held. */
+/** Limit on the total size of held records. */
 const bytesMax = 64 << 20;
 
-/** One that is, or was, held. */
+/** A call that is held, or was held and has since been released or dropped. */
 export interface HeldCall {
   readonly callId: number;
   readonly records: Fifo<Uint8Array>;
 }
 
 export class HeldCalls {
-  /** By call ID. */
+  /** Held calls by call ID. */
   readonly #calls = new Map<number, HeldCall>();
   #bytes = 0;
-  /** Of the call that is being released; its first record is in hand. */
+  /** Records of the call that is being released. The first of them is being dispatched. */
   #released: HeldCall["records"] | null = null;
 
   get isEmpty(): boolean {
@@ -29,12 +29,12 @@ export class HeldCalls {
   get isFull(): boolean {
     return this.#bytes > bytesMax;
   }
-  /** Calls that wait only because there were too many of them leave room for others. */
+  /** Rate-limited calls may use only half of the buffer, which leaves capacity for calls held for other reasons. */
   get isHalfFull(): boolean {
     return this.#bytes > bytesMax / 2;
   }
 
-  /** Holds the record that the reader stands at, the first of its call. */
+  /** Holds the current record, which becomes the first queued record of its call. */
   hold(record: CallBatchReader): HeldCall {
     const released = this.#released;
     const isHeldAgain = released?.first === record.bytes;
@@ -44,27 +44,30 @@ export class HeldCalls {
     return call;
   }
 
-  /** Whether this very call still waits: its ID may be another's by now. */
+  /** Returns true if this call is still held. Compares identity, because the call ID may have been reused. */
   has(call: HeldCall): boolean {
     return this.#calls.get(call.callId) === call;
   }
 
-  /** Keeps a further record of a call that is held; false: the call is none of these. */
+  /**
+   * Queues a later record of a held call, or drops the call on a cancellation. Returns false if the caller must
+   * dispatch the record itself.
+   */
   enqueueIfHeld(record: CallBatchReader): boolean {
     if (!this.#calls.has(record.callId) || record.kind === CallKind.Slow) return false;
     if (record.kind !== CallKind.Cancel) this.#enqueue(record);
     else {
       const isStarted = this.#calls.get(record.callId)!.records.first![8] !== CallKind.Call;
       this.drop(record.callId);
-      // Whoever has the stream must hear of its end.
+      // If the stream has already started, its owner must still see the cancellation.
       return !isStarted;
     }
     return true;
   }
 
   /**
-   * The call waits no longer: gives its records, in order; none if its client is gone. When `give` holds the call anew,
-   * the records behind that one stay where they are.
+   * Releases a call and passes its records to `dispatch` in order. Does nothing if the call was canceled. If `dispatch`
+   * holds the call again, the current record and those after it stay queued.
    */
   release(call: HeldCall, dispatch: (record: Uint8Array, isFirst: boolean) => void): void {
     if (!this.has(call)) return;

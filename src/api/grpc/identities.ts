@@ -1,6 +1,7 @@
 /**
- * Who makes a call: the user behind its token, or without one the user that the client's certificate names. Asked only
- * while auth is on. As in etcd a stream's token is looked at with each of its requests.
+ * Identifies the caller of a call: the user of its token or, without a token, the user named by the client certificate.
+ * Callers are resolved only while authentication is enabled. As in etcd, a stream's token is validated again for each
+ * of its requests.
  * Thread: main.
  */
 import type { TokenOwner, Tokens } from "../../state/auth/index.js";
@@ -8,61 +9,61 @@ import { CallFlag, CallKind, MetadataTag, type CallBatchReader } from "../../pla
 import { anonymousCaller, type Callers, invalidTokenCaller } from "../../server/index.js";
 import type { Connections } from "./connections.js";
 
-/** What a stream has brought when it began. */
+/** The credentials that a call or stream presented when it started. */
 interface Credentials {
-  /** Undefined: it has none. */
+  /** Undefined if there is no token. */
   readonly token: string | undefined;
-  /** Of the certificate; "": none. */
+  /** The user named by the client certificate, or "" if there is none. */
   readonly user: string;
 }
 
-/** A token whose owner was looked up, by its number. */
+/** A cached token lookup. `number` is the number that the edge assigned to the token. */
 interface CachedToken {
   readonly number: number;
   readonly owner: TokenOwner;
   readonly caller: number;
 }
 
-/** Tokens that need not be read again; a power of two. */
+/** Number of slots in the token cache. Must be a power of two. */
 const tokenCacheSize = 1024;
 
-/** Hears whose a token is. */
+/** Callback that receives a token and the user that it belongs to. */
 export type NoteUser = (token: Uint8Array, user: string) => void;
 
 interface IdentitiesOptions {
   readonly callers: Callers;
   readonly tokens: Tokens;
   readonly connections: Connections;
-  /** Called before the first call with a token goes on. */
+  /** Called when a token is resolved, before its call is dispatched. */
   readonly noteUser?: NoteUser | null;
 }
 
 export class Identities {
   readonly #options: IdentitiesOptions;
-  /** By call ID, of streams that have any. */
+  /** Credentials of the streams that have any, by call ID. */
   readonly #streams = new Map<number, Credentials>();
-  /** By the last bits of the token's number. */
+  /** Token cache, indexed by the low bits of the token's number. */
   readonly #tokenCache: (CachedToken | undefined)[] = Array.from({ length: tokenCacheSize }, () => undefined);
 
   constructor(options: IdentitiesOptions) {
     this.#options = options;
   }
 
-  /** A stream begins, whether or not auth is on: its client may go on with it after that has changed. */
+  /**
+   * Saves a new stream's credentials. This is needed even while authentication is disabled, because it may be enabled
+   * while the stream is open.
+   */
   opened(record: CallBatchReader): void {
     const credentials = this.#credentialsOf(record);
     if (credentials.token !== undefined || credentials.user !== "") this.#streams.set(record.callId, credentials);
   }
 
-  /** A stream has ended. */
+  /** Forgets the credentials of a stream that has ended. */
   closed(callId: number): void {
     this.#streams.delete(callId);
   }
 
-  /**
-   * The number of whoever makes the call, or sends the stream's message, that the reader stands at; a token that is
-   * worth nothing gives `impostor`.
-   */
+  /** Returns the caller number for the current call or stream message. An invalid token yields `invalidTokenCaller`. */
   callerOf(record: CallBatchReader): number {
     const { callers, tokens, noteUser } = this.#options;
     if ((record.flags & CallFlag.Root) !== 0) return callers.own;
@@ -81,12 +82,15 @@ export class Identities {
     return caller;
   }
 
-  /** As its client has sent it. */
+  /** Returns the call's token as the client sent it. */
   tokenOf(record: CallBatchReader): string | undefined {
     return this.#lookUpCredentials(record).token;
   }
 
-  /** The entry that must be applied before the token of an `impostor` is found to be one; null: it is one. */
+  /**
+   * For an unknown token, returns the index of the entry that must be applied before the token can be declared invalid.
+   * Returns null if it is certainly invalid.
+   */
   awaitedIndexOf(record: CallBatchReader): number | null {
     const { token } = this.#lookUpCredentials(record);
     return token === undefined ? null : this.#options.tokens.indexOf(token);

@@ -1,6 +1,6 @@
 /**
- * The RPCs that are served: which there are, how a call is checked, and who answers it.
- * Thread: main. Invariants: those of `dispatcher.ts` and `validate-kv.ts`.
+ * The gRPC services: the table of served RPCs, request validation, and the routing of each call to its handler.
+ * Thread: main. For the invariants, see `dispatcher.ts` and `validate-kv.ts`.
  */
 export { admissionError } from "./admission.js";
 export { LeaderStreams } from "./leader-streams.js";

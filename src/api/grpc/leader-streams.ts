@@ -1,6 +1,7 @@
 /**
- * Streams whose clients want them ended when the member knows no leader (`hasleader`). A look each election timeout;
- * at the third in a row without a leader they are ended, as reconnecting costs more than waiting for an election.
+ * Fails streams that require a leader (`hasleader` metadata) when the member has none. The leader is checked once per
+ * election timeout, and streams fail only after three consecutive checks without one, because reconnecting costs more
+ * than waiting for an election.
  * Thread: main.
  */
 const leaderlessChecksMax = 3;
@@ -8,15 +9,15 @@ const leaderlessChecksMax = 3;
 interface LeaderStreamsOptions {
   readonly electionTimeoutMs: number;
   readonly hasLeader: () => boolean;
-  /** Ends the stream with `no leader`. */
+  /** Fails the stream with the `no leader` error. */
   readonly end: (callId: number, method: number) => void;
-  /** Runs a function once, later; does not keep the process alive. */
+  /** Schedules a one-shot timer that does not keep the process alive. */
   readonly after: (milliseconds: number, run: () => void) => void;
 }
 
 export class LeaderStreams {
   readonly #options: LeaderStreamsOptions;
-  /** Methods by call ID. */
+  /** Method index of each stream, by call ID. */
   readonly #calls = new Map<number, number>();
   #leaderlessChecks = 0;
   #armed = false;
@@ -30,7 +31,7 @@ export class LeaderStreams {
     this.#arm();
   }
 
-  /** The call has ended. */
+  /** Stops tracking a call that has ended. */
   delete(callId: number): void {
     this.#calls.delete(callId);
   }

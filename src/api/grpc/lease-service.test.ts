@@ -1,4 +1,4 @@
-/** Keepalive streams at a member that does not lead: each request goes to the leader, in order, one at a time. */
+/** Tests keepalive streams on a follower, which forwards requests to the leader in order, one at a time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ErrNoLeader, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
@@ -10,11 +10,11 @@ type RenewResult = { ttl: number } | { error: EtcdError } | "here";
 
 class Harness {
   isLeader = false;
-  /** The leases' ends are certain, and a member that leads may answer. */
+  /** Whether the state of the leases is known, so that a leader can respond without waiting. */
   isSettled = true;
-  /** Happens amid an answer. */
+  /** Hook that runs in the middle of a local renewal. */
   duringRenewal: () => void = () => {};
-  /** What happens, in order. */
+  /** The recorded events, in order. */
   readonly events: string[] = [];
   readonly forwarded: { id: number; done: (result: RenewResult) => void }[] = [];
   canceledForwards = 0;
@@ -39,7 +39,7 @@ class Harness {
     const replies = { error: (_callId: number, error: EtcdError) => this.events.push(error.message) };
     const fakeCore = { leases: this.leases, requests: { calls: { flush: () => {} } } };
     const core = Object.defineProperty(fakeCore, "isLeader", { get: () => this.isLeader });
-    // Only what the service uses of a server.
+    // The fake has only the parts of the server that the service uses.
     this.service = new LeaseService({ core, replies } as unknown as EtcdServer);
     this.service.open(1);
   }

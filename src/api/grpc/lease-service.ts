@@ -1,10 +1,10 @@
 /**
- * etcdserverpb.Lease on main: grants and revokes go into the log, the other calls by way of the leases' clock to
- * apply, which answers them.
+ * The main thread's part of etcdserverpb.Lease. Grants and revokes are proposed to Raft. The other calls consult the
+ * lease clock and are then passed to the apply thread, which sends the response.
  *
- * A keepalive stream is answered request by request in order. One for a lease whose end has been asked for waits until
- * that is done, one for a lease that is not known until that is certain, and with it all that the stream asks later.
- * Where another member leads, it renews the lease.
+ * A keepalive stream gets its responses in request order. A request for a lease that is being revoked waits until the
+ * revocation is applied, and one for an unknown lease waits until the lease's absence is confirmed. Later requests on
+ * the stream wait too. A follower forwards renewals to the leader.
  * Thread: main.
  */
 import { type EtcdError, GrpcCode, ErrTooManyRequests, unmarshalMessageError } from "../../proto/errors/index.js";
@@ -20,26 +20,27 @@ import {
 import type { ErrorSink, LeaseListener, MemberCore } from "../../server/index.js";
 import { Fifo } from "./fifo.js";
 
-/** LeaseGrantRequest.ID, a varint. */
+/** Protobuf tag of LeaseGrantRequest.ID, a varint. */
 const grantIdTag = 0x10;
 /**
- * Requests that wait, of all streams together; with one more, the stream that has most of them is ended. A single one
- * may have them all: clientv3 renews all leases of a client on one stream, and sends what is due in one go.
+ * Maximum number of queued requests across all streams. When it is exceeded, the stream with the most is failed. There
+ * is no per-stream limit, because clientv3 renews all of a client's leases on one stream and sends those that are due
+ * in a burst.
  */
 const queuedRequestsMax = 1 << 19;
 
-/** One request of a stream, or its end. */
+/** A keepalive request with the two halves of its lease ID, or the end of the stream. */
 type QueuedRequest = { readonly low: number; readonly high: number } | { readonly end: EtcdError | null };
 
 interface Stream {
-  /** A request that waits and those behind it; empty: nothing waits. */
+  /** The blocked request, followed by later ones. Empty if the stream is not blocked. */
   readonly queue: Fifo<QueuedRequest>;
   ended: boolean;
-  /** The first of `held` is with the leader; ends the wait for it. */
+  /** Set while the first queued request is being forwarded to the leader. Cancels the wait for the response. */
   cancelForward: (() => void) | null;
 }
 
-/** A lease's ID in two halves. */
+/** Returns the low 32 bits of a lease ID. `highOf` returns the high 32 bits. */
 export function lowOf(id: bigint): number {
   return Number(id & 0xffff_ffffn);
 }
@@ -47,7 +48,7 @@ export function highOf(id: bigint): number {
   return Number((id >> 32n) & 0xffff_ffffn);
 }
 
-/** The lease that a LeaseKeepAliveRequest names; of one that does not parse, none. */
+/** Returns the lease ID in a LeaseKeepAliveRequest, or 0 if the request is malformed. */
 export function renewedLease(
   bytes: Uint8Array,
   start: number,
@@ -58,7 +59,7 @@ export function renewedLease(
   return { low: lowOf(ID), high: highOf(ID) };
 }
 
-/** The member whose leases these are: EtcdServer, or a simulated one. */
+/** The member that owns the leases: an EtcdServer, or a simulated member. */
 interface LeaseServiceOwner {
   readonly core: MemberCore;
   readonly replies: ErrorSink;
@@ -76,12 +77,15 @@ export class LeaseService implements LeaseListener {
     server.core.leases.subscribe(this);
   }
 
-  /** Proposes a grant, which parses; without an ID it gets one. Returns the error that ends the call at once. */
+  /**
+   * Proposes a well-formed grant request, assigning a lease ID if it has none. Returns an error if it cannot be
+   * proposed.
+   */
   grant(bytes: Uint8Array, start: number, end: number, callId: number, caller: number): EtcdError | null {
     const { requests } = this.#server.core;
     if (decodeLeaseGrantRequest(bytes, start, end).ID !== 0n)
       return requests.propose(RequestField.LeaseGrant, bytes, start, end, callId, caller);
-    // The last value of a field counts.
+    // Append the ID field. In protobuf, the last occurrence of a field wins.
     const length = end - start;
     if (length + 11 > this.#scratch.length) this.#scratch = new Uint8Array(2 * length + 11);
     this.#scratch.set(bytes.subarray(start, end));
@@ -99,12 +103,12 @@ export class LeaseService implements LeaseListener {
     this.#server.core.leases.list(callId);
   }
 
-  /** A keepalive stream begins. */
+  /** Registers a new keepalive stream. */
   open(callId: number): void {
     this.#streams.set(callId, { queue: new Fifo(), ended: false, cancelForward: null });
   }
 
-  /** A message of a stream; nothing happens when it is none of these. */
+  /** Handles a message on a keepalive stream. Unknown streams are ignored. */
   message(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const stream = this.#streams.get(callId);
     if (stream === undefined || stream.ended) return;
@@ -114,19 +118,19 @@ export class LeaseService implements LeaseListener {
     this.#handleRequest(callId, stream, { low: lowOf(ID), high: highOf(ID) });
   }
 
-  /** The stream ends with an error, behind what it has asked before. */
+  /** Fails the stream, after responding to its earlier requests. */
   failStream(callId: number, error: EtcdError): void {
     const stream = this.#streams.get(callId);
     if (stream !== undefined && !stream.ended) this.#handleRequest(callId, stream, { end: error });
   }
 
-  /** The client has sent all that it will. */
+  /** Called when the client will send no more requests. */
   halfClosed(callId: number): void {
     const stream = this.#streams.get(callId);
     if (stream !== undefined && !stream.ended) this.#handleRequest(callId, stream, { end: null });
   }
 
-  /** The call is gone. */
+  /** Called when the call is canceled. Drops its queued requests. */
   cancel(callId: number): void {
     const stream = this.#streams.get(callId);
     if (stream === undefined) return;
@@ -150,7 +154,7 @@ export class LeaseService implements LeaseListener {
     this.cancel(longestQueueId);
   }
 
-  /** False: it must wait. */
+  /** Handles the request if that is possible now. Returns false if it must wait. */
   #tryRespond(callId: number, stream: Stream, request: QueuedRequest): boolean {
     const { leases } = this.#server.core;
     if ("end" in request) {
@@ -170,7 +174,8 @@ export class LeaseService implements LeaseListener {
 
   #drainQueue(callId: number, stream: Stream): void {
     const { queue } = stream;
-    // An answer may need what apply has told meanwhile, and leases that have changed by that let others go on, not this one.
+    // Responding may process pending events from the apply thread, which can re-enter `leasesChanged`. Remove this
+    // stream first, so that the nested call resumes only other streams.
     this.#waiting.delete(callId);
     while (queue.first !== undefined && this.#tryRespond(callId, stream, queue.first)) this.#dropFirst(stream);
     if (queue.length === 0) return;
@@ -178,13 +183,13 @@ export class LeaseService implements LeaseListener {
     this.#forwardToLeader(callId, stream);
   }
 
-  /** The first request that waits has been answered. */
+  /** Removes the first queued request, which has received its response. */
   #dropFirst({ queue }: Stream): void {
     queue.dropFirst();
     this.#queuedCount--;
   }
 
-  /** Passes the first request that waits on to the leader, unless this member leads. */
+  /** Forwards the first queued request to the leader, unless this member is the leader. */
   #forwardToLeader(callId: number, stream: Stream): void {
     const { core } = this.#server;
     const request = stream.queue.first;

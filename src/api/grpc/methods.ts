@@ -1,6 +1,6 @@
 /**
- * The RPCs that are served, in the order of their method index. A method that is not here is answered by the
- * edge as grpc-go answers an unknown one: Unimplemented.
+ * The table of served RPCs, in method index order. For any other method the edge returns Unimplemented, as grpc-go
+ * does.
  */
 import { type EtcdError, unmarshalMessageError, unmarshalRequestError } from "../../proto/errors/index.js";
 import { methods as allMethods, type MethodDescriptor } from "../../proto/index.js";
@@ -79,7 +79,7 @@ export const servedMethods: readonly MethodDescriptor[] = servedPaths.map((path)
   return found;
 });
 
-/** Unary RPCs that may wait for as long as their clients do. */
+/** Unary RPCs that may block for as long as the client is willing to wait. */
 export const blockingPaths: ReadonlySet<string> = new Set<ServedPath>([
   "/v3lockpb.Lock/Lock",
   "/v3electionpb.Election/Campaign",
@@ -90,13 +90,16 @@ export function methodIndex(path: ServedPath): number {
   return servedPaths.indexOf(path);
 }
 
-/** The error of a message that cannot be parsed, for the reason `text`: grpc-go has other words for a stream's. */
+/**
+ * Returns the error for a message that failed to parse with the reason `text`. grpc-go words it differently for
+ * streaming methods.
+ */
 export function unmarshalError(index: number, text: string): EtcdError {
   const { clientStreams, serverStreams } = servedMethods[index]!;
   return clientStreams || serverStreams ? unmarshalMessageError(text) : unmarshalRequestError(text);
 }
 
-/** Kinds of calls, as the edge knows them. */
+/** Returns the edge's code for the kind of method: 0 unary, 1 client streaming, 2 server streaming, 3 bidirectional. */
 export function methodKind(method: MethodDescriptor): 0 | 1 | 2 | 3 {
   if (method.clientStreams) return method.serverStreams ? 3 : 1;
   return method.serverStreams ? 2 : 0;

@@ -1,4 +1,6 @@
-/** gRPC's metrics, counted by the edge, and by the gateway for its calls, and read when they are asked for. */
+/**
+ * The gRPC metrics. The edge counts its own calls and the JSON gateway counts its own; both are read at scrape time.
+ */
 import { grpcCodeNames } from "../../proto/errors/index.js";
 import { GrpcSeries, registry } from "../../platform/metrics/index.js";
 import { edgeCounters, edgeHandlingBounds, type Edge } from "../../platform/native/index.js";
@@ -12,10 +14,10 @@ export class GrpcMetrics {
   readonly #bytesSent = registry.counter("etcd_network_client_grpc_sent_bytes_total");
   readonly #requests = registry.counterVector("etcd_server_client_requests_total");
   readonly #series: GrpcSeries;
-  /** What the gateway has counted, as it last said. */
+  /** The counts that the gateway last reported. */
   gateway: GatewayCounts = { numbers: new Float64Array(0), versions: [] };
 
-  /** Adds the counts to this thread's registry; with `hasTimes` those of how long calls took, too. */
+  /** Registers the metrics in this thread's registry. `hasTimes` adds the latency histograms. */
   constructor(edge: Edge, { hasTimes }: { hasTimes: boolean }) {
     this.#edge = edge;
     this.#counts = edge.counterBuffer();

@@ -1,4 +1,4 @@
-/** Who waits, for how long, and who is refused. */
+/** Tests which requests are delayed, for how long, and which are rejected. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { requestRates } from "../../platform/config/index.js";
@@ -13,7 +13,7 @@ import {
 import { Fifo } from "./fifo.js";
 import { RateLimits } from "./rate-limits.js";
 
-/** Limits with a clock of their own. */
+/** Rate limits with a fake clock. */
 class Harness {
   now = 5000;
   readonly due: [atMs: number, callId: number][] = [];
@@ -65,7 +65,7 @@ const puts = (...keys: readonly string[]): RequestOp[] =>
 
 test("admits limited requests in order at their rate, and does not delay others", () => {
   const harness = new Harness(["a/=20"]);
-  // What a tenth of a second allows, and one more, comes at once.
+  // The burst allowance of a tenth of a second, plus one request, is admitted immediately.
   const waits = [1, 2, 3, 4, 5].map((callId) => harness.deferIfRateLimited(callId, `a/${callId}`));
   assert.deepEqual(waits, [false, false, false, true, true]);
   assert.equal(harness.deferIfRateLimited(6, "a"), false);
@@ -104,7 +104,7 @@ test("weighs a request by its number of operations and its size", () => {
     harness.deferIfRateLimited(1, keys, { bytes });
     harness.deferIfRateLimited(2, "a/");
     harness.advance(1000);
-    // The first second's tenth is free.
+    // The burst allowance covers the first tenth of a second.
     assert.deepEqual(harness.due, weight <= 1 ? [] : [[5000 + (weight - 1) * 100, 2]]);
   }
 });

@@ -1,8 +1,8 @@
 /**
- * Requests about keys that come faster than --prefix-rates, --user-rates and what is set for tenants allow wait for their
- * turn, which slows down whoever asks in a loop. When that is too far away they are refused, and only after a while, for
- * the same reason.
- * Thread: main. Whoever holds the calls bounds them.
+ * Rate limits for key-value requests, from --prefix-rates, --user-rates and tenant settings. A request over its limit
+ * is delayed, which slows down a client that sends in a loop. If the delay would be too long, the request is rejected,
+ * but only after a delay, for the same reason.
+ * Thread: main. The caller limits the memory of the delayed calls.
  */
 import { hasPrefix, PrefixMap } from "../../platform/base/index.js";
 import type { RequestRate } from "../../platform/config/index.js";
@@ -10,24 +10,24 @@ import type { Metric, Value } from "../../platform/metrics/index.js";
 import type { RequestOp, TenantSetting, TxnRequest } from "../../proto/index.js";
 import type { HeldCall } from "./held-calls.js";
 
-/** Who was idle for so long, or longer, may catch up on it. */
+/** Maximum idle time that is credited toward a burst. */
 const burstMs = 100;
-/** The longest wait for a turn; whoever is refused waits as long. */
+/** Maximum delay of a request. A rejection is also delayed by this long. */
 const waitMsMax = 1000;
-/** Turns come in steps, each with many calls. */
+/** Timer granularity. Calls that are due within the same step are released together. */
 const stepMs = 10;
-/** A request counts once for each of its operations, and at least once for so many bytes. */
+/** A request's weight is its number of operations, but at least one per this many bytes. */
 const bytesPerWeightUnit = 16 << 10;
 
 export interface LimitedRequest {
-  /** Name in UTF-8; empty: none. */
+  /** The user name in UTF-8, or empty if there is none. */
   readonly user: Uint8Array;
-  /** Of a request about one key or a range: its first key. */
+  /** The transaction, or the first key of a single-key or range request. */
   readonly keys: Uint8Array | TxnRequest;
   readonly bytes: number;
 }
 
-/** Calls that wait for the same moment. */
+/** The calls that are released or rejected at the same time step. */
 interface TimeSlot {
   readonly due: HeldCall[];
   readonly refused: HeldCall[];
@@ -37,21 +37,21 @@ interface RateLimitsOptions {
   /** Labels: `limit` and `outcome`. */
   readonly counter: Metric<Value>;
   readonly now: () => number;
-  /** Runs a function once, later; does not keep the process alive. */
+  /** Schedules a one-shot timer that does not keep the process alive. */
   readonly after: (milliseconds: number, run: () => void) => void;
-  /** Hears of calls whose moment has come. */
+  /** Called with the calls whose delay has elapsed. */
   readonly onSlotDue: (slot: TimeSlot) => void;
 }
 
 export class RateLimits {
-  /** Those of this member's options. */
+  /** The limits from this member's flags. */
   readonly #localLimits: readonly Limit[];
   #isOff = true;
-  /** By name of the user or prefix. */
+  /** The limits by user name and by key prefix. */
   #userLimits = new PrefixMap<Limit>([]);
   #prefixLimits = new PrefixMap<Limit>([]);
   readonly #options: RateLimitsOptions;
-  /** By the step in which they come. */
+  /** Pending time slots, by step number. */
   readonly #slots = new Map<number, TimeSlot>();
 
   constructor(rates: readonly RequestRate[], options: RateLimitsOptions) {
@@ -60,12 +60,14 @@ export class RateLimits {
     this.#enforce(this.#localLimits);
   }
 
-  /** Nobody need be asked. */
+  /** True if there are no limits, so that requests need not be checked. */
   get isOff(): boolean {
     return this.#isOff;
   }
 
-  /** From now on these are in force beside this member's own; who has used up one of before begins anew. */
+  /**
+   * Replaces the cluster-wide limits, which apply in addition to this member's own. Their accumulated usage is reset.
+   */
   set shared(settings: readonly TenantSetting[]) {
     const rates = settings.flatMap(({ rate }): RequestRate[] => {
       if (rate === undefined) return [];
@@ -84,7 +86,10 @@ export class RateLimits {
     this.#prefixLimits = mapOf("prefix");
   }
 
-  /** Counts the request. Not null: it is too soon, and its call is to be added to these, of whom `onTurn` will hear. */
+  /**
+   * Charges the request to its limits. Returns null if it may proceed now. Otherwise returns the queue to which the
+   * caller must add the call, and which is later passed to `onSlotDue`.
+   */
   queueOf(request: LimitedRequest): HeldCall[] | null {
     const now = this.#options.now();
     const applicable = this.#candidates(request).filter((limit) => limit.weigh(request) > 0);
@@ -97,7 +102,7 @@ export class RateLimits {
     return this.#slotAt(now, Math.min(waitMs, waitMsMax))[isRejected ? "refused" : "due"];
   }
 
-  /** Those that the request may count for, however many there are. */
+  /** Returns the limits that may apply to the request, without scanning all limits. */
   #candidates({ user, keys }: LimitedRequest): Limit[] {
     const found = new Set<Limit>();
     const add = (limits: PrefixMap<Limit>, name: Uint8Array): void => {
@@ -124,12 +129,12 @@ export class RateLimits {
 }
 
 class Limit {
-  /** When the next request may go on. */
+  /** The earliest time at which the next request may proceed. */
   freeAt = 0;
   readonly delayed: Value;
   readonly refused: Value;
   readonly rate: RequestRate;
-  /** What the request weighed that was looked at last. */
+  /** The result of the last call to `weigh`. */
   #weight = 0;
 
   constructor(rate: RequestRate, counter: Metric<Value>) {
@@ -139,7 +144,7 @@ class Limit {
     this.refused = counter.with({ limit, outcome: "refused" });
   }
 
-  /** 0: the request is none of this limit's. */
+  /** Computes the request's weight. Returns 0 if this limit does not apply to it. */
   weigh({ user, keys, bytes }: LimitedRequest): number {
     const { of, name } = this.rate;
     const matches = of === "user" ? () => name.equals(user) : (key: Uint8Array) => hasPrefix(key, 0, key.length, name);
@@ -148,7 +153,7 @@ class Limit {
     return this.#weight;
   }
 
-  /** Of the request that was weighed. */
+  /** Charges the request that was last passed to `weigh`. */
   charge(now: number): void {
     this.freeAt = Math.max(this.freeAt, now - burstMs) + (this.#weight * 1000) / this.rate.perSecond;
   }
@@ -161,7 +166,7 @@ function keysOf({ success, failure }: TxnRequest): Uint8Array[] {
   });
 }
 
-/** Those about keys that are meant, in whichever branch has more of them. */
+/** Counts the operations on matching keys, in whichever branch has more of them. */
 function countOperations(txn: TxnRequest, matches: (key: Uint8Array) => boolean): number {
   const countInOp = ({ request }: RequestOp): number => {
     if (request === undefined) return 0;

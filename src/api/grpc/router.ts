@@ -1,6 +1,6 @@
 /**
  * The routing table: one handler for each RPC, and the service that owns a call after it has started. A handler checks
- * its request in the same order as etcd, so that a request with several faults gets the same error.
+ * its request in the same order as etcd, so that a request with several problems gets the same error.
  *
  * Thread: main.
  */

@@ -16,7 +16,7 @@ const bytes = (text: string): Uint8Array => Buffer.from(text, "latin1");
 const validator = new KvValidator({ txnOpsMax: 128 });
 const malformed = "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data";
 
-/** Puts the message between other bytes: scans must keep to [start, end). */
+/** Surrounds the message with other bytes, to verify that scans stay within [start, end). */
 function padded(message: Uint8Array): [Uint8Array, number, number] {
   const all = Buffer.concat([Buffer.alloc(3, 0xff), message, Buffer.alloc(3, 0xff)]);
   return [all, 3, 3 + message.length];
@@ -102,7 +102,7 @@ test("txn: decodes a valid request", () => {
   assert.equal(validator.checkTxn(Buffer.from([0x12, 1]), 0, 2)?.message, malformed);
 });
 
-/** A txn within a txn, `levels` of them. */
+/** Returns an encoded txn that is nested `levels` deep. */
 function nested(levels: number): Uint8Array {
   const heads: Uint8Array[] = [];
   let length = 0;

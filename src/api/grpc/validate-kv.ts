@@ -1,7 +1,8 @@
 /**
- * Checks of KV requests as they come from a client: first whether they parse, then etcd's own rules in etcd's order.
- * Range, Put and DeleteRange are read in place; a Txn is decoded. One instance is used again and again; what it holds
- * of a request is good until the next check of that kind. Thread: main.
+ * Validates KV requests from clients: first that they parse, then etcd's rules in etcd's order. Range, Put and
+ * DeleteRange are read in place, and a Txn is decoded. One instance is reused for all requests, so the fields of a
+ * request are valid only until the next check of the same kind.
+ * Thread: main.
  */
 import {
   ErrEmptyKey,
@@ -31,11 +32,13 @@ import {
 } from "../../proto/index.js";
 import { checkTxn, isSortOptionKnown } from "./validate-txn.js";
 
-/** A txn nested deeper than this is refused even if max-txn-ops would let it pass: decoding it would take the stack. */
+/**
+ * Maximum nesting depth of a txn, even if --max-txn-ops allows more. Decoding a deeper one could overflow the stack.
+ */
 const txnLevelsMax = 1000;
 const malformedText = `proto: ${invalidWireFormat}`;
 
-/** False when Go's parser would refuse `bytes[start, end)`. */
+/** Reads `bytes[start, end)` into `fields`. Returns false if Go's parser would reject it. */
 function parses(
   fields: PutFields | RangeFields | DeleteRangeFields,
   bytes: Uint8Array,
@@ -51,12 +54,12 @@ function parses(
   }
 }
 
-/** Checks of KV requests; `undefined` means that a request may go on. */
+/** Validates KV requests. Each check returns an error, or undefined if the request is valid. */
 export class KvValidator {
   readonly range = new RangeFields();
   readonly put = new PutFields();
   readonly deleteRange = new DeleteRangeFields();
-  /** The Txn that passed `checkTxn` last; its bytes fields are views of the request's bytes. */
+  /** The last Txn that passed `checkTxn`. Its bytes fields are views into the request's buffer. */
   txn: TxnRequest = newTxnRequest();
   readonly #txnOpsMax: number;
 
@@ -69,7 +72,7 @@ export class KvValidator {
     return this.#checkRangeFields();
   }
 
-  /** Of KV.RangeStream. */
+  /** Validates a KV.RangeStream request. */
   checkRangeStream(bytes: Uint8Array, start: number, end: number): EtcdError | undefined {
     const range = this.range;
     if (!parses(range, bytes, start, end)) return unmarshalMessageError(malformedText);
@@ -95,8 +98,8 @@ export class KvValidator {
   checkTxn(bytes: Uint8Array, start: number, end: number): EtcdError | undefined {
     const text = validate(TxnRequestDescriptor, bytes, start, end);
     if (text !== undefined) return unmarshalRequestError(text);
-    // Each level of nesting takes at least one op of the budget, and two messages of depth (TxnRequest, RequestOp).
-    // So what lies deeper than this is never looked at: some level above has more ops than its budget.
+    // Each nesting level uses at least one op of the budget and two levels of message depth (TxnRequest, RequestOp).
+    // Anything deeper than this need not be decoded, because some level above it already exceeds its budget.
     const depth = 2 * (Math.min(this.#txnOpsMax, txnLevelsMax) + 2);
     const txn = newTxnRequest();
     mergeTxnRequest(txn, new WireReader(bytes, start, depth, true), end);

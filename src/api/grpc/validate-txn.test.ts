@@ -96,7 +96,7 @@ test("read-only and serializable", () => {
   assert.deepEqual(of([], [put("a")]), [false, false]);
 });
 
-/** The rules by the plainest loops, on op lists. */
+/** Naive reference implementation of the duplicate key rules. */
 function naiveCheck(ops: readonly RequestOpInit[]): { puts: string[]; dels: [string, string][] } | undefined {
   const text = (key: Uint8Array | undefined): string => Buffer.from(key ?? []).toString("latin1");
   const dels: [string, string][] = [];
@@ -174,7 +174,7 @@ test("checks keys against deleted ranges in less than quadratic time", () => {
     new Proxy(each, {
       get: (target, name) => {
         reads++;
-        // A string or a number, as the object has it.
+        // The property is a string or a number.
         return Reflect.get(target, name) as unknown;
       },
     });

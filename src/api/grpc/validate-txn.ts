@@ -1,6 +1,6 @@
 /**
- * etcd's checks of a Txn request before it is proposed, in etcd's order (reference/errors.md §5, semantics.md).
- * Pure. The first wrong thing found decides the error, so the order of these loops is part of the contract.
+ * The checks that etcd applies to a Txn request before proposing it (reference/errors.md §5, semantics.md). The
+ * functions are pure. The first problem found determines the error, so the order of the loops must match etcd's.
  */
 import { latin1Of } from "../../platform/base/index.js";
 import {
@@ -23,7 +23,7 @@ import {
   type TxnRequest,
 } from "../../proto/index.js";
 
-/** Of a RangeRequest, decoded or scanned. */
+/** Returns true if a RangeRequest, decoded or read in place, has a valid sort order and sort target. */
 export function isSortOptionKnown(range: { sortOrder: number; sortTarget: number }): boolean {
   const { sortOrder, sortTarget } = range;
   return sortOrder >= 0 && sortOrder <= SortOrder.DESCEND && sortTarget >= 0 && sortTarget <= SortTarget.VALUE;
@@ -55,7 +55,7 @@ function checkOp({ request }: RequestOp, budget: number): EtcdError | undefined 
   }
 }
 
-/** Op counts and each op by itself; `budget` is what is left of max-txn-ops at this depth. */
+/** Checks the op counts and each individual op. `budget` is what remains of --max-txn-ops at this depth. */
 function checkShape(txn: TxnRequest, budget: number): EtcdError | undefined {
   const ops = Math.max(txn.compare.length, txn.success.length, txn.failure.length);
   if (ops > budget) return new ErrTooManyOps();
@@ -69,7 +69,7 @@ function checkShape(txn: TxnRequest, budget: number): EtcdError | undefined {
   return undefined;
 }
 
-/** All checks of a Txn request; undefined when it may go on. */
+/** Runs all checks on a Txn request. Returns undefined if it is valid. */
 export function checkTxn(txn: TxnRequest, opsMax: number): EtcdError | undefined {
   const error = checkShape(txn, opsMax);
   if (error) return error;
@@ -81,13 +81,14 @@ export function checkTxn(txn: TxnRequest, opsMax: number): EtcdError | undefined
   return undefined;
 }
 
-/** Above every key. */
+/** A sentinel that sorts after every key. */
 const aboveAllKeys = "\u{10ffff}";
 
 /**
- * Walks `ops` as they will run: from which key on everything has been deleted after them, given from where before;
- * undefined when a put would then look for a value or lease of a key that is deleted. etcd's check of duplicate keys
- * does not see that, as open-ended deletions are empty to it, and the entry ends every etcd that applies it in a panic.
+ * Tracks open-ended deletions through `ops` in execution order. `before` is the key from which everything is deleted
+ * beforehand, and the result is that key afterwards. Returns undefined if a put would reuse the value or lease of a
+ * deleted key. etcd's duplicate key check misses this case because it treats open-ended deletions as empty, and every
+ * etcd member that applies such an entry panics.
  */
 function openDeletionAfter(ops: readonly RequestOp[], before: string): string | undefined {
   let from = before;
@@ -113,8 +114,9 @@ function isOpenEnd(rangeEnd: Uint8Array): boolean {
 }
 
 /**
- * A deleted range, keys as binary strings: JavaScript orders these as bytes.
- * `since` is the sibling (by order in its list; 0 the list's own deletes) from which on puts must keep out of it.
+ * A deleted range. Keys are Latin-1 strings, which JavaScript compares in byte order. `since` is the 1-based position
+ * of the nested txn that contains the delete, or 0 for a delete directly in the op list. Puts with a greater `order`
+ * must not fall in the range.
  */
 export interface Deletion {
   readonly begin: string;
@@ -122,28 +124,28 @@ export interface Deletion {
   readonly since: number;
 }
 
-/** A put to be held against deletions that hold before sibling `order`. */
+/** A put's key, to be checked against the deletions whose `since` is less than `order`. */
 export interface OrderedPut {
   readonly key: string;
   readonly order: number;
 }
 
-/** What a list of ops puts and deletes, nested ones included. */
+/** The keys that a list of ops puts and the ranges that it deletes, including those of nested txns. */
 interface WriteSet {
   readonly puts: Set<string>;
   readonly deletions: Deletion[];
 }
 
-/** A range end of "\0" makes an empty interval here, as in etcd: puts beside "delete from this key on" pass. */
+/** As in etcd, a range end of "\0" yields an empty interval, so a put never conflicts with an open-ended deletion. */
 function deletionOf({ key, rangeEnd }: DeleteRangeRequest, since: number): Deletion {
   const begin = latin1Of(key);
   return { begin, end: rangeEnd.length === 0 ? `${begin}\0` : latin1Of(rangeEnd), since };
 }
 
 /**
- * What `ops` put and delete; undefined when a key is put twice on one path, or put where it is deleted.
- * As in etcd, nested txns are looked at in order: a put in an earlier sibling below a later sibling's delete passes,
- * the reverse does not. The branches of one txn exclude each other, so they may put the same key.
+ * Returns the write set of `ops`, or undefined if one execution path puts a key twice or puts a key that it deletes. As
+ * in etcd, nested txns are checked in order: a put may overlap the delete of a later sibling, but not that of an
+ * earlier one. The two branches of a txn are mutually exclusive, so they may put the same key.
  */
 function writeSetOf(ops: readonly RequestOp[]): WriteSet | undefined {
   const puts = new Set<string>();
@@ -173,7 +175,7 @@ function writeSetOf(ops: readonly RequestOp[]): WriteSet | undefined {
   return isAnyDeleted(orderedPuts, deletions) ? undefined : { puts, deletions };
 }
 
-/** Adds a nested txn's puts; false when another op on the path puts one of them. */
+/** Adds a nested txn's puts to `puts`. Returns false if another op on the same path puts one of those keys. */
 function addPuts(puts: Set<string>, success: WriteSet, failure: WriteSet): boolean {
   for (const key of failure.puts) if (puts.has(key)) return false;
   for (const key of success.puts) {
@@ -185,10 +187,10 @@ function addPuts(puts: Set<string>, success: WriteSet, failure: WriteSet): boole
 }
 
 const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
-/** Up to so many comparisons the plain loop is the faster one. */
+/** Up to this number of comparisons, the nested loop is faster than `sweep`. */
 const plainComparisonsMax = 4096;
 
-/** Whether a deletion that holds before a put's order covers its key. */
+/** Returns true if any put's key is covered by a deletion that precedes it. */
 export function isAnyDeleted(puts: OrderedPut[], deletions: Deletion[]): boolean {
   if (puts.length * deletions.length > plainComparisonsMax) return sweep(puts, deletions);
   return puts.some(({ key, order }) =>
@@ -197,8 +199,8 @@ export function isAnyDeleted(puts: OrderedPut[], deletions: Deletion[]): boolean
 }
 
 /**
- * The same in n log n, since a request may hold 200,000 ops: keys and begins in ascending order, and of the deletions
- * begun so far a heap by `since`, from whose top those that have ended are dropped.
+ * An O(n log n) version of `isAnyDeleted`, since a request may have 200,000 ops. It visits keys and range starts in
+ * ascending order, keeps the ranges started so far in a min-heap by `since`, and pops those that have ended.
  */
 function sweep(puts: OrderedPut[], deletions: readonly Deletion[]): boolean {
   const active = new DeletionHeap();
@@ -250,13 +252,13 @@ class DeletionHeap {
   }
 }
 
-/** Whether a txn changes nothing, so that it need not be proposed: only ranges, no nested txn either. */
+/** Returns true if a txn contains only ranges, and no nested txn, so that it need not be proposed. */
 export function isTxnReadonly(txn: TxnRequest): boolean {
   const isRange = ({ request }: RequestOp): boolean => request?.case === "requestRange";
   return txn.success.every(isRange) && txn.failure.every(isRange);
 }
 
-/** Whether a read-only txn may be answered from local state; a txn without ops may. */
+/** Returns true if a read-only txn can be served from local state. This includes a txn without ops. */
 export function isTxnSerializable(txn: TxnRequest): boolean {
   const isLocal = ({ request }: RequestOp): boolean => request?.case === "requestRange" && request.value.serializable;
   return txn.success.every(isLocal) && txn.failure.every(isLocal);

@@ -1,11 +1,11 @@
 /**
- * The pieces of a body on their way to the handler. Those that come before it asks for them are kept, since it may have
- * to wait until the member serves.
- * Invariant: at most `bytesMax` are kept.
+ * Passes the chunks of a request body to the handler. Chunks that arrive before the handler subscribes are buffered,
+ * because it may have to wait until the member is ready.
+ * Invariant: at most `bytesMax` bytes are buffered.
  */
 import { copyOf } from "../../platform/base/index.js";
 
-/** Takes a piece, which is gone when this has returned. */
+/** Receives a chunk of a body. The chunk's memory is valid only during the call. */
 export type ChunkHandler = (chunk: Uint8Array, isLast: boolean) => void;
 
 export class BodyChunks {
@@ -18,13 +18,13 @@ export class BodyChunks {
     this.#bytesMax = bytesMax;
   }
 
-  /** `take` gets the pieces that have come, and all further ones. */
+  /** Passes the buffered chunks, and all later ones, to `handler`. */
   onChunk(handler: ChunkHandler): void {
     this.#handler = handler;
     for (const { chunk, isLast } of this.#buffered.splice(0)) handler(chunk, isLast);
   }
 
-  /** Hands a piece over, or keeps a copy of it. False: there is no room for that. */
+  /** Passes a chunk to the handler, or buffers a copy if there is none yet. Returns false if the buffer is full. */
   push(chunk: Uint8Array, isLast: boolean): boolean {
     if (this.#handler === undefined) {
       this.#bufferedBytes += chunk.length;
@@ -34,7 +34,7 @@ export class BodyChunks {
     return true;
   }
 
-  /** The request is answered, or its client gone: pieces that nobody has asked for by now are dropped. */
+  /** Called when the response has been sent or the client has disconnected. Discards the body if it has no handler. */
   discardIfUnread(): void {
     if (this.#handler === undefined) this.onChunk(() => {});
   }

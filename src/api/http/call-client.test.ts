@@ -21,7 +21,7 @@ interface Sent {
   readonly token: string | undefined;
 }
 
-/** A main that keeps what it gets, batch by batch. */
+/** A fake main thread that records the batches it receives. */
 class FakeMain {
   readonly batches: Sent[][] = [];
   accepts = true;

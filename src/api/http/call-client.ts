@@ -1,10 +1,14 @@
 /**
- * Makes calls of the API from this thread: requests go to main as call-batch records, replies come back as reply-batch
- * records. Calls of one turn of the event loop go in one batch.
- * Invariants: call IDs have bit 31 set and are unique among the calls that wait; at most `callsMax` wait, internal ones
- * and the member's own not counted; each waiting call is settled exactly once. What main must know of a stream that it
- * has (its end above all) is not lost when main's queue is full, but sent once there is room: at most three records a
- * stream wait for that. So are the member's own calls: by them it judges its health, and load is no illness.
+ * Makes API calls from the HTTP thread. Requests go to the main thread as call batch records, and replies return as
+ * reply batch records. Calls made in one iteration of the event loop are sent in one batch.
+ *
+ * Invariants:
+ * - Call IDs have bit 31 set and are unique among the calls in flight.
+ * - At most `callsMax` calls are in flight, not counting internal calls and the member's own.
+ * - Each call is settled exactly once.
+ * - If the main thread's queue is full, the control records of streams that it already has (above all their
+ *   cancellation) are retried instead of dropped. At most three per stream wait for that.
+ * - The member's own calls are retried too, because health checks use them and overload must not look like a failure.
  */
 import { copyOf, fail } from "../../platform/base/index.js";
 import { ErrStopped, ErrTooManyRequests, EtcdError, GrpcCode } from "../../proto/errors/index.js";
@@ -18,51 +22,54 @@ import {
 } from "../../platform/native/index.js";
 import { CallAudit, type Audit, type CallToAudit } from "./call-audit.js";
 
-/** Takes a batch of call records to main; false when main's queue is full. */
+/** Sends a batch of call records to the main thread. Returns false if its queue is full. */
 export type Submit = (bytes: Uint8Array, length: number) => boolean | void;
 
-/** A call to make. */
+/** The parameters of a call. */
 export interface Call {
   /** Index into the table of served methods. */
   readonly method: number;
   readonly flags: number;
   readonly metadata: readonly { readonly tag: number; readonly value: Uint8Array }[];
   readonly message: Uint8Array;
-  /** Its messages come later, by `StreamCall.send`. */
+  /** True if the requests are sent later, with `StreamCall.send`. */
   readonly clientStreams?: boolean;
-  /** Who has asked the gateway, "ip:port". */
+  /** Address of the gateway's client, as "ip:port". */
   readonly remote?: string;
-  /** The connection in whose name it is made; none: the gateway's. */
+  /** The connection on whose behalf the call is made. Defaults to the gateway's. */
   readonly connectionId?: number;
-  /** Made by the member on behalf of a call that counts itself: neither counted nor bounded here. */
+  /** Set if the member makes this call to serve another one. It is then exempt from the metrics and from `callsMax`. */
   readonly isInternal?: true;
 }
 
-/** A call that waits for its end. */
+/** A unary call in flight. */
 interface PendingCall {
   readonly id: number;
-  /** The reply's message; rejects with EtcdError. */
+  /** Resolves with the response message, or rejects with an EtcdError. */
   readonly reply: Promise<Uint8Array>;
 }
 
-/** Who hears what a stream answers. */
+/** Receives the responses of a stream. */
 export interface StreamListener {
-  /** A message, in a buffer that is gone afterwards. With `asks`, `writable` is wanted once little waits to be sent. */
+  /**
+   * Called with each message, whose buffer is valid only during the call. If `wantsWritable` is true, the sender waits
+   * for `StreamCall.writable`, which must be called once the send buffer has drained.
+   */
   message(bytes: Uint8Array, wantsWritable: boolean): void;
-  /** Nothing more comes; undefined: the call ended well. */
+  /** Called when the stream ends. `error` is undefined on success. */
   end(error: EtcdError | undefined): void;
 }
 
-/** A stream that has not ended. */
+/** An open stream. */
 export interface StreamCall {
   readonly id: number;
-  /** Sends a further message. */
+  /** Sends a request message. */
   send(message: Uint8Array): void;
-  /** No further message comes from here. */
+  /** Signals that no more requests will be sent. */
   halfClose(): void;
-  /** Little waits to be sent of what was answered so far. */
+  /** Signals that the responses received so far have mostly been sent on to the client. */
   writable(): void;
-  /** Gives the call up: the listener hears of its end, nothing else. */
+  /** Cancels the call. The listener receives `end` and nothing further. */
   cancel(error: EtcdError): void;
 }
 
@@ -71,19 +78,19 @@ interface CallState {
   readonly audit: CallAudit | undefined;
   readonly method: number;
   readonly sinceMs: number;
-  /** A further message of the client's is waited for. */
+  /** True while the client may send more messages. */
   receives: boolean;
   readonly isStream: boolean;
   readonly isInternal: boolean;
-  /** The member's own calls are no calls of clients. */
+  /** Undefined for internal calls and the member's own, which are not counted as client calls. */
   readonly counter: CallCounter | undefined;
-  /** Of a message that is not whole. */
+  /** The parts received so far of an incomplete message. */
   parts: Uint8Array[];
   message(bytes: Uint8Array, wantsWritable: boolean): void;
   end(error: EtcdError | undefined): void;
 }
 
-/** Counts what the calls of this thread did, as the edge counts those of its own. */
+/** Counts the HTTP thread's calls for the gRPC metrics, in the same way as the edge counts its own. */
 export interface CallCounter {
   started(method: number, isStream: boolean, version: string | undefined): void;
   received(method: number, bytes: number): void;
@@ -94,20 +101,20 @@ export interface CallCounter {
 interface CallClientOptions {
   readonly callsMax: number;
   readonly counter?: CallCounter;
-  /** Hears of each call that is neither the member's own nor part of another one. */
+  /** Receives every call except internal calls and the member's own. */
   readonly audit?: Audit | undefined;
 }
 
-/** No ID is above this: all ones, and one less, stand for "no call" elsewhere. */
+/** Highest sequence number. The two call IDs above it (all ones, and one less) mean "no call" elsewhere. */
 const sequenceMax = 0x7fff_fffd;
-/** A batch goes at once when it has reached this size. */
+/** A batch is sent immediately once it exceeds this size. */
 const batchBytesMax = 1 << 20;
 
 export class CallClient {
   readonly #submit: Submit;
   readonly #callsMax: number;
   readonly #inFlight = new Map<number, CallState>();
-  /** Internal ones among them. */
+  /** Number of internal calls in `#inFlight`. */
   #internalCount = 0;
   #sequence = 0;
   #batch = new Uint8Array(1 << 16);
@@ -125,12 +132,12 @@ export class CallClient {
     this.#audit = options.audit;
   }
 
-  /** How many calls wait for their reply. */
+  /** Number of calls in flight. */
   get inFlightCount(): number {
     return this.#inFlight.size;
   }
 
-  /** Starts a unary call. Throws ErrTooManyRequests when too many wait, and ErrStopped after `close`. */
+  /** Starts a unary call. Throws ErrTooManyRequests if too many are in flight, and ErrStopped after `close`. */
   start(call: Call): PendingCall {
     let settle: { resolve(message: Uint8Array): void; reject(error: EtcdError): void } | undefined;
     const reply = new Promise<Uint8Array>((resolve, reject) => (settle = { resolve, reject }));
@@ -143,8 +150,8 @@ export class CallClient {
   }
 
   /**
-   * Starts a call that answers with a stream. `call.message` is the request of a server-streaming method; other
-   * methods get theirs by `send`. Throws as `start`.
+   * Starts a call with a response stream. For a server-streaming method, `call.message` is the request; other methods
+   * send their requests with `send`. Throws the same errors as `start`.
    */
   open(call: Call, listener: StreamListener): StreamCall {
     const { method } = call;
@@ -177,7 +184,7 @@ export class CallClient {
     if (this.#audit !== undefined) new CallAudit(this.#audit, call).ended(code);
   }
 
-  /** Gives a call up: its reply, if one comes, is dropped, and its promise rejects with `error`. */
+  /** Cancels a call. Its promise rejects with `error`, and any later reply is dropped. */
   cancel(id: number, error: EtcdError): void {
     const state = this.#removeCall(id, error.code);
     if (!state) return;
@@ -185,13 +192,13 @@ export class CallClient {
     state.end(error);
   }
 
-  /** Takes a run of reply records, [start, end) of `bytes`; what is kept of them is copied. */
+  /** Handles the reply records in `bytes[start, end)`. Anything that is retained is copied. */
   receive(bytes: Uint8Array, start: number, end: number): void {
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     for (let at = start; at < end; at += view.getUint32(at, true)) this.#handleReply(bytes, view, at);
   }
 
-  /** Ends all waiting calls: the server stops. */
+  /** Fails all calls in flight. Called when the server stops. */
   close(): void {
     this.#closed = true;
     for (const id of this.#inFlight.keys()) this.cancel(id, new ErrStopped());
@@ -217,7 +224,7 @@ export class CallClient {
     return id;
   }
 
-  /** Forgets a waiting call, which ends with `code`. */
+  /** Removes a call that has ended with `code`, and reports it to the metrics and the audit log. */
   #removeCall(id: number, code: GrpcCode): CallState | undefined {
     this.#stopReceiving(id);
     const state = this.#inFlight.get(id);
@@ -229,7 +236,7 @@ export class CallClient {
     return state;
   }
 
-  /** Go's middleware counts the end of a client's messages as one more. */
+  /** Marks the end of the client's messages, which Go's metrics middleware counts as one more received message. */
   #stopReceiving(id: number): void {
     const state = this.#inFlight.get(id);
     if (state?.receives !== true) return;
@@ -244,7 +251,8 @@ export class CallClient {
     const state = this.#inFlight.get(id);
     const isStreamMessage = kind === ReplyKind.Message || kind === ReplyKind.LastPart;
     if (!state) {
-      // As the edge does: who would go on answering hears that nobody waits.
+      // Like the edge, send a cancellation if the sender would otherwise keep responding to a call that no longer
+      // exists.
       const hasMore = kind === ReplyKind.Part ? code === 0 : isStreamMessage && code === 1;
       if (hasMore && !this.#closed) this.#append(id, CallKind.Cancel, cancelOf(0));
       return;
@@ -260,7 +268,7 @@ export class CallClient {
     }
     if (isStreamMessage) return;
     const status = (kind === ReplyKind.MessageAndEnd ? GrpcCode.OK : code) as GrpcCode;
-    // Its listener may have given it up meanwhile.
+    // The listener may have canceled the call while handling the message.
     if (this.#removeCall(id, status) === undefined) return;
     if (state.isStream) this.#append(id, CallKind.Cancel, cancelOf(state.method));
     if (status === GrpcCode.OK) return state.end(undefined);
@@ -318,7 +326,7 @@ export class CallClient {
     if (length === 0) return;
     const batch = this.#batch;
     this.#length = 0;
-    // Before anything is refused: what is kept for later goes into the new one.
+    // Replace an oversized buffer before handling a rejection, so that records to be retried go into the new one.
     if (batch.length > 2 * batchBytesMax) {
       this.#batch = new Uint8Array(1 << 16);
       this.#view = new DataView(this.#batch.buffer);
@@ -327,8 +335,8 @@ export class CallClient {
   }
 
   /**
-   * Main's queue is full: the batch's calls and messages fail as in an overloaded etcd. The member's own calls, and what
-   * main must hear of calls that it has, are kept for later.
+   * Handles a batch that did not fit in the main thread's queue. Its calls and messages fail as in an overloaded etcd.
+   * The member's own calls, and control records of calls that the main thread already has, are retried later.
    */
   #handleRejectedBatch(batch: Uint8Array): void {
     const { length } = batch;
@@ -363,10 +371,10 @@ const emptyMessage: Uint8Array = new Uint8Array(0);
 function cancelOf(method: number): Call {
   return { method, flags: 0, metadata: [], message: emptyMessage };
 }
-/** Main's queue is tried again after this. */
+/** Delay before retrying when the main thread's queue is full. */
 const retryMs = 5;
 
-/** Keeps a part of a message, or drops those that have come. */
+/** Buffers one part of a message or, if `isDropped`, discards the parts received so far. */
 function bufferPart(state: CallState, bytes: Uint8Array, isDropped: boolean): void {
   if (isDropped) state.parts = [];
   else state.parts.push(copyOf(bytes));

@@ -1,8 +1,9 @@
 /**
- * Serves locks and elections: main hands such calls over, of the edge's clients and the gateway's alike, and each runs
- * here until it is answered or its caller is gone. A call that waits is a promise and a watch, no thread.
- * Invariants: each call is told to main as ended exactly once; its answer goes out before that. How many there may be is
- * main's business. An observer that does not read is sent one message, and the next when that has been taken.
+ * Serves lock and election calls, which the main thread hands over from both gRPC and gateway clients. Each call runs
+ * here until it completes or is canceled. A waiting call costs only a promise and a watch.
+ * Invariants: the end of each call is reported to the main thread exactly once, after its response has been sent. The
+ * main thread limits the number of calls. An observer is sent its next message only after it has consumed the previous
+ * one.
  */
 import {
   campaign,
@@ -36,7 +37,7 @@ import { MemberClient } from "./member-client.js";
 
 const observePath = "/v3electionpb.Election/Observe";
 
-/** Requests have been validated by main. */
+/** Handlers of the unary methods. The main thread has already validated the requests. */
 const unaryMethods: Readonly<Record<string, (client: ConcurrencyClient, message: Uint8Array) => Promise<Uint8Array>>> =
   {
     "/v3lockpb.Lock/Lock": async (client, message) =>
@@ -55,19 +56,19 @@ const unaryMethods: Readonly<Record<string, (client: ConcurrencyClient, message:
 
 interface ConcurrencyCallsOptions {
   readonly client: CallClient;
-  /** Paths of the RPCs that main serves, by their method index. */
+  /** Paths of the served RPCs, by method index. */
   readonly served: readonly string[];
-  /** The longest message of a call of its own. */
+  /** Maximum size of the requests that locks and elections make themselves. */
   readonly messageBytesMax: number;
-  /** Sends reply records, `bytes[0, length)`. */
+  /** Sends the reply records in `bytes[0, length)`. */
   readonly reply: (bytes: Uint8Array, length: number) => void;
-  /** Tells main that a call has ended. */
+  /** Notifies the main thread that a call has ended. */
   readonly ended: (callId: number) => void;
 }
 
 interface RunningCall {
   readonly controller: AbortController;
-  /** Little waits to be sent to its client. */
+  /** Called when the call's send buffer has drained. */
   writable: () => void;
 }
 
@@ -92,7 +93,7 @@ export class ConcurrencyCalls {
     });
   }
 
-  /** The call's client wants no answer any more. */
+  /** Called when the client has canceled the call. */
   cancel(callId: number): void {
     const running = this.#running.get(callId);
     running?.controller.abort();
@@ -103,7 +104,7 @@ export class ConcurrencyCalls {
     this.#running.get(callId)?.writable();
   }
 
-  /** What is no EtcdError is a fault of ours, and ends the thread. */
+  /** Runs a call to completion. Any error other than an EtcdError is a bug, and terminates the thread. */
   async #serve(call: ConcurrencyCall, running: RunningCall): Promise<void> {
     const path = this.#options.served[call.method]!;
     const client = this.#clientOf(call, running.controller.signal);

@@ -1,47 +1,47 @@
 /**
- * What a handler sees of an HTTP request, and what it answers: apart from any HTTP server, so that handlers are tested
- * without one.
+ * The request and response types that HTTP handlers use. They are independent of any HTTP server, so that handlers can
+ * be tested without one.
  */
 
-/** A request with its whole body, or one whose body comes in pieces. */
+/** An HTTP request, whose body is either fully buffered or streamed in chunks. */
 export interface HttpRequest {
-  /** In upper case. */
+  /** The HTTP method, in upper case. */
   readonly method: string;
-  /** As sent, still percent-encoded, without the query. */
+  /** The path as sent: still percent-encoded, and without the query. */
   readonly path: string;
-  /** As sent, without the question mark. */
+  /** The query string as sent, without the question mark. */
   readonly query: string;
-  /** The value of a header by its lower-case name; "" when absent. */
+  /** Returns the value of the header with this lower-case name, or "" if it is absent. */
   header(name: string): string;
-  /** Empty when the body comes in pieces. */
+  /** The buffered body. Empty if the body is streamed. */
   readonly body: Uint8Array;
-  /** Length of a body that is too long to be kept, and was dropped; undefined: it was not. */
+  /** Length of the body if it was discarded for being too large, otherwise undefined. */
   readonly droppedBytes?: number | undefined;
-  /** Where the body's pieces go, for those who asked for them; each is gone when `take` has returned. */
+  /** Subscribes to the chunks of the body. Each chunk is valid only until `handler` returns. */
   onBody(handler: (chunk: Uint8Array, isLast: boolean) => void): void;
-  /** `callback` runs when the client has gone away; no answer is wanted any more. */
+  /** Runs `callback` when the client disconnects, after which no response is needed. */
   onDisconnect(callback: () => void): void;
 }
 
-/** What a handler wants of a request's body: nothing, the whole of it at once, or its pieces as they come. */
+/** How a handler consumes a request's body: not at all, fully buffered, or in chunks as they arrive. */
 export type BodyUse = "none" | "whole" | "pieces";
 
-/** Where a stream is written to. */
+/** The destination of a streamed response body. */
 export interface BodySink {
-  /** Writes a message, which is kept for a slow client. False: that client has much to take; `onDrain` tells when not. */
+  /** Writes a message, buffering it if the client is slow. Returns false if the writer should wait for `onDrain`. */
   write(message: Uint8Array): boolean;
-  /** `callback` runs each time the client has taken what was kept for it. */
+  /** Runs `callback` each time the client has consumed the buffered data. */
   onDrain(callback: () => void): void;
   end(): void;
 }
 
-/** Writes a body message by message; called once the status is on its way, unless the client has gone by then. */
+/** Writes a body message by message. Called once the headers have been written, unless the client has disconnected. */
 export type StreamBody = (sink: BodySink) => void;
 
 /**
- * What an HTTP server sends before each message of a stream: its length. So the server may cut its chunks as it likes:
- * the edge takes them apart and gives the client each message as one chunk, whole at once, or without chunks to one of
- * HTTP/1.0 (native/core/src/edge/http1/response.rs).
+ * Returns the length prefix that the HTTP server sends before each message of a stream. It lets the server split its
+ * output into chunks freely. The edge reassembles the messages and sends each to the client as one complete chunk, or
+ * without chunking to an HTTP/1.0 client (native/core/src/edge/http1/response.rs).
  */
 export function lengthPrefix(messageBytes: number): Uint8Array {
   const head = Buffer.allocUnsafe(4);
@@ -49,28 +49,28 @@ export function lengthPrefix(messageBytes: number): Uint8Array {
   return head;
 }
 
-/** An answer. Content-Length and Date are the server's business. */
+/** An HTTP response. The server adds Content-Length and Date. */
 export interface HttpResponse {
   readonly status: number;
   readonly headers: readonly (readonly [name: string, value: string])[];
   readonly body: Uint8Array | string | StreamBody;
 }
 
-/** Answers a request; undefined when the client has gone away and nobody waits. */
+/** Handles a request. Returns undefined if the client has disconnected. */
 export type Handler = (request: HttpRequest) => HttpResponse | undefined | Promise<HttpResponse | undefined>;
 
-/** What the server's requests are given to. */
+/** The interface through which an HTTP server dispatches its requests. */
 export interface HttpHandlers {
   handle(request: HttpRequest): ReturnType<Handler>;
   bodyOf(request: Pick<HttpRequest, "method" | "path">): BodyUse;
-  /** Whether a WebSocket may be opened with this request. */
+  /** Returns true if this request may be upgraded to a WebSocket. */
   acceptsWebSocket(request: HttpRequest): boolean;
 }
 
 export const textType = ["Content-Type", "text/plain; charset=utf-8"] as const;
 export const jsonType = ["Content-Type", "application/json"] as const;
 
-/** An error as Go's http.Error writes it. */
+/** Returns an error response in the format of Go's http.Error. */
 export function plainError(status: number, text: string, ...headers: readonly [string, string][]): HttpResponse {
   return { status, headers: [...headers, textType, ["X-Content-Type-Options", "nosniff"]], body: `${text}\n` };
 }
@@ -79,12 +79,12 @@ export function notFound(): HttpResponse {
   return plainError(404, "404 page not found");
 }
 
-/** For paths that know GET alone. */
+/** Returns the 405 response for a path that supports only GET. */
 export function methodNotAllowed(): HttpResponse {
   return plainError(405, "Method Not Allowed", ["Allow", "GET"]);
 }
 
-/** Reasons as they stand in status lines. */
+/** Reason phrases for status lines. */
 export const statusTexts: Readonly<Record<number, string>> = {
   200: "OK",
   307: "Temporary Redirect",

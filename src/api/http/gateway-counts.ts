@@ -1,16 +1,16 @@
 /**
- * Counts the gateway's calls as the edge counts those of its connections: in etcd they are gRPC calls like any other.
- * Main adds them to the edge's numbers, which have the same layout (`edgeCounters`).
+ * Counts the gateway's calls in the same way as the edge counts its own, because in etcd they are ordinary gRPC calls.
+ * The main thread adds these counters to the edge's, which have the same layout (`edgeCounters`).
  */
 import type { GrpcCode } from "../../proto/errors/index.js";
 import { type ClientVersionCount, edgeCounters, edgeHandlingBounds } from "../../platform/native/index.js";
 import type { CallCounter } from "./call-client.js";
 
-/** Different versions that are told apart, as in the edge. */
+/** Maximum number of distinct client API versions that are counted separately. Same as in the edge. */
 const versionsMax = 32;
 const versionLengthMax = 64;
 
-/** What main is told. */
+/** The counters that are reported to the main thread. */
 export interface GatewayCounts {
   readonly numbers: Float64Array;
   readonly versions: readonly ClientVersionCount[];
@@ -26,7 +26,7 @@ export class GatewayCounter implements CallCounter {
     this.#numbers = new Float64Array(this.#totals + edgeCounters.totals);
   }
 
-  /** All counts since the start. */
+  /** The cumulative counts since startup. */
   get counts(): GatewayCounts {
     const versions = [...this.#versions].map(([version, count]) => ({ version, ...count }));
     return { numbers: this.#numbers, versions };

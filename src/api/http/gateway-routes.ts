@@ -1,4 +1,4 @@
-/** Paths of the JSON gateway and the RPCs they stand for (reference/rpc.md §11). All are POST. */
+/** Maps each path of the JSON gateway to its RPC (reference/rpc.md §11). All routes use POST. */
 export const gatewayRoutes: Readonly<Record<string, string>> = {
   "/v3/kv/range": "/etcdserverpb.KV/Range",
   "/v3/kv/put": "/etcdserverpb.KV/Put",
@@ -54,10 +54,10 @@ export const gatewayRoutes: Readonly<Record<string, string>> = {
 };
 
 export const gatewayPrefix = "/v3/";
-/** Etcd 3.3's, which still works. */
+/** The prefix of etcd 3.3, which is still supported. */
 export const oldGatewayPrefix = "/v3beta/";
 
-/** RPCs whose answer may take for ever. */
+/** RPCs whose response may be delayed or continue indefinitely. */
 const endlessCalls: ReadonlySet<string> = new Set([
   "/etcdserverpb.Watch/Watch",
   "/v3lockpb.Lock/Lock",
@@ -65,7 +65,7 @@ const endlessCalls: ReadonlySet<string> = new Set([
   "/v3electionpb.Election/Observe",
 ]);
 
-/** The gateway's paths for them. */
+/** The gateway paths of `endlessCalls`, under both prefixes. */
 export const endlessGatewayPaths: readonly string[] = Object.entries(gatewayRoutes)
   .filter(([, call]) => endlessCalls.has(call))
   .flatMap(([path]) => [path, path.replace(gatewayPrefix, oldGatewayPrefix)]);

@@ -1,16 +1,16 @@
-/** What the gateway's answers have in common: statuses and headers, and errors as JSON. */
+/** Status codes, headers and JSON errors shared by the gateway's responses. */
 import { type EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { type HttpResponse, jsonType } from "./exchange.js";
 
-/** HTTP's status for each gRPC code, by its number. */
+/** HTTP status for each gRPC status code, indexed by code. */
 export const httpStatuses = [
   200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401,
 ] as const;
 
-/** The one header of the gRPC side that grpc-gateway passes on. */
+/** The only gRPC response header that grpc-gateway forwards. */
 export const metadataTypeHeader = ["Grpc-Metadata-Content-Type", "application/grpc"] as const;
 
-/** A status as the gateway writes it. */
+/** Returns the gateway's JSON response for a gRPC error. */
 export function errorResponse({ code, message }: EtcdError): HttpResponse {
   const text = message === "" ? "" : `, "message":${JSON.stringify(message)}`;
   const headers: [string, string][] = [[...jsonType]];

@@ -1,4 +1,4 @@
-/** A stream of answers as lines: its status, and that a slow client is sent no more than it has room for. */
+/** Tests the gateway's response streams: their HTTP status, and backpressure from a slow client. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CallBatchReader, CallKind, ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
@@ -10,11 +10,11 @@ import { GatewayStream } from "./gateway-stream.js";
 const method = methods.find(({ path }) => path === "/etcdserverpb.Maintenance/Snapshot")!;
 const nextIteration = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** A call's two ends: what main hears and says, and what the client takes. */
+/** Plays both ends of a call: the main thread and the HTTP client. */
 class Harness implements BodySink {
   readonly recordKinds: number[] = [];
   readonly lines: string[] = [];
-  /** The client takes what it is sent. */
+  /** Whether the client keeps up with what it is sent. */
   isReading = true;
   isEnded = false;
   drained: () => void = () => {};
@@ -50,7 +50,7 @@ class Harness implements BodySink {
     this.isEnded = true;
   }
 
-  /** Main sends a message, and may ask to hear when it has been taken. */
+  /** Delivers a message from the main thread, optionally requesting a writable notification. */
   message(wantsWritable: boolean): void {
     const replies = new ReplyBatchWriter();
     const bytes = encodeSnapshotResponse({ version: "3.7.0" });
@@ -65,7 +65,7 @@ class Harness implements BodySink {
     this.#client.receive(replies.bytes, 0, replies.length);
   }
 
-  /** The answer's head is sent, and its body begins. */
+  /** Waits for the response and starts its body. */
   async startResponse(): Promise<HttpResponse> {
     const response = (await this.stream.response)!;
     if (typeof response.body === "function") response.body(this);

@@ -1,7 +1,8 @@
 /**
- * A call that answers with a stream, as lines of JSON: `{"result":…}` for each message, `{"error":…}` at a bad end, as
- * grpc-gateway writes them. The status waits for the first line: an error before any message has its own.
- * A client that is slow to read is sent no more than what the call's owner sends before it asks for room.
+ * Writes a call's response stream as lines of JSON, as grpc-gateway does: `{"result":…}` for each message, and
+ * `{"error":…}` if the call fails. The HTTP status is sent with the first line, so an error before any message gets its
+ * own status.
+ * A slow client applies backpressure: the call's owner sends no more once it has requested a writable notification.
  */
 import { ErrContextCanceled, type EtcdError } from "../../proto/errors/index.js";
 import type { MethodDescriptor } from "../../proto/index.js";
@@ -18,15 +19,15 @@ export class GatewayStream {
   readonly #method: MethodDescriptor;
   readonly #response: Promise<HttpResponse | undefined>;
   #resolve: (response: HttpResponse | undefined) => void = () => {};
-  /** The client's deadline; cleared when the stream is over. */
+  /** Timer for the client's deadline. Cleared when the stream ends. */
   timer: NodeJS.Timeout | undefined;
   #hasResponded = false;
   #call: StreamCall | undefined;
   #sink: BodySink | undefined;
-  /** Lines that came before the sink. */
+  /** Lines produced before the sink was available. */
   #pendingLines: Uint8Array[] = [];
   #ended = false;
-  /** The sink has much to send; the call's owner wants to know when not. */
+  /** True while the sink is applying backpressure. */
   #isFull = false;
   /** True while the call's owner is waiting for a writable notification. */
   #wantsWritable = false;
@@ -46,7 +47,7 @@ export class GatewayStream {
     });
   }
 
-  /** The answer; undefined when the client has gone before it. */
+  /** Resolves with the HTTP response, or with undefined if the client disconnects first. */
   get response(): Promise<HttpResponse | undefined> {
     return this.#response;
   }

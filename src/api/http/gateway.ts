@@ -1,6 +1,7 @@
 /**
- * The JSON gateway: POST /v3/… with a request message as JSON becomes a call, its reply becomes JSON again
- * (reference/rpc.md §11). Driven by the proto descriptors: an RPC is served here as soon as main serves it.
+ * The JSON gateway. It turns a POST to /v3/… with a JSON request into a call, and converts the response back to JSON
+ * (reference/rpc.md §11). It is driven by the protobuf descriptors, so a route works as soon as the main thread serves
+ * its RPC.
  */
 import {
   ErrContextCanceled,
@@ -25,16 +26,16 @@ import { encodeJson } from "./json-encode.js";
 import { JsonSyntaxError } from "./json-scan.js";
 import { JsonStream } from "./json-stream.js";
 
-/** JSON may take so many times the room of the message that it stands for. */
+/** Maximum size of a JSON body, as a multiple of the message size limit. */
 export const jsonGrowthMax = 4;
-/** As much of a request as the edge keeps for the log. */
+/** Maximum number of request bytes kept for the slow-request log. Same as in the edge. */
 const loggedRequestBytesMax = 16 << 10;
 const timerMsMax = 2 ** 31 - 1;
 const metadataPrefix = "grpc-metadata-";
 
 interface Route {
   readonly method: MethodDescriptor;
-  /** Undefined: main does not serve it yet. */
+  /** The method index, or undefined if the main thread does not serve the RPC. */
   readonly index: number | undefined;
 }
 
@@ -44,7 +45,7 @@ interface ParsedRequest {
 }
 
 interface GatewayOptions {
-  /** Paths of the RPCs that main serves, by their method index. */
+  /** Paths of the served RPCs, by method index. */
   readonly served: readonly string[];
   readonly messageBytesMax: number;
   readonly requestLog: RequestLog;
@@ -69,14 +70,14 @@ export class Gateway {
     }
   }
 
-  /** What is wanted of the bodies of requests for this percent-decoded path. */
+  /** Returns how the request body is consumed for this percent-decoded path. */
   bodyOf(path: string): BodyUse {
     const route = this.#routes.get(path);
     if (route === undefined) return "none";
     return route.index !== undefined && route.method.clientStreams ? "pieces" : "whole";
   }
 
-  /** Answers a request below /v3/; `path` is percent-decoded. */
+  /** Handles a request under /v3/. `path` is percent-decoded. */
   async handle(request: HttpRequest, path: string): Promise<HttpResponse | undefined> {
     const route = this.#routes.get(path);
     if (!route) return errorResponse(new EtcdError(GrpcCode.NotFound, "Not Found"));
@@ -172,8 +173,8 @@ export class Gateway {
   }
 
   /**
-   * A call with a stream of requests: each JSON object of the body is one, sent as it comes. A body that is malformed
-   * from some point on ends there, without an error, as in etcd.
+   * Starts a call with a request stream. Each JSON object in the body is sent as one request as soon as it arrives. As
+   * in etcd, malformed JSON ends the request stream at that point, without an error.
    */
   #requestStream(
     request: HttpRequest,
@@ -199,7 +200,7 @@ export class Gateway {
     return this.#respondWithDeadline(stream, timeoutMs);
   }
 
-  /** Takes a piece of a body; the error that ends the call, if there is one. */
+  /** Feeds one chunk of the body to the parser. Returns an error if the call must fail. */
   #feed(objects: JsonStream, chunk: Uint8Array, isLast: boolean): EtcdError | undefined {
     try {
       objects.push(chunk);
@@ -211,7 +212,7 @@ export class Gateway {
     return objects.state === "tooLarge" ? messageTooLargeError(jsonGrowthMax * max, max) : undefined;
   }
 
-  /** The stream's answer, with the client's deadline on the whole of it. */
+  /** Applies the client's deadline to the whole stream, and returns the stream's response. */
   #respondWithDeadline(stream: GatewayStream, timeoutMs: number | undefined): Promise<HttpResponse | undefined> {
     stream.timer = this.#deadline(stream.call.id, timeoutMs);
     return stream.response;
@@ -235,7 +236,7 @@ function statusOf(error: unknown): EtcdError {
   return new EtcdError(GrpcCode.Internal, toStatus(error).message);
 }
 
-/** Milliseconds until the client gives up; undefined, also for a zero: never. */
+/** Returns the request's timeout in milliseconds, or undefined if it has none or it is zero. */
 function timeoutOf(request: HttpRequest): number | undefined {
   const text = request.header("grpc-timeout");
   if (text === "") return undefined;
@@ -244,7 +245,7 @@ function timeoutOf(request: HttpRequest): number | undefined {
   return timeoutMs === 0 ? undefined : timeoutMs;
 }
 
-/** What of the headers travels with a call: `authorization`, and metadata under its prefix. */
+/** Builds a call from the request's `authorization` and `grpc-metadata-*` headers. */
 function callOf(request: HttpRequest, method: number, message: Uint8Array): Call {
   const metadata: { tag: number; value: Uint8Array }[] = [];
   const token = request.header(`${metadataPrefix}token`) || request.header("authorization");
@@ -259,7 +260,10 @@ function callOf(request: HttpRequest, method: number, message: Uint8Array): Call
 
 const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
 
-/** Milliseconds of a Grpc-Timeout, an integer and a unit ("1500m"); undefined when it is malformed. */
+/**
+ * Parses a Grpc-Timeout header, an integer and a unit such as "1500m", into milliseconds. Returns undefined if it is
+ * malformed.
+ */
 function parseGrpcTimeout(text: string): number | undefined {
   const match = /^([+-]?[0-9]+)([HMSmun])$/.exec(text);
   if (!match || !Number.isSafeInteger(Number(match[1]))) return undefined;

@@ -1,6 +1,7 @@
 /**
- * /livez and /readyz with their checks, each also by itself at a path below: plain text, in full with `?verbose` and
- * whenever one fails (reference/http.md). The checks come in a fixed order, where etcd's come in any.
+ * Serves /livez and /readyz, and each of their checks at its own subpath (reference/http.md). The response is plain
+ * text, and lists every check if `?verbose` is given or one fails. The checks run in a fixed order, whereas etcd's
+ * order is random.
  */
 import { quoteText, type Logger } from "../../platform/base/index.js";
 import { ErrContextCanceled, toStatus } from "../../proto/errors/index.js";
@@ -21,17 +22,17 @@ export interface HealthChecksOptions {
   readonly client: CallClient;
   readonly logger: Logger;
   readonly state: () => ServerState;
-  /** Starts a read of one key in the member's own name, which `client` can cancel. */
+  /** Starts a single-key read as the member itself. The returned ID can be canceled through `client`. */
   readonly read: (isSerializable: boolean) => { readonly id: number; readonly reply: Promise<unknown> };
 }
 
 /** An etcd-ts extension. /readyz lists it only while it fails, so that a healthy member's output is etcd's. */
 export const storageCheck = "storage_progress";
 
-/** Why the check fails; undefined when it does not. */
+/** A health check. Returns the reason for a failure, or undefined on success. */
 type Check = (request: HttpRequest) => Promise<string | undefined> | string | undefined;
 
-/** The handlers by their paths. */
+/** Returns the handlers by path. */
 export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<string, Handler> {
   const { state } = options;
   const reads = {
@@ -63,7 +64,7 @@ function readCheck({ client, read }: HealthChecksOptions, isSerializable: boolea
   };
 }
 
-/** The checks of one kind of health. */
+/** The checks of one endpoint, /livez or /readyz. */
 class CheckGroup {
   readonly #type: string;
   readonly #checks: Readonly<Record<string, Check>>;
@@ -87,7 +88,10 @@ class CheckGroup {
     return [[`/${this.#type}`, all], ...single];
   }
 
-  /** While storage is stalled, only that check runs: the reads of the others might never return. */
+  /**
+   * Returns the checks to run. While storage is stalled, only the storage check runs, because the reads of the others
+   * might never return.
+   */
   #toRun(request: HttpRequest): string[] {
     const wanted = this.#wanted(request);
     if (!wanted.includes(storageCheck)) return wanted;
@@ -98,7 +102,7 @@ class CheckGroup {
     return wanted.filter((name) => name !== storageCheck);
   }
 
-  /** The checks that a request does not exclude. */
+  /** Returns the checks that the request does not exclude. */
   #wanted(request: HttpRequest): string[] {
     const excluded = new Set(new URLSearchParams(request.query).getAll("exclude").filter((name) => name !== ""));
     const wanted = Object.keys(this.#checks).filter((name) => !excluded.delete(name));

@@ -1,4 +1,7 @@
-/** GET /health: alarms, the leader, stalled storage, then a read of one key under the request timeout (reference/http.md). */
+/**
+ * Serves GET /health (reference/http.md). It checks alarms, the leader and storage progress, then reads one key within
+ * the request timeout.
+ */
 import { goJsonString } from "../../platform/base/index.js";
 import { ErrContextDeadlineExceeded, toStatus } from "../../proto/errors/index.js";
 import { AlarmType, AlarmTypeDescriptor } from "../../proto/index.js";
@@ -38,7 +41,7 @@ export class HealthHandler {
     return { status: 200, headers: [textType], body };
   }
 
-  /** Why the member is not healthy; undefined when it is. */
+  /** Returns the reason why the member is unhealthy, or undefined if it is healthy. */
   async #reason(excluded: ReadonlySet<string>, isSerializable: boolean): Promise<string | undefined> {
     const { logger, state } = this.#options;
     for (const alarm of state().alarms) {

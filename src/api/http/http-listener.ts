@@ -1,33 +1,33 @@
 /**
- * What an HTTP server and its listener know of each other. There are two listeners: uWebSockets.js's, and Node's own
- * HTTP for where no binary of that loads.
+ * The interface between `HttpServer` and its listener. There are two listeners: one uses uWebSockets.js, and the other
+ * uses Node's HTTP server as a fallback if no uWebSockets.js binary can be loaded.
  */
 import type { HttpHandlers, HttpRequest, HttpResponse } from "./exchange.js";
 import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
 
-/** A request as a listener has read it, and the way to answer it. */
+/** A request that a listener has received, with the method to respond to it. */
 export interface Exchange extends HttpRequest, PendingResponse {
   body: Uint8Array;
   droppedBytes: number | undefined;
   respond(response: HttpResponse, closesConnection?: boolean): void;
 }
 
-/** What a listener's requests are given to. */
+/** The callbacks and limits with which a listener dispatches requests. */
 export interface ListenerOptions {
-  /** Has a request answered, of which the head is there. */
+  /** Called for each request as soon as its headers have been read. */
   readonly accept: (exchange: Exchange) => void;
-  /** Answers what is asked over a WebSocket. */
+  /** Handles a request made over a WebSocket. */
   readonly handle: (request: HttpRequest) => Promise<HttpResponse | undefined>;
   readonly handlers: Pick<HttpHandlers, "bodyOf" | "acceptsWebSocket">;
   readonly bodyBytesMax: number;
   readonly unsent: UnsentBytes;
 }
 
-/** Reads requests from connections and writes the answers into them. */
+/** Reads requests from connections and writes the responses to them. */
 export interface HttpListener {
-  /** Answers that are on their way to clients. */
+  /** The responses that are still being sent to their clients. */
   readonly pending: Iterable<PendingResponse>;
-  /** Listens on a Unix socket; rejects when that fails. */
+  /** Listens on a Unix socket. Rejects if that fails. */
   listen(path: string): Promise<void>;
   /** Stops listening and closes all connections. */
   close(): void;

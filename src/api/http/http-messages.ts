@@ -1,63 +1,66 @@
 /**
- * What main and the HTTP worker tell each other by MessagePort: rare things, and calls of locks and elections. All
- * other calls, and all replies, go by the addon.
+ * Messages that the main thread and the HTTP worker exchange over their MessagePort: infrequent control messages, and
+ * lock and election calls. All other calls, and all replies, go through the addon.
  */
 import type { LogFields, ProfileRequest } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ServerState } from "./server-state.js";
 
-/** What a worker is started with. */
+/** The worker's startup parameters. */
 export interface HttpWorkerData {
-  /** The Unix socket that the edge gives clients' HTTP/1.1 connections to. */
+  /** The Unix socket to which the edge forwards clients' HTTP/1.1 connections. */
   readonly socketPath: string;
-  /** That for connections of --listen-metrics-urls: metrics and health checks alone. Undefined: there are none. */
+  /**
+   * The socket for --listen-metrics-urls, which serves only metrics and health checks. Undefined if that flag is not
+   * set.
+   */
   readonly metricsSocketPath: string | undefined;
-  /** HTTP is Node's own even where uWebSockets.js loads, so that tests see both. */
+  /** Forces Node's HTTP server even if uWebSockets.js is available, so that tests can cover both. */
   readonly avoidsUws?: boolean;
   readonly mailboxHandle: number;
-  /** Paths of the RPCs that main serves, by their method index. */
+  /** Paths of the served RPCs, by method index. */
   readonly served: readonly string[];
   readonly enableGateway: boolean;
   readonly corsOrigins: readonly string[];
   readonly hostWhitelist: readonly string[];
   readonly serverVersion: string;
-  /** Whether lines of level debug are wanted, at first. */
+  /** Whether debug logging is initially enabled. */
   readonly logsDebug: boolean;
-  /** The audit log is to be told of the gateway's calls. */
+  /** Whether the gateway's calls are written to the audit log. */
   readonly isAudited: boolean;
-  /** What /debug/pprof/ is served with; null: it is not. */
+  /** Settings for /debug/pprof/, or null if it is disabled. */
   readonly profiling: Profiling | null;
-  /** Unary calls of the gateway that take longer are logged; milliseconds. */
+  /** Unary gateway calls that take longer than this many milliseconds are logged. */
   readonly slowAfterMs: number;
-  /** The edge's limit of a message. */
+  /** The edge's limit on the message size. */
   readonly messageBytesMax: number;
-  /** etcd's server-side limit of a request: 5 s + 2 × election timeout. */
+  /** etcd's server-side request timeout: 5 s + 2 × election timeout. */
   readonly requestTimeoutMs: number;
   readonly state: ServerState;
-  /** Memory of the `AlarmBoard` that apply writes. */
+  /** Shared memory of the `AlarmBoard`, which the apply thread writes. */
   readonly alarmBoard: SharedArrayBuffer;
 }
 
 interface Profiling {
-  /** What the process was started with. */
+  /** The process's command line. */
   readonly commandLine: readonly string[];
-  /** What is allocated is sampled from the start. */
+  /** Whether heap allocations are sampled from startup. */
   readonly samplesHeap: boolean;
 }
 
-/** A call of Lock or Election that the HTTP thread is to serve; its message has been validated. */
+/** A Lock or Election call for the HTTP thread to serve. Its request has been validated. */
 export interface ConcurrencyCall {
   readonly id: number;
   /** Method index. */
   readonly method: number;
-  /** CallFlag.Gateway, or nothing. */
+  /** Either `CallFlag.Gateway` or 0. */
   readonly flags: number;
   readonly connectionId: number;
   readonly token: Uint8Array | undefined;
   readonly message: Uint8Array;
 }
 
-/** What main tells of such calls. */
+/** Messages from the main thread about lock and election calls. */
 export type ConcurrencyMessage =
   | { readonly kind: "call"; readonly call: ConcurrencyCall }
   | { readonly kind: "cancelCall"; readonly id: number }
@@ -67,23 +70,29 @@ export type ToHttpWorker =
   | ConcurrencyMessage
   | { readonly kind: "state"; readonly state: ServerState }
   | { readonly kind: "logsDebug"; readonly logsDebug: boolean }
-  /** Answers "metrics", "vars", "profiles" and "read". */
+  /** The response to a "metrics", "vars", "profiles" or "read" request. */
   | { readonly kind: "texts"; readonly id: number; readonly texts: readonly string[] }
   | { readonly kind: "close" };
 
 export type FromHttpWorker =
   | { readonly kind: "listening" }
-  /** A call that was handed over has been answered, or its client is gone. */
+  /** A call that was handed over has completed or been canceled. */
   | { readonly kind: "callEnded"; readonly id: number }
-  /** Asks for the other threads' metrics, and tells of this one's calls. */
+  /** Requests the other threads' metrics, and reports the gateway's call counts. */
   | { readonly kind: "metrics"; readonly id: number; readonly counts: GatewayCounts }
-  /** Asks for what /debug/vars tells. */
+  /** Requests the body of /debug/vars. */
   | { readonly kind: "vars"; readonly id: number }
-  /** Asks for a `ThreadProfile` of each other thread, as JSON; none: one is being made already. */
+  /**
+   * Requests a JSON-encoded `ThreadProfile` of each other thread. The response is empty if a profile is already in
+   * progress.
+   */
   | { readonly kind: "profiles"; readonly id: number; readonly request: ProfileRequest }
-  /** Asks for a health check's read while main takes no calls yet; answered by why it fails, or nothing. */
+  /**
+   * Requests a health check's read before the main thread accepts calls. The response is the error message, or empty on
+   * success.
+   */
   | { readonly kind: "read"; readonly id: number; readonly isSerializable: boolean }
-  /** The thread cannot go on; it ends after this. */
+  /** The thread has hit a fatal error and exits after this message. */
   | { readonly kind: "failed"; readonly message: string; readonly stack: string | undefined }
   | {
       readonly kind: "log";

@@ -10,7 +10,7 @@ import { HttpServer } from "./http-server.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
 import { loadUws, type Uws } from "./uws.js";
 
-/** A server under test, and what its requests are answered with, by their path. */
+/** A server under test, with a handler for each path. */
 class TestServer {
   readonly name: string;
   readonly routes = new Map<string, (request: HttpRequest) => HttpResponse | Promise<HttpResponse>>();
@@ -53,10 +53,10 @@ after(() => {
   rmSync(dir, { recursive: true });
 });
 
-/** What hangs has failed. */
+/** Makes a test fail instead of hanging. */
 const withTimeout = { timeout: 600_000 };
 
-/** A client that keeps all it reads. */
+/** A client that buffers everything it receives. */
 class Reader {
   readonly socket: Socket;
   readonly #chunks: Buffer[] = [];
@@ -90,7 +90,7 @@ class Reader {
   }
 }
 
-/** The body of a chunked answer, read strictly; undefined: it has not come to its end. */
+/** Strictly decodes the body of a chunked response. Returns undefined if it is incomplete. */
 function chunkedBody(bytes: Buffer): Buffer | undefined {
   const parts: Buffer[] = [];
   for (let at = bytes.indexOf("\r\n\r\n") + 4; ;) {
@@ -107,7 +107,7 @@ function chunkedBody(bytes: Buffer): Buffer | undefined {
   }
 }
 
-/** The messages of a stream's body, each behind its length. */
+/** Splits a stream's body into its length-prefixed messages. */
 function messagesOf(body: Buffer): Buffer[] {
   const messages: Buffer[] = [];
   for (let at = 0; at < body.length;) {
@@ -119,14 +119,14 @@ function messagesOf(body: Buffer): Buffer[] {
   return messages;
 }
 
-/** Lines of many lengths, among them ones that end where a socket's buffer does. */
+/** Returns lines of varied lengths, including some that end exactly at a socket buffer boundary. */
 function lineOf(index: number): Buffer {
   const line = Buffer.alloc(1 + ((index * 37_633) % 300_000), 97 + (index % 26));
   line[line.length - 1] = 0x0a;
   return line;
 }
 
-/** A test of each server. */
+/** Defines a test for each server implementation. */
 function testEachServer(name: string, options: { timeout?: number }, run: (server: TestServer) => Promise<void>): void {
   for (const server of servers) test(`${server.name}: ${name}`, options, () => run(server));
 }
@@ -148,7 +148,7 @@ testEachServer(
         };
         sink.onDrain(() => {
           drains++;
-          // As when the owner lives in another thread: not within the callback.
+          // Resume outside the callback, as a producer on another thread would.
           setImmediate(step);
         });
         step();
@@ -257,7 +257,7 @@ testEachServer("buffers a streamed body until a delayed handler reads it", withT
   const head = "POST /pieces/early HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
   const reader = server.read(`${head}5\r\nhello\r\n`);
   await new Promise((resolve) => reader.socket.write("6\r\n world\r\n0\r\n\r\n", resolve));
-  // Once a later request is answered, the server has read the body.
+  // Once a later request has its response, the server has read this body.
   const other = server.read("GET /other HTTP/1.1\r\nHost: x\r\n\r\n");
   await other.until(() => other.bytes.includes("other"));
   resume();
@@ -311,7 +311,7 @@ test("Node's server accepts 1 MiB of headers", withTimeout, async () => {
   reader.socket.destroy();
 });
 
-/** More than uWebSockets.js waits by itself. */
+/** Longer than uWebSockets.js's built-in idle timeout. */
 const longMs = 14_000;
 const waitPastIdleTimeout = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, longMs));
 
@@ -336,7 +336,7 @@ describe("a client may pause for a long time", { ...withTimeout, concurrency: tr
     const received: string[] = [];
     const long = Buffer.alloc(4 << 20, "y");
     server.routes.set("/pieces/answers", () => ({ status: 200, headers: [], body: (sink) => void sink.write(long) }));
-    // Part by part, until one has to wait: what is left is kept by uWebSockets.js alone.
+    // Write small parts until one blocks, so that the remainder is buffered only by uWebSockets.js.
     server.routes.set("/pieces/parts", () => ({
       status: 200,
       headers: [],

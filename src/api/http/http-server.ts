@@ -1,8 +1,8 @@
 /**
- * HTTP/1.1: takes requests with their whole body, or in pieces where the handler wants that, and has them answered.
- * Connections are the business of a listener: uWebSockets.js's, or Node's own where no binary of that loads.
- * Invariants: a body longer than `bodyBytesMax` is not kept; an aborted request is answered by nobody.
- * Thread: the HTTP worker's.
+ * The HTTP/1.1 server. It buffers each request's body, or streams it if the handler wants that, and runs the handler.
+ * Connections are managed by a listener: uWebSockets.js, or Node's HTTP server if that cannot be loaded.
+ * Invariants: a body larger than `bodyBytesMax` is discarded. An aborted request gets no response.
+ * Thread: HTTP.
  */
 import { copyOf, type Logger } from "../../platform/base/index.js";
 import { type HttpHandlers, type HttpRequest, type HttpResponse, plainError } from "./exchange.js";
@@ -13,13 +13,13 @@ import { UwsListener } from "./uws-listener.js";
 import type { Uws } from "./uws.js";
 
 interface HttpServerOptions {
-  /** Undefined: Node's own HTTP takes its place. */
+  /** Undefined to use Node's HTTP server instead. */
   readonly uws: Uws | undefined;
   readonly handlers: HttpHandlers;
   readonly logger: Logger;
-  /** Longest body; JSON needs more room than the message that it stands for. */
+  /** Maximum body size. It exceeds the message size limit, because JSON is larger than protobuf. */
   readonly bodyBytesMax: number;
-  /** What all servers of the member keep for slow clients. */
+  /** Accounts for the response data buffered for slow clients, across all of the member's HTTP servers. */
   readonly unsent: UnsentBytes;
 }
 
@@ -61,7 +61,8 @@ export class HttpServer {
     exchange.onBody((chunk, isLast) => {
       length += chunk.length;
       if (length > this.#options.bodyBytesMax) {
-        // Read to its end and dropped: a client that still sends would not see an answer, only a broken connection.
+        // Read and discard the rest of the body. Otherwise a client that is still sending would see a broken connection
+        // instead of the response.
         chunks.length = 0;
         if (isLast) exchange.droppedBytes = length;
       } else if (chunk.length > 0) chunks.push(copyOf(chunk));
@@ -76,7 +77,7 @@ export class HttpServer {
     if (response) exchange.respond(response, response.status === 500);
   }
 
-  /** What the handler answers; a handler that fails is our own fault. */
+  /** Runs the handler. An exception is a bug in the server and yields status 500. */
   async #handle(request: HttpRequest): Promise<HttpResponse | undefined> {
     try {
       return await this.#options.handlers.handle(request);

@@ -1,6 +1,6 @@
 /**
- * All that the HTTP worker runs: server, router, gateway, health and metrics, and its wires to main. Tests drive it
- * without a thread, with a fake main behind `submit` and `send`.
+ * Assembles everything that the HTTP worker runs: the servers, router, gateway, health checks and metrics, and their
+ * channels to the main thread. Tests can run it without a thread, by faking the main thread behind `submit` and `send`.
  */
 import {
   AlarmBoard,
@@ -33,17 +33,17 @@ import type { ServerState } from "./server-state.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
 import { loadUws, type Uws } from "./uws.js";
 
-/** Calls that may wait for their replies; more are refused. */
+/** Maximum number of calls in flight. Further calls are rejected. */
 const callsMax = 10_000;
-/** /metrics and /debug/vars give up on the other threads after this. */
+/** How long /metrics and /debug/vars wait for the other threads. */
 const textsTimeoutMs = 10_000;
 const anyKey = Uint8Array.of(0);
 
-/** How the service reaches main. */
+/** The channels through which the service reaches the main thread. */
 interface HttpServiceChannels {
   readonly submit: Submit;
   readonly send: (message: FromHttpWorker) => void;
-  /** Sends reply records, `bytes[0, length)`, to whoever made the calls. */
+  /** Sends the reply records in `bytes[0, length)` to the clients that made the calls. */
   readonly reply: (bytes: Uint8Array, length: number) => void;
 }
 
@@ -53,17 +53,17 @@ export class HttpService {
   readonly #data: HttpWorkerData;
   readonly #send: (message: FromHttpWorker) => void;
   readonly #server: HttpServer;
-  /** Listens on --listen-metrics-urls; null: there are none. */
+  /** The server for --listen-metrics-urls, or null if that flag is not set. */
   readonly #metricsServer: HttpServer | null;
   readonly #counter: GatewayCounter;
-  /** What main has been asked for. */
+  /** Callbacks of the pending requests to the main thread, by request ID. */
   readonly #pendingRequests = new Map<number, (texts: readonly string[]) => void>();
   #lastRequestId = 0;
   readonly #board: AlarmBoard;
   readonly #logger: PortLogger;
   readonly #requestLog: RequestLog;
   #state: ServerState;
-  /** Main has told the member's state: it serves clients. */
+  /** True once the main thread has sent the member's state, which means that it serves clients. */
   #isServing = false;
   #resolveReady = (): void => {};
   readonly #ready = new Promise<void>((resolve) => (this.#resolveReady = resolve));
@@ -101,7 +101,7 @@ export class HttpService {
     this.#metricsServer = hasMetrics ? new HttpServer({ ...shared, handlers: new Mux(handlers) }) : null;
   }
 
-  /** Opens the sockets and tells main. */
+  /** Opens the sockets and notifies the main thread. */
   async start(): Promise<void> {
     const { socketPath, metricsSocketPath } = this.#data;
     await this.#server.listen(socketPath);
@@ -109,7 +109,7 @@ export class HttpService {
     this.#send({ kind: "listening" });
   }
 
-  /** A message of main's. */
+  /** Handles a message from the main thread. */
   receive(message: ToHttpWorker): void {
     switch (message.kind) {
       case "state":
@@ -139,14 +139,14 @@ export class HttpService {
     }
   }
 
-  /** Ends the waiting calls, all connections and the listeners. */
+  /** Fails the calls in flight, and closes all connections and listeners. */
   stop(): void {
     this.client.close();
     this.#server.close();
     this.#metricsServer?.close();
   }
 
-  /** Metrics and health checks by their paths. */
+  /** Returns the metrics and health check handlers by path. */
   #probes(logger: Logger): ReadonlyMap<string, Handler> {
     const { client } = this;
     const { served, requestTimeoutMs } = this.#data;
@@ -169,14 +169,20 @@ export class HttpService {
     ]);
   }
 
-  /** Main takes no calls before a quorum is there, and a member that waits for one is alive all the same. */
+  /**
+   * Performs a health check's read before the main thread accepts calls. A member that is waiting for a quorum is still
+   * alive.
+   */
   async #readEarly(isSerializable: boolean): Promise<void> {
     const timeoutMs = this.#data.requestTimeoutMs + textsTimeoutMs;
     const [failure] = await this.#queryMain((id) => ({ kind: "read", id, isSerializable }), timeoutMs);
     if (failure !== undefined) throw new Error(failure);
   }
 
-  /** With the alarms of this very moment, not of when main last told. */
+  /**
+   * Returns the member's state with the current alarms from shared memory, which may be newer than the last state
+   * update.
+   */
   #healthState(): ServerState {
     const others = this.#state.alarms.filter((alarm) => !AlarmBoard.holds(alarm));
     return { ...this.#state, alarms: [...this.#board.read(), ...others] };
@@ -200,7 +206,7 @@ export class HttpService {
     });
   }
 
-  /** Of every thread; null: one of them is being looked at already. */
+  /** Profiles every thread. Returns null if one of them is already being profiled. */
   async #profiles(request: ProfileRequest): Promise<readonly ThreadProfile[] | null> {
     const durationMs = request.kind === "cpu" ? request.seconds * 1000 : 0;
     const [own, others] = await Promise.all([
@@ -226,7 +232,7 @@ export class HttpService {
     });
   }
 
-  /** etcd serves it to clients, and not where metrics alone are. */
+  /** Serves /debug/vars. As in etcd, it is available on client listeners but not on metrics listeners. */
   async #debugVars({ method }: HttpRequest): Promise<HttpResponse> {
     if (method !== "GET") return methodNotAllowed();
     const texts = await this.#queryMain((id) => ({ kind: "vars", id }));
@@ -234,7 +240,7 @@ export class HttpService {
   }
 }
 
-/** Undefined where no binary of it loads: Node's own HTTP server takes its place. */
+/** Loads uWebSockets.js. Returns undefined if no binary loads, in which case Node's HTTP server is used. */
 function findUws(logger: Logger): Uws | undefined {
   const uws = loadUws();
   if (typeof uws !== "string") return uws;
@@ -242,7 +248,7 @@ function findUws(logger: Logger): Uws | undefined {
   return undefined;
 }
 
-/** Sends log lines to main, which writes them. */
+/** A logger that forwards its lines to the main thread, which writes them. */
 class PortLogger implements Logger {
   readonly #send: (message: FromHttpWorker) => void;
   logsDebug: boolean;

@@ -88,7 +88,7 @@ test("client requests wait until the member serves, but metrics listeners respon
   const thread = await start({ socketPath, metricsSocketPath });
   let hasResponded = false;
   const early = httpGet(socketPath, "/version").finally(() => (hasResponded = true));
-  // Two requests of another connection have come and gone meanwhile.
+  // Complete two requests on other connections, to give the first request time to be handled.
   for (let i = 0; i < 2; i++) assert.match(await httpGet(metricsSocketPath, "/health"), /RAFT NO LEADER/);
   assert.equal(await httpGet(metricsSocketPath, "/livez"), "ok\n");
   assert.match(await httpGet(metricsSocketPath, "/health?serializable=true"), /"health":"true"/);

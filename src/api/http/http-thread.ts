@@ -1,8 +1,9 @@
 /**
- * Main's side of the HTTP worker: starts it, keeps it informed, answers its questions, writes its log lines.
- * A worker that dies ends the member: `onFailure` is called once.
- * Node aborts a process that exits while sockets of uWebSockets.js are open in a worker: `close` before `process.exit`,
- * or leave by an exit that runs no cleanup.
+ * The main thread's handle on the HTTP worker. It starts the worker, sends it state updates, responds to its requests
+ * and writes its log lines. If the worker dies, `onFailure` is called once, and the member must exit.
+ *
+ * Node aborts if the process exits while a worker has open uWebSockets.js sockets. Call `close` before `process.exit`,
+ * or exit in a way that runs no cleanup.
  * Thread: main.
  */
 import { Worker } from "node:worker_threads";
@@ -13,34 +14,41 @@ import type { ServerState } from "./server-state.js";
 
 interface HttpThreadOptions {
   readonly data: HttpWorkerData;
-  /** The texts of all threads' metrics but the HTTP thread's, which has counted this many calls. */
+  /**
+   * Returns the metrics text of every thread except the HTTP thread. `counts` are the gateway's call counts to include.
+   */
   readonly metricsTexts: (counts: GatewayCounts) => Promise<readonly string[]>;
-  /** What /debug/vars tells. */
+  /** Returns the body of /debug/vars. */
   readonly debugVars: () => string;
-  /** A `ThreadProfile` of each thread but the HTTP thread, as JSON; none: one is being made already. */
+  /**
+   * Returns a JSON-encoded `ThreadProfile` of every thread except the HTTP thread, or an empty array if a profile is
+   * already in progress.
+   */
   readonly profiles: (request: ProfileRequest) => Promise<readonly string[]>;
-  /** Goes the way of a health check's read before calls are taken; why that fails, or nothing. */
+  /**
+   * Simulates a health check's read before calls are accepted. Returns the error message, or an empty array on success.
+   */
   readonly earlyRead: (isSerializable: boolean) => Promise<readonly string[]>;
-  /** A call that was handed over has ended. */
+  /** Called when a call that was handed over has ended. */
   readonly onCallEnded: (callId: number) => void;
   readonly logger: Logger;
   readonly onFailure: (error: Error) => void;
 }
 
-/** JSON nests up to 10,000 deep, and decoding it recurses. */
+/** JSON may be nested 10,000 levels deep, and the decoder is recursive. */
 const stackSizeMb = 16;
 
 export class HttpThread {
   readonly #options: HttpThreadOptions;
   readonly #worker: Worker;
   readonly #closed: Promise<void>;
-  /** Resolves once the worker listens; rejects when it cannot. */
+  /** Resolves once the worker is listening, and rejects if it fails to. */
   readonly listening: Promise<void>;
   #onListening: () => void = () => {};
   #isClosing = false;
   #onFailure: (error: Error) => void = () => {};
 
-  /** Starts the worker. What it is given before it listens waits for it. */
+  /** Starts the worker. Messages sent before it is listening are queued. */
   constructor(options: HttpThreadOptions) {
     this.#options = options;
     this.listening = new Promise((resolve, reject) => {
@@ -60,22 +68,22 @@ export class HttpThread {
     this.#worker.on("exit", (code) => this.#fail(new Error(`the HTTP thread exited with code ${code}`)));
   }
 
-  /** Tells the worker what has changed of the member. */
+  /** Sends the member's current state to the worker. */
   setState(state: ServerState): void {
     this.#post({ kind: "state", state });
   }
 
-  /** Whether the worker's lines of level debug are wanted. */
+  /** Enables or disables the worker's debug logging. */
   set logsDebug(logsDebug: boolean) {
     this.#post({ kind: "logsDebug", logsDebug });
   }
 
-  /** Hands a call over, or tells what has become of it; the worker gets `transfer` for its own. */
+  /** Hands over a call or one of its later events. Ownership of `transfer` passes to the worker. */
   handOver(message: ConcurrencyMessage, transfer?: ArrayBuffer): void {
     this.#worker.postMessage(message, transfer === undefined ? [] : [transfer]);
   }
 
-  /** Stops listening, ends all connections and the thread. */
+  /** Closes the listeners and all connections, and waits for the thread to exit. */
   async close(): Promise<void> {
     this.#isClosing = true;
     this.#post({ kind: "close" });

@@ -1,4 +1,4 @@
-/** The HTTP thread: wires its port and the addon to the service. */
+/** Entry point of the HTTP thread. Connects its MessagePort and the addon to `HttpService`. */
 import { parentPort, workerData } from "node:worker_threads";
 import { assert, nameThread } from "../../platform/base/index.js";
 import { gatewaySubmit, Mailbox, replyBatch } from "../../platform/native/index.js";
@@ -20,7 +20,10 @@ const service = new HttpService(data, {
 const inbox = new ReplyInbox(mailbox, (bytes, start, end) => service.client.receive(bytes, start, end));
 mailbox.onWake(() => inbox.drain());
 
-/** Open sockets of uWebSockets.js would make Node abort when the thread ends, so they are closed in every case. */
+/**
+ * Closes everything. This must run on every exit path, because Node aborts if the thread exits with open uWebSockets.js
+ * sockets.
+ */
 function stop(): void {
   mailbox.clearWake();
   service.stop();

@@ -1,9 +1,12 @@
 /**
- * HTTP/1.1 for clients: JSON gateway, health checks, /version and /metrics, by uWebSockets.js or, where that does
- * not load, Node's own HTTP server; and what locks and elections wait for, of whatever client.
- * Thread: a worker of its own (http.worker.ts), so that parsing a large body holds no heartbeat; `HttpThread` is its
- * handle on main. Calls travel through the addon in the same batches as the edge's, with call IDs of bit 31.
- * Invariants: the worker holds no state of the member but what main tells it; a dead worker ends the process.
+ * HTTP/1.1 for clients: the JSON gateway, health checks, /version and /metrics. It is served by uWebSockets.js or, if
+ * that cannot be loaded, by Node's HTTP server. Lock and election calls from all clients also run here.
+ *
+ * Thread: a dedicated worker (http.worker.ts), so that parsing a large body cannot delay Raft heartbeats. `HttpThread`
+ * is its handle on the main thread. Its calls reach the main thread through the addon, in the same batches as the
+ * edge's, with bit 31 set in their call IDs.
+ * Invariants: the worker knows only the member state that the main thread sends it. If the worker dies, the process
+ * exits.
  */
 export type { GatewayCounts } from "./gateway-counts.js";
 export { endlessGatewayPaths, gatewayRoutes } from "./gateway-routes.js";

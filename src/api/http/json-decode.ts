@@ -1,9 +1,8 @@
 /**
- * A JSON body as a protobuf message, by protojson's rules and with its error texts (protobuf-go 1.36, unknown fields
- * and unknown enum names ignored): names as declared or in lowerCamelCase, 64-bit integers as numbers or strings, bytes
- * in either base64, null for "not set".
- * The message is written as Go would write it: fields in order of their numbers but those of a oneof
- * last, zeros left out.
+ * Converts a JSON body to an encoded protobuf message, with the rules and error messages of protojson (protobuf-go
+ * 1.36, ignoring unknown fields and unknown enum names). Field names may be as declared or in lowerCamelCase, 64-bit
+ * integers may be numbers or strings, bytes may use either base64 alphabet, and null means "not set".
+ * The message is encoded as Go would encode it: in field number order with oneof fields last, omitting zero values.
  */
 import {
   type FieldDescriptor,
@@ -18,7 +17,7 @@ import { JsonReader, ProtoJsonError } from "./json-reader.js";
 import { scanValue } from "./json-scan.js";
 import { bytesOfBase64, type IntegerType, integerOf, integerOfString } from "./json-values.js";
 
-/** A message being put together; its size is known once it is complete. */
+/** A message under construction. Its size is known once it is complete. */
 interface Draft {
   readonly fields: DraftField[];
   size: number;
@@ -26,12 +25,15 @@ interface Draft {
 
 interface DraftField {
   readonly number: number;
-  /** Wire type 0 for bigint, 2 for all others. */
+  /** A bigint is encoded with wire type 0 (varint), and everything else with wire type 2 (length-delimited). */
   readonly value: bigint | Uint8Array | Draft | readonly bigint[];
   readonly size: number;
 }
 
-/** The message of a request's body; an empty body is an empty message. Throws JsonSyntaxError and ProtoJsonError. */
+/**
+ * Converts a request body to an encoded message. An empty body yields an empty message. Throws JsonSyntaxError or
+ * ProtoJsonError.
+ */
 export function decodeJson(descriptor: MessageDescriptor, body: Uint8Array): Uint8Array {
   const span = scanValue(body);
   if (!span) return new Uint8Array(0);
@@ -91,7 +93,7 @@ function readList(reader: JsonReader, field: FieldDescriptor, fields: DraftField
   fields.push({ number: field.number, value: packed, size: tagSize(field.number, 2) + sizeVarint(length) + length });
 }
 
-/** One value; undefined for an enum's unknown name. */
+/** Reads one value. Returns undefined for an unknown enum name. */
 function readValue(reader: JsonReader, field: FieldDescriptor): bigint | Uint8Array | Draft | undefined {
   if (field.message) return readMessage(reader, field.message);
   const position = reader.position;
@@ -104,7 +106,7 @@ function readValue(reader: JsonReader, field: FieldDescriptor): bigint | Uint8Ar
 
 const invalid = Symbol("invalid");
 
-/** A JSON scalar as the field's value: text is a string's content or a number's digits. */
+/** Converts a JSON scalar to the field's value. `text` is a string's contents or a number's digits. */
 function scalarOf(
   field: FieldDescriptor,
   { kind, text }: { kind: "string" | "number" | "bool"; text: string },
@@ -130,7 +132,7 @@ function scalarOf(
   }
 }
 
-/** The type's name in Go's texts. */
+/** Returns the name of the field's type in Go's error messages. */
 function goKind(field: FieldDescriptor): string {
   return field.type.replace("Number", "");
 }

@@ -1,20 +1,20 @@
 /**
- * A response message as JSON, by protojson's rules: names as declared, zeros left out, sub-messages printed even if
- * empty, 64-bit integers as strings, enums by name, bytes in standard base64, `", "` between values as etcd's build
- * has it. Streams are compact, so the separator is a parameter.
- * Responses are our own: fields come in order of their numbers and each single field once.
+ * Converts an encoded response message to JSON by protojson's rules. Field names are as declared, zero values are
+ * omitted, empty submessages are printed, 64-bit integers are strings, enums are names, and bytes use standard base64.
+ * Values are separated by `", "` as in etcd's build; streams use compact JSON, so the separator is a parameter.
+ * The input must come from this server: fields in field number order, and each non-repeated field at most once.
  */
 import { type FieldDescriptor, type MessageDescriptor, WireReader } from "../../proto/index.js";
 
-/** Text is collected in pieces of this size, so that a response may be longer than a string can be. */
+/** Output is flushed in chunks of about this length, so that a response can exceed V8's maximum string length. */
 const chunkLengthMax = 1 << 22;
 
-/** A message that is not as our own server writes it. */
+/** Thrown for a message that is not encoded the way this server encodes it. */
 class EncodeJsonError extends Error {
   override readonly name = "EncodeJsonError";
 }
 
-/** The message as UTF-8. */
+/** Returns the message as UTF-8 JSON. */
 export function encodeJson(descriptor: MessageDescriptor, message: Uint8Array, separator = ", "): Uint8Array {
   const writer = new JsonWriter(message, separator);
   writer.message(descriptor, message.length);
@@ -75,7 +75,7 @@ class JsonWriter {
     this.#text += field.repeated ? `"${field.name}":[` : `"${field.name}":`;
   }
 
-  /** The value of one tag, or all values of a packed list; false when there was nothing to write. */
+  /** Writes the value of one tag, or all values of a packed list. Returns false if there was nothing to write. */
   #values(field: FieldDescriptor, tag: number, end: number): boolean {
     const reader = this.#reader;
     if (field.message) {
@@ -102,7 +102,7 @@ class JsonWriter {
     return true;
   }
 
-  /** The scalar's JSON; undefined for a zero. */
+  /** Returns a scalar's JSON text, or undefined for a zero value. */
   #scalarText(field: FieldDescriptor, end: number): string | undefined {
     const reader = this.#reader;
     switch (field.type) {
@@ -131,7 +131,7 @@ class JsonWriter {
     }
   }
 
-  /** Most 64-bit integers are small; the others take a bigint. */
+  /** Formats a 64-bit integer. Most are small enough to avoid a bigint. */
   #integer64(isUnsigned: boolean, end: number): string | undefined {
     const reader = this.#reader;
     reader.varint(end);

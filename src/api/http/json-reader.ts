@@ -1,12 +1,12 @@
 /**
- * Walks the tokens of a JSON value that is known to be well-formed (json-scan.ts), as protojson does: positions count
- * lines and characters, strings must be UTF-8 with whole surrogate pairs.
+ * Reads the tokens of a JSON value that is known to be well-formed (json-scan.ts), as protojson does. Error positions
+ * are given as line and character, and strings must be valid UTF-8 with complete surrogate pairs.
  */
 import { isUtf8 } from "node:buffer";
 import { quoteBytes, runeLength } from "../../platform/base/index.js";
 import { skipSpace } from "./json-scan.js";
 
-/** A body that is JSON but not the message; the message is protojson's. */
+/** Thrown if a body is valid JSON but not a valid message. The error text matches protojson's. */
 export class ProtoJsonError extends Error {
   override readonly name = "ProtoJsonError";
 }
@@ -24,23 +24,23 @@ export class JsonReader {
     this.#at = 0;
   }
 
-  /** Where the next token starts. */
+  /** Offset at which the next token starts. */
   get position(): number {
     this.#toToken();
     return this.#at;
   }
 
-  /** The text of the token read last, as it stands. */
+  /** The source text of the last token read. */
   get lastRaw(): string {
     return this.#bytes.toString("utf8", this.#rawStart, this.#rawEnd);
   }
 
-  /** An error at a token. */
+  /** Returns an error that points to the token at `position`. */
   error(position: number, text: string): ProtoJsonError {
     return new ProtoJsonError(`proto: (${this.#formatPosition(position)}): ${text}`);
   }
 
-  /** Takes `{` or `[`; any other token is refused. */
+  /** Consumes `{` or `[`. Throws on any other token. */
   open(bracket: "{" | "["): void {
     this.#toToken();
     if (this.#bytes[this.#at] === bracket.charCodeAt(0)) {
@@ -52,7 +52,7 @@ export class JsonReader {
     throw this.#syntaxError(position, `unexpected token ${this.lastRaw}`);
   }
 
-  /** Takes `}` or `]` if it is next. */
+  /** Consumes `}` or `]` and returns true if it is the next token. */
   tryClose(bracket: "}" | "]"): boolean {
     this.#toToken();
     if (this.#bytes[this.#at] !== bracket.charCodeAt(0)) return false;
@@ -60,7 +60,7 @@ export class JsonReader {
     return true;
   }
 
-  /** Takes a field's name and its colon. */
+  /** Consumes a field name and its colon. */
   name(): string {
     this.#toToken();
     const name = this.#string();
@@ -68,7 +68,7 @@ export class JsonReader {
     return name;
   }
 
-  /** Takes `null` if it is next. */
+  /** Consumes `null` and returns true if it is the next token. */
   tryReadNull(): boolean {
     this.#toToken();
     if (this.#bytes[this.#at] !== 0x6e) return false;
@@ -76,7 +76,9 @@ export class JsonReader {
     return true;
   }
 
-  /** Takes a scalar; undefined for null and for the start of an object or array, which is taken. */
+  /**
+   * Consumes one token and returns it as a scalar. Returns undefined for null and for the start of an object or array.
+   */
   scalar(): { kind: "string" | "number" | "bool"; text: string } | undefined {
     this.#toToken();
     const byte = this.#bytes[this.#at]!;
@@ -86,7 +88,7 @@ export class JsonReader {
     return { kind: byte === 0x74 || byte === 0x66 ? "bool" : "number", text: this.lastRaw };
   }
 
-  /** Passes over a value of any kind; its strings must be good nevertheless. */
+  /** Skips a value of any kind, but still validates its strings. */
   skipValue(): void {
     let open = 0;
     do {
@@ -104,13 +106,13 @@ export class JsonReader {
     } while (open > 0);
   }
 
-  /** To the next token; commas are no tokens of their own. */
+  /** Advances to the next token, skipping whitespace and a comma. */
   #toToken(): void {
     this.#at = skipSpace(this.#bytes, this.#at);
     if (this.#bytes[this.#at] === 0x2c) this.#at = skipSpace(this.#bytes, this.#at + 1);
   }
 
-  /** Takes a bracket, literal, number or string. */
+  /** Consumes a bracket, literal, number or string. */
   #token(): void {
     const bytes = this.#bytes;
     const byte = bytes[this.#at]!;
@@ -145,7 +147,7 @@ export class JsonReader {
     return bytes.toString("utf8", start + 1, at);
   }
 
-  /** The content of a string with escapes; `start` is its quote, `end` its closing one. */
+  /** Decodes a string that contains escapes. `start` and `end` are the offsets of its quotes. */
   #unescape(start: number, end: number): string {
     const bytes = this.#bytes;
     let text = "";
@@ -180,7 +182,10 @@ export class JsonReader {
     return Number.parseInt(this.#bytes.toString("latin1", at, at + 4), 16);
   }
 
-  /** The second half of a pair, which must follow at `at`; Go looks at whatever six bytes are there. */
+  /**
+   * Reads the low half of a surrogate pair, which must be at `at`. Like Go, it examines the next six bytes, whatever
+   * they are.
+   */
   #lowSurrogate(start: number, at: number, high: number): number {
     const bytes = this.#bytes;
     if (bytes.length - at < 6) throw new ProtoJsonError("proto: unexpected EOF");
@@ -194,7 +199,7 @@ export class JsonReader {
     return new ProtoJsonError(`proto: syntax error (${this.#formatPosition(position)}): ${text}`);
   }
 
-  /** "line 1:7": both from 1, columns in characters. */
+  /** Formats a position as "line 1:7". Both numbers start at 1, and columns count characters. */
   #formatPosition(position: number): string {
     const before = this.#bytes.subarray(0, position);
     let line = 1;
@@ -205,7 +210,7 @@ export class JsonReader {
   }
 }
 
-/** A byte of a literal or number. */
+/** Returns true if the byte can be part of a literal or a number. */
 function isWordByte(byte: number): boolean {
   return (
     (byte >= 0x30 && byte <= 0x39) ||

@@ -1,20 +1,20 @@
 /**
- * Finds the first JSON value of a body, with the errors of Go's encoding/json: the gateway's first step, after which
- * the value is known to be well-formed. What follows the value is ignored, as in etcd.
- * Works without recursion; nesting is bounded as in Go.
+ * Locates the first JSON value in a body and checks its syntax, with the error messages of Go's encoding/json. This is
+ * the gateway's first step, so later steps can assume well-formed JSON. As in etcd, anything after the value is
+ * ignored. The scanner is not recursive, and limits nesting as Go does.
  */
 import { quoteByte } from "../../platform/base/index.js";
 
-/** A malformed body; the message is Go's. */
+/** Thrown for malformed JSON. The error text matches Go's. */
 export class JsonSyntaxError extends Error {
   override readonly name = "JsonSyntaxError";
 }
 
-/** How deep objects and arrays may nest. */
+/** Maximum nesting depth of objects and arrays. */
 const depthMax = 10_000;
 const unexpectedEnd = "unexpected EOF";
 
-/** What is expected next. */
+/** The scanner's state: which token it expects next. */
 const Expect = {
   Value: 0,
   /** Right after `[`. */
@@ -31,13 +31,13 @@ function fail(byte: number, context: string): never {
   throw new JsonSyntaxError(`invalid character ${quoteByte(byte)} ${context}`);
 }
 
-/** Where the body's first value starts and ends; undefined when there is none. */
+/** Returns the start and end offsets of the body's first value, or undefined if the body is blank. */
 export function scanValue(bytes: Uint8Array): { start: number; end: number } | undefined {
   const start = skipSpace(bytes, 0);
   return start === bytes.length ? undefined : { start, end: new Scanner(bytes).value(start) };
 }
 
-/** The first byte from `at` on that is not JSON's white space. */
+/** Returns the offset of the first byte at or after `at` that is not JSON whitespace. */
 export function skipSpace(bytes: Uint8Array, at: number): number {
   while (at < bytes.length) {
     const byte = bytes[at]!;
@@ -49,14 +49,14 @@ export function skipSpace(bytes: Uint8Array, at: number): number {
 
 class Scanner {
   readonly #bytes: Uint8Array;
-  /** Open objects (true) and arrays. */
+  /** Stack of open containers: true for an object, false for an array. */
   readonly #open: boolean[] = [];
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
   }
 
-  /** Where the value that starts at `at` ends. */
+  /** Scans the value that starts at `at` and returns its end offset. */
   value(at: number): number {
     const bytes = this.#bytes;
     let expect: number = Expect.Value;
@@ -136,7 +136,7 @@ class Scanner {
     }
   }
 
-  /** The byte at `at`; the body must not end there. */
+  /** Returns the byte at `at`. Throws if the body ends before it. */
   #byte(at: number): number {
     const byte = this.#bytes[at];
     if (byte === undefined) throw new JsonSyntaxError(unexpectedEnd);

@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JsonStream } from "./json-stream.js";
 
-/** The objects of a text that comes in pieces of `size`, and how it ended. */
+/** Feeds the text in chunks of `size` bytes, and returns the objects and the final state. */
 function split(text: string, size: number, bytesMax = 1000): { objects: string[]; state: string } {
   const objects: string[] = [];
   const stream = new JsonStream(bytesMax, (json) => objects.push(Buffer.from(json).toString()));
   const bytes = Buffer.from(text);
   for (let at = 0; at < bytes.length; at += size) {
-    // The memory of a piece is used again.
+    // Overwrite each chunk afterwards, because real callers reuse its memory.
     const chunk = Uint8Array.from(bytes.subarray(at, at + size));
     stream.push(chunk);
     chunk.fill(0x21);

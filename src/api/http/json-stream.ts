@@ -1,13 +1,13 @@
 /**
- * Cuts a body that comes in pieces into its JSON objects: the requests of a stream. Anything else breaks the stream, as
- * every other value is no message. Whether an object is well-formed is for whoever decodes it.
- * Each byte is looked at once, however it comes; an object has at most `bytesMax`.
+ * Splits a streamed body into its top-level JSON objects, which are the requests of a stream. Any other value breaks
+ * the stream, because only an object can be a message. Syntax is not checked here but by the decoder. Each byte is
+ * examined once, however the body is chunked, and an object is limited to `bytesMax`.
  */
 import { copyOf } from "../../platform/base/index.js";
 
 const quote = 0x22;
 const backslash = 0x5c;
-/** A buffer that has grown beyond this goes with its object. */
+/** A buffer that has grown beyond this size is released after its object is emitted. */
 const retainedBufferBytesMax = 4096;
 
 function isSpace(byte: number): boolean {
@@ -19,24 +19,27 @@ export class JsonStream {
   readonly #onObject: (value: Uint8Array) => void;
   #buffer = new Uint8Array(256);
   #length = 0;
-  /** Objects and arrays that are open; 0: between values. */
+  /** Number of open objects and arrays. It is 0 between top-level values. */
   #depth = 0;
   #isInString = false;
   #isEscaped = false;
   #state: "open" | "broken" | "tooLarge" = "open";
 
-  /** `take` gets each object, in memory of its own. It may throw: then the stream is broken. */
+  /** `onObject` receives a copy of each object. If it throws, the stream becomes broken. */
   constructor(bytesMax: number, onObject: (value: Uint8Array) => void) {
     this.#bytesMax = bytesMax;
     this.#onObject = onObject;
   }
 
-  /** "broken": something was no object. "tooLarge": one was too long. Then nothing more is taken. */
+  /**
+   * The stream's state: "broken" after something that is not an object, or "tooLarge" after an oversized object. In
+   * both cases further input is ignored.
+   */
   get state(): "open" | "broken" | "tooLarge" {
     return this.#state;
   }
 
-  /** Takes a piece, which is copied where it must be kept. */
+  /** Consumes a chunk, copying whatever must be retained. */
   push(chunk: Uint8Array): void {
     let start = 0;
     for (let at = 0; at < chunk.length && this.#state === "open"; at++) {
@@ -54,12 +57,12 @@ export class JsonStream {
     if (this.#state === "open" && this.#depth > 0) this.#append(chunk.subarray(start));
   }
 
-  /** The body is over: what is unfinished breaks it. */
+  /** Signals the end of the body. An incomplete object breaks the stream. */
   end(): void {
     if (this.#state === "open" && this.#depth > 0) this.#stop("broken");
   }
 
-  /** Takes a byte within an object; true when it is its last. */
+  /** Consumes one byte inside an object. Returns true if it ends the object. */
   #consumeByte(byte: number): boolean {
     if (this.#isInString) {
       if (this.#isEscaped) this.#isEscaped = false;

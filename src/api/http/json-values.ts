@@ -1,8 +1,9 @@
 /**
- * JSON's scalars as protobuf values, by protojson's rules: what is taken and what is not is etcd's.
+ * Converts JSON scalars to protobuf values by protojson's rules, so that exactly the same inputs are accepted as in
+ * etcd.
  */
 
-/** Digits that an integer of 64 bits may have. */
+/** Maximum number of digits in a 64-bit integer. */
 const digitsMax = 20;
 const goSpace = "[\\t-\\r \\u0085\\u00a0\\u1680\\u2000-\\u200a\\u2028\\u2029\\u202f\\u205f\\u3000]";
 const spaceAround = new RegExp(`^${goSpace}|${goSpace}$`);
@@ -17,7 +18,7 @@ const bounds = {
 } as const;
 export type IntegerType = keyof typeof bounds;
 
-/** A number's text (`1`, `1.50e2`) as an integer in the type's bounds; undefined when it is none. */
+/** Parses a JSON number such as `1` or `1.50e2`. Returns undefined unless it is an integer within the type's range. */
 export function integerOf(text: string, type: IntegerType): bigint | undefined {
   const match = numberParts.exec(text);
   if (!match || (match[4] === "" && match[0].length === text.length)) return undefined;
@@ -28,7 +29,9 @@ export function integerOf(text: string, type: IntegerType): bigint | undefined {
   return value < lowest || value > highest ? undefined : value;
 }
 
-/** The digits of a number once its exponent is applied; undefined when it is no integer, or a far too large one. */
+/**
+ * Returns a number's digits after applying its exponent, or undefined if it is not an integer or has too many digits.
+ */
 function integerDigits(whole: string, fraction: string, exponent: string | undefined): string | undefined {
   const integer = whole === "0" ? "" : whole;
   if (integer === "" && fraction === "") return "0";
@@ -49,14 +52,14 @@ function exponentOf(text: string): number | undefined {
   return value < -(2 ** 31) || value > 2 ** 31 - 1 ? undefined : value;
 }
 
-/** A string that stands for an integer: a number at its start, without spaces around. */
+/** Parses an integer given as a JSON string. The string must start with a number and have no surrounding whitespace. */
 export function integerOfString(text: string, type: IntegerType): bigint | undefined {
   return spaceAround.test(text) ? undefined : integerOf(text, type);
 }
 
 /**
- * Base64 as Go decodes it: the URL alphabet when one of its characters is there, padding wanted when the length is a
- * multiple of four and refused otherwise, line ends ignored.
+ * Decodes base64 as protojson does. The URL alphabet is used if one of its characters appears. Padding is expected if
+ * the length is a multiple of four, and rejected otherwise. Line breaks are ignored.
  */
 export function bytesOfBase64(text: string): Uint8Array | undefined {
   const isUrl = /[-_]/.test(text);

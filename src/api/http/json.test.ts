@@ -1,4 +1,4 @@
-/** Examples of the JSON mapping; test/fuzz/ holds it against Go's. */
+/** Example-based tests of the JSON mapping. test/fuzz/ compares it with Go's. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {

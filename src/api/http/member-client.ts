@@ -1,6 +1,6 @@
 /**
- * A caller's client of the member, for locks and elections: its calls go as the caller's own to main, but are not
- * counted among clients' calls, as etcd's server calls itself without gRPC.
+ * The client through which locks and elections call the member. Its calls reach the main thread with the original
+ * caller's identity, but are not counted as client calls, because etcd's server makes them without gRPC.
  */
 import { assert } from "../../platform/base/index.js";
 import type { ConcurrencyClient } from "../concurrency/index.js";
@@ -38,16 +38,16 @@ const paths = {
   watch: "/etcdserverpb.Watch/Watch",
 } as const;
 
-/** In whose name calls are made. */
+/** The identity with which calls are made. */
 type Caller = Pick<Call, "flags" | "metadata" | "connectionId">;
 
 interface MemberClientOptions {
   /** Method indices by path. */
   readonly methods: ReadonlyMap<string, number>;
   readonly caller: Caller;
-  /** Aborted when the caller wants no answer any more. */
+  /** Aborted when the caller cancels. */
   readonly signal: AbortSignal;
-  /** The longest message that main takes. */
+  /** Maximum message size that the main thread accepts. */
   readonly messageBytesMax: number;
 }
 
@@ -104,7 +104,7 @@ export class MemberClient implements ConcurrencyClient {
     }
   }
 
-  /** As Go's client hands errors on: with their texts, but without their codes. */
+  /** Makes a unary call. Like Go's client, it passes errors on with their message but without their code. */
   async #unary(name: keyof typeof paths, message: Uint8Array): Promise<Uint8Array> {
     try {
       return await this.#calls.start(this.#call(name, this.#checkSize(message))).reply;
@@ -113,7 +113,10 @@ export class MemberClient implements ConcurrencyClient {
     }
   }
 
-  /** A name is in a transaction many times, so that this may be longer than what main takes. */
+  /**
+   * Throws if the message is too large for the main thread. That can happen because a transaction repeats the name many
+   * times.
+   */
   #checkSize(message: Uint8Array): Uint8Array {
     if (message.length <= this.#options.messageBytesMax) return message;
     throw new EtcdError(GrpcCode.Unknown, ErrRequestTooLarge.message);

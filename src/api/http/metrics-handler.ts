@@ -1,4 +1,7 @@
-/** /metrics: the texts of all threads as one, in Prometheus' text format, compressed when the client takes gzip. */
+/**
+ * Serves /metrics: merges the metrics of all threads in Prometheus text format, and compresses them if the client
+ * accepts gzip.
+ */
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import { mergeTexts, registry } from "../../platform/metrics/index.js";
@@ -8,7 +11,7 @@ import { scrapesByCode, scrapesInFlight } from "./metrics.js";
 const compress = promisify(gzip);
 const contentType = ["Content-Type", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"] as const;
 
-/** Whether the client takes gzip: named, and not with a weight of zero. */
+/** Returns true if the Accept-Encoding header lists gzip with a nonzero weight. */
 function acceptsGzip(accept: string): boolean {
   return accept.split(",").some((part) => {
     const [name, ...parameters] = part.split(";").map((text) => text.trim());
@@ -19,7 +22,7 @@ function acceptsGzip(accept: string): boolean {
 export class MetricsHandler {
   readonly #otherTexts: () => Promise<readonly string[]>;
 
-  /** `otherTexts` asks the other threads. */
+  /** `otherTexts` fetches the metrics of the other threads. */
   constructor(otherTexts: () => Promise<readonly string[]>) {
     this.#otherTexts = otherTexts;
   }

@@ -1,4 +1,7 @@
-/** Fixed paths and their handlers, as Go's mux serves them: unclean paths are redirected, others are not found. */
+/**
+ * Routes fixed paths to their handlers, like Go's ServeMux: non-canonical paths are redirected, and unknown ones get
+ * 404.
+ */
 import {
   type BodyUse,
   type Handler,
@@ -16,7 +19,7 @@ export class Mux implements HttpHandlers {
     this.#handlers = handlers;
   }
 
-  /** The answer to a request; undefined when nobody waits for it any more. */
+  /** Handles a request. Returns undefined if the client has disconnected. */
   async handle(request: HttpRequest): Promise<HttpResponse | undefined> {
     const decoded = decodePath(request.path);
     if (decoded === undefined) return malformed();
@@ -33,19 +36,19 @@ export class Mux implements HttpHandlers {
     return false;
   }
 
-  /** Answers a request whose percent-decoded path is clean. */
+  /** Handles a request whose percent-decoded path is already canonical. */
   async serve(request: HttpRequest, path: string): Promise<HttpResponse | undefined> {
     const handler = this.#handlers.get(path);
     return handler ? handler(request) : notFound();
   }
 }
 
-/** To a path that cannot be percent-decoded. */
+/** Returns the response for a path that cannot be percent-decoded. */
 export function malformed(): HttpResponse {
   return { status: 400, headers: [textType], body: "400 Bad Request" };
 }
 
-/** To a clean path, as Go's mux does it. */
+/** Returns a redirect to the canonical path, as Go's ServeMux does. */
 export function redirect(request: HttpRequest, path: string): HttpResponse {
   const target = request.query === "" ? path : `${path}?${request.query}`;
   const headers: [string, string][] = [["Location", target]];
@@ -55,14 +58,14 @@ export function redirect(request: HttpRequest, path: string): HttpResponse {
   return { status: 307, headers, body: `<a href="${escaped}">Temporary Redirect</a>.\n\n` };
 }
 
-/** The path with its percent-encodings resolved (bytes as Latin-1); undefined when one is malformed. */
+/** Percent-decodes a path, mapping bytes to Latin-1. Returns undefined if an escape is malformed. */
 export function decodePath(path: string): string | undefined {
   if (!path.includes("%")) return path;
   if (/%(?![0-9a-fA-F]{2})/.test(path)) return undefined;
   return path.replace(/%([0-9a-fA-F]{2})/g, (_, digits: string) => String.fromCharCode(Number.parseInt(digits, 16)));
 }
 
-/** The path without ".", ".." and empty segments; a slash at the end stays. */
+/** Returns the canonical path, without ".", ".." or empty segments. A trailing slash is preserved. */
 export function cleanPath(path: string): string {
   if (path === "") return "/";
   const kept: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * One HTTP request of Node's own server, and the way to answer it.
- * Thread: the HTTP worker's.
+ * Adapts a request and response of Node's HTTP server to the `Exchange` interface.
+ * Thread: HTTP.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
@@ -10,15 +10,18 @@ import type { Exchange } from "./http-listener.js";
 import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
 
 const noBody = new Uint8Array(0);
-/** A longer body counts as kept until the client has taken it. */
+/** A larger response body counts as unsent data until the client has consumed it. */
 const smallBodyBytesMax = 8 << 10;
-/** Of a long piece so much is given to the socket at once, so that it is seen how much the client takes. */
+/** Maximum size of one write to the socket, so that the client's progress can be measured. */
 const partBytesMax = 64 << 10;
 
-/** Carries the Upgrade field of a request that is read a second time; no client's field of this name gets here. */
+/**
+ * Name under which the Upgrade header is passed when a request is parsed again (see `reparseAsHttp`). A client's header
+ * of this name never reaches this server.
+ */
 export const renamedUpgradeHeader = "upgrade-again";
 
-/** A request as its head has it, without its body and its end. */
+/** Returns an `HttpRequest` with only the request line and headers. It has no body and reports no disconnect. */
 export function headOf(request: IncomingMessage): HttpRequest {
   const url = utf8Of(request.url ?? "");
   const queryAt = url.indexOf("?");
@@ -34,9 +37,9 @@ export function headOf(request: IncomingMessage): HttpRequest {
   };
 }
 
-/** What exchanges share. */
+/** State shared by all exchanges of a listener. */
 interface NodeExchangeShared {
-  /** Those whose client takes the answer as it likes. */
+  /** The exchanges whose response is being sent at the client's pace. */
   readonly pending: Set<PendingResponse>;
   readonly unsent: UnsentBytes;
 }
@@ -67,7 +70,7 @@ export class NodeExchange implements Exchange {
     response.on("close", () => this.#closed());
   }
 
-  /** Nothing of the body is read before somebody asks for it. */
+  /** The body is not read until this is called. */
   onBody(handler: (chunk: Uint8Array, isLast: boolean) => void): void {
     this.#request.on("data", (chunk: Buffer) => handler(chunk, false));
     this.#request.on("end", () => handler(noBody, true));
@@ -83,7 +86,7 @@ export class NodeExchange implements Exchange {
     const fields = closesConnection ? [...headers, ["Connection", "close"] as const] : headers;
     if (typeof body === "function") {
       this.#writeHead(status, fields);
-      // An endless body may have nothing to say for long; its status is wanted at once.
+      // A stream may be silent for a long time, so send the headers immediately.
       this.#response.flushHeaders();
       return body(this.#startStream());
     }
@@ -110,7 +113,7 @@ export class NodeExchange implements Exchange {
   }
 
   #writeHead(status: number, headers: HttpResponse["headers"]): void {
-    // Otherwise Node speaks of keep-alive, of which HTTP/1.1 clients hear nothing from Go.
+    // Otherwise Node adds keep-alive headers, which Go does not send to HTTP/1.1 clients.
     this.#response.removeHeader("Connection");
     const fields = headers.flatMap(([name, value]) => [name, latin1Of(value)]);
     this.#response.writeHead(status, statusTexts[status] ?? "Unknown", fields);
@@ -122,7 +125,7 @@ export class NodeExchange implements Exchange {
     return (this.#stream = new NodeStream(this.#response, (bytes) => unsent.change(bytes)));
   }
 
-  /** The answer is with the client, or that has gone. */
+  /** Called when the response has been sent or the client has disconnected. */
   #closed(): void {
     this.#shared.pending.delete(this);
     this.#stream?.abandon();
@@ -132,15 +135,15 @@ export class NodeExchange implements Exchange {
   }
 }
 
-/** A body that is written as the client takes it. */
+/** A response body that is written at the pace at which the client reads it. */
 class NodeStream implements BodySink {
   readonly #response: ServerResponse;
-  /** More is kept for the client, or, below zero, less. */
+  /** Reports a change in the number of buffered bytes, which is negative when they are released. */
   readonly #onBufferedChange: (bytes: number) => void;
   readonly #waiting: Uint8Array[] = [];
   #bufferedBytes = 0;
   #sentBytes = 0;
-  /** The socket has enough. */
+  /** True while the socket is applying backpressure. */
   #isFull = false;
   #endRequested = false;
   #isClosed = false;
@@ -157,7 +160,7 @@ class NodeStream implements BodySink {
     return this.send(message);
   }
 
-  /** Writes bytes as they are. */
+  /** Writes bytes without a length prefix. */
   send(bytes: Uint8Array): boolean {
     if (this.#isClosed) return true;
     for (let at = 0; at < bytes.length; at += partBytesMax) this.#waiting.push(bytes.subarray(at, at + partBytesMax));
@@ -175,14 +178,17 @@ class NodeStream implements BodySink {
     this.#pump();
   }
 
-  /** Nothing more can be written. */
+  /** Discards the buffered data, because nothing more can be written. */
   abandon(): void {
     this.#isClosed = true;
     this.#waiting.length = 0;
     this.#addBuffered(-this.#bufferedBytes);
   }
 
-  /** Bytes that the client has taken since this was last asked; who is owed nothing is no slow reader. */
+  /**
+   * Returns the number of bytes sent since the last call, or Infinity if nothing is buffered, since the client is then
+   * not slow.
+   */
   pollSentBytes(): number {
     const sent = this.#sentBytes;
     this.#sentBytes = 0;
@@ -207,7 +213,7 @@ class NodeStream implements BodySink {
   }
 
   #onSent(bytes: number): void {
-    // Nothing of what was abandoned is kept any more.
+    // After `abandon`, the bytes have already been released.
     if (this.#bufferedBytes === 0) return;
     this.#sentBytes += bytes;
     this.#addBuffered(-bytes);
@@ -220,12 +226,12 @@ class NodeStream implements BodySink {
   }
 }
 
-/** A target is UTF-8 to handlers; a field's bytes are Latin-1 to them, as to Node. */
+/** Reinterprets Node's Latin-1 string as UTF-8. Handlers see the request target as UTF-8, but headers as Latin-1. */
 function utf8Of(latin1: string): string {
   return /[\x80-\xff]/.test(latin1) ? Buffer.from(latin1, "latin1").toString() : latin1;
 }
 
-/** What is sent is UTF-8, of which Node is given byte by byte. */
+/** Encodes a header value as UTF-8, in the Latin-1 string that Node writes byte for byte. */
 function latin1Of(text: string): string {
   return /[^\0-\x7f]/.test(text) ? Buffer.from(text).toString("latin1") : text;
 }

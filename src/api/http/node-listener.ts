@@ -1,7 +1,7 @@
 /**
- * Connections of Node's own HTTP server, and WebSockets of the package `ws`: for where no binary of uWebSockets.js
- * loads. Both are loaded at the first `listen`, since the memory that they take is wasted elsewhere.
- * Thread: the HTTP worker's.
+ * The fallback listener for when no uWebSockets.js binary loads: Node's HTTP server, with WebSockets from the `ws`
+ * package. Both are imported at the first `listen`, so that they use no memory otherwise.
+ * Thread: HTTP.
  */
 import type { IncomingMessage, Server, ServerOptions } from "node:http";
 import type { Duplex } from "node:stream";
@@ -12,7 +12,7 @@ import { NodeWebSocket } from "./node-web-socket.js";
 import type { PendingResponse } from "./unsent-bytes.js";
 import { type SocketData, webSocketBehavior } from "./web-socket.js";
 
-/** The edge has seen to it that heads are neither too long nor too late; all else may take as long as it likes. */
+/** The edge already limits the size of the headers and the time to send them. Nothing else has a timeout. */
 const serverOptions: ServerOptions = {
   maxHeaderSize: 2 << 20,
   headersTimeout: 0,
@@ -27,7 +27,7 @@ export class NodeListener implements HttpListener {
   readonly #servers: Server[] = [];
   readonly #behavior: ReturnType<typeof webSocketBehavior>;
   #webSockets: WebSocketServer | undefined;
-  /** The HTTP server forgets a connection that has become a WebSocket's. */
+  /** Upgraded connections, which the HTTP server no longer tracks. */
   readonly #upgraded = new Set<Duplex>();
 
   constructor(options: ListenerOptions) {
@@ -39,7 +39,7 @@ export class NodeListener implements HttpListener {
     const [{ createServer }, { WebSocketServer }] = await Promise.all([import("node:http"), import("ws")]);
     this.#webSockets ??= webSocketServer(WebSocketServer, this.#behavior.maxPayloadLength);
     const { accept, handlers, unsent } = this.#options;
-    // Node 24.9 and later ask this; what older ones hand over unasked is read again.
+    // Node 24.9 and later call this. Older versions emit "upgrade" unconditionally, so those requests are parsed again.
     const shouldUpgradeCallback = (request: IncomingMessage): boolean => handlers.acceptsWebSocket(headOf(request));
     const server = createServer({ ...serverOptions, shouldUpgradeCallback } as ServerOptions, (request, response) => {
       accept(new NodeExchange(request, response, { pending: this.pending, unsent }));
@@ -65,12 +65,12 @@ export class NodeListener implements HttpListener {
     for (const socket of this.#upgraded) socket.destroy();
   }
 
-  /** Whether the connection is a WebSocket's now. */
+  /** Upgrades the connection to a WebSocket if the request qualifies, and returns whether it did. */
   #upgrade(request: IncomingMessage, socket: Duplex, rest: Buffer): boolean {
     const { handlers } = this.#options;
     const head = headOf(request);
     if (!handlers.acceptsWebSocket(head)) return false;
-    // `ws` reads these fields more strictly than Go does; they have been looked at.
+    // `ws` parses these headers more strictly than Go does. They have already been validated.
     Object.assign(request.headers, { upgrade: "websocket", "sec-websocket-version": "13" });
     delete request.headers["sec-websocket-protocol"];
     this.#upgraded.add(socket);
@@ -93,8 +93,8 @@ function webSocketServer(Server: typeof WebSocketServer, maxPayload: number): We
 }
 
 /**
- * Older Nodes take each request that names another protocol out of HTTP, also one that offers HTTP/2 (`curl --http2`)
- * and has a body. They get it once more, with that field under another name.
+ * Feeds a request back to the server with its Upgrade header renamed. Older Node versions stop parsing HTTP at every
+ * request with that header, including one that only offers HTTP/2 (`curl --http2`) and has a body.
  */
 function reparseAsHttp(server: Server, request: IncomingMessage, socket: Duplex, rest: Buffer): void {
   const { method, url, httpVersion, rawHeaders } = request;

@@ -1,6 +1,6 @@
 /**
- * A WebSocket of the package `ws`, with what `web-socket.ts` uses of uWebSockets.js's.
- * Thread: the HTTP worker's.
+ * Adapts a WebSocket of the `ws` package to the subset of the uWebSockets.js interface that `web-socket.ts` uses.
+ * Thread: HTTP.
  */
 import type { WebSocket } from "ws";
 import type { UwsWebSocket, UwsWebSocketBehavior } from "./uws.js";
@@ -15,11 +15,11 @@ export class NodeWebSocket implements UwsWebSocket<SocketData> {
     this.#socket = socket;
     this.#data = data;
     this.#behavior = behavior;
-    // Messages are whole Buffers, as long as nobody asks for another type.
+    // With the default `binaryType`, each message is a single Buffer.
     socket.on("message", (message, isBinary) => {
       behavior.message(this, new Uint8Array(message as Buffer).buffer, isBinary);
     });
-    // After a frame that is none, or one too long, the socket closes by itself.
+    // After an invalid or oversized frame, the socket closes by itself.
     socket.on("error", () => {});
     socket.on("close", (code) => behavior.close(this, code, new ArrayBuffer(0)));
     behavior.open(this);

@@ -1,34 +1,37 @@
 /**
- * Writes bodies into a response of uWebSockets.js so that nothing is lost and little is kept there. Its own ways have
- * two faults. A piece that is larger than the room left in its cork buffer is dropped when the socket takes nothing of
- * what was corked before. And with an `onWritable` handler it sends what it keeps only together with the next write.
- * So pieces that fit into the cork buffer are written one by one, each corked by itself, until one has to wait; and
- * when the socket has room again, what uWebSockets.js keeps is sent first.
- * Invariant: uWebSockets.js keeps at most two parts of a stream; the rest waits here.
+ * Writes bodies to a uWebSockets.js response without losing data and with little buffered there. It works around two
+ * bugs in uWebSockets.js:
+ * - A chunk larger than the free space in the cork buffer is dropped if the socket accepts none of the data corked
+ *   before it.
+ * - With an `onWritable` handler, buffered data is sent only together with the next write.
+ *
+ * Data is therefore written in parts that fit in the cork buffer, each corked separately, until one blocks. When the
+ * socket is writable again, the data buffered by uWebSockets.js is flushed first.
+ * Invariant: uWebSockets.js buffers at most two parts of a stream. The rest is queued here.
  */
 import { type BodySink, lengthPrefix } from "./exchange.js";
 import type { UwsResponse } from "./uws.js";
 
-/** With a chunk's frame this fits into uWebSockets.js's cork buffer, which has 16 KiB. */
+/** Maximum size of a part. With its chunk framing, it fits in uWebSockets.js's 16 KiB cork buffer. */
 const partBytesMax = 15 << 10;
 
 interface PacedStreamOptions {
-  /** So much has been written to the response in this turn. */
+  /** Number of bytes already written to the response in this event loop iteration. */
   readonly headBytes: number;
-  /** The response is not there any more. */
+  /** Called when the response has ended and must no longer be used. */
   readonly ended: () => void;
-  /** More waits for the client here, or, below zero, less. */
+  /** Reports a change in the number of bytes queued here, which is negative when they are released. */
   readonly changed: (bytes: number) => void;
 }
 
-/** See the module. It is written to from any callback. */
+/** A streamed response body that is written at the client's pace. It is safe to write to it from any callback. */
 export class PacedStream implements BodySink {
   readonly #response: UwsResponse;
   readonly #waiting: Uint8Array[] = [];
-  /** Written since the event loop went round: it may all be in one cork buffer. */
+  /** Bytes written in this event loop iteration, all of which may be in one cork buffer. */
   #corkedBytes: number;
   #isScheduled = false;
-  /** uWebSockets.js has to wait for the client. */
+  /** True while uWebSockets.js is applying backpressure. */
   #isFull = false;
   #wasFull = false;
   #endRequested = false;
@@ -76,13 +79,13 @@ export class PacedStream implements BodySink {
     this.#pump();
   }
 
-  /** The client has gone, and the response with it. */
+  /** Discards the queued data. Called when the client has disconnected, which invalidates the response. */
   abandon(): void {
     this.#isClosed = true;
     this.#changed(-this.#waiting.splice(0).reduce((sum, { length }) => sum + length, 0));
   }
 
-  /** The rest is written outside of all callbacks of uWebSockets.js, where a cork holds nothing but one part. */
+  /** Schedules the remaining writes outside any uWebSockets.js callback, where a cork contains only one part. */
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -96,7 +99,7 @@ export class PacedStream implements BodySink {
   #writable(): void {
     if (this.#isClosed) return;
     this.#isFull = false;
-    // Sends what uWebSockets.js keeps; if that does not go, this is called again.
+    // Flush the data that uWebSockets.js has buffered. If that blocks, this method is called again.
     this.#response.cork(() => {});
     if (this.#isScheduled) return;
     this.#pump();
@@ -131,7 +134,10 @@ export class PacedStream implements BodySink {
   }
 }
 
-/** Sends a whole body as the client takes it; nothing of it is copied. `sent` is told how much is on its way. */
+/**
+ * Sends a complete body at the client's pace, without copying it. `sent` receives the number of bytes that each write
+ * sent.
+ */
 export function sendPaced(response: UwsResponse, body: Uint8Array, sent: (bytes: number) => void): void {
   let before = 0;
   const send = (from: number): boolean => {

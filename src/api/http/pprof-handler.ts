@@ -1,6 +1,6 @@
 /**
- * /debug/pprof/: the paths of Go's net/http/pprof, by which etcd is profiled, with V8's profiles in pprof's form. There are
- * none of what a Go program alone has: each says so.
+ * Serves /debug/pprof/ with the paths of Go's net/http/pprof, as etcd does, returning V8's profiles in pprof format.
+ * Profiles that exist only in Go are empty or return an explanation.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { promisify } from "node:util";
@@ -14,16 +14,16 @@ import { cpuProfile, heapProfile, threadFrame } from "./v8-profiles.js";
 const compress = promisify(gzip);
 const prefix = "/debug/pprof/";
 const secondsDefault = 30;
-/** A profile takes memory for as long as it lasts. */
+/** Maximum duration of a CPU profile, whose memory use grows with its duration. */
 const secondsMax = 600;
 
 interface PprofOptions {
-  /** Asks every thread; null: a profile is being made already. */
+  /** Profiles every thread. Returns null if a profile is already in progress. */
   readonly profiles: (request: ProfileRequest) => Promise<readonly ThreadProfile[] | null>;
   readonly commandLine: readonly string[];
 }
 
-/** What each profile has, for the index. */
+/** Descriptions of the profiles for the index page. */
 const descriptions = {
   cmdline: "The command line of this process",
   profile: "CPU profile of the JavaScript threads. Set its duration with the seconds parameter.",
@@ -35,7 +35,7 @@ const descriptions = {
   mutex: "Always empty, for the same reason as block.",
 } as const;
 
-/** The handlers by their paths. */
+/** Returns the handlers by path. */
 export function pprofHandlers({ profiles, commandLine }: PprofOptions): readonly (readonly [string, Handler])[] {
   const cpu: Handler = async (request) => {
     const seconds = secondsOf(request);
@@ -62,7 +62,7 @@ export function pprofHandlers({ profiles, commandLine }: PprofOptions): readonly
     goroutine: threads("goroutine"),
     block: emptyProfile("block"),
     mutex: emptyProfile("mutex"),
-    // Asked by pprof for names of addresses, of which our profiles have none.
+    // pprof uses this to resolve addresses to names. Our profiles contain no addresses.
     symbol: () => ({ status: 200, headers: [textType], body: "num_symbols: 0\n" }),
     trace: () => failed("Could not enable tracing: this is not a Go program; see /debug/pprof/profile"),
   };
@@ -78,7 +78,7 @@ function secondsOf({ query }: HttpRequest): number {
   return seconds > 0 ? Math.min(seconds, secondsMax) : secondsDefault;
 }
 
-/** As Go has it: protobuf in gzip, or a text for people. */
+/** As in Go, returns the profile as gzipped protobuf, or as readable text if the `debug` parameter is set. */
 async function profileResponse({ query }: HttpRequest, name: string, profile: ProfileWriter): Promise<HttpResponse> {
   const debug = Number(new URLSearchParams(query).get("debug"));
   if (debug > 0) return { status: 200, headers: [textType], body: profile.text() };
@@ -94,7 +94,7 @@ function failed(text: string): HttpResponse {
   return plainError(500, text, ["X-Go-Pprof", "1"]);
 }
 
-/** Those of Rust and of Node's own as well. */
+/** Returns a profile that lists all OS threads, including Rust's and Node's internal ones. */
 function threadProfile(name: string): ProfileWriter {
   const profile = new ProfileWriter({ values: [[name, "count"]], period: 1 });
   for (const thread of threadNames()) profile.add([threadFrame(thread)], [1], thread);
@@ -106,7 +106,7 @@ function threadNames(): string[] {
   try {
     return readdirSync(tasks).map((id) => readFileSync(`${tasks}/${id}/comm`, "utf8").trim());
   } catch {
-    // Not Linux, or one of them has just ended.
+    // This is not Linux, or a thread has just exited.
     return [];
   }
 }

@@ -1,26 +1,26 @@
-/** Puts stacks and what they cost into pprof's form, which `go tool pprof` and flame graph viewers read, or into a text. */
+/** Encodes stack samples in pprof format, which `go tool pprof` and flame graph viewers read, or as text. */
 import { encodeProfile, type ProfileFunction, type ProfileSample } from "../../proto/index.js";
 
 /** A function on a stack. */
 export interface Frame {
   readonly name: string;
   readonly file: string;
-  /** Of the function's beginning. */
+  /** The line on which the function starts. */
   readonly line: number;
 }
 
-/** What a value is: "cpu" in "nanoseconds". */
+/** The type and unit of a sample value, such as "cpu" in "nanoseconds". */
 type ValueType = readonly [type: string, unit: string];
 
 interface ProfileOptions {
   readonly values: readonly ValueType[];
-  /** One sample stands for so much of the last value. */
+  /** The sampling period, in units of the last value type. */
   readonly period?: number;
   readonly seconds?: number;
 }
 
 interface Sample {
-  /** The caller of all last. */
+  /** The call stack, innermost frame first. */
   readonly stack: readonly Frame[];
   readonly values: readonly number[];
   readonly thread: string;
@@ -38,7 +38,7 @@ export class ProfileWriter {
     this.#samples.push({ stack, values, thread });
   }
 
-  /** As protobuf, not compressed. */
+  /** Returns the profile as uncompressed protobuf. */
   encode(nowMs: number): Uint8Array {
     const { values, period, seconds = 0 } = this.#options;
     const strings = new InternTable<string>((text) => text);
@@ -49,7 +49,7 @@ export class ProfileWriter {
     });
     const frames = new InternTable<Frame>(({ name, file, line }) => `${name}\n${file}\n${line}`);
     const sample = this.#samples.map((one): ProfileSample => ({
-      // IDs begin with 1.
+      // IDs start at 1.
       locationId: one.stack.map((frame) => frames.intern(frame) + 1),
       value: [...one.values],
       label: [{ key: strings.intern("thread"), str: strings.intern(one.thread) }],
@@ -70,7 +70,7 @@ export class ProfileWriter {
     });
   }
 
-  /** For people: what costs most first, each with its stack. */
+  /** Returns the profile as readable text: each sample with its stack, most expensive first. */
   text(): string {
     const heading = this.#options.values.map((type) => type.join("/")).join(" ");
     const blocks = this.#samples
@@ -83,7 +83,7 @@ export class ProfileWriter {
   }
 }
 
-/** Gives each different thing its place in a list. */
+/** Interns values: assigns each distinct value an index in `all`. */
 class InternTable<T> {
   readonly all: T[] = [];
   readonly #indexes = new Map<string, number>();

@@ -1,7 +1,7 @@
-/** Takes the replies that wait in the gateway's mailbox. One may be as large as a range is. */
+/** Drains replies from the gateway's mailbox. A single reply may be as large as a whole range response. */
 import { InboxBuffer, mailboxPrefixBytes } from "../../platform/native/index.js";
 
-/** What this needs of a Mailbox. */
+/** The part of a Mailbox that `ReplyInbox` needs. */
 interface Inbox {
   receive(into: Uint8Array): number;
 }
@@ -11,13 +11,13 @@ export class ReplyInbox {
   readonly #onReplies: (bytes: Uint8Array, start: number, end: number) => void;
   readonly #inbox = new InboxBuffer();
 
-  /** `take` gets each message, a run of reply records, in a buffer that is used again. */
+  /** `onReplies` receives each mailbox message, a sequence of reply records, in a buffer that is reused. */
   constructor(mailbox: Inbox, onReplies: (bytes: Uint8Array, start: number, end: number) => void) {
     this.#mailbox = mailbox;
     this.#onReplies = onReplies;
   }
 
-  /** Takes all that waits. */
+  /** Delivers all pending messages. */
   drain(): void {
     const inbox = this.#inbox;
     for (;;) {

@@ -32,7 +32,7 @@ function request(
   };
 }
 
-/** A router over a gateway whose calls are kept, to be answered or not. */
+/** Creates a router whose gateway records its calls, and responds to them unless `responds` is false. */
 function setUp(options: { corsOrigins?: string[]; hostWhitelist?: string[]; responds?: boolean } = {}) {
   const calls: { id: number; kind: number; flags: number; token: string | undefined }[] = [];
   const client: CallClient = new CallClient(

@@ -1,6 +1,7 @@
 /**
- * Where a request goes, in etcd's order: old gateway paths are rewritten, foreign Host headers refused, CORS headers
- * added, OPTIONS answered, unclean paths redirected; then the handlers (reference/http.md, rpc.md §11).
+ * Routes HTTP requests, with etcd's steps in etcd's order: rewrite legacy gateway paths, reject unknown Host headers,
+ * add CORS headers, respond to OPTIONS, redirect non-canonical paths, and then run the handler (reference/http.md,
+ * rpc.md §11).
  */
 import { quoteText, type Logger } from "../../platform/base/index.js";
 import {
@@ -25,16 +26,16 @@ const commonNameIgnoredText =
 
 interface RouterOptions {
   readonly gateway: Gateway | undefined;
-  /** /health and /metrics, and what stands beside them. */
+  /** Handlers for /health, /metrics and the other non-gateway paths. */
   readonly handlers: ReadonlyMap<string, Handler>;
   readonly state: () => ServerState;
   readonly logger: Logger;
-  /** Origins that browsers may call from; "*" is any. */
+  /** Origins from which browsers may send requests. "*" allows any. */
   readonly corsOrigins: readonly string[];
-  /** Host names that plain HTTP is answered for; "*" or none is any. */
+  /** Host names allowed over plain HTTP. "*" or an empty list allows any. */
   readonly hostWhitelist: readonly string[];
   readonly serverVersion: string;
-  /** Resolves once the member serves clients: until then their requests wait, as etcd's do. */
+  /** Resolves once the member serves clients. As in etcd, requests wait until then. */
   readonly ready: Promise<void>;
 }
 
@@ -48,7 +49,7 @@ export class Router implements HttpHandlers {
     this.#mux = new Mux(new Map([...options.handlers, ["/version", version]]));
   }
 
-  /** The answer to a request; undefined when nobody waits for it any more. */
+  /** Handles a request. Returns undefined if the client has disconnected. */
   async handle(request: HttpRequest): Promise<HttpResponse | undefined> {
     await this.#options.ready;
     const decoded = decodePath(request.path);
@@ -64,7 +65,10 @@ export class Router implements HttpHandlers {
     return response && { ...response, headers: [...cors, ...response.headers] };
   }
 
-  /** What is wanted of such a request's body: requests of a stream are answered one by one. */
+  /**
+   * Returns how the request's body is consumed. A request stream is read in chunks, so that each request is handled as
+   * it arrives.
+   */
   bodyOf({ method, path }: Pick<HttpRequest, "method" | "path">): BodyUse {
     const { gateway } = this.#options;
     const decoded = decodePath(path);
@@ -72,7 +76,7 @@ export class Router implements HttpHandlers {
     return gateway.bodyOf(rewriteLegacyPath(decoded));
   }
 
-  /** Whether a WebSocket may be opened with this request, which has the key of one. */
+  /** Returns true if the request is a valid WebSocket handshake for a gateway path. */
   acceptsWebSocket(request: HttpRequest): boolean {
     const { gateway } = this.#options;
     if (gateway === undefined || decodePath(request.path) === undefined) return false;
@@ -106,7 +110,10 @@ export class Router implements HttpHandlers {
     return hostWhitelist.length === 0 || hostWhitelist.includes("*") || hostWhitelist.includes(host);
   }
 
-  /** A certificate's common name is a user's over gRPC alone; the gateway would call as nobody. */
+  /**
+   * Returns true if a gateway request has a client certificate with a common name while authentication is enabled. That
+   * name identifies a user only over gRPC, so the gateway's call would be anonymous.
+   */
   #wouldIgnoreCommonName(request: HttpRequest, path: string): boolean {
     const { gateway, state } = this.#options;
     const isNamed = request.header("tls") === "named";
@@ -138,23 +145,23 @@ export class Router implements HttpHandlers {
   }
 }
 
-/** Whether it came by TLS: the edge says so in a field that it takes from no client. */
+/** Returns true if the request arrived over TLS. The edge reports that in a header that clients cannot set. */
 function isSecure(request: HttpRequest): boolean {
   return request.header("tls") !== "";
 }
 
-/** A Host header without its port. */
+/** Returns the value of a Host header without its port. */
 function hostName(host: string): string {
   const match = /^(?:\[([^\]]*)\]|([^:]*)):[0-9]*$/.exec(host);
   return match ? (match[1] ?? match[2]!) : host;
 }
 
-/** The path by today's name of the gateway. */
+/** Rewrites the legacy /v3beta/ prefix to /v3/. */
 function rewriteLegacyPath(path: string): string {
   return path.startsWith(oldGatewayPrefix) ? path.replace(oldGatewayPrefix, gatewayPrefix) : path;
 }
 
-/** As gorilla/websocket refuses a handshake. */
+/** Returns the response with which gorilla/websocket rejects a handshake. */
 function webSocketErrorResponse(request: HttpRequest): HttpResponse {
   const status = webSocketErrorStatus(request) ?? 400;
   return plainError(status, statusTexts[status]!, ["Sec-Websocket-Version", "13"]);

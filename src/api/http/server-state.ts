@@ -1,18 +1,21 @@
-/** What main tells the HTTP thread of the member whenever it changes: rare things that /health and /version show. */
+/**
+ * The rarely changing member state that /health and /version report. The main thread sends it to the HTTP thread on
+ * every change.
+ */
 export interface ServerState {
   readonly hasLeader: boolean;
   readonly isLearner: boolean;
   readonly isAuthOn: boolean;
-  /** Numbers of etcdserverpb.AlarmType, in the order of the alarm list. */
+  /** Active alarms as etcdserverpb.AlarmType numbers, in the order of the alarm list. */
   readonly alarms: readonly number[];
   /** Why the WAL or the backend makes no progress; undefined if both do. */
   readonly storageStall: string | undefined;
-  /** "3.7.0"; undefined before it is decided. */
+  /** The cluster version, such as "3.7.0", or undefined until it is decided. */
   readonly clusterVersion: string | undefined;
   readonly storageVersion: string | undefined;
 }
 
-/** Before main has told anything. */
+/** The state before the first update from the main thread. */
 export const unknownState: ServerState = {
   hasLeader: false,
   isLearner: false,

@@ -4,7 +4,7 @@ import { UnsentBytes } from "./unsent-bytes.js";
 
 const options = { bytesMax: 100, stallBytesMin: 10, stallMs: 30_000 };
 
-/** An answer that takes this much between two looks. */
+/** Creates a response whose client reads this many bytes between two checks. */
 const fakeResponse = (bytesPerCheck: number) => ({
   isDisconnected: false,
   bytesPerCheck,
@@ -40,7 +40,7 @@ test("disconnects a slow reader after a while if more than half of the limit is 
   assert.deepEqual(check(132), [true, true, false]);
   assert.deepEqual(check(136, [quick, late]), [false, false]);
   assert.deepEqual(check(160, [quick, late]), [false, false]);
-  // What was slow while little was kept does not count.
+  // Slowness does not count while little is buffered.
   unsent.change(-51);
   assert.deepEqual(check(164, [quick, late]), [false, false]);
   unsent.change(51);

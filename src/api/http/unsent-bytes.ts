@@ -1,30 +1,34 @@
 /**
- * What is kept of answers for clients that have not taken them, of all connections together. Beyond the bound
- * no further long answer is kept, and above half of it who takes little is cut off, much as the edge does it for gRPC.
+ * Accounts for the response data that is buffered for slow clients, across all connections. At the limit, no further
+ * large response is buffered. Above half of the limit, clients that read too slowly are disconnected, much as the edge
+ * does for gRPC.
  */
 
-/** An answer that is on its way. */
+/** A response that is still being sent. */
 export interface PendingResponse {
-  /** Bytes that the client has taken since it was last asked. */
+  /** Returns the number of bytes sent to the client since the last call. */
   pollSentBytes(): number;
-  /** Cuts the client off. */
+  /** Closes the client's connection. */
   disconnect(): void;
 }
 
 interface UnsentBytesOptions {
   readonly bytesMax: number;
-  /** While more than half of that is kept, this must be taken within the time. */
+  /** While more than half of `bytesMax` is buffered, each client must read this many bytes within `stallMs`. */
   readonly stallBytesMin: number;
   readonly stallMs: number;
 }
 
-/** The edge's own bounds. */
+/** The same limits as the edge uses. */
 export const unsentBytesDefaults: UnsentBytesOptions = { bytesMax: 256 << 20, stallBytesMin: 1 << 20, stallMs: 30_000 };
 
 export class UnsentBytes {
   readonly #options: UnsentBytesOptions;
   #total = 0;
-  /** Since when each answer has taken too little, and how much; only while much is kept. */
+  /**
+   * For each response, the start of its current stall window and the bytes sent since. Tracked only above half of the
+   * limit.
+   */
   readonly #stallWindows = new Map<PendingResponse, { ms: number; bytes: number }>();
 
   constructor(options: UnsentBytesOptions) {
@@ -35,17 +39,17 @@ export class UnsentBytes {
     return this.#total;
   }
 
-  /** Whether a further answer of this length may be kept. */
+  /** Returns true if another response of this size may be buffered. A single response is always allowed. */
   hasCapacity(bytes: number): boolean {
     return this.#total === 0 || this.#total + bytes <= this.#options.bytesMax;
   }
 
-  /** More is kept, or, below zero, less. */
+  /** Adjusts the total by `bytes`, which is negative when data is released. */
   change(bytes: number): void {
     this.#total += bytes;
   }
 
-  /** Looks at all answers that are on their way; to be called every few seconds. */
+  /** Disconnects stalled clients if too much is buffered. Call it every few seconds with all pending responses. */
   check(responses: Iterable<PendingResponse>, nowMs: number): void {
     const { bytesMax, stallBytesMin, stallMs } = this.#options;
     const isUnderPressure = this.#total > bytesMax / 2;
@@ -55,7 +59,7 @@ export class UnsentBytes {
       const sent = response.pollSentBytes();
       if (!isUnderPressure) continue;
       const { ms, bytes } = before.get(response) ?? { ms: nowMs, bytes: 0 };
-      // What it took before it was first looked at does not count.
+      // Bytes sent before the window started do not count.
       const sentInWindow = before.has(response) ? bytes + sent : 0;
       if (sentInWindow >= stallBytesMin) this.#stallWindows.set(response, { ms: nowMs, bytes: 0 });
       else if (nowMs - ms < stallMs) this.#stallWindows.set(response, { ms, bytes: sentInWindow });

@@ -1,7 +1,8 @@
 /**
- * One HTTP request of uWebSockets.js, and the way to answer it: at once, or in parts as the client takes them.
- * Invariant: the response object is touched only while its client is there and its answer not all given away.
- * Thread: the HTTP worker's.
+ * Adapts a request and response of uWebSockets.js to the `Exchange` interface. A response is sent at once, or in parts
+ * at the client's pace.
+ * Invariant: the response object is used only while its client is connected and the response is incomplete.
+ * Thread: HTTP.
  */
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import { BodyChunks, type ChunkHandler } from "./body-chunks.js";
@@ -11,7 +12,10 @@ import { PacedStream, sendPaced } from "./paced-body.js";
 import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
 import type { UwsRequest, UwsResponse } from "./uws.js";
 
-/** Headers that handlers look at; a request's headers are gone once its callback has returned. */
+/**
+ * The headers that handlers use. They are copied, because a request's headers are invalid once its callback has
+ * returned.
+ */
 const headerNames = [
   "host",
   "origin",
@@ -27,45 +31,48 @@ const headerNames = [
   "sec-websocket-key",
   "sec-websocket-protocol",
   "sec-websocket-version",
-  // The edge's own: how the request came, and from where.
+  // Set by the edge: whether the request used TLS, and the client's address.
   "tls",
   "remote",
 ] as const;
 
 const noBody = new Uint8Array(0);
-/** A longer body is sent in parts as the client takes it. */
+/** A larger response body is sent in parts at the client's pace. */
 const smallBodyBytesMax = 8 << 10;
-/** What uWebSockets.js writes of a head by itself, at most. */
+/** Upper bound on the header bytes that uWebSockets.js adds by itself. */
 const otherHeadBytes = 128;
 
-/** What exchanges share. */
+/** State shared by all exchanges of a listener. */
 interface ExchangeShared {
-  /** Those whose client still sends, or takes the answer as it likes: whether it has all of it, nobody tells. */
+  /**
+   * The exchanges whose client is still sending its request or reading the response. uWebSockets.js does not report
+   * when the client has received everything.
+   */
   readonly pending: Set<UwsExchange>;
   readonly unsent: UnsentBytes;
-  /** Of a body that comes in pieces, what waits for its handler. */
+  /** Maximum number of bytes of a streamed body that are buffered until the handler reads them. */
   readonly bodyBytesMax: number;
 }
 
-/** One request and the way to answer it. */
+/** One uWebSockets.js request and its response. */
 export class UwsExchange implements HttpRequest, PendingResponse {
   readonly method: string;
   readonly path: string;
   readonly query: string;
   body: Uint8Array = noBody;
   droppedBytes: number | undefined;
-  /** Answered, or the client has gone. */
+  /** True once a response has been started or the client has disconnected. */
   isSettled = false;
   readonly #headers: ReadonlyMap<string, string>;
   readonly #response: UwsResponse;
   readonly #pending: Set<UwsExchange>;
   readonly #unsent: UnsentBytes;
-  /** Of its answer, what is counted in `#unsent`. */
+  /** This response's share of the total in `#unsent`. */
   #unsentBytes = 0;
   #sentBytes = 0;
   readonly #disconnectCallbacks: (() => void)[] = [];
   #isDisconnected = false;
-  /** Its answer is sent as the client takes it. */
+  /** True if the response is being sent at the client's pace. */
   #isSending = false;
   readonly #chunks: BodyChunks;
 
@@ -100,22 +107,22 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     this.#chunks.onChunk(handler);
   }
 
-  /** A piece of the body has come. */
+  /** Called for each chunk of the request body. */
   feed(chunk: Uint8Array, isLast: boolean): void {
     if (!this.#chunks.push(chunk, isLast)) this.disconnect();
   }
 
-  /** Its body is waited for. */
+  /** Called when the server starts waiting for the request body. */
   bodyStarted(): void {
     this.#pending.add(this);
   }
 
-  /** The whole body is there. */
+  /** Called when the whole request body has arrived. */
   bodyEnded(): void {
     if (!this.#isSending) this.#pending.delete(this);
   }
 
-  /** Grants the client more time. */
+  /** Resets uWebSockets.js's idle timeout for this connection. */
   resetIdleTimeout(): void {
     this.#response.pause();
     this.#response.resume();
@@ -151,7 +158,7 @@ export class UwsExchange implements HttpRequest, PendingResponse {
   pollSentBytes(): number {
     const sent = this.#sentBytes;
     this.#sentBytes = 0;
-    // Who is owed nothing is no slow reader.
+    // A client with nothing buffered is not slow.
     return this.#unsentBytes === 0 ? Number.POSITIVE_INFINITY : sent;
   }
 
@@ -165,7 +172,7 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     if (bytes < 0) this.#sentBytes -= bytes;
   }
 
-  /** There is nothing more to do with the response. */
+  /** Stops tracking the response, which is complete or aborted. */
   #release(): void {
     this.#pending.delete(this);
     this.#addUnsent(-this.#unsentBytes);
@@ -176,7 +183,7 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     this.#pending.add(this);
   }
 
-  /** Bytes of it, about. */
+  /** Writes the status line and headers, and returns their approximate size in bytes. */
   #writeHead(status: number, headers: HttpResponse["headers"]): number {
     const response = this.#response;
     const line = `${status} ${statusTexts[status] ?? "Unknown"}`;

@@ -1,18 +1,24 @@
 /**
- * Connections of uWebSockets.js: requests, and WebSockets by `web-socket.ts`.
- * Invariant: a response object is touched only while its client is there.
- * Thread: the HTTP worker's.
+ * The listener that uses uWebSockets.js. It accepts HTTP requests, and passes WebSockets to `web-socket.ts`.
+ * Invariant: a response object is used only while its client is connected.
+ * Thread: HTTP.
  */
 import type { HttpListener, ListenerOptions } from "./http-listener.js";
 import { UwsExchange } from "./uws-exchange.js";
 import type { Uws, UwsApp, UwsListenSocket, UwsRequest, UwsResponse } from "./uws.js";
 import { type SocketData, webSocketBehavior } from "./web-socket.js";
 
-/** uWebSockets.js closes connections on which nothing has moved for ten seconds; Go's server waits. */
+/**
+ * Interval at which idle timeouts are reset. uWebSockets.js closes connections after ten idle seconds, but Go's server
+ * does not.
+ */
 const idleResetIntervalMs = 4000;
 
 export class UwsListener implements HttpListener {
-  /** Those whose client still sends, or takes the answer as it likes: whether it has all of it, nobody tells. */
+  /**
+   * The exchanges whose client is still sending its request or reading the response. uWebSockets.js does not report
+   * when the client has received everything.
+   */
   readonly pending = new Set<UwsExchange>();
   readonly #uws: Uws;
   readonly #options: ListenerOptions;

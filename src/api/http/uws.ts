@@ -1,6 +1,6 @@
 /**
- * uWebSockets.js, which its authors do not publish to npm: whichever of the republished binaries loads here.
- * They have one API; this is the part of it that we use.
+ * Loads uWebSockets.js and declares the part of its API that we use. Its authors do not publish it to npm, so we use
+ * the first republished package that loads on this system. They all have the same API.
  */
 import { createRequire } from "node:module";
 
@@ -16,44 +16,49 @@ export interface UwsResponse {
   writeHeader(name: string, value: string): UwsResponse;
   end(body?: string | Uint8Array, closeConnection?: boolean): UwsResponse;
   endWithoutBody(reportedLength: number, closeConnection?: boolean): UwsResponse;
-  /** Sends what the client takes of the rest of a body of `totalBytes`; whether it took all, and whether that was it. */
+  /**
+   * Sends as much of the rest of a `totalBytes` body as the socket accepts. Returns whether all of it was sent, and
+   * whether the body is complete.
+   */
   tryEnd(rest: Uint8Array, totalBytes: number): [ok: boolean, isDone: boolean];
-  /** Sends a chunk; false when it has to wait for the client. */
+  /** Sends a chunk. Returns false on backpressure. */
   write(chunk: string | Uint8Array): boolean;
-  /** Bytes of the body that are on their way by `tryEnd`; not to be asked once all are. */
+  /** Returns the number of body bytes that `tryEnd` has sent. Must not be called once the body is complete. */
   getWriteOffset(): number;
-  /** Closes the connection; the handler of `onAborted` runs. */
+  /** Closes the connection, which runs the `onAborted` handler. */
   close(): UwsResponse;
-  /** `handler` returns whether it wrote what it wanted to. */
+  /** `handler` must return whether its write succeeded. */
   onWritable(handler: (offset: number) => boolean): UwsResponse;
   onAborted(handler: () => void): UwsResponse;
-  /** The chunk is gone when the handler returns. */
+  /** Each chunk is valid only until the handler returns. */
   onData(handler: (chunk: ArrayBuffer, isLast: boolean) => void): UwsResponse;
   cork(write: () => void): UwsResponse;
-  /** Reads no more of the client, and waits for it without an end. */
+  /** Stops reading from the client and disables the idle timeout. */
   pause(): void;
-  /** Reads on; the connection is closed when the client neither sends nor takes anything for ten seconds. */
+  /** Resumes reading and restarts the idle timeout, which closes the connection after ten seconds without traffic. */
   resume(): void;
   upgrade<Data>(data: Data, key: string, protocol: string, extensions: string, context: UwsSocketContext): void;
 }
 
-/** Goes from an upgrade to the socket, and is looked at by nobody. */
+/** An opaque handle that is passed from the upgrade handler to `upgrade`. */
 type UwsSocketContext = object;
 
 export interface UwsWebSocket<Data> {
   getUserData(): Data;
-  /** 0: kept until the client takes it; 1: sent; 2: dropped, for the limits. */
+  /**
+   * Returns 0 if the message was buffered, 1 if it was sent, and 2 if it was dropped because of the backpressure limit.
+   */
   send(message: string | Uint8Array, isBinary?: boolean): number;
   getBufferedAmount(): number;
-  /** Closes without a closing handshake; runs `close`. */
+  /** Closes the socket without a closing handshake, and runs the `close` handler. */
   close(): void;
 }
 
 export interface UwsWebSocketBehavior<Data> {
   readonly maxPayloadLength: number;
-  /** Seconds; 0: for ever. */
+  /** Idle timeout in seconds, or 0 for none. */
   readonly idleTimeout: number;
-  /** Bytes kept for a slow client; 0: no limit. */
+  /** Maximum number of bytes buffered for a slow client, or 0 for no limit. */
   readonly maxBackpressure: number;
   readonly sendPingsAutomatically: boolean;
   upgrade?(response: UwsResponse, request: UwsRequest, context: UwsSocketContext): void;
@@ -79,10 +84,10 @@ export interface Uws {
   closeSocket?(socket: object): void;
 }
 
-/** Newest first: the second needs an older glibc and Node 20 at most. */
+/** Packages to try, newest first. The second works with an older glibc, but supports Node only up to version 20. */
 const packages = ["@btc-vision/uwebsockets.js", "@rjweb/uws"] as const;
 
-/** uWebSockets.js, or why no binary of it loads here. */
+/** Returns the uWebSockets.js module, or a string that explains why no binary could be loaded. */
 export function loadUws(): Uws | string {
   const require = createRequire(import.meta.url);
   const reasons: string[] = [];

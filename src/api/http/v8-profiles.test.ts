@@ -1,11 +1,11 @@
-/** Profiles of this very thread, as pprof's readers get them. */
+/** Profiles the test's own thread and decodes the result as pprof would. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { profileThread, type ThreadProfile } from "../../platform/base/index.js";
 import { decodeProfile, type Profile } from "../../proto/index.js";
 import { cpuProfile, heapProfile } from "./v8-profiles.js";
 
-/** Names on the stacks of a profile, the caller of all last, with the last of the values. */
+/** Returns each sample's function names, innermost first, and its last value. */
 const stacksOf = ({ stringTable, function: functions, location, sample }: Profile): [string[], number][] =>
   sample.map(({ locationId, value }) => {
     const names = locationId.map((id) => {
@@ -27,7 +27,7 @@ test("a CPU profile shows the busy function under the thread's name", async () =
   let seconds = 0.15;
   let thread: ThreadProfile;
   let profile: Profile;
-  // On a busy machine this thread may not have its turn within so short a time.
+  // On a busy machine, this thread may not be scheduled within such a short profile.
   do {
     seconds *= 2;
     thread = JSON.parse(await profileThread("here", { kind: "cpu", seconds })) as ThreadProfile;

@@ -1,14 +1,14 @@
-/** What V8 says of its threads, as stacks with values; places are those of the sources. */
+/** Converts V8's profiles of the threads to stack samples, with locations mapped back to the source files. */
 import type { HeapProfiler, Runtime } from "node:inspector";
 import { cpuIntervalMs, sourceLocation, type ThreadProfile } from "../../platform/base/index.js";
 import { ProfileWriter, type Frame } from "./profile-writer.js";
 
-/** Where no work is done: a sleeping thread costs nothing. */
+/** V8's node for idle time. It is omitted, because a sleeping thread uses no CPU. */
 const idle = "(idle)";
-/** Both are on top of every stack, and say nothing. */
+/** V8's root node. It is omitted, because it is on every stack. */
 const root = "(root)";
 
-/** Time on the processor. */
+/** Returns a profile of CPU time. */
 export function cpuProfile(threads: readonly ThreadProfile[], seconds: number): ProfileWriter {
   const sampleNs = cpuIntervalMs * 1e6;
   const writer = new ProfileWriter({
@@ -35,7 +35,7 @@ export function cpuProfile(threads: readonly ThreadProfile[], seconds: number): 
   return writer;
 }
 
-/** Memory that is held, by who has allocated it. */
+/** Returns a profile of live memory by allocation site. */
 export function heapProfile(threads: readonly ThreadProfile[]): ProfileWriter {
   const writer = new ProfileWriter({ values: [["inuse_space", "bytes"]] });
   for (const { thread, heap, bufferBytes = 0 } of threads) {
@@ -54,7 +54,10 @@ export function heapProfile(threads: readonly ThreadProfile[]): ProfileWriter {
 
 export const threadFrame = (thread: string): Frame => ({ name: `thread ${thread}`, file: "", line: 0 });
 
-/** Functions of different modules may have one name: pprof tells them apart by the module's, as it does Go's packages. */
+/**
+ * Converts a V8 call frame. The function name is qualified with its module, like a Go function with its package, so
+ * that pprof can distinguish functions of the same name.
+ */
 function frameOf({ functionName, url, lineNumber }: Runtime.CallFrame): Frame {
   if (url === "") return { name: functionName === "" ? "(anonymous)" : functionName, file: "", line: 0 };
   const { file, line } = sourceLocation(url, lineNumber + 1);

@@ -1,11 +1,13 @@
-/** A watch's responses for a reader who takes them when it likes; its owner stops sending when they are not taken. */
+/**
+ * Queues a watch's responses for a consumer that reads at its own pace. The sender pauses while they are not consumed.
+ */
 import type { EtcdError } from "../../proto/errors/index.js";
 import type { StreamListener } from "./call-client.js";
 
 export class WatchInbox implements StreamListener {
   #responses: Uint8Array[] = [];
   #wantsWritable = false;
-  /** Null: it goes on. */
+  /** Null while the watch is still open. */
   #end: { readonly error: EtcdError | undefined } | null = null;
   #wake: () => void = () => {};
 
@@ -20,7 +22,10 @@ export class WatchInbox implements StreamListener {
     this.#wake();
   }
 
-  /** All that waits, once there is something; undefined when the watch has ended well. Throws what it ended with. */
+  /**
+   * Waits for at least one response and returns all that are queued. Once the queue is empty, returns undefined if the
+   * watch ended normally, or throws its error.
+   */
   async next(): Promise<readonly Uint8Array[] | undefined> {
     while (this.#responses.length === 0) {
       if (this.#end?.error !== undefined) throw this.#end.error;
@@ -30,7 +35,7 @@ export class WatchInbox implements StreamListener {
     return this.#responses.splice(0);
   }
 
-  /** Whether the sender waits to hear that all has been taken; it is to be told once. */
+  /** Returns true, once per request, if the sender is waiting for a writable notification. */
   consumeWritableRequest(): boolean {
     const wantsWritable = this.#wantsWritable;
     this.#wantsWritable = false;

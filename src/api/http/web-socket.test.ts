@@ -1,4 +1,4 @@
-/** The request that a WebSocket stands for: its token, its body, its end; the socket is a stand-in. */
+/** Tests the request that a WebSocket represents (its token, body and end), using a fake socket. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { BodySink, HttpRequest, HttpResponse } from "./exchange.js";
@@ -7,7 +7,7 @@ import { webSocketBehavior, type SocketData } from "./web-socket.js";
 
 class Socket implements UwsWebSocket<SocketData> {
   readonly sent: string[] = [];
-  /** Bytes that the client has not taken. */
+  /** Number of bytes that the client has not read. */
   buffered = 0;
   isClosed = false;
   readonly #data: SocketData;
@@ -42,7 +42,7 @@ class Socket implements UwsWebSocket<SocketData> {
 
 const nextIteration = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** Opens a socket; its request, once it is asked, is answered with `answer`. */
+/** Opens a socket whose handler records the request and returns `response`. */
 function open(
   headers: Readonly<Record<string, string>>,
   { bodyUse = "pieces", response }: { bodyUse?: SocketData["bodyUse"]; response?: HttpResponse } = {},

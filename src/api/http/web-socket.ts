@@ -1,10 +1,12 @@
 /**
- * The gateway over WebSocket, as etcd's proxy has it: a socket stands for one POST to the path it was opened with. What
- * the client sends is the request's body, message by message; each line of the answer is one text message. When the
- * answer is over the connection is closed without a closing handshake; when the client closes, the call is cancelled.
- * The token comes in the sub-protocols ("Bearer, <token>") or in the cookie "token".
- * A method with one request takes the first JSON object for it (etcd's proxy waits for an end that never comes).
- * Nobody is pinged, and nobody is cut off for being silent.
+ * The JSON gateway over WebSocket, compatible with etcd's WebSocket proxy. A socket represents one POST to the path
+ * with which it was opened. The client's messages form the request body, and each line of the response is one text
+ * message. When the response ends, the connection is closed without a closing handshake. If the client closes it, the
+ * call is canceled.
+ *
+ * The token is passed in the subprotocol list ("Bearer, <token>") or in the "token" cookie. A method with a single
+ * request uses the first JSON object, whereas etcd's proxy waits forever for the end of the body. There are no pings
+ * and no idle timeout.
  */
 import { copyOf } from "../../platform/base/index.js";
 import { BodyChunks, type ChunkHandler } from "./body-chunks.js";
@@ -12,26 +14,26 @@ import type { BodySink, BodyUse, HttpRequest, HttpResponse, StreamBody } from ".
 import { JsonStream } from "./json-stream.js";
 import type { UwsWebSocket, UwsWebSocketBehavior } from "./uws.js";
 
-/** Header names that go on from the request that opened the socket; all others stay behind. */
+/** The headers of the upgrade request that are forwarded to the handler. All others are dropped. */
 const forwardedHeaders: ReadonlySet<string> = new Set(["origin", "referer"]);
 const lineEnd = 0x0a;
 
-/** What belongs to a socket. */
+/** The state attached to a socket. */
 export interface SocketData {
-  /** The request that opened it. */
+  /** The upgrade request that opened the socket. */
   readonly head: HttpRequest;
-  /** What the handler wants of the messages. */
+  /** How the handler consumes the messages. */
   readonly bodyUse: BodyUse;
   exchange?: SocketExchange;
 }
 
 interface WebSocketOptions {
   readonly handle: (request: HttpRequest) => Promise<HttpResponse | undefined>;
-  /** Longest message, and longest request. */
+  /** Maximum size of a WebSocket message, and of a request. */
   readonly bodyBytesMax: number;
 }
 
-/** How uWebSockets.js treats the gateway's sockets, all but their opening. */
+/** Returns the uWebSockets.js settings and handlers for the gateway's sockets, except for the upgrade handler. */
 export function webSocketBehavior({ handle, bodyBytesMax }: WebSocketOptions): UwsWebSocketBehavior<SocketData> {
   return {
     maxPayloadLength: bodyBytesMax,
@@ -49,7 +51,7 @@ export function webSocketBehavior({ handle, bodyBytesMax }: WebSocketOptions): U
   };
 }
 
-/** The request that a socket stands for, and the way to answer it. */
+/** The HTTP request that a WebSocket represents, and its response. */
 class SocketExchange implements HttpRequest {
   readonly method = "POST";
   readonly path: string;
@@ -73,7 +75,7 @@ class SocketExchange implements HttpRequest {
     this.query = data.head.query;
   }
 
-  /** Has the request answered: at once, or when its one message is there. */
+  /** Runs the handler: immediately or, for a method with a single request, once that request has arrived. */
   run(handle: WebSocketOptions["handle"]): void {
     const runHandler = async (): Promise<void> => {
       const response = await handle(this);
@@ -90,7 +92,7 @@ class SocketExchange implements HttpRequest {
     const objects = new JsonStream(this.#bodyBytesMax, startWithBody);
     this.onBody((chunk) => {
       objects.push(chunk);
-      // What is no object is refused by whoever decodes it.
+      // Pass anything that is not an object to the decoder, which rejects it.
       if (objects.state !== "open") startWithBody(copyOf(chunk));
     });
   }
@@ -110,12 +112,12 @@ class SocketExchange implements HttpRequest {
     else this.#disconnectCallbacks.push(callback);
   }
 
-  /** A message of the client's. */
+  /** Called for each message from the client. */
   feed(message: Uint8Array): void {
     if (!this.#chunks.push(message, false)) this.#socket.close();
   }
 
-  /** The client has taken all that was kept for it. */
+  /** Called when buffered data has been sent to the client. */
   drained(): void {
     if (this.#socket.getBufferedAmount() > 0) return;
     if (this.#closesWhenDrained) this.#socket.close();
@@ -145,7 +147,10 @@ class SocketExchange implements HttpRequest {
     return this.#socket.getBufferedAmount() === 0;
   }
 
-  /** Not within a callback of the socket's: what was sent there is on its way only afterwards, and would be lost. */
+  /**
+   * Closes the socket, but not from within one of its callbacks: data sent there is flushed only afterwards, and would
+   * be lost.
+   */
   #close(): void {
     setImmediate(() => {
       if (this.#isDisconnected) return;
@@ -155,7 +160,7 @@ class SocketExchange implements HttpRequest {
   }
 }
 
-/** A body as one message a line. */
+/** Converts a complete body to a stream with one message per line. */
 function wholeBody(body: Uint8Array | string): StreamBody {
   return (sink) => {
     const lines = Buffer.from(body).toString().split("\n");
@@ -164,7 +169,7 @@ function wholeBody(body: Uint8Array | string): StreamBody {
   };
 }
 
-/** The Authorization that a socket's request has. */
+/** Returns the Authorization header for a socket's request, derived from its cookie or subprotocols. */
 function tokenOf(head: HttpRequest): string {
   const cookie = /(?:^|;\s*)token=("?)([^;]*)\1(?:;|$)/.exec(head.header("cookie"));
   if (cookie !== null) return `Bearer ${cookie[2]}`;
@@ -173,7 +178,7 @@ function tokenOf(head: HttpRequest): string {
   return at < 0 ? "" : `Bearer ${protocols.slice(at + "Bearer,".length).replace(/^ +| +$/g, "")}`;
 }
 
-/** Whether a request asks for a WebSocket, as gorilla/websocket sees it. */
+/** Returns true if the request is a WebSocket upgrade, by the rules of gorilla/websocket. */
 export function isWebSocketUpgrade(request: HttpRequest): boolean {
   return hasToken(request.header("connection"), "upgrade") && hasToken(request.header("upgrade"), "websocket");
 }
@@ -182,14 +187,14 @@ function hasToken(header: string, token: string): boolean {
   return header.split(",").some((part) => part.trim().toLowerCase() === token);
 }
 
-/** HTTP's status for a request that asks for a WebSocket in vain; undefined: it may have one. */
+/** Returns the HTTP status with which to reject an invalid WebSocket handshake, or undefined if it is valid. */
 export function webSocketErrorStatus(request: HttpRequest): 400 | 405 | undefined {
   if (request.method !== "GET") return 405;
   if (!hasToken(request.header("sec-websocket-version"), "13")) return 400;
   return isKey(request.header("sec-websocket-key")) ? undefined : 400;
 }
 
-/** 16 bytes in base64. */
+/** Returns true if the key is 16 bytes in base64. */
 function isKey(key: string): boolean {
   return /^[A-Za-z0-9+/]{22}==$/.test(key);
 }

@@ -1,8 +1,8 @@
 /**
- * Spans of calls, from their request to their answer: one as gRPC's instrumentation makes it, below it etcd's own, and of
- * writes how long the log and its quorum took, and how long apply. The edge decides which calls are traced
- * (`CallFlag.Traced`).
- * Thread: main. Bound: `callsMax` calls are followed at a time.
+ * Creates the spans of a call, from request to response. The outer span matches gRPC's instrumentation and has etcd's
+ * operation span as its child. A write has two more: "commit" for the WAL write and the quorum, and "apply". The edge
+ * decides which calls are traced (`CallFlag.Traced`).
+ * Thread: main. At most `callsMax` calls are tracked at a time.
  */
 import { randomBytes } from "node:crypto";
 import { nowMs } from "../../platform/base/index.js";
@@ -10,7 +10,7 @@ import { grpcCodeNames, type GrpcCode } from "../../proto/errors/index.js";
 import { MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
 import { SpanKind, type Span } from "./span-exporter.js";
 
-/** Where spans go. */
+/** Receives finished spans. */
 interface SpanSink {
   add(span: Span): void;
 }
@@ -18,17 +18,17 @@ interface SpanSink {
 interface TracedCall {
   readonly traceId: Uint8Array;
   readonly parentId: Uint8Array;
-  /** Main has it. */
+  /** When the main thread received the call. */
   readonly receivedMs: number;
-  /** Its entry is committed, and goes to apply. */
+  /** When the call's entry was committed and passed to the apply thread. */
   committedMs: number | undefined;
 }
 
-/** What is known when it is answered. */
+/** The outcome of a traced call. */
 interface TracedCallResult {
-  /** "/etcdserverpb.KV/Put" */
+  /** The method's path, such as "/etcdserverpb.KV/Put". */
   readonly path: string;
-  /** "ip:port" */
+  /** The client's address, as "ip:port". */
   readonly remote: string;
   readonly milliseconds: number;
   readonly code: number;
@@ -38,7 +38,7 @@ interface TracedCallResult {
 const callsMax = 10_000;
 const noParent = new Uint8Array(0);
 
-/** etcd's names of what it does for a call. */
+/** etcd's span name for each method's operation. */
 const operations: Readonly<Record<string, string>> = {
   "/etcdserverpb.KV/Range": "range",
   "/etcdserverpb.KV/Put": "put",
@@ -57,15 +57,17 @@ export class CallTracer {
     this.#sink = sink;
   }
 
-  /** The traced call that the reader stands at is taken up. */
+  /** Starts tracking the traced call in the current record. */
   begin(record: CallBatchReader): void {
     const parent = record.metadata(MetadataTag.TraceParent);
-    // One whose client has gone is never answered.
+    // Evict the oldest call. A call whose client has disconnected never ends, and would stay forever.
     if (this.#calls.size >= callsMax) this.#calls.delete(this.#calls.keys().next().value!);
     this.#calls.set(record.callId, { ...originOf(parent), receivedMs: nowMs(), committedMs: undefined });
   }
 
-  /** Entries go to apply; 0: nobody here waits for one. */
+  /**
+   * Called when entries are passed to the apply thread. A call ID of 0 means that no local call waits for the entry.
+   */
   committed(callIds: Uint32Array): void {
     if (this.#calls.size === 0) return;
     for (const callId of callIds) {
@@ -113,7 +115,7 @@ export class CallTracer {
   }
 }
 
-/** What a `traceparent` that the edge has let pass says; else a trace begins here. */
+/** Parses a `traceparent` header that the edge has forwarded. Without a valid one, starts a new trace. */
 function originOf(parent: Uint8Array | undefined): Pick<TracedCall, "traceId" | "parentId"> {
   const [, trace, span] = /^..-([0-9a-f]{32})-([0-9a-f]{16})-/.exec(Buffer.from(parent ?? noParent).toString()) ?? [];
   if (trace === undefined || span === undefined) return { traceId: randomBytes(16), parentId: noParent };

@@ -1,12 +1,12 @@
 /**
- * Traces of calls for OpenTelemetry (--enable-distributed-tracing). Nothing of it runs when that is off.
+ * OpenTelemetry tracing of calls (--enable-distributed-tracing). None of this code runs if that flag is off.
  * Thread: main.
  *
  *   const exporter = new SpanExporter(exporterSettings(config, environment, logger), logger);
  *   const tracer = new CallTracer(exporter);
- *   tracer.begin(record);              // a call with CallFlag.Traced
- *   tracer.committed(callIds);         // its entry goes to apply
- *   tracer.end(callId, facts);         // it is answered
+ *   tracer.begin(record);              // a call with CallFlag.Traced has started
+ *   tracer.committed(callIds);         // its entry is committed and passed to the apply thread
+ *   tracer.end(callId, result);        // its response has been sent
  */
 export { CallTracer } from "./call-tracer.js";
 export { exporterSettings } from "./exporter-settings.js";

@@ -13,11 +13,11 @@ export const SpanKind = { Internal: 1, Server: 2 } as const;
 export interface Span {
   readonly traceId: Uint8Array;
   readonly id: Uint8Array;
-  /** Empty: it has none. */
+  /** Empty for a root span. */
   readonly parentId: Uint8Array;
   readonly name: string;
   readonly kind: (typeof SpanKind)[keyof typeof SpanKind];
-  /** Milliseconds since 1970. */
+  /** Milliseconds since the Unix epoch. */
   readonly startMs: number;
   readonly endMs: number;
   readonly attributes?: Readonly<Record<string, string | number>>;
@@ -27,7 +27,7 @@ export interface Span {
 const exportPath = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 const scopeName = "go.etcd.io/etcd";
 const statusError = 2;
-/** Field 7 and 8 of a span, as fixed64. */
+/** Protobuf tags of a span's start and end time (fields 7 and 8, fixed64). */
 const startTag = (7 << 3) | 1;
 const endTag = (8 << 3) | 1;
 

@@ -1,4 +1,4 @@
-/** Spans on their way to a collector, which the test is. */
+/** Tests span export against an in-process fake collector. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type Http2Server, type IncomingHttpHeaders, type ServerHttp2Stream } from "node:http2";
@@ -17,7 +17,7 @@ after(() => {
   for (const server of servers) server.close();
 });
 
-/** A collector that takes what it is sent; resolves with its port. */
+/** Starts a fake collector that passes each request to `onRequest`. Resolves to its port. */
 async function startCollector(onRequest: (message: Buffer, headers: IncomingHttpHeaders) => void): Promise<number> {
   const server = createServer();
   server.on("stream", (stream: ServerHttp2Stream, headers) => {
@@ -117,7 +117,7 @@ test("a write has spans from request to response, under the client's parent span
     const metadata = Buffer.from([MetadataTag.TraceParent, 0, parent.length, 0, ...Buffer.from(parent)]);
     const bare = callRecord(callId, 0, metadata);
     const view = new DataView(bare.buffer);
-    // What callRecord takes for the message is the metadata here.
+    // `callRecord` wrote the bytes as the message. Swap the lengths so that they are read as metadata.
     view.setUint32(16, metadata.length, true);
     view.setUint32(12, 0, true);
     const reader = new CallBatchReader();

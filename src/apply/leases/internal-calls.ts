@@ -1,21 +1,24 @@
 /**
- * Calls that main has judged and hands to apply for the answer, among CALLS: mostly of leases, by main's clock, for
- * only apply knows the revision for the header, and whether the lease is there at that revision.
- * They travel as call-batch records with a method index of their own, `judgedCallMethod`; their message is
+ * Internal calls, which the main thread builds and sends to the apply thread in CALLS messages. Most are lease calls:
+ * the main thread has checked them against its lease clock, but only the apply thread knows the revision for the
+ * response header, and whether the lease exists at that revision.
+ *
+ * They are call-batch records with the reserved method index `internalCallMethod`. The message layout is:
  *
  *   u32 op, u32 operand, u32 idLow, u32 idHigh, f64 number, then bytes
  *
- *   KeepAlive   answer one request of the stream: the lease's TTL, 0 when it is not there
- *   End         the stream ends with the status `operand` and the text in bytes
- *   TimeToLive  operand 1: with keys; number: milliseconds left by main's clock, NaN: unknown there
- *   Leases      number: which state of main's clock; operand 1: bytes are that state, all IDs, little-endian, and
- *               then the f64 times at which they end; 0: it came before, for another call
- *   Head        answer with a header and, behind it, the response's other fields in bytes; operand 1: a stream goes on
- *   Barrier     no call: main hears of `number` by the worker's port, behind all events so far
- *   Keys        no call: main hears of the lease's keys by the worker's port, under `number`
- *   Permission  no call: main hears under `number` whether the record's caller may do what operand, a `Permission`, says
+ *   KeepAlive   Respond to one request of the stream with the lease's TTL, or 0 if it does not exist.
+ *   End         End the stream with the status code `operand` and the text in `bytes`.
+ *   TimeToLive  operand 1: include the keys. number: milliseconds left on the lease clock, NaN if unknown there.
+ *   Leases      number: sequence number of a copy of the lease clock. operand 1: `bytes` hold that copy (all IDs,
+ *               little-endian, then their f64 expiry times). operand 0: an earlier call carried the copy.
+ *   Head        Respond with a header, followed by the other fields in `bytes`. operand 1: keep the stream open.
+ *   Barrier     No client call. Post `number` to the main thread's port, after all earlier events.
+ *   Keys        No client call. Post the lease's keys to the main thread's port, with `number` as the token.
+ *   Permission  No client call. Post whether the record's caller has the `Permission` in `operand`, with `number`
+ *               as the token.
  *
- * A stream's answers come by way of apply one and all, so that they keep their order.
+ * All responses of a stream go through the apply thread, so that they stay in order.
  */
 import { callHeaderBytes, CallKind } from "../../platform/native/index.js";
 
@@ -32,16 +35,16 @@ export const InternalOp = {
 } as const;
 export type InternalOp = (typeof InternalOp)[keyof typeof InternalOp];
 
-/** What main may ask for in a caller's name, of the lease in the record or in general. */
+/** Permissions that the main thread can query for a caller, either for the lease in the record or in general. */
 export const Permission = { Administration: 1, RenewLease: 2, ReadLease: 3, ReadLeases: 4 } as const;
 export type Permission = (typeof Permission)[keyof typeof Permission];
 
 const fieldBytes = 24;
 const bufferBytesMin = 1 << 12;
-/** A writer's buffer goes back to this size after more. */
+/** A writer's buffer that has grown beyond this size shrinks when it is cleared. */
 const bufferBytesKept = 1 << 20;
 
-/** Gathers records for apply. */
+/** Accumulates internal call records for the apply thread. */
 export class InternalCallWriter {
   bytes = new Uint8Array(bufferBytesMin);
   #view = new DataView(this.bytes.buffer);
@@ -95,7 +98,7 @@ export class InternalCallWriter {
   }
 }
 
-/** Reads one record's message in place. */
+/** Decodes one internal call in place. */
 export class InternalCallReader {
   op: InternalOp = InternalOp.KeepAlive;
   operand = 0;

@@ -1,20 +1,20 @@
 /**
- * What has become of leases, apply → main, for the leader's clock:
+ * Lease events that the apply thread sends to the main thread, for the leader's lease clock:
  *
  *   LEASES  u32 kind = 4, u32 count, f64 appliedBefore,
- *           then for each: u32 idLow, u32 idHigh, f64 ttl, f64 remainingTtl (seconds)
- *           ttl 0: revoked; ttl −1: a checkpoint of remainingTtl; else granted
- *           by an entry behind appliedBefore
+ *           then for each event: u32 idLow, u32 idHigh, f64 ttl, f64 remainingTtl (seconds)
+ *           ttl 0: revoked; ttl −1: a checkpoint of remainingTtl; otherwise granted
+ *           All events come from entries after the index appliedBefore.
  *
- * None may be lost, and they go before all answers that know of their entries, so that whoever has one finds main
- * informed.
+ * No event may be lost. Events are sent before any response that reflects their entries, so that a client with such a
+ * response finds the main thread up to date.
  */
 import type { LeaseObserver } from "../../state/lease/index.js";
 import { ApplyMessageKind } from "../messages/messages.js";
 
 const headerBytes = 16;
 const eventBytes = 24;
-/** Events of one message: it must fit into main's mailbox beside others. */
+/** Maximum number of events per message, which must fit in the main thread's mailbox along with other messages. */
 const eventsMax = 512;
 const checkpointMark = -1;
 
@@ -24,7 +24,7 @@ interface Outbox {
   send(bytes: Uint8Array, length: number): boolean;
 }
 
-/** Gathers events and sends them. */
+/** Buffers lease events and sends them to the main thread. */
 export class LeaseEvents implements LeaseObserver {
   #bytes = new Uint8Array(1 << 12);
   #view = new DataView(this.#bytes.buffer);
@@ -32,7 +32,7 @@ export class LeaseEvents implements LeaseObserver {
   readonly #message = new Uint8Array(leaseMessageBytesMax);
   readonly #header = new DataView(this.#message.buffer);
 
-  /** What is gathered from now on comes of entries behind this index. All that was before has been sent. */
+  /** Notes that future events come from entries after `appliedIndex`. All earlier events must have been sent. */
   setAppliedBefore(appliedIndex: number): void {
     this.#header.setFloat64(8, appliedIndex, true);
   }
@@ -49,7 +49,7 @@ export class LeaseEvents implements LeaseObserver {
     this.#appendEvent(low, high, checkpointMark, remainingTtl);
   }
 
-  /** Sends what has gathered; false when the mailbox had no room for all of it. */
+  /** Sends the buffered events. Returns false if the mailbox could not accept all of them. */
   send(to: Outbox): boolean {
     let sent = 0;
     while (sent < this.#length) {
@@ -65,7 +65,7 @@ export class LeaseEvents implements LeaseObserver {
     return this.#length === 0;
   }
 
-  /** A message of all that has gathered, whatever its length, for a start. */
+  /** Removes all buffered events and returns them as one message of unlimited length. Used at startup. */
   drainAll(): Uint8Array {
     const message = new Uint8Array(headerBytes + this.#length);
     new DataView(message.buffer).setUint32(0, ApplyMessageKind.Leases, true);
@@ -90,12 +90,12 @@ export class LeaseEvents implements LeaseObserver {
   }
 }
 
-/** What was applied before the events of the LEASES message that begins at `start`; 0 in the one of a start. */
+/** Returns the applied index before the events of the LEASES message at `start`. It is 0 in the startup message. */
 export function appliedBefore(from: DataView, start: number): number {
   return from.getFloat64(start + 8, true);
 }
 
-/** Hands on the events of the LEASES message that begins at `start`. */
+/** Passes each event of the LEASES message at `start` to `observer`. */
 export function readLeaseEvents(from: DataView, start: number, observer: LeaseObserver): void {
   const count = from.getUint32(start + 4, true);
   for (let i = 0, at = start + headerBytes; i < count; i++, at += eventBytes) {

@@ -1,7 +1,8 @@
 /**
- * The keys of a LeaseTimeToLive whose lease has very many, or that another member has asked for: read in slices and
- * handed over in parts, one call at a time.
- * Keys may be attached and detached meanwhile; whoever stays is listed once.
+ * Lists the keys of a lease, for a LeaseTimeToLive call on a large lease or for a peer's request. The keys are read in
+ * slices and sent in parts, one call at a time.
+ *
+ * Keys may be attached and detached during the listing. A key that stays attached is listed exactly once.
  */
 import { copyOf } from "../../platform/base/index.js";
 import type { KeyWalk, LeaseTable } from "../../state/lease/index.js";
@@ -10,18 +11,18 @@ import type { FromApply } from "../messages/control.js";
 import { writeDelimited } from "../requests/response.js";
 import { responseBytesMax, tooLargeError } from "../requests/errors.js";
 
-/** Keys, and bytes, of a slice: about 1 ms. */
+/** Maximum keys and bytes per slice: about 1 ms of work. */
 const sliceKeys = 2000;
 const sliceBytes = 256 << 10;
-/** Calls that wait. */
+/** Maximum number of waiting calls. */
 const callsMax = 1000;
 const keysTag = 0x2a;
 
 interface LeaseKeyListsOptions {
   readonly leases: LeaseTable;
-  /** Sends a batch of its own. */
+  /** Sends a separate reply batch. */
   readonly send: (bytes: Uint8Array, length: number) => void;
-  /** Tells main. */
+  /** Posts an event to the main thread. */
   readonly post: (event: FromApply) => void;
   /** Awaited between slices. */
   readonly yield: () => Promise<void>;
@@ -32,7 +33,7 @@ interface KeyList {
   readonly callId: number;
   readonly low: number;
   readonly high: number;
-  /** The response before its keys; a number: main asks, and knows the answer by it. */
+  /** The encoded fields that precede the keys. For a query from the main thread, the token that identifies it. */
   readonly head: Uint8Array | number;
   isCanceled: boolean;
 }
@@ -40,14 +41,14 @@ interface KeyList {
 export class LeaseKeyLists {
   readonly #options: LeaseKeyListsOptions;
   readonly #writer = new ReplyBatchWriter();
-  /** The first one is in the making. */
+  /** Queue of listings. The first is in progress. */
   readonly #lists: KeyList[] = [];
 
   constructor(options: LeaseKeyListsOptions) {
     this.#options = options;
   }
 
-  /** Calls that are not answered yet. */
+  /** Number of unfinished listings. */
   get pending(): number {
     return this.#lists.length;
   }
@@ -55,12 +56,12 @@ export class LeaseKeyLists {
     return this.pending >= callsMax;
   }
 
-  /** Answers the call with `head`, which is kept, and the keys of that lease. */
+  /** Queues a response that consists of `head` and the lease's keys. Takes ownership of `head`. */
   enqueue(callId: number, low: number, high: number, head: Uint8Array): void {
     this.#add({ callId, low, high, head, isCanceled: false });
   }
 
-  /** Tells main the keys of that lease. */
+  /** Queues a listing of the lease's keys that is posted to the main thread. */
   enqueueForMain(token: number, low: number, high: number): void {
     this.#add({ callId: 0, low, high, head: token, isCanceled: false });
   }
@@ -70,7 +71,7 @@ export class LeaseKeyLists {
     if (this.#lists.length === 1) this.#run().catch((error: unknown) => this.#options.fatal(error));
   }
 
-  /** The caller is gone. */
+  /** Called when the client has canceled the call. */
   cancel(callId: number): void {
     for (const list of this.#lists) if (list.callId === callId) list.isCanceled = true;
   }
@@ -84,7 +85,7 @@ export class LeaseKeyLists {
     }
   }
 
-  /** It may have been revoked while the question has waited: then it has no keys. */
+  /** Returns an iterator over the lease's keys, or null if the lease was revoked while the request waited. */
   #walk({ low, high }: KeyList): KeyWalk | null {
     const { leases } = this.#options;
     return leases.has(low, high) ? leases.walkKeys(low, high) : null;

@@ -1,4 +1,6 @@
-/** LeaseTimeToLive with very many keys, in slices. LeaseLeases: order, one state for the calls of a wake-up, slices, bounds. */
+/**
+ * Tests sliced key listing for LeaseTimeToLive, and the order, shared clock copies, slices and limits of LeaseLeases.
+ */
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
 import { test } from "node:test";
@@ -13,7 +15,7 @@ import {
 import { InternalCallWriter, InternalOp } from "./internal-calls.js";
 import { callRecord, Harness, type Reply } from "../harness.test-support.js";
 
-/** IDs count down as ends go up. */
+/** Builds a copy of the lease clock in which higher IDs expire earlier. */
 function clockCopyOf(count: number): Uint8Array {
   const bytes = Buffer.alloc(16 * count);
   for (let i = 0; i < count; i++) {
@@ -55,7 +57,7 @@ test("lists all IDs by expiry, in slices, sharing one clock copy among the calls
     Array.from({ length: count }, (_, i) => count - i),
   );
   assert.ok(Buffer.from(first!.message).equals(second!.message));
-  // 16 passes of the sort, and the encoding.
+  // The merge sort takes 16 passes, followed by the encoding.
   assert.ok(harness.pauses >= (16 * count) / 10_000 + count / 10_000, `${harness.pauses} pauses`);
 });
 
@@ -87,7 +89,7 @@ test("a newer clock copy replaces the waiting one, and a call for an unknown cop
   for (const { message } of replies.slice(1)) assert.equal(decodeLeaseLeasesResponse(message).leases.length, 3);
 });
 
-/** The answers of `replies`, those in parts put together. */
+/** Reassembles multi-part replies into one response per call. */
 function joinParts(replies: readonly Reply[]): Map<number, { message: Uint8Array; parts: number; code: number }> {
   const responses = new Map<number, { message: Uint8Array; parts: number; code: number }>();
   for (const { callId, kind, code, message } of replies) {
@@ -102,7 +104,9 @@ function joinParts(replies: readonly Reply[]): Map<number, { message: Uint8Array
   return responses;
 }
 
-/** Applies a request that nobody waits for; what others are answered meanwhile is added to `replies`. */
+/**
+ * Applies a request that no call waits for. Responses sent to other calls since the last check are added to `replies`.
+ */
 function applyAndCollect(harness: Harness, request: InternalRaftRequestInit, replies: Reply[]): void {
   replies.push(...harness.applyEntries([encodeInternalRaftRequest({ ...request, header: { ID: 77n } })], [0]));
 }
@@ -119,7 +123,7 @@ test("lists the keys of a large lease in slices while keys are attached and deta
   harness.accept(callRecord(2, 0, new Uint8Array(0), CallKind.Cancel));
   const { pauses } = harness;
   while (harness.pauses < pauses + 3) await turn();
-  // The one attached first is listed last.
+  // The key that was attached first is listed last.
   const replies: Reply[] = [];
   for (let i = 0; i < 100; i++) applyAndCollect(harness, { put: { key: key(i) } }, replies);
   applyAndCollect(harness, { put: { key: key(count), lease: 5n } }, replies);

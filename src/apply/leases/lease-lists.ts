@@ -1,9 +1,10 @@
 /**
- * LeaseLeases: all IDs, in the order in which the leases end by main's clock. Sorted and encoded in slices; the calls
- * that came with one state of the clock get one answer's bytes, a call a slice.
+ * Serves LeaseLeases: all lease IDs, ordered by expiry according to a copy of the main thread's lease clock. The list
+ * is sorted and encoded in slices. Calls that arrived with the same copy share the encoded bytes, and are sent one per
+ * slice.
  *
- * Bounds: one list is made at a time, and one waits; a later state takes the place of the one that waits, whose calls
- * get it too. So memory is bounded by three states and one answer.
+ * Limits: one list is built at a time, and one waits. A newer copy replaces the waiting one and inherits its calls.
+ * Memory is therefore bounded by three copies and one response.
  */
 import { ascending, copyOf, sortInSlices } from "../../platform/base/index.js";
 import { ErrTooManyRequests, GrpcCode } from "../../proto/errors/index.js";
@@ -13,29 +14,29 @@ import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { InternalCallReader } from "./internal-calls.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
-/** Moves of the sort and IDs encoded in a slice: about 1 ms. */
+/** Sort moves and encoded IDs per slice: about 1 ms of work. */
 const sortSlice = 10_000;
 const idsSlice = 10_000;
-/** Tag and length of a LeaseStatus, tag and value of its ID. */
+/** Maximum size of a LeaseStatus: its tag and length, and the tag and value of its ID. */
 const statusBytesMax = 2 + 11;
-/** A longer answer is handed over in parts of this size. */
+/** A larger response is passed to the edge in parts of this size. */
 const partBytesMax = 512 << 10;
-/** Calls that wait for lists. */
+/** Maximum number of waiting calls. */
 const callsMax = 10_000;
 
 interface LeaseListsOptions {
   readonly store: MvccStore;
-  /** For refusals, in the turn in which a call came. */
+  /** The turn's shared reply batch, used for immediate rejections. */
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;
-  /** Sends a batch of its own. */
+  /** Sends a separate reply batch. */
   readonly send: (bytes: Uint8Array, length: number) => void;
   /** Awaited between slices. */
   readonly yield: () => Promise<void>;
   readonly fatal: (error: unknown) => void;
 }
 
-/** Who has asked, and main's term then. */
+/** A waiting call, and the Raft term for its response header. */
 interface ListCall {
   readonly callId: number;
   readonly raftTerm: number;
@@ -43,7 +44,7 @@ interface ListCall {
 
 interface List {
   readonly sequence: number;
-  /** Little-endian int64. */
+  /** Lease IDs as little-endian int64. */
   readonly ids: Uint32Array;
   readonly expiries: Float64Array;
   readonly calls: ListCall[];
@@ -60,12 +61,12 @@ export class LeaseLists {
     this.#options = options;
   }
 
-  /** Calls that are not answered yet. */
+  /** Number of calls without a response yet. */
   get pending(): number {
     return this.#pending;
   }
 
-  /** Takes a call, whose record is `record`, in `bytes`. */
+  /** Queues a call. `record` is its decoded internal call, which points into `bytes`. */
   enqueue(call: ListCall, record: InternalCallReader, bytes: Uint8Array): void {
     const waiting = this.#waiting;
     const reusesCopy = record.operand === 0;
@@ -94,7 +95,7 @@ export class LeaseLists {
   async #run(): Promise<void> {
     this.#running = true;
     try {
-      // The other calls of the state in hand are still to come.
+      // Yield first, so that the other calls that share this copy can arrive.
       await this.#options.yield();
       for (let list = this.#takeWaiting(); list !== null; list = this.#takeWaiting()) await this.#respond(list);
     } catch (error) {
@@ -118,7 +119,7 @@ export class LeaseLists {
     }
   }
 
-  /** Hands an answer over, a long one in parts. */
+  /** Sends a response, in parts if it is large. */
   async #send({ callId, raftTerm }: ListCall, body: Uint8Array): Promise<void> {
     const { store, header, send, yield: yieldNow } = this.#options;
     const writer = this.#writer;
@@ -157,7 +158,7 @@ export class LeaseLists {
   }
 }
 
-/** Writes field 2, a LeaseStatus, for each. */
+/** Writes a LeaseStatus (field 2) for each ID, in the given order. */
 function encodeIds(ids: Uint32Array, order: Uint32Array, into: Uint8Array, at: number): number {
   for (const i of order) {
     into[at] = 0x12;

@@ -43,7 +43,7 @@ test("TimeToLive returns the remaining whole seconds, the granted TTL, and the k
   };
   assert.deepEqual(timeToLive(1, 7, 41_999), [7n, 41, 60, "a", "b"]);
   assert.deepEqual(timeToLive(0, 7, 41_999), [7n, 41, 60]);
-  // Main has not heard of it yet.
+  // NaN: the main thread's lease clock does not know the lease yet.
   assert.deepEqual(timeToLive(0, 7, NaN), [7n, 59, 60]);
   assert.deepEqual(timeToLive(1, 8, 0), [8n, -1, 0]);
 });

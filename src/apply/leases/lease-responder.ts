@@ -1,4 +1,7 @@
-/** Answers the lease calls that main hands over (`judged-calls.ts`), from the table and with the revision of now. */
+/**
+ * Responds to the lease calls that the main thread forwards (`internal-calls.ts`), using the lease table and the
+ * current revision.
+ */
 import { copyOf } from "../../platform/base/index.js";
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import { writeVarintHalves, type LeaseTable } from "../../state/lease/index.js";
@@ -11,9 +14,9 @@ import type { LeaseKeyLists } from "./lease-key-lists.js";
 import type { LeaseLists } from "./lease-lists.js";
 import { headerBytesMax, writeDelimited, type HeaderWriter } from "../requests/response.js";
 
-/** Tag and value of an int64 field. */
+/** Maximum encoded size of an int64 field, including its tag. */
 const fieldBytesMax = 11;
-/** More keys than these are listed in slices. */
+/** A lease with more keys than this is listed in slices. */
 const unslicedKeysMax = 512;
 const minusOne = { low: 0xffff_ffff, high: 0xffff_ffff } as const;
 
@@ -28,19 +31,22 @@ interface LeaseResponderOptions {
 export class LeaseResponder {
   readonly #options: LeaseResponderOptions;
   readonly #call = new InternalCallReader();
-  /** Where the response begun last begins. */
+  /** Offset at which the current response starts. */
   #start = 0;
   readonly #lists: LeaseLists | undefined;
   readonly #keyLists: LeaseKeyLists | undefined;
 
-  /** `lists`, `keyLists`: who answers LeaseLeases and lists very many keys; the applier has no such calls. */
+  /**
+   * `lists` serves LeaseLeases, and `keyLists` lists the keys of large leases. The applier omits both, because it has
+   * no such calls.
+   */
   constructor(options: LeaseResponderOptions, lists?: LeaseLists, keyLists?: LeaseKeyLists) {
     this.#options = options;
     this.#lists = lists;
     this.#keyLists = keyLists;
   }
 
-  /** Answers the call whose record's message is `bytes[start, end)`; the header's term must be set. */
+  /** Responds to the internal call in `bytes[start, end)`. The header's term must be set. */
   respond(callId: number, raftTerm: number, bytes: Uint8Array, start: number, end: number): void {
     const call = this.#call;
     call.read(bytes, start, end);
@@ -69,12 +75,12 @@ export class LeaseResponder {
         this.#keyLists?.enqueueForMain(call.number, call.idLow, call.idHigh);
         break;
       case InternalOp.Permission:
-        // Asked by `Calls`, who knows the caller.
+        // `Calls` handles this operation, because it knows the caller.
         break;
     }
   }
 
-  /** Answers a grant: ID and TTL of a lease that exists now. */
+  /** Responds to a grant with the ID and TTL of the lease, which must exist. */
   respondGranted(callId: number, low: number, high: number): void {
     const { replies, leases } = this.#options;
     let at = this.#begin(callId, ReplyKind.MessageAndEnd);
@@ -83,7 +89,7 @@ export class LeaseResponder {
     replies.finish(at);
   }
 
-  /** Answers with nothing but a header. */
+  /** Responds with only a header. */
   respondHeaderOnly(callId: number): void {
     this.#options.replies.finish(this.#begin(callId, ReplyKind.MessageAndEnd));
   }
@@ -108,7 +114,7 @@ export class LeaseResponder {
       return;
     }
     const ttl = leases.ttlOf(idLow, idHigh);
-    // What main has not heard of yet was granted this very moment.
+    // A lease that the main thread's clock does not know yet has only just been granted.
     at = this.#writeSeconds(0x18, Number.isNaN(milliseconds) ? ttl - 1 : Math.trunc(milliseconds / 1000), at);
     at = this.#writeSeconds(0x20, ttl, at);
     if (operand === 1 && leases.keyCountOf(idLow, idHigh) > unslicedKeysMax && this.#keyLists !== undefined) {
@@ -120,7 +126,7 @@ export class LeaseResponder {
     replies.finish(at);
   }
 
-  /** The response begun last, up to `at`, goes on with the keys of the lease in hand. */
+  /** Hands the current response, written up to `at`, to `LeaseKeyLists`, which appends the lease's keys. */
   #listKeys(callId: number, at: number): void {
     const { replies } = this.#options;
     const head = copyOf(replies.bytes, this.#start, at);
@@ -137,7 +143,7 @@ export class LeaseResponder {
     replies.finish(at + end - start);
   }
 
-  /** Begins a reply with its header; room is left for three more fields. */
+  /** Starts a reply and writes its header. Reserves space for three more fields. */
   #begin(callId: number, kind: ReplyKind): number {
     const { replies, header, store } = this.#options;
     const at = replies.begin(callId, kind, headerBytesMax + 3 * fieldBytesMax);
@@ -145,7 +151,7 @@ export class LeaseResponder {
     return header.write(store.currentRevision, replies.bytes, at);
   }
 
-  /** Field 2, the ID. */
+  /** Writes the lease ID as field 2. */
   #writeId(low: number, high: number, at: number): number {
     if ((low | high) === 0) return at;
     const { bytes } = this.#options.replies;
@@ -158,7 +164,7 @@ export class LeaseResponder {
     if (seconds === 0) return at;
     bytes[at++] = tag;
     if (seconds > 0) return writeVarint(seconds, bytes, at);
-    // A lease whose end is overdue.
+    // The TTL is negative if the lease is past its expiry.
     return writeVarintHalves(seconds >>> 0, 0xffff_ffff, bytes, at);
   }
 }

@@ -1,4 +1,4 @@
-/** Lease requests at apply: answers, keys that go in one revision, slices, alarms and quota, what main is told. */
+/** Tests applying lease requests: responses, key deletion in one revision, slices, alarms, quota and lease events. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -23,7 +23,7 @@ function keysOf(harness: Harness): string[] {
   return decodeRangeResponse(harness.range(everything).message).kvs.map(({ key }) => Buffer.from(key).toString());
 }
 
-/** What main would hear. */
+/** Returns the lease events that the main thread would receive. */
 function drainLeaseEvents(harness: Harness): string[] {
   const events: string[] = [];
   harness.leaseEvents.send({

@@ -1,6 +1,6 @@
 /**
- * Tells main whether a caller may do what main is about to: administration, and what is asked of leases, whose keys may
- * be any number: they are looked at in slices, each as the user's rights are by then.
+ * Serves the main thread's permission queries, for administration and for lease operations. A lease can have any number
+ * of keys, so they are checked in slices, each against the user's permissions at that time.
  */
 import { Access } from "../../state/auth/index.js";
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
@@ -9,7 +9,7 @@ import type { FromApply } from "../messages/control.js";
 import type { Authorizer } from "../requests/authorizer.js";
 import { InternalCallReader, InternalOp, Permission } from "./internal-calls.js";
 
-/** About 1 ms. */
+/** Keys checked per slice: about 1 ms of work. */
 const sliceKeys = 2000;
 
 interface PermissionsOptions {
@@ -29,7 +29,10 @@ export class Permissions {
     this.#options = options;
   }
 
-  /** Answers the question in `bytes[start, end)`, which the judge's present caller asks; false: it is none. */
+  /**
+   * Handles the internal call in `bytes[start, end)` for the authorizer's current caller. Returns false if it is not a
+   * permission query.
+   */
   handleQuery(caller: number, bytes: Uint8Array, start: number, end: number): boolean {
     const call = this.#call;
     call.read(bytes, start, end);

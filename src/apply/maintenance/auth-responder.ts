@@ -1,6 +1,6 @@
 /**
- * Answers what is asked of users and roles, from the store that this member has applied. Of a login it tells main what
- * the password must fit.
+ * Responds to queries about users and roles from this member's applied auth store. For a login, it posts the password
+ * hash to the main thread, which verifies the password.
  */
 import type { AuthStore } from "../../state/auth/index.js";
 import {
@@ -38,7 +38,7 @@ interface AuthResponderOptions {
   readonly post: (event: FromApply) => void;
 }
 
-/** A response's fields behind its header, or why there is none. */
+/** The encoded response fields that follow the header, or an error. */
 type QueryResult = Uint8Array | EtcdErrorClass;
 
 export class AuthResponder {
@@ -48,7 +48,7 @@ export class AuthResponder {
     this.#options = options;
   }
 
-  /** Answers the call whose request is `bytes[start, end)`; the judge knows its caller, the header its term. */
+  /** Responds to the request in `bytes[start, end)`. The authorizer's caller and the header's term must be set. */
   respond(query: AuthQuery, callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { replies } = this.#options;
     const result =
@@ -83,7 +83,7 @@ export class AuthResponder {
     }
   }
 
-  /** null: main goes on with it. */
+  /** Returns an error, or null if the login was passed to the main thread, which then responds. */
   #logIn(callId: number, bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
     const { auth, post } = this.#options;
     if (!auth.isEnabled) return ErrAuthNotEnabled;

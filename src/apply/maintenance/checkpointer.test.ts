@@ -1,4 +1,6 @@
-/** Checkpoints of the key index, written while entries go on, beside databases of every other moment. */
+/**
+ * Tests key index checkpoints that are written while entries are applied, paired with databases from any other time.
+ */
 import assert from "node:assert/strict";
 import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -19,22 +21,22 @@ function openBackend(dbPath: string): LmdbBackend {
   return LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
 }
 
-/** Whatever the checkpoint says, it must be what the records say. */
+/** Opens the store, verifying that the state loaded from the checkpoint matches the records. */
 async function open(backend: LmdbBackend, dbPath: string): Promise<OpenedStore> {
   const checkpoint = await loadCheckpoint(`${dbPath}.key-index`, mvcc, silentLogger);
   return openStore({ backend, mvcc, leaseTtlMin: 2, hashBasis: 1, checkpoint, verifies: true, logger: silentLogger });
 }
 
-/** A store in a folder, and entries that change it. */
+/** A store in a directory, with a generator of random entries. */
 class Member {
   readonly dbPath: string;
   readonly prng: SeededPrng;
   readonly backend: LmdbBackend;
   readonly opened: OpenedStore;
   readonly checkpointer: Checkpointer;
-  /** What happens whenever others have their turn: entries change what a checkpoint is being written of. */
+  /** Runs whenever the checkpointer yields. By default it applies entries, which change the index being written. */
   onYield = (): void => this.apply(this.prng.below(4));
-  /** What is left of a revoke under way. */
+  /** Completes the revoke in progress, if any. */
   #finishRevoke: (() => void) | null = null;
   #index: number;
 
@@ -101,7 +103,7 @@ class Member {
     this.backend.endEntry(++this.#index, 1);
   }
 
-  /** In two turns: some keys are no longer attached while the entry has not ended. */
+  /** Revokes in two steps. In between, some keys are already detached although the entry has not ended. */
   revoke(low: number): void {
     const { store, leases } = this.opened;
     const keys = leases.keysOf(low, 0);
@@ -117,7 +119,7 @@ class Member {
     };
   }
 
-  /** Up to a step of it, as if the member had ended there. */
+  /** Runs a compaction for up to `steps` steps, as if the member had crashed there. */
   async compact(steps: number): Promise<void> {
     const { store } = this.opened;
     if (this.#finishRevoke !== null) this.#finishRevoke();
@@ -131,7 +133,7 @@ class Member {
     store.endCompaction(compaction);
   }
 
-  /** What a crash now would leave, at another path. */
+  /** Copies the files that a crash would leave now to another path. */
   async copyTo(dbPath: string): Promise<void> {
     do {
       this.#finishRevoke?.();
@@ -177,7 +179,7 @@ test("any checkpoint paired with a database from any other time yields the state
       const backend = openBackend(dbPath);
       const { checkpointRevision } = await open(backend, dbPath);
       if (checkpointRevision > 0) used++;
-      // So that it cannot come to fit once the store has grown.
+      // An unusable checkpoint must be deleted, or it could appear to match once the store has grown.
       assert.equal(existsSync(`${dbPath}.key-index`), checkpointRevision > 0);
       await backend.close();
       rmSync(dbPath, { recursive: true });
@@ -218,7 +220,7 @@ test("a corrupt or truncated checkpoint is not used", async (t) => {
   assert.ok((await open(backend, dbPath)).checkpointRevision > 0);
   for (let round = 0; round < 60; round++) {
     const bytes = Uint8Array.from(intact);
-    // The head is small, and more depends on it.
+    // Target the header in half of the rounds: it is small, but more depends on it.
     const at = prng.below(round % 2 === 0 ? 80 : intact.length);
     bytes[at]! ^= 1 << prng.below(8);
     writeFileSync(path, round % 5 === 0 ? intact.subarray(0, at) : bytes);

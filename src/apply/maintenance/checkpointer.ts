@@ -1,6 +1,8 @@
 /**
- * Writes checkpoints of the key index, so that a start need not read all records: at a stop, and from time to time
- * while the member runs, if much has changed since the last one. Only compaction waits meanwhile. Thread: apply.
+ * Writes checkpoints of the key index, so that startup does not have to read all records. A checkpoint is written at
+ * shutdown, and periodically while the member runs if enough has changed. Only compaction is blocked during the write.
+ *
+ * Thread: apply.
  */
 import { dirname } from "node:path";
 import type { Clock, Logger } from "../../platform/base/index.js";
@@ -9,19 +11,25 @@ import { volumeSpaceAsync, volumeShares, type Backend } from "../../storage/back
 import { CheckpointWriter, type MvccStore, type MvccStoreOptions } from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
 
-/** While the member runs so much is flushed at a time, and the disk then left alone for twice as long as that took. */
+/**
+ * While the member runs, the file is flushed in chunks of `flushBytes`. After each flush, the writer sleeps
+ * `throttleFactor` times as long as the flush took.
+ */
 const flushBytes = 2 << 20;
 const throttleFactor = 2;
-/** After a checkpoint comes none for so many times as long as it took. */
+/** The pause after a checkpoint is at least this many times as long as writing it took. */
 const pauseFactor = 20;
 
-/** When a checkpoint is worth its writing. */
+/** Thresholds that decide when a checkpoint is worth writing. */
 interface CheckpointLimits {
-  /** With fewer records than this a start reads them as fast. */
+  /** Minimum number of records. With fewer, reading them all at startup is just as fast. */
   readonly recordsMin: number;
-  /** So many new revisions since the last one, or a compaction, which makes it useless. */
+  /**
+   * Minimum number of revisions since the last checkpoint. Ignored after a compaction, which invalidates the
+   * checkpoint.
+   */
   readonly revisionsMin: number;
-  /** Between one and the next. */
+  /** Minimum time between two checkpoints. */
   readonly pauseMsMin: number;
 }
 
@@ -33,9 +41,9 @@ interface CheckpointerOptions extends CheckpointLimits {
   readonly backend: Backend;
   readonly compactor: Pick<Compactor, "withoutCompaction">;
   readonly crc32c: MvccStoreOptions["crc32c"];
-  /** An entry is under way. */
+  /** Returns true while an entry is partly applied. */
   readonly isBusy: () => boolean;
-  /** Lets what else waits on this thread run. */
+  /** Yields to the other tasks queued on this thread. */
   readonly yield: () => Promise<void>;
   readonly sleep: (milliseconds: number) => Promise<void>;
   readonly clock: Clock;
@@ -44,14 +52,14 @@ interface CheckpointerOptions extends CheckpointLimits {
 
 export class Checkpointer {
   readonly #options: CheckpointerOptions;
-  /** Of the checkpoint that is there. */
+  /** Revision and compact revision of the existing checkpoint. */
   #revision: number;
   #compactRevision: number;
   #notBefore: number;
   #writing: Promise<void> | null = null;
   #isEnding = false;
 
-  /** `loaded`: the revision of the checkpoint from which the store has just been opened; 0: there was none. */
+  /** `loaded` is the revision of the checkpoint from which the store was opened, or 0 if there was none. */
   constructor(options: CheckpointerOptions, loaded: number) {
     this.#options = options;
     this.#revision = loaded;
@@ -59,16 +67,16 @@ export class Checkpointer {
     this.#notBefore = options.clock.now() + options.pauseMsMin;
   }
 
-  /** The backend has flushed something. */
+  /** Called when the backend has flushed. Starts a checkpoint if one is due. */
   committed(): void {
     const { clock, store } = this.#options;
     if (this.#writing !== null || this.#isEnding || clock.now() < this.#notBefore) return;
-    // One that is under way would make it useless at once.
+    // A pending compaction would invalidate the checkpoint immediately.
     if (store.pendingCompactions.length > 0 || !this.#isDue) return;
     this.#writing = this.#write().finally(() => (this.#writing = null));
   }
 
-  /** Writes the last one. No entry is applied any more, and compaction has ended. */
+  /** Writes the final checkpoint if one is due. The applier and the compactor must have stopped. */
   async end(): Promise<void> {
     this.#isEnding = true;
     await this.#writing;
@@ -110,7 +118,7 @@ export class Checkpointer {
         }
         await writer.endPart();
       }
-      // Attached keys are noted as they are by now.
+      // The checkpoint holds lease attachments as of now, so the entries applied so far must be complete and durable.
       await this.#waitForEntryEnd();
       const { consistentIndex } = backend;
       await backend.flush();
@@ -129,14 +137,14 @@ export class Checkpointer {
     while (this.#options.isBusy()) await this.#options.yield();
   }
 
-  /** What the member needs to take writes must be left. */
+  /** Throws if the checkpoint would use disk space that the member needs to accept writes. */
   async #checkSpace(): Promise<void> {
     const { path, store } = this.#options;
     const { freeBytes, volumeBytes } = await volumeSpaceAsync(dirname(path));
     if (freeBytes < store.indexBytes + volumeShares(volumeBytes).resumeBytes) throw new Error("not enough disk space");
   }
 
-  /** Between two pieces. At a stop nobody else needs the disk. */
+  /** Yields and throttles between chunks. There is no throttling at shutdown, when nothing else needs the disk. */
   async #throttle(writer: CheckpointWriter): Promise<void> {
     const { clock, sleep, yield: yieldNow } = this.#options;
     await yieldNow();

@@ -1,4 +1,4 @@
-/** Compaction as clients see it: who is answered when, reads and streams under way, alarms. */
+/** Tests compaction as clients see it: response timing, in-progress reads and streams, and alarms. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -24,7 +24,7 @@ const compacted = "etcdserver: mvcc: required revision has been compacted";
 const future = "etcdserver: mvcc: required revision is a future revision";
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** Keys k000000 …, one put each: key i has revision i + 2. */
+/** Puts the keys k000000, k000001, … once each, so that key i has revision i + 2. */
 async function filled(keys: number, options: HarnessOptions = {}): Promise<Harness> {
   const harness = await Harness.open(options);
   for (let i = 0; i < keys; i++) {
@@ -35,7 +35,7 @@ async function filled(keys: number, options: HarnessOptions = {}): Promise<Harne
   return harness;
 }
 
-/** Applies a compaction that call `callId` waits for; the answers of the same turn. */
+/** Applies a compaction for the call `callId`. Returns the responses produced in the same turn. */
 const compact = (harness: Harness, callId: number, revision: number, physical = false): Reply[] =>
   harness.applyEntries(
     [encodeInternalRaftRequest({ compaction: { revision, physical }, header: { ID: 5n } })],
@@ -63,7 +63,7 @@ test("responds to a compaction immediately, and to a physical one on completion 
   harness.applyAsFollower({ put: { key: Buffer.from("later") } });
   const [last, ...others] = await settle(harness);
   assert.deepEqual([last?.callId, revisionOf(last), others.length], [2, 53, 0]);
-  // All were deleted at 52: their tombstones stay until a later compaction.
+  // All keys were deleted at revision 52. Their tombstones remain until a later compaction.
   assert.equal(compact(harness, 3, 53, true).length, 0);
   await settle(harness);
   const left: number[] = [];
@@ -216,7 +216,7 @@ test("a long read-only transaction restarts after a compaction", async () => {
   );
 });
 
-/** How many records are left. */
+/** Returns the number of records left in the backend. */
 function recordsOf(harness: Harness): number {
   let records = 0;
   harness.backend.scanRecords({ main: 0, sub: 0 }, { records: 10_000, bytes: 1e6 }, { visit: () => records++ });
@@ -275,7 +275,7 @@ test("hashing the whole store pauses a compaction, which then resumes", async ()
   assert.equal(replies.filter(({ callId }) => callId === 1).length, 1);
 });
 
-/** What a stream has sent since the last call. */
+/** Client side of a RangeStream call. `read` returns what was sent since the previous `read`. */
 class StreamCall {
   readonly harness: Harness;
   readonly callId: number;
@@ -361,7 +361,7 @@ test("a stream with a sort target sorts each message separately, as in etcd, and
       stream.signalWritable();
     }
   };
-  // Eleven are read for ten: the greatest of them, s00, is not sent, and what comes next begins behind s01.
+  // Eleven keys are read to send ten. The one that sorts last, s00, is not sent, and the next message starts after s01.
   const expected = [[10, 9, 8, 7, 6, 5, 4, 3, 2, 1].map(name), [12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2].map(name)];
   assert.deepEqual(messagesOf(7, false), expected);
   assert.deepEqual(messagesOf(8, true), expected);

@@ -1,4 +1,4 @@
-/** The compactor's pace, what it waits for, and what it counts. */
+/** Tests the compactor's pacing, what it waits for, and its metrics. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -7,7 +7,7 @@ import { Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** One key with so many revisions, from 2 on. */
+/** Opens a store with one key that has the given number of revisions, starting at 2. */
 async function open(revisions: number, options: HarnessOptions = {}): Promise<Harness> {
   const harness = await Harness.open(options);
   for (let i = 0; i < revisions; i++) harness.applyAsFollower({ put: { key: Buffer.from("k") } });
@@ -25,7 +25,7 @@ function recordsOf(harness: Harness): number {
   return records;
 }
 
-/** Until the compaction is done; how many were answered. */
+/** Waits until the compaction is done, and returns the number of responses. */
 async function awaitResponseCount(harness: Harness): Promise<number> {
   for (let turns = 0, idleTurns = 0; idleTurns < 10; turns++) {
     assert.ok(turns < 10_000, "the compaction did not finish");
@@ -97,7 +97,7 @@ test("reports total, pause and index durations, removed keys, and the completion
   );
   assert.deepEqual(counted, [1, 3, 1]);
   assert.equal(valueOf("etcd_debugging_mvcc_db_compaction_keys_total"), 99);
-  // The rig's clock began at this second, and has told fewer than a thousand milliseconds.
+  // The harness clock started at this second and has advanced less than 1,000 ms.
   assert.equal(valueOf("etcd_debugging_mvcc_db_compaction_last"), 1.7e9);
 });
 

@@ -1,10 +1,12 @@
 /**
- * Carries out scheduled compactions, one after another, in slices between the turns of the apply thread, and answers
- * those who wait for the end of one.
+ * Runs scheduled compactions one at a time, in slices between the turns of the apply thread, and responds to the calls
+ * that wait for their completion.
  *
- * It pauses after each chunk of --compaction-batch-limit records for --compaction-sleep-interval and until the chunk
- * is on the disk, so that neither this thread nor LMDB's writer has more than a chunk of it at a time.
- * No slice runs while an entry is under way (a long delete): what a compaction removes is no entry's effect.
+ * After each batch of --compaction-batch-limit records, it sleeps for --compaction-sleep-interval and waits until the
+ * batch is on disk. Neither this thread nor LMDB's writer therefore has more than one batch at a time.
+ *
+ * No slice runs while an entry is partly applied (a long delete), because the removals are not part of any entry's
+ * effects.
  */
 import { bytesText, type Clock, durationText, type Logger } from "../../platform/base/index.js";
 import { ErrCompacted, type EtcdErrorClass } from "../../proto/errors/index.js";
@@ -24,18 +26,18 @@ export interface CompactorOptions {
   readonly backend: Backend;
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;
-  /** --compaction-batch-limit; 0 or nothing: 1000. */
+  /** --compaction-batch-limit. Defaults to 1000 if 0 or unset. */
   readonly batchLimit?: number | undefined;
-  /** --compaction-sleep-interval; 0 or nothing: 10 ms. */
+  /** --compaction-sleep-interval. Defaults to 10 ms if 0 or unset. */
   readonly sleepMs?: number | undefined;
   readonly sleep: (milliseconds: number) => Promise<void>;
-  /** Lets what else waits on this thread run. */
+  /** Yields to the other tasks queued on this thread. */
   readonly yield: () => Promise<void>;
-  /** An entry is under way. */
+  /** Returns true while an entry is partly applied. */
   readonly isBusy: () => boolean;
-  /** The first revision whose records watchers have yet to read; Infinity: none. */
+  /** Returns the first revision that watchers still have to read, or Infinity if there is none. */
   readonly firstUnread: () => number;
-  /** There is an answer to send. */
+  /** Schedules a turn to send a response. */
   readonly wake: () => void;
   readonly clock: Clock;
   readonly metrics: ApplyMetrics;
@@ -59,12 +61,12 @@ export class Compactor {
   #waiting: WaitingCall[] = [];
   #running = false;
   #stopped = false;
-  /** How often the store has become another: what was begun before is dropped. */
+  /** Incremented when a snapshot replaces the store. Work started in an earlier epoch is abandoned. */
   #epoch = 0;
   #holds = 0;
-  /** Who waits until nobody holds compactions back. */
+  /** Callbacks to run when the last `withoutCompaction` hold is released. */
   readonly #holdWaiters: (() => void)[] = [];
-  /** The revision of a compaction that is done, but not on the disk yet. */
+  /** Revision of a compaction that is finished but not yet durable, or Infinity. */
   #unflushedRevision = Infinity;
 
   constructor(options: CompactorOptions) {
@@ -75,9 +77,11 @@ export class Compactor {
   }
 
   /**
-   * Schedules the CompactionRequest `bytes[start, end)` of the entry in hand, and answers the call (0: nobody waits);
-   * what refuses it, or null. One that is physical is answered when it is done, and so is one to a revision that
-   * another has passed; but not one that asks for a revision yet to come.
+   * Schedules the CompactionRequest in `bytes[start, end)` and responds to the call, unless `callId` is 0. Returns the
+   * error, or null on success.
+   *
+   * A physical request gets its response when all pending compactions are done, even if its revision was already
+   * compacted. A request for a future revision is rejected immediately.
    */
   apply(bytes: Uint8Array, start: number, end: number, callId: number, raftTerm: number): EtcdErrorClass | null {
     const { store, replies } = this.#options;
@@ -93,14 +97,14 @@ export class Compactor {
     return rejection;
   }
 
-  /** Carries out what is scheduled and not done. */
+  /** Starts running the pending compactions, unless they are already running. */
   #start(): void {
     if (this.#running || this.#stopped || this.#options.store.pendingCompactions.length === 0) return;
     this.#running = true;
     this.#run().catch((error: unknown) => this.#options.fatal(error));
   }
 
-  /** Goes on with what a restart has interrupted. */
+  /** Resumes the compactions that a restart interrupted. */
   resume(): void {
     for (const { revision } of this.#options.store.pendingCompactions) {
       this.#options.logger.info("resume scheduled compaction", { "scheduled-compact-revision": revision });
@@ -108,7 +112,9 @@ export class Compactor {
     this.#start();
   }
 
-  /** The store has become another: what was scheduled there is what there is to do. */
+  /**
+   * Called when a snapshot has replaced the store. Abandons current work and runs the new store's pending compactions.
+   */
   restored(): void {
     this.#epoch++;
     this.#running = false;
@@ -117,19 +123,19 @@ export class Compactor {
     this.resume();
   }
 
-  /** Nothing more is done, and the backend not touched again. */
+  /** Stops compacting. The backend is not accessed again. */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Answers the call once every compaction scheduled so far is done and on the disk. */
+  /** Responds to the call once every compaction scheduled so far is finished and durable. */
   #respondWhenDone(call: Omit<WaitingCall, "revision">): void {
     const last = this.#options.store.pendingCompactions.at(-1)?.revision ?? this.#unflushedRevision;
     this.#waiting.push({ ...call, revision: last === Infinity ? -1 : last });
     if (last === Infinity) this.#respondToWaiting();
   }
 
-  /** Runs `work` while no compaction changes anything; what was removed before is flushed. */
+  /** Runs `work` with compaction paused. Earlier removals are flushed first. */
   async withoutCompaction<T>(work: () => Promise<T>): Promise<T> {
     this.#holds++;
     try {
@@ -157,7 +163,7 @@ export class Compactor {
     return !this.#stopped && epoch === this.#epoch;
   }
 
-  /** Lets others run, until a slice may run; false: none may any more. */
+  /** Yields until the next slice may run. Returns false if the compactor was stopped or the store was replaced. */
   async #waitForTurn(epoch: number): Promise<boolean> {
     do {
       if (this.#holds > 0) await new Promise<void>((resume) => this.#holdWaiters.push(resume));
@@ -171,7 +177,7 @@ export class Compactor {
     while (firstUnread() <= compaction.scheduled.revision) if (!(await this.#waitForTurn(epoch))) return;
     if (!(await this.#compactIndex(compaction, epoch))) return;
     const startedAt = clock.now();
-    // The scheduled revision is on the disk before anything is removed, and so is all that will be.
+    // Make the scheduled revision, and all records that will be removed, durable before removing anything.
     await backend.flush();
     if (!(await this.#removeRecords(compaction, epoch))) return;
     const hash = store.endCompaction(compaction);

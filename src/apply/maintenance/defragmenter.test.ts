@@ -1,4 +1,4 @@
-/** Defragment calls: one after another, without compaction meanwhile, each with its answer. */
+/** Tests that Defragment calls run one at a time, with compaction paused, and that each gets a response. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type Logger } from "../../platform/base/index.js";
@@ -9,7 +9,7 @@ import { defragmentAtStart, Defragmenter, type DefragmentOptions } from "./defra
 import { ApplyMetrics } from "../requests/metrics.js";
 import { SerialQueue } from "./serial-queue.js";
 
-/** One whose defragmentations end when the test says so. */
+/** A backend whose defragmentations finish when the test completes them. */
 class SlowBackend extends MemoryBackend {
   readonly running: { end: () => void; fail: (error: Error) => void }[] = [];
   started = 0;
@@ -31,7 +31,7 @@ class Harness {
   readonly registry = new Registry();
   readonly metrics = new ApplyMetrics(this.registry);
   readonly rebuilds = new SerialQueue();
-  /** How often compaction is held at the moment. */
+  /** Number of active holds on compaction. */
   holds = 0;
   readonly subject: Defragmenter;
 

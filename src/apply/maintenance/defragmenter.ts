@@ -1,5 +1,6 @@
 /**
- * Defragment calls, one after another: the file is rewritten while everything else goes on, only compaction waits.
+ * Serves Defragment calls one at a time. The file is rewritten online: only compaction is blocked.
+ *
  * Thread: apply.
  */
 import { bytesText, type Clock, durationText, type Logger } from "../../platform/base/index.js";
@@ -9,25 +10,28 @@ import type { FromApply } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
 import type { SerialQueue } from "./serial-queue.js";
 
-/** Calls that may wait; each rewrites the whole file. */
+/** Maximum number of waiting calls. Each one rewrites the whole file. */
 const waitingMax = 16;
 
-/** What a defragmentation needs and moves. */
+/** Dependencies of a defragmentation. */
 export interface DefragmentOptions {
   readonly backend: Backend;
   readonly metrics: ApplyMetrics;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Where the database is, for the log. */
+  /** Database path, for log output. */
   readonly path: string;
 }
 
 interface DefragmenterOptions extends DefragmentOptions {
   readonly compactor: Pick<Compactor, "withoutCompaction">;
-  /** Of this and the installation of snapshots. */
+  /** Serializes defragmentations and snapshot installations. */
   readonly rebuilds: SerialQueue;
   readonly post: (message: FromApply) => void;
-  /** Main hears of the file's size: whoever has an answer may write up to the quota. */
+  /**
+   * Reports the new file size to the main thread, so that a client can write up to the quota as soon as it has the
+   * response.
+   */
   readonly reportProgress: () => void;
 }
 
@@ -40,7 +44,7 @@ export class Defragmenter {
     this.#options = options;
   }
 
-  /** Takes a call. False: too many wait. */
+  /** Queues a call. Returns false if too many are waiting. */
   enqueue(callId: number): boolean {
     if (this.#waiting.length >= waitingMax) return false;
     this.#waiting.push(callId);
@@ -69,7 +73,7 @@ export class Defragmenter {
   }
 }
 
-/** Rewrites the file now. No record may be removed meanwhile. */
+/** Rewrites the database file. No record may be removed until it finishes. */
 async function defragment({ backend, metrics, clock, logger, path }: DefragmentOptions): Promise<void> {
   const startedAt = clock.now();
   const before = backend.sizes();
@@ -92,7 +96,7 @@ async function defragment({ backend, metrics, clock, logger, path }: DefragmentO
   });
 }
 
-/** At a start: defragments when that frees at least so many bytes; 0: never. */
+/** Defragments at startup if that would free at least `thresholdBytes`. A threshold of 0 disables this. */
 export async function defragmentAtStart(thresholdBytes: number, options: DefragmentOptions): Promise<void> {
   if (thresholdBytes === 0) return;
   const sizes = options.backend.sizes();
@@ -104,7 +108,7 @@ export async function defragmentAtStart(thresholdBytes: number, options: Defragm
   });
 }
 
-/** A database's sizes as etcd logs them. */
+/** Returns the database sizes as etcd's log fields. */
 function sizeFields({ total, inUse }: BackendSizes): Record<string, string | number> {
   return {
     "current-db-size-bytes": total,

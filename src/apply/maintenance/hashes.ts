@@ -1,4 +1,7 @@
-/** HashKV and Hash calls, and the member's own questions: one after another, each read in slices of the store's own. */
+/**
+ * Serves HashKV and Hash calls and the member's internal hash requests, one at a time. The store computes each hash in
+ * slices.
+ */
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { encodeHashKVResponse, encodeHashResponse, FieldCursor, writeVarint64 } from "../../proto/index.js";
 import type { HashResult, MvccStore } from "../../storage/mvcc/index.js";
@@ -11,13 +14,13 @@ const revisionTag = 0x08;
 const hashRevisionTag = 0x20;
 
 interface HashJob {
-  /** Of the whole store: Hash, not HashKV. */
+  /** True for Hash, which covers the whole store; false for HashKV. */
   readonly whole: boolean;
-  /** The member itself asks, and no call. */
+  /** Receives the result of an internal request, which has no client call. */
   readonly onResult?: (result: HashResult) => void;
   readonly callId: number;
   readonly raftTerm: number;
-  /** Any int64: the answer repeats it. */
+  /** The requested revision. It is a full int64, because the response echoes it. */
   readonly revision: bigint;
 }
 
@@ -29,7 +32,7 @@ interface HashesOptions {
   readonly localId: bigint;
   readonly metrics: ApplyMetrics;
   readonly clock: Clock;
-  /** There is an answer to send. */
+  /** Schedules a turn to send a response. */
   readonly wake: () => void;
   readonly fatal: (error: unknown) => void;
 }
@@ -48,7 +51,7 @@ export class Hashes {
     return this.#queue.length + (this.#hashing ? 1 : 0);
   }
 
-  /** Takes a HashKVRequest. */
+  /** Queues the HashKVRequest in `bytes[start, end)`. */
   enqueueHashKv(callId: number, raftTerm: number, bytes: Uint8Array, start: number, end: number): void {
     const cursor = this.#cursor;
     let revision = 0n;
@@ -57,12 +60,12 @@ export class Hashes {
     this.#add({ whole: false, callId, raftTerm, revision });
   }
 
-  /** Takes a HashRequest. */
+  /** Queues a HashRequest. */
   enqueueHash(callId: number, raftTerm: number): void {
     this.#add({ whole: true, callId, raftTerm, revision: 0n });
   }
 
-  /** HashKV up to a revision (0: the present one), for the member itself or another. */
+  /** Computes HashKV up to `revision` (0 for the current one), for this member or a peer. */
   hashKvAt(revision: number): Promise<HashResult> {
     return new Promise((onResult) =>
       this.#add({ whole: false, onResult, callId: 0, raftTerm: 0, revision: BigInt(revision) }),
@@ -123,7 +126,7 @@ export class Hashes {
       replies.bytes.set(response, offset);
       offset += response.length;
       const hashRevision = revision < 0n ? revision : BigInt(result.revision);
-      // Asked for 0 after a compaction at 0, the answer is that one's.
+      // A zero is omitted from the encoding. That occurs for a request for revision 0 after a compaction at 0.
       if (hashRevision !== 0n) {
         replies.bytes[offset++] = hashRevisionTag;
         offset = writeVarint64(hashRevision, replies.bytes, offset);

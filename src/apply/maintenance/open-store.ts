@@ -1,14 +1,16 @@
-/** Opens store and leases at a start: from a checkpoint of the key index if one fits, else from all records. */
+/**
+ * Opens the store and the lease table at startup, from a key index checkpoint if one matches, or else from all records.
+ */
 import { assert, fail, type Logger } from "../../platform/base/index.js";
 import { LeaseTable } from "../../state/lease/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import { IndexCheckpoint, MvccStore, removeCheckpoint, type MvccStoreOptions } from "../../storage/mvcc/index.js";
 
-/** What is opened. */
+/** Result of `openStore`. */
 export interface OpenedStore {
   readonly leases: LeaseTable;
   readonly store: MvccStore;
-  /** Of the checkpoint that is there; 0: there is none. */
+  /** Revision of the checkpoint that was used, or 0 if there was none. */
   readonly checkpointRevision: number;
 }
 
@@ -18,16 +20,16 @@ interface OpenStoreOptions {
   readonly backend: Backend;
   readonly mvcc: Mvcc;
   readonly leaseTtlMin: number;
-  /** Of the table of leases. */
+  /** Hash seed for the lease table. */
   readonly hashBasis: number;
-  /** What `loadCheckpoint` gave; it is closed. */
+  /** The result of `loadCheckpoint`. `openStore` closes it. */
   readonly checkpoint: IndexCheckpoint | null;
-  /** Compares what a checkpoint gives with what the records say, and ends the member where it differs. */
+  /** If true, compares the state from the checkpoint with the state from all records, and fails on any difference. */
   readonly verifies: boolean;
   readonly logger: Logger;
 }
 
-/** Reads the checkpoint, which needs no database; null: there is none, or it is of no use. */
+/** Reads the checkpoint, which does not require the database. Returns null if it is missing or unusable. */
 export async function loadCheckpoint(path: string, mvcc: Mvcc, logger: Logger): Promise<IndexCheckpoint | null> {
   let checkpoint: IndexCheckpoint | null = null;
   try {
@@ -63,7 +65,10 @@ async function openFromCheckpoint(options: OpenStoreOptions, checkpoint: IndexCh
   }
 }
 
-/** Whatever it is: the records say the same, and if they cannot be read either, that is said next. */
+/**
+ * Deletes an unusable checkpoint. Any error is harmless here: the records hold the same information, and if they are
+ * unreadable too, that error is reported next.
+ */
 function discardCheckpoint(path: string, { message: reason }: Error, logger: Logger): void {
   logger.info("key index checkpoint is unusable; reading all records", { reason });
   removeCheckpoint(path);
@@ -91,7 +96,7 @@ function verify(loaded: OpenedStore, built: OpenedStore): void {
   }
 }
 
-/** Each key with its lease, in order. */
+/** Returns one string per attached key and its lease, sorted. */
 function attachedTexts(leases: LeaseTable): string[] {
   const keys = [...leases.attached()].map(({ key, low, high }) => `${Buffer.from(key).toString("hex")} ${high} ${low}`);
   return keys.toSorted();

@@ -1,4 +1,4 @@
-/** Runs works one after another, in the order in which they were given. */
+/** Runs asynchronous tasks one at a time, in submission order. */
 export class SerialQueue {
   #last: Promise<unknown> = Promise.resolve();
 

@@ -1,4 +1,4 @@
-/** A snapshot becomes the state of a member that is behind, in the midst of what it does. */
+/** Tests installing a snapshot on a lagging member while it has work in progress. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOf, silentLogger } from "../../platform/base/index.js";
@@ -18,7 +18,7 @@ const put = (key: string, value: string, lease = 0n): InternalRaftRequestInit =>
   put: { key: bytes(key), value: bytes(value), lease },
 });
 
-/** What a leader has: revisions, a lease with a key, an alarm, a compaction that is not carried out yet. */
+/** The leader's history: many revisions, a lease with a key, an alarm, and a compaction that is still pending. */
 const history: readonly InternalRaftRequestInit[] = [
   { leaseGrant: { ID: 5n, TTL: 60 } },
   ...Array.from({ length: 300 }, (_, i) => put(`k${i % 40}`, `v${i}`)),

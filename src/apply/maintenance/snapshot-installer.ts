@@ -1,10 +1,12 @@
 /**
- * Installs a snapshot from another member: builds the store from its file beside the present one, which meanwhile
- * goes on answering reads and watches, and becomes it at one moment.
+ * Installs a snapshot received from a peer. The new store is built next to the current one, which keeps serving reads
+ * and watches, and then replaces it atomically.
  *
- * Order on the disk: the file was flushed and the log's mark is durable before this begins; the new database is
- * flushed before it takes the other's place by one rename. Whatever is cut short is done again at the next start,
- * since the mark then lies above the consistent index. Thread: apply.
+ * Durability order: the snapshot file and the WAL's snapshot mark are durable before installation starts. The new
+ * database is flushed, then replaces the old one with a single rename. An interrupted installation is repeated at the
+ * next startup, because the mark is then above the consistent index.
+ *
+ * Thread: apply.
  */
 import type { Logger } from "../../platform/base/index.js";
 import { AuthStore } from "../../state/auth/index.js";
@@ -34,13 +36,13 @@ export interface SnapshotInstallerOptions {
   readonly compactor: Compactor;
   readonly watches: Pick<Watches, "restored">;
   readonly metrics: Pick<ApplyMetrics, "installing">;
-  /** Of this and defragmentation. */
+  /** Serializes snapshot installations and defragmentations. */
   readonly rebuilds: SerialQueue;
   readonly mvcc: Pick<MvccStoreOptions, "yield" | "crc32c">;
   readonly leaseTtlMin: number;
-  /** Of the table of leases. */
+  /** Hash seed for the lease table. */
   readonly hashBasis: number;
-  /** Where snapshots of other members are. */
+  /** Directory that holds the snapshots received from peers. */
   readonly snapshotDir: string;
   readonly post: (event: FromApply) => void;
   readonly logger: Logger;
@@ -55,7 +57,10 @@ export class SnapshotInstaller {
     this.#options = options;
   }
 
-  /** Resolves when the state is the snapshot's, and main has been told. No entry may be under way or be applied. */
+  /**
+   * Resolves when the snapshot has replaced the state and the main thread has been notified. No entry may be in
+   * progress or be applied until then.
+   */
   async install(mark: InstallMark): Promise<void> {
     const { applier, compactor, rebuilds, metrics, logger } = this.#options;
     if (mark.index <= applier.appliedIndex) return;
@@ -76,7 +81,7 @@ export class SnapshotInstaller {
     const fresh = await openSnapshot(backend, mark, snapshotDir);
     const leases = new LeaseTable(fresh, leaseTtlMin, hashBasis);
     const store = await MvccStore.open({ ...mvcc, backend: fresh, keyLeases: leases });
-    // What cannot be taken in is found before anything is changed.
+    // Load all parts first, so that an invalid snapshot is detected before any state is changed.
     const auth = new AuthStore(fresh, logger);
     const tenants = TenantStore.open({ backend: fresh, store, auth, logger });
     const state = {
@@ -115,7 +120,7 @@ export class SnapshotInstaller {
   }
 }
 
-/** Builds what the snapshot of `mark` holds beside the backend. */
+/** Builds a new backend from the snapshot of `mark`, next to the current backend. */
 async function openSnapshot(backend: Backend, mark: InstallMark, snapshotDir: string): Promise<Backend> {
   const file = snapshotPath(snapshotDir, mark.index);
   const fresh = await backend.beginInstall(file);
@@ -126,7 +131,7 @@ async function openSnapshot(backend: Backend, mark: InstallMark, snapshotDir: st
   );
 }
 
-/** At a start: does again what was cut short, before anything else reads the backend. */
+/** Repeats an interrupted installation at startup. Must run before anything else reads the backend. */
 export async function installAtStart(
   mark: InstallMark | undefined,
   { backend, snapshotDir, logger }: Pick<SnapshotInstallerOptions, "backend" | "snapshotDir" | "logger">,

@@ -1,4 +1,4 @@
-/** Status and AuthStatus: where each field comes from, and alarms as etcd prints them. */
+/** Tests the source of each Status field, and that alarms are formatted as in etcd. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -15,7 +15,7 @@ class SizedBackend extends MemoryBackend {
   }
 }
 
-/** What a member answers from; `change` is what is stored before it starts. */
+/** Builds a member's state. `change` fills the backend before the member opens it. */
 async function sourcesOf(change: (backend: MemoryBackend) => void, quotaBackendBytes = 0): Promise<StatusSources> {
   const backend = new SizedBackend();
   change(backend);

@@ -1,4 +1,4 @@
-/** Answers that are read from this member's state at once: Status, MemberList and Tenants' List. */
+/** Encodes the responses that come directly from this member's state: Status, MemberList and Tenants.List. */
 import { ErrNoLeader } from "../../proto/errors/index.js";
 import { serverVersionText, type MembershipStore } from "../../state/membership/index.js";
 import {
@@ -27,13 +27,15 @@ export interface StatusSources {
 
 const alarmNames: Readonly<Record<number, string>> = { 1: "NOSPACE", 2: "CORRUPT" };
 
-/** As Go prints the message, though Go's choice of one or two spaces changes from build to build. */
+/**
+ * Formats an alarm as Go prints the message. Go varies between one and two spaces from build to build; this uses one.
+ */
 function alarmText(memberId: bigint, alarm: number): string {
   const member = memberId === 0n ? "" : `memberID:${memberId} `;
   return `${member}alarm:${alarmNames[alarm] ?? alarm}`;
 }
 
-/** A StatusResponse. `appliedIndex` is this member's own. */
+/** Encodes a StatusResponse. `appliedIndex` is this member's applied index. */
 export function encodeStatus(sources: StatusSources, header: CallsHeader, appliedIndex: number): Uint8Array {
   const { backend, membership, alarms, quotaBackendBytes } = sources;
   const sizes = backend.sizes();
@@ -55,7 +57,7 @@ export function encodeStatus(sources: StatusSources, header: CallsHeader, applie
   });
 }
 
-/** A MemberListResponse: in order of ID, the header without a revision. */
+/** Encodes a MemberListResponse, sorted by member ID. Its header has no revision. */
 export function encodeMemberList(sources: StatusSources, header: CallsHeader): Uint8Array {
   return encodeMemberListResponse({
     header: { clusterId: sources.clusterId, memberId: sources.localId, raftTerm: header.raftTerm },

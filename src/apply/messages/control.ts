@@ -1,7 +1,6 @@
 /**
- * What main and the apply worker say to each other rarely: the worker's init data,
- * and messages over its MessagePort (structured clone; bigints travel as they are).
- * What is frequent goes through the mailboxes (`messages.ts`).
+ * Infrequent communication between the main thread and the apply thread: the worker's init data, and the messages on
+ * its MessagePort (structured clone, which supports bigint). Frequent messages use the mailboxes (`messages.ts`).
  */
 import type { DowngradeInfo, Member } from "../../state/membership/index.js";
 import type { MessagePort } from "node:worker_threads";
@@ -10,125 +9,134 @@ import type { KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
 import type { ProfileRequest } from "../../platform/base/index.js";
 
-/** --quota-backend-bytes=0. */
+/** The quota in effect when --quota-backend-bytes is 0. */
 export const defaultQuotaBytes = 2 * 1024 ** 3;
 
 /** `workerData` of `apply.worker.ts`. */
 export interface ApplyInit {
-  /** The folder of the LMDB environment. */
+  /** Path of the LMDB database. */
   backendPath: string;
-  /** Bytes of changes that may wait for the database in memory; without it the backend's own bound. */
+  /** Maximum bytes of changes buffered in memory before they are committed. Defaults to the backend's own limit. */
   overlayBytesMax?: number;
   memberId: bigint;
   clusterId: bigint;
   /** Paths of the edge's method table, by method index: "/etcdserverpb.KV/Range", ... */
   methods: readonly string[];
-  /** Handle of the mailbox main → apply (ENTRIES, CALLS). */
+  /** Handle of the mailbox from the main thread to the apply thread (ENTRIES, CALLS). */
   toApply: number;
-  /** Handle of the mailbox apply → main (PROGRESS). */
+  /** Handle of the mailbox from the apply thread to the main thread (PROGRESS). */
   toMain: number;
-  /** quota-backend-bytes as given: 0 = default, negative = off. */
+  /** --quota-backend-bytes as given: 0 selects the default, and a negative value disables the quota. */
   quotaBackendBytes: number;
   backendBatchLimit: number;
   backendBatchIntervalMs: number;
   backendCompression?: boolean;
-  /** Where snapshots of other members are. */
+  /** Directory that holds the snapshots received from peers. */
   snapshotDir: string;
-  /** The log's newest mark: if it lies above the consistent index, its snapshot is still to be installed. */
+  /** The WAL's newest snapshot mark. If it is above the consistent index, that snapshot still has to be installed. */
   mark?: InstallMark;
-  /** bootstrap-defrag-threshold-megabytes, in bytes; 0 or nothing: never at start. */
+  /** --bootstrap-defrag-threshold-megabytes, in bytes. If 0 or unset, there is no defragmentation at startup. */
   bootstrapDefragBytes?: number;
   maxLearners: number;
-  /** The shortest TTL of a lease, in seconds; without it etcd's at default settings. */
+  /** Minimum lease TTL in seconds. Defaults to etcd's value at default settings. */
   leaseTtlMin?: number;
-  /** feature gate LeaseCheckpointPersist */
+  /** The LeaseCheckpointPersist feature gate. */
   leaseCheckpointPersist?: boolean;
-  /** warning-apply-duration: log applies that take longer. */
+  /** --warning-apply-duration: requests that take longer are logged. */
   warningApplyDurationMs: number;
-  /** compaction-batch-limit, compaction-sleep-interval; 0 or nothing: etcd's defaults. */
+  /** --compaction-batch-limit and --compaction-sleep-interval. etcd's defaults apply if 0 or unset. */
   compactionBatchLimit?: number;
   compactionSleepMs?: number;
-  /** Memory of the `AlarmBoard` that the member's health is read from. */
+  /** Shared memory of the `AlarmBoard`, which health checks read. */
   alarmBoard?: SharedArrayBuffer | undefined;
-  /** max-request-bytes: about the size of a RangeStream's messages. */
+  /** --max-request-bytes, which is also the target size of a RangeStream message. */
   maxRequestBytes?: number;
-  /** watch-progress-notify-interval; 10 minutes when it is not given. */
+  /** --watch-progress-notify-interval. Defaults to 10 minutes. */
   watchProgressNotifyIntervalMs?: number;
-  /** What, added to main's clock, gives milliseconds since 1970; without it both threads have one clock. */
+  /**
+   * Time origin of the main thread's clock, in milliseconds since the Unix epoch. If unset, both threads share one
+   * clock.
+   */
   mainTimeOrigin?: number;
-  /** Level of the worker's own log lines, which travel to main as "log". */
+  /** Log level of the worker, whose log lines are sent to the main thread as "log" messages. */
   logLevel: string;
-  /** ETCD_VERIFY=all: costly checks of what must always hold are made. */
+  /** Enables expensive invariant checks (ETCD_VERIFY=all). */
   verifies?: boolean;
-  /** What is allocated is sampled from the start. */
+  /** Enables sampling of heap allocations from startup. */
   samplesHeap?: boolean;
 }
 
-/** A snapshot mark of the log: the state at the entry `index`, of `term`. */
+/** A snapshot mark from the WAL: the index and term of the snapshot's last entry. */
 export interface InstallMark {
   readonly index: number;
   readonly term: number;
 }
 
-/** An alarm as stored: AlarmType 1 NOSPACE, 2 CORRUPT. */
+/** A stored alarm. `alarm` is an AlarmType: 1 NOSPACE, 2 CORRUPT. */
 export interface ActiveAlarm {
   readonly memberId: bigint;
   readonly alarm: number;
 }
 
-/** What main must know of auth. */
+/** The part of the auth state that the main thread needs. */
 export interface AuthState {
   readonly isEnabled: boolean;
   readonly revision: number;
 }
 
-/** What is set for tenants. */
+/** The current tenant settings. */
 export interface TenantState {
   readonly settings: readonly TenantSetting[];
-  /** Of the entry that has changed it last; 0: none has. */
+  /** Index of the entry that last changed the settings, or 0 if none has. */
   readonly changedIndex: number;
 }
 
-/** A user's password was right: it gets a token. */
+/** A successful login, for which the user is issued a token. */
 export interface Login {
   readonly user: string;
-  /** Of the simple kind. */
+  /** The token to use if the token provider is "simple". */
   readonly token: string;
 }
 
-/** Why a call or a ConfChange entry was refused: one of the errors/ classes by its text and code. */
+/** Why a call or a ConfChange entry was rejected: the gRPC code and message of an etcd error class. */
 interface Rejection {
   readonly code: number;
   readonly message: string;
 }
 
-/** Worker → main, beside what apply tells: the pool, which is main's, is to rebuild the store as the port says. */
+/**
+ * Request from the worker to the main thread, which owns the job pool, to start a job that rebuilds the database. The
+ * job is controlled through `port`.
+ */
 export interface RebuildRequest {
   readonly type: "rebuild";
   readonly init: RebuildInit;
   readonly port: MessagePort;
 }
 
-/** Worker → main. */
+/** Messages from the apply thread to the main thread. */
 export type FromApply =
-  /** The defragmentation that a call has asked for begins. */
+  /** A requested defragmentation has started. */
   | { readonly type: "defragmenting" }
-  /** It has ended, or failed with such a text: main answers the call, once everybody there knows. */
+  /**
+   * It has finished, or failed with the text `failure`. The main thread updates its own state and then responds to the
+   * call.
+   */
   | { readonly type: "defragmented"; readonly callId: number; readonly failure: string | null }
   | {
-      /** The backend is open; main may start Raft from here. Sent once. */
+      /** The backend is open, and the main thread may start Raft from this state. Sent once. */
       readonly type: "ready";
-      /** Entries up to this index are in the backend. 0 in a new one. */
+      /** Entries up to this index are in the backend. It is 0 in a new backend. */
       readonly consistentIndex: number;
       /** Term of the entry at consistentIndex. */
       readonly term: number;
       readonly revision: number;
       readonly compactRevision: number;
-      /** null in a new backend. */
+      /** Null in a new backend. */
       readonly confState: ConfState | null;
       readonly members: readonly Member[];
       readonly removedMembers: readonly bigint[];
-      /** "3.7.0"; null before one is set. */
+      /** For example "3.7.0". Null until a version is set. */
       readonly clusterVersion: string | null;
       readonly downgrade: DowngradeInfo;
       readonly alarms: readonly ActiveAlarm[];
@@ -139,30 +147,30 @@ export type FromApply =
     }
   | {
       /**
-       * A ConfChange entry has been applied. Raft must now apply it: with `nodeId` 0 when refused.
-       * Sent after the entries before it have been applied, in log order.
+       * A ConfChange entry has been applied. Raft must now apply it too, with `nodeId` 0 if it was rejected. Sent in
+       * Raft log order, after all earlier entries have been applied.
        */
       readonly type: "confChange";
       readonly index: number;
       readonly accepted: boolean;
-      /** The entry's own ID (request ID); 0n in bootstrap entries. */
+      /** The entry's request ID, or 0n in bootstrap entries. */
       readonly id: bigint;
       /** raftpb.ConfChangeType: 0 AddNode, 1 RemoveNode, 2 UpdateNode, 3 AddLearnerNode. */
       readonly changeType: number;
-      /** 0n when refused. */
+      /** 0n if the change was rejected. */
       readonly nodeId: bigint;
       readonly rejection: Rejection | null;
-      /** After the change, as stored in the backend. */
+      /** The configuration after the change, as stored in the backend. */
       readonly confState: ConfState;
       readonly members: readonly Member[];
-      /** This very member was removed: it must stop. */
+      /** True if this member was removed and must stop. */
       readonly removedSelf: boolean;
     }
   | { readonly type: "clusterVersion"; readonly index: number; readonly version: string }
   | { readonly type: "downgrade"; readonly index: number; readonly downgrade: DowngradeInfo }
-  /** A barrier that main has sent among the calls. */
+  /** Acknowledges a barrier that the main thread sent as an internal call. */
   | { readonly type: "barrier"; readonly token: number }
-  /** A part of the keys that main has asked for among the reads. */
+  /** One part of the lease keys that the main thread requested with an internal call. */
   | {
       readonly type: "leaseKeys";
       readonly token: number;
@@ -173,11 +181,11 @@ export type FromApply =
       readonly type: "members";
       readonly index: number;
       readonly members: readonly Member[];
-      /** This run of this member has proposed it. */
+      /** True if this process proposed the entry. */
       readonly isOwn: boolean;
     }
   | { readonly type: "alarms"; readonly index: number; readonly alarms: readonly ActiveAlarm[] }
-  /** The state is that of a snapshot, at the entry `index`; leases are told of as if they had changed one by one. */
+  /** The snapshot at `index` has been installed. Lease changes are reported separately, as individual lease events. */
   | {
       readonly type: "installed";
       readonly index: number;
@@ -189,25 +197,25 @@ export type FromApply =
       readonly auth: AuthState;
       readonly tenants: TenantState;
     }
-  /** What is set for tenants has changed; main answers the call (0: nobody waits). */
+  /** The tenant settings have changed. The main thread responds to the call, unless `callId` is 0. */
   | {
       readonly type: "tenants";
       readonly tenants: TenantState;
       readonly auth: AuthState;
       readonly callId: number;
     }
-  /** An entry about users, roles or logins has been applied; main answers the call with `response` (0: nobody waits). */
+  /** An entry about users, roles or logins has been applied. The main thread sends `response`, unless `callId` is 0. */
   | {
       readonly type: "auth";
       readonly auth: AuthState;
       readonly callId: number;
-      /** A header, which each of these responses begins with. */
+      /** The encoded header, with which all of these responses begin. */
       readonly response: Uint8Array;
       readonly login: Login | null;
-      /** The user whose tokens are worth nothing any more. */
+      /** The user whose tokens must be invalidated, if any. */
       readonly invalidatedUser: string | null;
     }
-  /** What a login must fit, for main to check. `revision` is that of the auth store. */
+  /** A login for the main thread to verify against the password hash. `revision` is the auth revision. */
   | {
       readonly type: "credentials";
       readonly callId: number;
@@ -216,11 +224,11 @@ export type FromApply =
       readonly hash: Uint8Array;
       readonly revision: number;
     }
-  /** Whether a caller may do what main has asked for under `token`. */
+  /** Result of the permission query identified by `token`. */
   | { readonly type: "permission"; readonly token: number; readonly rejection: Rejection | null }
   /**
-   * An applied request has found the quota exceeded: main should propose Alarm ACTIVATE NOSPACE for itself, and then
-   * answer the call (0: nobody waits).
+   * An applied request exceeded the quota. The main thread should propose a NOSPACE alarm for this member and then
+   * respond to the call, unless `callId` is 0.
    */
   | { readonly type: "noSpace"; readonly callId: number }
   | {
@@ -231,7 +239,7 @@ export type FromApply =
       readonly fields: Readonly<Record<string, unknown>>;
     }
   | { readonly type: "metrics"; readonly id: number; readonly text: string }
-  /** The answer to "hashAt", with one unless the revision cannot be read, or to "keptHashes". */
+  /** Response to "keptHashes" or "hashAt". For "hashAt" it holds one hash, or none if the revision cannot be read. */
   | {
       readonly type: "hashes";
       readonly id: number;
@@ -239,45 +247,45 @@ export type FromApply =
       readonly status: RevisionStatus;
       readonly hashes: readonly KeyValueHash[];
     }
-  /** The answer to "flush": what had been applied when it came is in the file. */
+  /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
   /**
-   * The member cannot go on: log it and exit 1. `kill`: the disk has failed, so end by SIGKILL, for LMDB's exit
-   * handler would flush once more and confirm what is lost.
+   * The member cannot continue: log the error and exit with status 1. If `kill` is set, the disk has failed and the
+   * process must exit by SIGKILL, because LMDB's exit handler would flush once more and confirm data that is lost.
    */
   | {
       readonly type: "fatal";
       readonly message: string;
       readonly stack: string;
       readonly kill: boolean;
-      /** What is stored is not what was written. */
+      /** True if the stored data is corrupt. */
       readonly isCorruption: boolean;
     }
-  /** Everything applied is flushed and the backend is closed; the thread ends by itself. */
+  /** Everything applied is flushed and the backend is closed. The thread exits by itself. */
   | { readonly type: "stopped"; readonly flushedIndex: number };
 
-/** Main → worker, about the thread and not about apply. */
+/** Messages from the main thread that concern the worker itself, rather than `ApplyThread`. */
 export type ToApplyWorker =
-  /** Ask for a profile of it; "profile" answers with the same ID. */
+  /** Requests a profile of the thread. The response is a "profile" message with the same ID. */
   | { readonly type: "profile"; readonly id: number; readonly question: ProfileRequest }
-  /** Lines of this level and graver ones are wanted from now on. */
+  /** Sets the minimum log level. */
   | { readonly type: "logLevel"; readonly level: string };
 
-/** Worker → main: a `ThreadProfile` as JSON; null: one was being made already. */
+/** Response to a profile request: a `ThreadProfile` as JSON, or null if another profile was already in progress. */
 export interface ProfileResponse {
   readonly type: "profile";
   readonly id: number;
   readonly profile: string | null;
 }
 
-/** Main → worker. */
+/** Messages from the main thread to `ApplyThread`. */
 export type ToApply =
   | { readonly type: "stop" }
-  /** Ask for this thread's metrics in text form; answered by "metrics" with the same ID. */
+  /** Requests this thread's metrics in text format. The response is "metrics" with the same ID. */
   | { readonly type: "metrics"; readonly id: number }
-  /** Ask for HashKV up to a revision (0: the present one); "hashes" answers. */
+  /** Requests HashKV up to a revision (0 for the current one). The response is "hashes". */
   | { readonly type: "hashAt"; readonly id: number; readonly revision: number }
-  /** Ask for the hashes that compactions have left; "hashes" answers. */
+  /** Requests the hashes stored by compactions. The response is "hashes". */
   | { readonly type: "keptHashes"; readonly id: number }
-  /** Commit what has been applied; answered by "flushed" with the same ID. */
+  /** Commits everything applied so far. The response is "flushed" with the same ID. */
   | { readonly type: "flush"; readonly id: number };

@@ -1,30 +1,30 @@
 /**
- * The messages between main and apply that travel through the addon's mailboxes.
- * Little-endian; every message begins 8-byte aligned with `u32 kind` and is padded to 8 bytes.
+ * Binary messages between the main thread and the apply thread, sent through the addon's mailboxes. They are
+ * little-endian. Every message is 8-byte aligned, starts with `u32 kind`, and is padded to 8 bytes.
  *
- *   ENTRIES  main → apply: one committed EntryBatch, and who waits for each entry
+ *   ENTRIES  main → apply: one committed EntryBatch, and the call that waits for each entry
  *     u32 kind = 1, u32 count, f64 firstIndex, f64 term, f64 raftTerm, f64 startMs,
  *     u32 callIds[count], u32 ends[count], u8 types[count], padding to 8, bytes[ends[count - 1]]
- *   CALLS    main → apply: calls that apply answers without the log
+ *   CALLS    main → apply: calls that are served without a Raft entry
  *     u32 kind = 2, u32 recordsLength, f64 raftTerm, f64 minAppliedIndex, f64 commitIndex, u64 leaderId, f64 startMs,
- *     call-batch records as they came (each a multiple of 8 bytes)
- *   INSTALL  main → apply: entries before it come no more, the state is to be that of a received snapshot
+ *     call-batch records as received (each a multiple of 8 bytes)
+ *   INSTALL  main → apply: replace the state with a received snapshot; no entries before it will follow
  *     u32 kind = 5, u32 0, f64 index, f64 term
- *   CALLER   main → apply: who is behind a number that calls from now on carry
+ *   CALLER   main → apply: binds a caller number, which later calls carry, to a user
  *     u32 kind = 6, u32 number, f64 auth revision, u32 nameLength, u32 0, the user's name
- *   PROGRESS apply → main: the newest one counts, older ones may be lost
+ *   PROGRESS apply → main: only the newest matters, so older ones may be lost
  *     u32 kind = 3, u32 0, then f64 each: appliedIndex, flushedIndex, revision, compactRevision,
  *     dbSize, dbSizeInUse
- *   LEASES   apply → main: `lease-events.ts`
+ *   LEASES   apply → main: see `lease-events.ts`
  *
- * Thread: encoders run on the sending thread, each into its own reused buffer, without an object a record.
+ * Thread: encoders run on the sending thread. Each reuses its own buffer and allocates no object per record.
  */
 import { fail, type EntryBatch } from "../../platform/base/index.js";
 
 export const ApplyMessageKind = { Entries: 1, Calls: 2, Progress: 3, Leases: 4, Install: 5, Caller: 6 } as const;
 export type ApplyMessageKind = (typeof ApplyMessageKind)[keyof typeof ApplyMessageKind];
 
-/** In place of a call's ID: this member has proposed the entry, and nobody waits for it. */
+/** Placeholder call ID for an entry that this member proposed but that no call waits for. */
 export const noWaiterCallId = 0xffff_fffe;
 
 const entriesHeaderBytes = 40;
@@ -33,18 +33,18 @@ const installBytes = 24;
 const callerHeaderBytes = 24;
 export const progressMessageBytes = 56;
 const bufferBytesMin = 1 << 16;
-/** A writer's buffer that has grown beyond this goes with its message. */
+/** A writer's buffer that has grown beyond this size is released once its message is sent. */
 const bufferBytesKept = 1 << 20;
 
-/** What main knows about Raft when it hands calls over. */
+/** The main thread's Raft state at the time it forwards calls. */
 export interface CallsHeader {
   raftTerm: number;
-  /** Answer once appliedIndex has reached this; 0 = at once (serializable). */
+  /** Serve the calls once this index is applied. 0 means immediately (serializable). */
   minAppliedIndex: number;
   commitIndex: number;
-  /** 0n: no leader known. */
+  /** 0n if no leader is known. */
   leaderId: bigint;
-  /** When the calls came, by main's clock. */
+  /** Arrival time of the calls, on the main thread's clock. */
   startMs: number;
 }
 
@@ -53,9 +53,11 @@ function paddedTo8(length: number): number {
 }
 
 /**
- * Builds messages for apply. `bytes[0, length)` is the message built last, valid until the next one.
- * Usage: `writer.entries(...)`, or `beginCalls`, then `appendCall` for each record, then `finishCalls`;
- * each then `mailbox.send(writer.bytes, writer.length)`.
+ * Builds messages for the apply thread. `bytes[0, length)` holds the last message, and is valid until the next one is
+ * built.
+ *
+ * Usage: call `entries(...)`, or call `beginCalls`, `appendCall` for each record, and `finishCalls`. Then call
+ * `mailbox.send(writer.bytes, writer.length)`.
  */
 export class ApplyMessageWriter {
   bytes = new Uint8Array(bufferBytesMin);
@@ -66,15 +68,15 @@ export class ApplyMessageWriter {
     return this.#length;
   }
 
-  /** Bytes that `entries` will write for `batch`. */
+  /** Returns the number of bytes that `entries` will write for `batch`. */
   static entriesBytes(batch: EntryBatch): number {
     return paddedTo8(entriesHeaderBytes + 9 * batch.count) + paddedTo8(batch.bytes.length);
   }
 
   /**
-   * A committed batch. `callIds[from + i]` waits for entry i, 0 = it is another member's, `nobodysCall` = ours, and
-   * nobody waits. `raftTerm` is main's current term, for response headers; `startMs`: when our entries were proposed,
-   * by main's clock.
+   * Builds an ENTRIES message and returns its length. `callIds[from + i]` is the call that waits for entry i: 0 if a
+   * peer proposed the entry, or `noWaiterCallId` if this member did but no call waits. `raftTerm` is the current term,
+   * for response headers. `startMs` is when this member's entries were proposed, on the main thread's clock.
    */
   entries(batch: EntryBatch, callIds: Uint32Array, from: number, raftTerm: number, startMs = 0): number {
     const { count, ends, types } = batch;
@@ -98,7 +100,7 @@ export class ApplyMessageWriter {
     return this.#length;
   }
 
-  /** The snapshot of the entry at `index`, of `term`, is to be installed. */
+  /** Builds an INSTALL message for the snapshot at `index` and `term`. */
   install(index: number, term: number): void {
     this.#reserve(installBytes);
     this.#view.setUint32(0, ApplyMessageKind.Install, true);
@@ -108,7 +110,10 @@ export class ApplyMessageWriter {
     this.#length = installBytes;
   }
 
-  /** From now on calls with this number are made by `user`, whose token is of that auth revision; 0: of any. */
+  /**
+   * Builds a CALLER message that binds `number` to `user`. `revision` is the auth revision of the user's token, or 0 if
+   * the token is valid at any revision.
+   */
   caller(number: number, user: Uint8Array, revision: number): void {
     this.#reserve(paddedTo8(callerHeaderBytes + user.length));
     this.#view.setUint32(0, ApplyMessageKind.Caller, true);
@@ -147,7 +152,7 @@ export class ApplyMessageWriter {
     return this.#length;
   }
 
-  /** The message has been copied: a buffer that has grown large for it goes. */
+  /** Releases the buffer if it has grown large. Call after the message has been copied. */
   trim(): void {
     if (this.bytes.length > bufferBytesKept) this.#resize(bufferBytesMin, 0);
   }
@@ -164,7 +169,7 @@ export class ApplyMessageWriter {
   }
 }
 
-/** Reads one ENTRIES or CALLS message in place. Reused; valid until the buffer below is. */
+/** Reads one message in place. The reader is reused, and is valid only as long as the underlying buffer is. */
 export class ApplyMessageReader {
   #bytes: Uint8Array = new Uint8Array(0);
   #view = new DataView(this.#bytes.buffer);
@@ -174,7 +179,7 @@ export class ApplyMessageReader {
   #types = 0;
   #data = 0;
 
-  /** Starts over on the message that begins at `start`; returns its kind. */
+  /** Positions the reader on the message at `start`, and returns its kind. */
   reset(bytes: Uint8Array, start: number): ApplyMessageKind {
     if (bytes !== this.#bytes) {
       this.#bytes = bytes;
@@ -207,11 +212,11 @@ export class ApplyMessageReader {
   get term(): number {
     return this.#view.getFloat64(this.#start + 16, true);
   }
-  /** Of ENTRIES: main's term. */
+  /** The main thread's current term. */
   get raftTerm(): number {
     return this.#view.getFloat64(this.#start + 24, true);
   }
-  /** Of ENTRIES: when our own ones were proposed, by main's clock. */
+  /** Time at which this member's entries were proposed, on the main thread's clock. */
   get startMs(): number {
     return this.#view.getFloat64(this.#start + 32, true);
   }
@@ -221,25 +226,25 @@ export class ApplyMessageReader {
   entryType(i: number): number {
     return this.#bytes[this.#types + i]!;
   }
-  /** Where entry i's data starts in `bytes`. */
+  /** Returns the start offset of entry i's data in `bytes`. */
   entryStart(i: number): number {
     return i === 0 ? this.#data : this.#data + this.#view.getUint32(this.#ends + 4 * (i - 1), true);
   }
-  /** Where entry i's data ends in `bytes`. */
+  /** Returns the end offset of entry i's data in `bytes`. */
   entryEnd(i: number): number {
     return this.#data + this.#view.getUint32(this.#ends + 4 * i, true);
   }
 
   // INSTALL
 
-  /** Of INSTALL: which snapshot. */
+  /** Index and term of the snapshot to install. */
   get installMark(): { readonly index: number; readonly term: number } {
     return { index: this.#view.getFloat64(this.#start + 8, true), term: this.#view.getFloat64(this.#start + 16, true) };
   }
 
   // CALLER
 
-  /** Of CALLER. */
+  /** The caller number, and the user and auth revision that it stands for. */
   get caller(): { readonly number: number; readonly user: string; readonly revision: number } {
     const start = this.#start + callerHeaderBytes;
     const user = Buffer.from(this.#bytes.subarray(start, start + this.#view.getUint32(this.#start + 16, true)));
@@ -249,7 +254,7 @@ export class ApplyMessageReader {
 
   // CALLS
 
-  /** Of CALLS. */
+  /** Copies the header of a CALLS message to `into`. */
   callsHeader(into: CallsHeader): void {
     into.raftTerm = this.#view.getFloat64(this.#start + 8, true);
     into.minAppliedIndex = this.#view.getFloat64(this.#start + 16, true);
@@ -257,7 +262,7 @@ export class ApplyMessageReader {
     into.leaderId = this.#view.getBigUint64(this.#start + 32, true);
     into.startMs = this.#view.getFloat64(this.#start + 40, true);
   }
-  /** Of CALLS: where the call-batch records lie in `bytes`. */
+  /** Start offset of the call-batch records in `bytes`. */
   get recordsStart(): number {
     return this.#start + callsHeaderBytes;
   }
@@ -266,10 +271,10 @@ export class ApplyMessageReader {
   }
 }
 
-/** How far apply is, as main sees it. */
+/** The apply thread's progress, as reported to the main thread. */
 export interface ApplyProgress {
   appliedIndex: number;
-  /** consistent_index that LMDB has flushed: WAL segments below it may go. */
+  /** The consistent_index that LMDB has flushed. WAL segments below it may be deleted. */
   flushedIndex: number;
   revision: number;
   compactRevision: number;
@@ -277,7 +282,7 @@ export interface ApplyProgress {
   dbSizeInUse: number;
 }
 
-/** A progress of nothing yet. */
+/** Returns the initial progress, before anything is applied. */
 export function emptyProgress(): ApplyProgress {
   return {
     appliedIndex: 0,

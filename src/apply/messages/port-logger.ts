@@ -1,4 +1,4 @@
-/** The worker's logger: lines that pass the level travel to main, which writes them. */
+/** The apply thread's logger. Lines at or above the log level are posted to the main thread, which writes them. */
 import type { LogFields, Logger } from "../../platform/base/index.js";
 import type { FromApply } from "./control.js";
 
@@ -7,7 +7,7 @@ type Level = (typeof levels)[number];
 
 export class PortLogger implements Logger {
   readonly #post: (message: FromApply) => void;
-  /** One for all that are named by each other. */
+  /** Shared with all loggers derived through `named`, so that a level change applies to all of them. */
   readonly #threshold: { levelMin: number };
   readonly #name: string;
 
@@ -49,7 +49,10 @@ export class PortLogger implements Logger {
   }
 }
 
-/** Levels above error (panic, fatal) let errors through: nothing of this thread lies above. */
+/**
+ * Maps a level name to its index. The panic and fatal levels still let errors through, because this thread logs nothing
+ * higher.
+ */
 function levelMinOf(level: string): number {
   return level === "panic" || level === "fatal" ? 3 : Math.max(0, levels.indexOf(level as Level));
 }

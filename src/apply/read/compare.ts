@@ -1,7 +1,8 @@
 /**
- * Evaluates one Compare of a transaction: a single key at once, a range in slices.
- * Every key of a range must satisfy; an empty range counts as a missing key, which has zero revisions, version and
- * lease, but no value.
+ * Evaluates one Compare of a transaction: a single key immediately, a range in slices.
+ *
+ * Every key of a range must satisfy the comparison. An empty range is treated as a missing key, whose revisions,
+ * version and lease are zero and which has no value.
  */
 import { CompareFields, CompareResult, CompareTarget } from "../../proto/index.js";
 import { emptyRecordView } from "../../storage/backend/index.js";
@@ -15,7 +16,7 @@ import {
   type SliceLimits,
 } from "../../storage/mvcc/index.js";
 
-/** Bytewise, as Go's bytes.Compare. */
+/** Compares bytewise, like Go's bytes.Compare. */
 function compareBytes(
   a: Uint8Array,
   aStart: number,
@@ -63,12 +64,12 @@ export class CompareEvaluator implements RangeSink {
     return this.#result;
   }
 
-  /** Keys that the last `step` has looked at. */
+  /** Number of keys that the last `step` examined. */
   get workDone(): number {
     return this.#fields.singleKey ? 1 : this.#scan.visited;
   }
 
-  /** Starts on the Compare at `bytes[start, end)`, which must stay until it is done. It is read at `revision`. */
+  /** Starts evaluating the Compare in `bytes[start, end)` at `revision`. The bytes must stay valid until it is done. */
   start(bytes: Uint8Array, start: number, end: number, revision: number): void {
     this.#fields.read(bytes, start, end);
     this.#done = true;
@@ -82,7 +83,7 @@ export class CompareEvaluator implements RangeSink {
     this.#done = !this.#result;
   }
 
-  /** Does one slice; true when the result is known. */
+  /** Runs one slice. Returns true when the result is known. */
   step(limits: SliceLimits): boolean {
     if (this.#done) return true;
     this.#done = this.#scan.next(this, limits) || !this.#result;
@@ -145,11 +146,11 @@ export class CompareEvaluator implements RangeSink {
   }
 
   #compareNumber(actual: number): boolean {
-    // An unknown target compares nothing: equal.
+    // An unknown target compares as equal.
     return this.#satisfies(this.#indexSuffices ? actual - this.#fields.operand : 0);
   }
 
-  /** Lease IDs use all 64 bits; `high` is signed. */
+  /** Lease IDs use all 64 bits. `high` is signed. */
   #compareLease(low: number, high: number): boolean {
     const { operandLow, operandHigh } = this.#fields;
     return this.#satisfies(high === operandHigh ? low - operandLow : high - operandHigh);

@@ -1,9 +1,10 @@
 /**
- * The slices of one message of a RangeStream that native threads read, several at a time, and that are taken in order.
+ * Manages the slices of one RangeStream message. Native threads read several slices concurrently, and the results are
+ * consumed in order.
  *
- *   while (mayName) name(scan, …) … wake … while (isReady) take(…); clear() gives up the rest
+ *   while (canDispatch) dispatch(scan, …) … wake … while (isReady) writeNext(…); clear() discards the rest
  *
- * Bound: `slicesMax` slices are read or wait to be taken, those that were given up included.
+ * Limit: at most `slicesMax` slices are being read or waiting to be consumed, including discarded ones.
  */
 import { newFramedRecords, type FramedRecords, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { RangeScan } from "../../storage/mvcc/index.js";
@@ -12,24 +13,24 @@ import { SliceRefs, type SliceRefsOptions } from "./slice-refs.js";
 const slicesMax = 4;
 
 export interface FramedSlicesOptions extends SliceRefsOptions {
-  /** A turn has something to do. */
+  /** Schedules a turn. */
   readonly wake: () => void;
 }
 
 interface Slice {
   readonly framed: FramedRecords;
   readonly requested: number;
-  /** Records that were read; null: a thread is at it. */
+  /** Number of records read, or null while a thread is still reading. */
   read: number | null;
 }
 
-/** What a slice has added to a message. */
+/** Describes what a slice added to a message. */
 interface WrittenSlice {
   readonly records: number;
-  /** Where its last record begins and ends. */
+  /** Start and end offset of the slice's last record. */
   readonly lastStart: number;
   readonly end: number;
-  /** Records were left out: the later slices do not follow on it. */
+  /** True if records were left out, so that the later slices are not contiguous with this one. */
   readonly isTruncated: boolean;
 }
 
@@ -50,12 +51,15 @@ export class FramedSlices {
   get isEmpty(): boolean {
     return this.#slices.length === 0;
   }
-  /** The next one can be taken. */
+  /** Whether the next slice has been read. */
   get isReady(): boolean {
     return !this.isEmpty && this.#slices[0]!.read !== null;
   }
 
-  /** Has the scan's next records read, none begun beyond `bytesMax`; true when it is done. */
+  /**
+   * Has a thread read the scan's next records. No record is started beyond `bytesMax`. Returns true when the scan is
+   * done.
+   */
   dispatch(scan: RangeScan, bytesMax: number): boolean {
     const { records } = this.#slice;
     const before = scan.returned;
@@ -79,7 +83,7 @@ export class FramedSlices {
     );
   }
 
-  /** Writes the next slice's records from `at` on. */
+  /** Writes the next slice's records to `writer` at offset `at`. */
   writeNext(writer: ReplyBatchWriter, at: number): WrittenSlice {
     const { framed, requested, read } = this.#slices.shift()!;
     const end = at + framed.length();

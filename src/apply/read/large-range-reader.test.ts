@@ -1,4 +1,7 @@
-/** Long ranges as native threads read them from LMDB's file, beside the same store in memory, which apply reads itself. */
+/**
+ * Compares large ranges that native threads read from the LMDB file with the same ranges from an in-memory store, which
+ * the apply thread reads itself.
+ */
 import assert from "node:assert/strict";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -41,7 +44,7 @@ const streamMethod = methods.indexOf("/etcdserverpb.KV/RangeStream");
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const keyOf = (i: number): Buffer => Buffer.from(`k${String(i).padStart(5, "0")}`);
 
-/** Calls of the gateway, whose answers come here from whatever thread. */
+/** Makes calls with gateway call IDs, so that responses from any thread arrive in a mailbox. */
 class Caller {
   readonly #harness: Harness;
   readonly #mailbox: Mailbox;
@@ -64,7 +67,7 @@ class Caller {
     this.#harness.accept(callRecord(callId, rangeMethod, new Uint8Array(0), CallKind.Cancel));
   }
 
-  /** Has the rig do one turn, and takes what has been answered. */
+  /** Runs one turn, and returns the replies produced so far. */
   async turn(): Promise<Reply[]> {
     this.#harness.calls.beginTurn();
     this.#harness.calls.work();
@@ -88,7 +91,7 @@ class Caller {
     }
   }
 
-  /** The message of the answer, or the error's text. */
+  /** Waits for the call's response. Returns its message, or the error text. */
   async awaitResponse(callId: number, between: () => void = () => {}): Promise<Uint8Array | string> {
     let parts: Uint8Array[] = [];
     for (;;) {
@@ -104,7 +107,7 @@ class Caller {
     }
   }
 
-  /** The messages of a RangeStream, each taken at once, and the text that it ends with. */
+  /** Reads a RangeStream without delay. Returns its messages and its final status text. */
   async stream(request: RangeRequestInit, between: () => void = () => {}): Promise<[Uint8Array[], string]> {
     const callId = this.send(request, streamMethod);
     const messages: Uint8Array[] = [];
@@ -152,7 +155,7 @@ async function openPair(t: TestContext, compresses = false, options: HarnessOpti
 
 const putOp = (value: PutRequestInit): RequestOpInit => ({ request: { case: "requestPut", value } });
 
-/** Some random change, the same in both. */
+/** Applies the same random change to both stores. */
 function change({ both }: Pair, prng: SeededPrng, keys: number): void {
   const key = keyOf(prng.below(keys));
   const other = keyOf(keys + prng.below(9));
@@ -287,7 +290,7 @@ test("while too many replies are unread, paginated ranges are served and unpagin
   const page = { ...all, limit: 500 };
   const expected = Buffer.from(memory.range(page).message);
   for (let i = 0; i < 2; i++) assert.ok(expected.equals((await caller.awaitResponse(caller.send(page))) as Uint8Array));
-  // That a thread has done with a page is heard after its answer.
+  // A reader thread reports completion only after it has sent the response.
   while (lmdb.calls.pendingCalls > 1) await caller.turn();
   assert.equal(lmdb.calls.pendingCalls, 1);
 });
@@ -334,6 +337,6 @@ test("a corrupt record causes the usual fatal error", async (t) => {
   }
   const [failure] = lmdb.failures;
   assert.ok(failure instanceof StoreCorruptError);
-  // The first key came with revision 2.
+  // The first key was created at revision 2.
   assert.match(failure.message, /^backend: revision 79\.0 of the bucket "key" fails its checksum/);
 });

@@ -1,10 +1,10 @@
 /**
- * Ranges of many keys. Apply's thread only names their records, slice by slice; native threads read them from the file,
- * verify them, sort them if they are to, and answer in parts, so that entries and short calls go on meanwhile. What is
- * not in the file yet is copied.
+ * Serves ranges of many keys. The apply thread only collects references to their records, slice by slice. Native
+ * threads read the records from the file, verify them, sort them if required, and send the response in parts, so that
+ * entries and short calls continue concurrently. Records that are not in the file yet are copied.
  *
- * Bounds: of each answer `slicesMax` slices are named ahead of what has been read, and `listsMax` answers are under way,
- * since the edge holds each until it is whole.
+ * Limits: per response, at most `slicesMax` slices are dispatched and not yet read. At most `activeRangesMax` responses
+ * are in progress, because the edge buffers each until it is complete.
  */
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../proto/errors/index.js";
@@ -30,36 +30,36 @@ interface LargeRangeReaderOptions extends SliceRefsOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly pressure: ReplyPressure;
-  /** A turn has something to do. */
+  /** Schedules a turn. */
   readonly wake: () => void;
-  /** The read has been answered with so many bytes, or refused. */
+  /** Called when a read has finished, with the size of its response and whether it was rejected. */
   readonly onEnd: (read: LongRead, bytes: number, rejected: boolean) => void;
 }
 
-/** One answer. */
+/** State of one response in progress. */
 interface LargeRange {
   readonly read: LongRead;
   readonly scan: RangeScan;
   response: LargeRangeResponse;
-  /** Of the request; 0: it has none. */
+  /** The request's limit, or 0 if it has none. */
   readonly limit: number;
   compactRevision: number;
-  /** Slices that threads have not done with. */
+  /** Number of slices that reader threads have not finished. */
   slices: number;
   bytes: number;
   isStarted: boolean;
-  /** All its records have been named. */
+  /** True once all records have been dispatched. */
   isDispatched: boolean;
-  /** What becomes of it once no thread reads for it any more: nobody wants it, or it is refused. */
+  /** Set if the range was canceled or rejected. Takes effect once no thread is reading for it. */
   ending: "cancelled" | { readonly code: GrpcCode; readonly message: string } | null;
-  /** It is to begin anew then. */
+  /** True if the read must restart once no thread is reading for it. */
   isStale: boolean;
 }
 
 export class LargeRangeReader {
   readonly #options: LargeRangeReaderOptions;
   readonly #waiting: LongRead[] = [];
-  /** In turn. */
+  /** Ranges in progress, served round-robin. */
   readonly #active: LargeRange[] = [];
   readonly #idleScans: RangeScan[] = [];
   readonly #slice: SliceRefs;
@@ -81,7 +81,7 @@ export class LargeRangeReader {
     return canStart || this.#active.some(canAdvance);
   }
 
-  /** Whether a range of about so many records is better read here. */
+  /** Returns true if a range of about this many records is large enough for the reader threads. */
   shouldHandle(records: number): boolean {
     return shouldUseReaderThreads(records, this.#options.backend);
   }
@@ -90,7 +90,7 @@ export class LargeRangeReader {
     this.#waiting.push(read);
   }
 
-  /** The caller is gone. */
+  /** Called when the client has canceled the call. */
   cancel(callId: number): void {
     const waiting = this.#waiting.findIndex((read) => read.callId === callId);
     if (waiting !== -1) this.#waiting.splice(waiting, 1);
@@ -98,7 +98,7 @@ export class LargeRangeReader {
     if (range !== undefined) this.#stop(range, "cancelled");
   }
 
-  /** Names one slice of the list whose turn it is. */
+  /** Dispatches one slice of the next range that can advance. */
   work(): void {
     this.#activate();
     const at = this.#active.findIndex(canAdvance);
@@ -130,7 +130,7 @@ export class LargeRangeReader {
     }
   }
 
-  /** Leaves the request in `#fields`. */
+  /** Creates the native response. As a side effect, decodes the request into `#fields`. */
   #newResponse({ callId, request }: LongRead): LargeRangeResponse {
     this.#fields.read(request, 0, request.length);
     return newListAnswer(callId, orderOf(this.#fields));
@@ -139,9 +139,11 @@ export class LargeRangeReader {
   #advance(range: LargeRange): void {
     const { auth, store } = this.#options;
     const { authRevision } = range.read;
-    // As in etcd, who may read is not asked again while it reads: it is to come again.
+    // As in etcd, permissions are not rechecked mid-read. If the auth revision changed, fail so that the client
+    // retries.
     if (authRevision !== 0 && authRevision !== auth.revision) return this.#stop(range, ErrAuthOldRevision);
-    // A compaction was scheduled since, and what is read may be gone: the read begins anew, as if it had come after that.
+    // A compaction scheduled since the read started may have removed its records. Restart the read as if it had arrived
+    // after the compaction.
     if (
       range.isStarted &&
       store.compactRevision !== range.compactRevision &&
@@ -158,14 +160,14 @@ export class LargeRangeReader {
     this.#dispatchSlice(range);
   }
 
-  /** Pins the revision, and begins the answer by its header. */
+  /** Pins the revision and writes the response header. */
   #begin(range: LargeRange): EtcdErrorClass | null {
     const { store, header } = this.#options;
     const { request, raftTerm } = range.read;
     const { currentRevision } = store;
     const fields = this.#fields;
     fields.read(request, 0, request.length);
-    // A long delete may be under way, in a transaction that can see a revision more.
+    // Check explicitly: during a long delete, the store's open transaction can see one revision more.
     if (fields.revision > currentRevision) return ErrFutureRevision;
     const rejection = revisionError(range.scan.start(queryOf(fields, currentRevision)));
     if (rejection !== null) return rejection;
@@ -176,7 +178,7 @@ export class LargeRangeReader {
     return null;
   }
 
-  /** Names a slice, and has a thread read it. */
+  /** Collects the next slice's record references and hands them to a reader thread. */
   #dispatchSlice(range: LargeRange): void {
     const slice = this.#slice;
     range.isDispatched = slice.collect(range.scan);
@@ -213,14 +215,14 @@ export class LargeRangeReader {
     this.#options.wake();
   }
 
-  /** Ends the list early, or lets it begin anew, once no thread reads for it any more. */
+  /** Ends the range early, or restarts it, as soon as no thread is reading for it. */
   #stop(range: LargeRange, ending: LargeRange["ending"]): void {
     range.ending = ending ?? range.ending;
     range.response.cancel();
     if (range.slices === 0) this.#settle(range);
   }
 
-  /** No thread reads for the list any more. */
+  /** Finishes or restarts a range for which no thread is reading any more. */
   #settle(range: LargeRange): void {
     const { ending, read } = range;
     if (ending === null && range.isStale) {
@@ -241,7 +243,7 @@ export class LargeRangeReader {
     this.#options.onEnd(read, range.bytes, ending !== null);
   }
 
-  /** Takes back the parts of the answer that have left; then the call ends with the error, if there is one. */
+  /** Discards the parts already sent to the edge. If `error` is given, also ends the call with it. */
   #discardParts(
     { response, read }: LargeRange,
     error: { readonly code: GrpcCode; readonly message: string } | null,
@@ -255,12 +257,12 @@ export class LargeRangeReader {
   }
 }
 
-/** Whether more of it may be named now. */
+/** Returns true if another slice of the range may be dispatched now. */
 function canAdvance(range: LargeRange): boolean {
   return range.slices < slicesMax && !range.isDispatched && !range.isStale && range.ending === null;
 }
 
-/** The fields of KeyValue that ranges may be sorted by. */
+/** Maps each sort target to its field number in KeyValue. */
 const sortedFields: Readonly<Record<number, number>> = {
   [SortTarget.KEY]: 1,
   [SortTarget.CREATE]: 2,
@@ -269,7 +271,7 @@ const sortedFields: Readonly<Record<number, number>> = {
   [SortTarget.VALUE]: 5,
 };
 
-/** Null: that in which the store gives the records. */
+/** Returns the requested sort order, or null if key order already satisfies it. */
 function orderOf({ needsSort, sortTarget, sortOrder, limit }: RangeFields): ListOrder | null {
   if (!needsSort) return null;
   const isDescending = sortOrder === SortOrder.DESCEND;

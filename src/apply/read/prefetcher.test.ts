@@ -1,4 +1,4 @@
-/** Gets of records that the system's cache does not have. */
+/** Tests gets of records that are not in the page cache. */
 import assert from "node:assert/strict";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -16,11 +16,11 @@ import { callRecord, concat, methods, Harness, type Reply } from "../harness.tes
 const ext4 = 0xef53;
 const [rangeMethod, txnMethod] = ["Range", "Txn"].map((name) => methods.indexOf(`/etcdserverpb.KV/${name}`));
 const keyOf = (i: number): Buffer => Buffer.from(`k${i}`);
-/** Some lie on pages of their own. */
+/** Some values are large enough to need overflow pages. */
 const valueOf = (i: number): Buffer => Buffer.alloc(i % 300 === 0 ? 200_000 : 1000, `${i} `);
 const valueIn = ({ message }: Reply): Buffer => Buffer.from(decodeRangeResponse(message).kvs[0]!.value);
 
-/** With so many keys on the disk. */
+/** Opens a harness with `keys` keys flushed to disk. */
 async function openHarness(t: TestContext, keys: number, waits: () => number): Promise<[Harness, string]> {
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-fetches-"));
   const dbPath = join(dir, "db");
@@ -36,7 +36,7 @@ async function openHarness(t: TestContext, keys: number, waits: () => number): P
   return [harness, dbPath];
 }
 
-/** What is answered in the turn in which they come; the call IDs count from 1. */
+/** Sends the requests with call IDs from 1, and returns the responses produced in the same turn. */
 function sendRanges(harness: Harness, requests: readonly RangeRequestInit[]): Reply[] {
   harness.calls.beginTurn();
   harness.accept(concat(requests.map((request, i) => callRecord(i + 1, rangeMethod!, encodeRangeRequest(request)))));
@@ -137,7 +137,7 @@ test("a prefetch completes whatever the file contains, since LMDB may be writing
   const file = openSync(path, "r+");
   const random = new SeededPrng(1);
   const pageBytes = 4096;
-  /** Of the first value, which has pages of its own, nothing is looked at. */
+  /** Offsets of the pages that have a header. The contents of the first value's overflow pages are never examined. */
   const pages = Array.from({ length: original.length / pageBytes }, (_, i) => i * pageBytes).filter(
     (at) => original.readBigUInt64LE(at) === BigInt(at / pageBytes) && original[at + 18] !== 0,
   );
@@ -146,7 +146,8 @@ test("a prefetch completes whatever the file contains, since LMDB may be writing
   try {
     for (let round = 0; round < 2000; round++) {
       const at = pages[random.below(pages.length)]!;
-      // Another page's nodes under this one's number, or its own; heads of pages and small nodes lie at the two ends.
+      // Keep the page number, but sometimes use another page's nodes. Corrupt bytes near both ends, where page headers
+      // and small nodes are.
       const from = round % 4 === 0 ? pages[random.below(pages.length)]! : at;
       const page = Buffer.concat([original.subarray(at, at + 8), original.subarray(from + 8, from + pageBytes)]);
       for (let i = 0; i < 4; i++)
@@ -175,6 +176,6 @@ test("a turn ends early when its reads wait for the disk, so that its responses 
   };
   assert.equal(inOneTurn(), 100);
   step = 1;
-  // By the rig's clock each takes a millisecond.
+  // Each read takes one millisecond on the harness clock.
   assert.equal(inOneTurn(), 4);
 });

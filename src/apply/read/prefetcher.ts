@@ -1,31 +1,37 @@
 /**
- * Keeps gets from waiting for the disk on apply's thread, one after another and with all else behind them. Once a read
- * has waited for a page, native threads fetch the records of further gets into the system's cache, several at a time, and
- * each get is then answered as ever. That ends when the cache has had some in a row.
+ * Keeps gets from blocking the apply thread on disk reads, which would run serially and delay all other work. Once a
+ * read has caused a major page fault, native threads prefetch the records of later gets into the page cache, several at
+ * a time. Each get is then served normally. Prefetching stops after a run of page cache hits.
  *
- * Bound: `fetchesMax` are under way; a get beyond them is read at once.
+ * Limit: at most `prefetchesMax` prefetches are in flight. Further gets are read directly.
  */
 import type { RangeFields } from "../../proto/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 
 const prefetchesMax = 4096;
-/** A fetch costs apply about so many times less than the wait for a quick disk. */
+/**
+ * Stop prefetching after this many consecutive page cache hits. A prefetch costs the apply thread about an eighth of a
+ * read from a fast disk.
+ */
 const hitsMax = 8;
-/** No disk answers sooner, and few reads from the cache take longer: only of those the system is asked. */
+/**
+ * The page fault counter is checked only after reads slower than this. No disk is faster, and few cached reads are
+ * slower.
+ */
 export const diskMsMin = 0.02;
 
 export interface PrefetcherOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
-  /** How often this thread has waited for a page of a mapped file; without it nothing is fetched. */
+  /** Returns the number of major page faults on this thread. If omitted, nothing is prefetched. */
   readonly majorPageFaults?: (() => number) | undefined;
 }
 
 export class Prefetcher {
   readonly #options: PrefetcherOptions;
   #majorPageFaults: number;
-  /** Fetches in a row whose records the cache has had. */
+  /** Number of consecutive prefetches that hit the page cache. */
   #hits = hitsMax;
   #pending = 0;
 
@@ -37,12 +43,15 @@ export class Prefetcher {
   get pending(): number {
     return this.#pending;
   }
-  /** Records are likely to be on the disk alone. */
+  /** Whether records are likely to miss the page cache, and another prefetch may start. */
   get shouldPrefetch(): boolean {
     return this.#hits < hitsMax && this.#pending < prefetchesMax;
   }
 
-  /** Whether this thread has waited for the disk since it was last asked: after a read of more than `diskMsMin`. */
+  /**
+   * Returns true, and turns prefetching on, if this thread had a major page fault since the last check. Call after a
+   * read that took longer than `diskMsMin`.
+   */
   detectPageFault(): boolean {
     const before = this.#majorPageFaults;
     this.#majorPageFaults = this.#options.majorPageFaults?.() ?? 0;
@@ -51,7 +60,9 @@ export class Prefetcher {
     return true;
   }
 
-  /** Has the record of a get fetched; false: it is no get, or has no record on the disk. */
+  /**
+   * Starts prefetching the record of a get. Returns false if the range is not a get or its record is not in the file.
+   */
   begin(range: RangeFields, onFetched: () => void): boolean {
     const { store, backend } = this.#options;
     const { bytes, keyStart, keyEnd, revision } = range;

@@ -1,11 +1,11 @@
 /**
- * Answers one Range: reads the records in slices and writes the RangeResponse's fields into a reply batch.
- * On the plain path the record's bytes go from the store to the reply as they are; a sorted range looks into them, and
- * holds them until it knows their order.
+ * Serves one Range: reads the records in slices and writes the RangeResponse's fields into a reply batch. Normally the
+ * record bytes are copied unchanged from the store to the reply. A sorted range decodes them and buffers them until
+ * their order is known.
  *
  *   the caller writes the header → start → step until true (kvs, then more and count)
  *
- * One instance serves one range at a time and is used again.
+ * An instance serves one range at a time and is reused.
  */
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { type RangeFields, SortOrder, SortTarget, writeVarint } from "../../proto/index.js";
@@ -24,7 +24,7 @@ import { writeDelimited, writeWithoutValue } from "../requests/response.js";
 import { RecordSorter } from "./record-sorter.js";
 
 const kvsTag = 0x12;
-/** Counting a key of the index costs so much less than reading its record. */
+/** Counting this many keys in the index costs about as much as reading one record. */
 const keysCountedPerRead = 32;
 
 export class RangeReader implements RangeSink {
@@ -50,13 +50,13 @@ export class RangeReader implements RangeSink {
   #endMax = 0;
   #overflowed = false;
   #workDone = 0;
-  // Of the request: the buffer it was read from may be gone when a later slice runs.
+  // Copied from the request, whose buffer may be gone when a later slice runs.
   #limit = 0;
   #sorts = false;
   #dropsValue = false;
   #written = 0;
   #scanned = false;
-  /** A single key was read by `start` itself. */
+  /** True if `start` has already read the single key. */
   #complete = false;
 
   constructor(store: MvccStore, writer: ReplyBatchWriter) {
@@ -65,34 +65,35 @@ export class RangeReader implements RangeSink {
     this.#writer = writer;
   }
 
-  /** Where the response ends so far, in the writer's bytes. */
+  /** Current end offset of the response in the writer's bytes. */
   get at(): number {
     return this.#at;
   }
 
-  /** The response has become longer than may be sent; what follows was left out. */
+  /** True if the response exceeded the maximum size. Later records were left out. */
   get overflowed(): boolean {
     return this.#overflowed;
   }
 
-  /** What the last `step` has cost, in records read. */
+  /** Cost of the last `step`, measured in records read. */
   get workDone(): number {
     return this.#workDone;
   }
 
-  /** The revision that is read. */
+  /** The revision being read. */
   get revision(): number {
     return this.#scan.revision;
   }
 
-  /** Records in the response so far. */
+  /** Number of records in the response so far. */
   get written(): number {
     return this.#written;
   }
 
   /**
-   * Pins the revision: `latest` is read where the request names none. Anything but Ok: there is nothing to read.
-   * The response goes to `at` of the writer's bytes, behind its header, and not beyond `endMax`.
+   * Starts the range at the request's revision, or at `latest` if it has none. If the status is not Ok, there is
+   * nothing to read. The response is written at offset `at` of the writer's bytes, after its header, and must not
+   * extend beyond `endMax`.
    */
   start(fields: RangeFields, latest: number, at: number, endMax: number): RevisionStatus {
     this.#at = at;
@@ -124,14 +125,17 @@ export class RangeReader implements RangeSink {
     return this.#scan.start(query);
   }
 
-  /** About how many records are to be read, if all that are read may be in the answer, and as they are; else 0. */
+  /**
+   * Estimated number of records to read, if the response contains them unmodified. It is 0 for a single key, and for
+   * count-only and keys-only ranges.
+   */
   get estimatedFullRecords(): number {
     const query = this.#query;
     if (this.#complete || this.#dropsValue || query.countOnly || query.keysOnly) return 0;
     return Math.min(query.limit || Infinity, this.#store.liveKeysIn(query));
   }
 
-  /** The common case, without a scan: one key's record, or none. */
+  /** Fast path for the common case: reads a single key without a scan. */
   #readKey(fields: RangeFields, latest: number): RevisionStatus {
     const revision = fields.revision > 0 ? fields.revision : latest;
     const status = this.#store.checkRevision(revision);
@@ -148,7 +152,7 @@ export class RangeReader implements RangeSink {
     return status;
   }
 
-  /** Does one slice; true when the response is complete and ends at `at`. */
+  /** Runs one slice. Returns true when the response is complete and ends at `at`. */
   step(limits: SliceLimits): boolean {
     this.#workDone = 1;
     if (this.#complete) return true;
@@ -169,7 +173,7 @@ export class RangeReader implements RangeSink {
     return isDone;
   }
 
-  /** Takes one record from the store. */
+  /** Receives one record from the scan. */
   record(bytes: Uint8Array, start: number, end: number): void {
     if (this.#sorts) this.#sorter.add(bytes, start, end);
     else this.#write(bytes, start, end);
@@ -210,20 +214,23 @@ export class RangeReader implements RangeSink {
   }
 }
 
-/** How many records the store must give at most; 0: all. */
+/** Returns the maximum number of records to read from the store, or 0 for all. */
 export function readLimit(fields: RangeFields): number {
   if (fields.limit <= 0 || !fields.defaultOrder) return 0;
   if (!fields.needsSort) return fields.limit;
-  // A sort by another target without an order looks at the first limit + 1 keys only, as etcd does.
+  // As in etcd, a sort target without a sort order considers only the first limit + 1 keys.
   return fields.hasRevisionFilters ? 0 : Math.min(fields.limit + 1, Number.MAX_SAFE_INTEGER);
 }
 
-/** Whether there are more records than the request's limit lets through; to be sorted, more are read. */
+/**
+ * Returns true if more records match than the request's limit allows. A sorted range reads more records than it
+ * returns.
+ */
 export function hasMore({ more, returned }: RangeScan, limit: number): boolean {
   return more || (limit > 0 && returned > limit);
 }
 
-/** Null: every record may be in the answer. */
+/** Returns the request's revision filters, or null if it has none. */
 export function revisionBounds(fields: RangeFields): RevisionBounds | null {
   if (!fields.hasRevisionFilters) return null;
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = fields;

@@ -1,4 +1,4 @@
-/** RangeStream calls at their bounds, in the midst of a message, and with each option beside Range. */
+/** Tests RangeStream: limits, interruptions in the middle of a message, and equivalence with Range for each option. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CallKind } from "../../platform/native/index.js";
@@ -30,7 +30,7 @@ function sendControl(harness: Harness, callId: number, kind: number): void {
 const textOf = (replies: readonly Reply[], callId: number): string | undefined =>
   replies.find((reply) => reply.callId === callId)?.text;
 
-/** All that a stream sends, to a client that takes everything. */
+/** Reads a whole stream as a client that never blocks, and merges its messages. */
 function readAll(harness: Harness, request: RangeRequestInit): ReturnType<typeof decodeRangeResponse> {
   openStream(harness, 1, request);
   const parts = [];

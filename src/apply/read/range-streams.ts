@@ -1,13 +1,14 @@
 /**
- * KV.RangeStream calls: a range at one revision in messages of about --max-request-bytes. A message is read when the
- * client has taken nearly all of the one before, so that of each call no more than one waits to be sent; and one
- * message is read at a time, in slices, whose records native threads read where they are many. Sizes are etcd's: ten
- * keys first, then twice or half as many by the size of the last message.
+ * Serves KV.RangeStream: a range at one revision, sent in messages of about --max-request-bytes. The next message is
+ * read only when the client has consumed nearly all of the previous one, so each call has at most one message waiting
+ * to be sent. One message is read at a time, in slices, and by native threads if it has many records. Message sizes
+ * follow etcd: ten keys first, then twice or half as many, depending on the size of the last message.
  *
- * Each message is a read of its own: when a compaction has passed the revision by then, the call ends as compacted, and
- * when users or roles have changed, with etcd's error for that.
- * A sort target without an order sorts each message by itself, as etcd does: with more keys than one message holds,
- * some may come twice and others not at all (etcd refuses every other order).
+ * Each message is a separate read. The call fails with etcd's usual errors if its revision has been compacted, or if
+ * users or roles have changed.
+ *
+ * As in etcd, a sort target without a sort order sorts each message separately. If the keys do not fit in one message,
+ * some may be repeated and others skipped. etcd rejects every other order.
  */
 import { type Clock, copyOf } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
@@ -32,15 +33,15 @@ import { revisionError } from "../requests/errors.js";
 const firstKeys = 10;
 const defaultMessageBytes = 1.5 * 1024 * 1024;
 /**
- * A message is cut at so many times the size that is aimed at, whatever its number of keys. A slice that a thread was
- * reading meanwhile may double that.
+ * A message is split at this multiple of the target size, regardless of its number of keys. A slice that a thread was
+ * already reading may double that.
  */
 const messagesBytesFactor = 4;
 const responseTag = 0x0a;
 const kvsTag = 0x12;
 const moreTag = 0x18;
 const countTag = 0x20;
-/** Before the keys: the tag and length of the RangeResponse, then the header. */
+/** Maximum bytes before the keys: the RangeResponse's tag and length, then the header. */
 const frontBytesMax = 6 + headerBytesMax;
 const keysCountedPerRead = 32;
 const streamsMax = 10_000;
@@ -57,32 +58,32 @@ interface RangeStreamsOptions extends FramedSlicesOptions {
   readonly clock: Clock;
 }
 
-/** One call between its messages. */
+/** State of one call between its messages. */
 interface Stream {
   readonly callId: number;
   readonly raftTerm: number;
-  /** By which it was judged; 0: auth was off. */
+  /** Auth revision at which the call was authorized, or 0 if authentication was disabled. */
   readonly authRevision: number;
   readonly requestBytes: number;
-  /** The request's range end and the key to go on at, both ours. */
+  /** Copies of the request's range end and of the key at which to continue. */
   readonly end: Uint8Array;
   key: Uint8Array;
-  /** Pinned by the first message. */
+  /** The revision being read, fixed by the first message. */
   revision: number;
-  /** The store's revision then. */
+  /** The store's revision when the first message started. */
   headerRevision: number;
-  /** The SortTarget that each message is sorted by; KEY: as the keys are read. */
+  /** The SortTarget by which each message is sorted. KEY needs no sorting. */
   readonly sortTarget: number;
   readonly keysOnly: boolean;
   readonly countOnly: boolean;
-  /** Keys that are still to be sent at most; Infinity: all. */
+  /** Maximum number of keys still to send, or Infinity if there is no limit. */
   left: number;
-  /** Keys of the next message at most. */
+  /** Maximum number of keys in the next message. */
   keys: number;
   sent: number;
 }
 
-/** Where threads read the records, Naming and then Named are in the place of Keys. */
+/** When reader threads read the records, Dispatching and then Dispatched replace the Keys phase. */
 const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3, Dispatching: 4, Dispatched: 5 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
@@ -94,7 +95,7 @@ export class RangeStreams implements RangeSink {
   readonly #kv = new KeyValueReader();
   readonly #sorter = new RecordSorter();
   readonly #slices: FramedSlices;
-  /** The message being read. */
+  /** Holds the message being built. */
   readonly writer: ReplyBatchWriter;
   readonly #query: RangeQuery = {
     bytes: new Uint8Array(0),
@@ -108,16 +109,16 @@ export class RangeStreams implements RangeSink {
     countOnly: false,
     keysOnly: false,
   };
-  /** Their clients can take a message. */
+  /** Streams whose clients can accept a message. */
   readonly #ready: Stream[] = [];
-  /** Wait for their clients. */
+  /** Streams that wait for their clients to read the last message. */
   readonly #waiting = new Map<number, Stream>();
   #stream: Stream | null = null;
   #requestBytes = 0;
   #phase: Phase = Phase.Idle;
   #startedAt = 0;
-  // Of the message being read: where its keys begin and end, where the last one is, how many there are, and the bytes
-  // of those that are to be sorted.
+  // State of the current message: the start and end of its keys, the offset of the last key, the number of keys, and
+  // the bytes buffered for sorting.
   #start = 0;
   #at = 0;
   #lastStart = 0;
@@ -133,7 +134,7 @@ export class RangeStreams implements RangeSink {
     this.writer = writer;
   }
 
-  /** So many calls, or bytes of their requests, are under way that no further one is taken. */
+  /** Whether the limit on active calls, or on the bytes of their requests, has been reached. */
   get isFull(): boolean {
     return this.pending >= streamsMax || this.#requestBytes > requestBytesMax;
   }
@@ -146,7 +147,7 @@ export class RangeStreams implements RangeSink {
     return isReady || (this.#phase === Phase.Dispatching ? canDispatch : isEmpty);
   }
 
-  /** Takes a RangeRequest that has passed main's checks. */
+  /** Queues a RangeRequest that the main thread has validated. */
   enqueue(
     { callId, raftTerm, authRevision }: Pick<Stream, "callId" | "raftTerm" | "authRevision">,
     bytes: Uint8Array,
@@ -170,13 +171,13 @@ export class RangeStreams implements RangeSink {
       keysOnly: fields.keysOnly,
       countOnly: fields.countOnly,
       left,
-      // A negative limit, too, lets all keys through, but etcd sends those in one message.
+      // A negative limit also means no limit, but etcd then sends all keys in one message.
       keys: fields.limit < 0 ? Infinity : Math.min(firstKeys, left),
       sent: 0,
     });
   }
 
-  /** The client has taken the last message. */
+  /** Called when the client has read the last message. */
   writable(callId: number): void {
     const stream = this.#waiting.get(callId);
     if (stream === undefined) return;
@@ -184,7 +185,7 @@ export class RangeStreams implements RangeSink {
     this.#ready.push(stream);
   }
 
-  /** The client is gone. */
+  /** Called when the client has canceled the call. */
   cancel(callId: number): void {
     const matchesCall = (stream: Stream | null): boolean => stream?.callId === callId;
     const stream =
@@ -199,7 +200,7 @@ export class RangeStreams implements RangeSink {
     this.#stream = null;
   }
 
-  /** One slice of the message in hand. True: `writer` has something to send, to be cleared then. */
+  /** Advances the current message by one slice. If it returns true, the caller must send and clear `writer`. */
   work(limits: SliceLimits): boolean {
     if (this.#stream === null) {
       const next = this.#ready.shift();
@@ -209,7 +210,7 @@ export class RangeStreams implements RangeSink {
     const stream = this.#stream!;
     const { auth } = this.#options;
     if (stream.authRevision !== 0 && stream.authRevision !== auth.revision) return this.#reject(ErrAuthOldRevision);
-    // Between slices a compaction may have been scheduled.
+    // A compaction may have been scheduled between slices.
     if (stream.revision < this.#options.store.compactRevision)
       return this.#reject(revisionError(RevisionStatus.Compacted)!);
     if (this.#phase === Phase.Keys) this.#stepKeys(stream, limits);
@@ -219,7 +220,7 @@ export class RangeStreams implements RangeSink {
     return this.#stream === null;
   }
 
-  /** Begins a message; false: the call was refused. */
+  /** Starts a message. Returns false if the call was rejected. */
   #begin(stream: Stream): boolean {
     const { store, clock } = this.#options;
     const { currentRevision } = store;
@@ -232,7 +233,7 @@ export class RangeStreams implements RangeSink {
       stream.headerRevision = currentRevision;
       if (stream.revision <= 0) stream.revision = currentRevision;
     }
-    // A long delete may be under way, in a transaction that can see a revision more.
+    // Check explicitly: during a long delete, the store's open transaction can see one revision more.
     const rejection =
       stream.revision > currentRevision ? ErrFutureRevision : revisionError(this.#startScan(stream, stream.countOnly));
     return rejection === null || !this.#reject(rejection);
@@ -249,7 +250,7 @@ export class RangeStreams implements RangeSink {
     query.keyEnd = query.endStart = key.length;
     query.endEnd = query.bytes.length;
     query.revision = stream.revision;
-    // To sort, etcd reads a key more than it sends.
+    // When sorting, etcd reads one key more than it sends.
     query.limit = isSorted ? keys + 1 : keys;
     query.countOnly = countOnly;
     query.keysOnly = stream.keysOnly && sortTarget !== SortTarget.VALUE;
@@ -269,17 +270,20 @@ export class RangeStreams implements RangeSink {
     this.#phase = Phase.Sorted;
   }
 
-  /** Bytes that the message may still get before it is cut. */
+  /** Bytes that may still be added to the message before it is split. */
   get #remainingBytes(): number {
     return messagesBytesFactor * this.#messageBytes - (this.#at - this.#start + this.#sortedBytes);
   }
 
-  /** One that has all its keys is not cut: the scan has yet to tell whether there are more. */
+  /**
+   * Whether to split the message here. A message that has all its keys is not split, because the scan has yet to report
+   * whether more follow.
+   */
   #isOverfull(stream: Stream): boolean {
     return this.#remainingBytes < 0 && this.#written < stream.keys;
   }
 
-  /** Takes the slices that threads have read, and names another. */
+  /** Consumes the slices that reader threads have finished, and dispatches another. */
   #stepReaderThreads(stream: Stream): void {
     const slices = this.#slices;
     while (slices.isReady) {
@@ -302,7 +306,7 @@ export class RangeStreams implements RangeSink {
     this.#endKeys(stream);
   }
 
-  /** Writes what is sorted, as much as a slice may. */
+  /** Writes one slice of the sorted records. */
   #stepSorted(stream: Stream, limits: SliceLimits): void {
     const sorter = this.#sorter;
     const bytesEnd = this.#at + limits.bytes;
@@ -312,7 +316,7 @@ export class RangeStreams implements RangeSink {
     }
   }
 
-  /** All keys of the message are written. */
+  /** Called when all keys of the message are written. */
   #endKeys(stream: Stream): void {
     this.#observe();
     stream.sent += this.#written;
@@ -320,12 +324,12 @@ export class RangeStreams implements RangeSink {
     if (!this.#more) return this.#end(stream);
     stream.key = this.#keyAfterLast();
     if (stream.left > 0) return this.#continue(stream);
-    // As many as were asked for: what lies behind them is only counted.
+    // The limit is reached. The remaining keys are only counted.
     this.#startedAt = this.#options.clock.now();
     this.#startScan(stream, true);
   }
 
-  /** Takes one key from the store. */
+  /** Receives one record from the scan. */
   record(bytes: Uint8Array, start: number, end: number): void {
     if (this.#stream!.sortTarget === SortTarget.KEY) return this.#write(bytes, start, end);
     this.#sorter.add(bytes, start, end);
@@ -341,7 +345,7 @@ export class RangeStreams implements RangeSink {
     this.#written++;
   }
 
-  /** The first key behind the last one written. */
+  /** Returns the smallest key that is greater than the last one written. */
   #keyAfterLast(): Uint8Array {
     const { bytes } = this.writer;
     let length = 0;
@@ -367,7 +371,7 @@ export class RangeStreams implements RangeSink {
   #nextKeys({ keys, headerRevision }: Stream): number {
     const target = this.#messageBytes;
     const count = this.#written + 1;
-    // As etcd counts: a header with the revision alone, the keys, more, and the count of what was looked at.
+    // Compute the size as etcd does: a header with only the revision, the keys, `more`, and the count of keys examined.
     const size = 3 + sizeVarint(headerRevision) + (this.#at - this.#start) + 2 + 1 + sizeVarint(count);
     if (size < Math.floor(target / 2)) return keys * 2;
     return size > target * 2 ? Math.max(1, Math.floor(keys / 2)) : keys;
@@ -390,7 +394,7 @@ export class RangeStreams implements RangeSink {
     this.#finish(true, stream);
   }
 
-  /** Puts before the keys what comes there, and moves all of it to where the message begins. */
+  /** Writes the prefix before the keys, and moves the keys up to close the unused part of the reserved space. */
   #finish(isLast: boolean, { callId, raftTerm, headerRevision }: Stream): void {
     const { header } = this.#options;
     header.raftTerm = raftTerm;
@@ -414,7 +418,7 @@ export class RangeStreams implements RangeSink {
     this.writer.status(callId, code, text);
   }
 
-  /** Gives up the message in hand. */
+  /** Discards the current message. */
   #abandon(): void {
     this.writer.abandon();
     this.#slices.clear();

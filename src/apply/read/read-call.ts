@@ -1,7 +1,7 @@
 /**
- * One read that is answered in slices: a Range or a transaction of ranges. It writes into a reply batch that it is
- * given; the first slice usually goes into the batch that all answers of a turn share, and a read that needs more
- * is done again, or goes on, with a batch of its own.
+ * One read that is served in slices: a Range or a read-only transaction. It writes into the reply batch that it is
+ * given. The first slice usually goes into the turn's shared batch. A read that needs more slices is restarted, and
+ * then continued, with its own batch.
  */
 import { ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
@@ -16,18 +16,18 @@ import { revisionError, rejectTooLarge, responseBytesMax } from "../requests/err
 export const ReadMethod = { Range: 0, Txn: 1 } as const;
 export type ReadMethod = (typeof ReadMethod)[keyof typeof ReadMethod];
 
-/** A read that needs more than one slice, or other threads. */
+/** A read that needs more than one slice, or the reader threads. */
 export interface LongRead {
   readonly method: ReadMethod;
   readonly callId: number;
   readonly raftTerm: number;
   readonly request: Uint8Array;
-  /** Keys that a Range asks for; 0 or less: all. */
+  /** The limit of a Range. Zero or less means no limit. */
   readonly limit: number;
   readonly startedAt: number;
-  /** When it came, by main's clock. */
+  /** Arrival time, on the main thread's clock. */
   readonly startMs: number;
-  /** By which it was judged; 0: auth was off. */
+  /** Auth revision at which the read was authorized, or 0 if authentication was disabled. */
   readonly authRevision: number;
 }
 
@@ -42,7 +42,7 @@ export class ReadCall {
   #callId = 0;
   #rejected = false;
   #isDenied = false;
-  // Of the request, and the compact revision when it was begun: it may have to begin anew.
+  // The request, and the compact revision when the read started. Kept in case the read has to restart.
   #bytes: Uint8Array = new Uint8Array(0);
   #requestStart = 0;
   #requestEnd = 0;
@@ -59,19 +59,20 @@ export class ReadCall {
   get callId(): number {
     return this.#callId;
   }
-  /** Ranges read; 0: the caller may not read. */
+  /** Number of ranges read, or 0 if permission was denied. */
   get ranges(): number {
     if (this.#isDenied) return 0;
     return this.#method === ReadMethod.Txn ? this.#txn.ranges : 1;
   }
-  /** The read has been answered with an error. */
+  /** Whether the response is an error. */
   get rejected(): boolean {
     return this.#rejected;
   }
 
   /**
-   * Begins on the request `bytes[start, end)`, which must stay until the read is done. The header's term must be set.
-   * True: it was answered at once (refused). `judge` knows the caller; null: it was asked before.
+   * Starts the request in `bytes[start, end)`, which must stay valid until the read is done. The header's term must be
+   * set. `authorizer` must have the caller set, or be null if the read is already authorized. Returns true if the
+   * request was rejected immediately.
    */
   start(
     method: ReadMethod,
@@ -103,7 +104,7 @@ export class ReadCall {
     }
     const { currentRevision } = this.#store;
     const bodyStart = this.#header.write(currentRevision, this.replies.bytes, at);
-    // A long delete may be under way, in a transaction that can see a revision more.
+    // Check explicitly: during a long delete, the store's open transaction can see one revision more.
     const rejection =
       this.#fields.revision > currentRevision
         ? ErrFutureRevision
@@ -117,12 +118,12 @@ export class ReadCall {
     return authorizer.checkReadonlyTxn(this.#bytes, this.#requestStart, this.#requestEnd);
   }
 
-  /** Of a Range that has just begun: see `RangeReader.wholeRecords`. */
+  /** See `RangeReader.estimatedFullRecords`. Valid for a Range that has just started. */
   get estimatedFullRecords(): number {
     return this.#method === ReadMethod.Range ? this.#range.estimatedFullRecords : 0;
   }
 
-  /** Does one slice; true when the read is answered. The header's term must be set. */
+  /** Runs one slice. Returns true when the response is complete. The header's term must be set. */
   step(limits: SliceLimits): boolean {
     const isTxn = this.#method === ReadMethod.Txn;
     if (this.#isCompacted) {
@@ -138,8 +139,8 @@ export class ReadCall {
   }
 
   /**
-   * A compaction was scheduled since, and what is read may be gone: the read begins anew, as if it had come after that,
-   * at the present revision unless it names one.
+   * Whether a compaction scheduled since the read started may have removed its records. The read then restarts as if it
+   * had arrived after the compaction, at the current revision unless it specifies one.
    */
   get #isCompacted(): boolean {
     const { compactRevision } = this.#store;
@@ -147,7 +148,7 @@ export class ReadCall {
     return this.#method === ReadMethod.Txn || this.#range.revision < compactRevision;
   }
 
-  /** Takes back what has been written of the answer; the read may be started again. */
+  /** Discards the partial response. The read may be started again. */
   abandon(): void {
     this.replies.abandon();
   }
@@ -156,7 +157,7 @@ export class ReadCall {
     return this.#method === ReadMethod.Txn ? this.#txn.overflowed : this.#range.overflowed;
   }
 
-  /** Ends a read that is under way with an error. */
+  /** Fails the read in progress with an error. */
   reject(rejection: EtcdErrorClass): void {
     this.#rejected = true;
     this.replies.abandon();

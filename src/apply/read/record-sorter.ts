@@ -1,8 +1,9 @@
 /**
- * Puts the records of a range in the order that a request asks for, in pieces: records gather in runs, each run is
- * sorted when it is full, and `next` merges the runs. No step takes longer than sorting one run.
- * With a limit, only so many records of each run are kept: enough for the first `limit` of all.
- * Ties keep the order in which the records came.
+ * Sorts the records of a range incrementally. Records accumulate in runs, each run is sorted when it is full, and
+ * `next` merges the runs. No step takes longer than sorting one run.
+ *
+ * With a limit, only the first `limit` records of each run are kept, which is enough for the first `limit` overall. The
+ * sort is stable.
  */
 import { SortTarget } from "../../proto/index.js";
 import { KeyValueReader } from "../../storage/mvcc/index.js";
@@ -10,9 +11,12 @@ import { KeyValueReader } from "../../storage/mvcc/index.js";
 const runRecordsMax = 2048;
 const runBytesMax = 1 << 20;
 
-/** Records of one run: record i is `bytes[starts[i], ends[i])`, what it is sorted by `texts` or `numbers`. */
+/**
+ * One run of records. Record i is `bytes[starts[i], ends[i])`. Its sort key is `numbers[i]` or `bytes[textStarts[i],
+ * textEnds[i])`.
+ */
 class Run {
-  /** Runs come one after another. */
+  /** Creation order of the run, used to break ties. */
   readonly sequence: number;
   bytes = Buffer.alloc(1 << 14);
   length = 0;
@@ -22,9 +26,9 @@ class Run {
   readonly numbers = new Float64Array(runRecordsMax);
   readonly textStarts = new Uint32Array(runRecordsMax);
   readonly textEnds = new Uint32Array(runRecordsMax);
-  /** Once sorted: the records to give, in order. */
+  /** Indexes of the records to return, in order. Set when the run is sorted. */
   order = new Uint32Array(0);
-  /** How many of `order` are given. */
+  /** Number of entries of `order` that `next` has returned. */
   consumed = 0;
 
   constructor(sequence: number) {
@@ -73,9 +77,9 @@ export class RecordSorter {
   #target = 0;
   #sign = 1;
   #limit = 0;
-  /** Takes records; null until there is one. */
+  /** The run that receives new records, or null until it has one. */
   #filling: Run | null = null;
-  /** A heap of sorted runs, the one with the first record on top. */
+  /** Min-heap of sorted runs, ordered by their next record. */
   readonly #runs: Run[] = [];
   readonly #reader = new KeyValueReader();
   #records = 0;
@@ -85,7 +89,7 @@ export class RecordSorter {
   start = 0;
   end = 0;
 
-  /** Starts over. `limit` 0: all records are wanted. */
+  /** Resets the sorter. A `limit` of 0 keeps all records. */
   reset(target: number, descending: boolean, limit: number): void {
     this.#target = target;
     this.#sign = descending ? -1 : 1;
@@ -95,12 +99,12 @@ export class RecordSorter {
     this.#records = 0;
   }
 
-  /** Records added since `reset`. */
+  /** Number of records added since `reset`. */
   get records(): number {
     return this.#records;
   }
 
-  /** Copies one marshalled mvccpb.KeyValue. */
+  /** Adds a copy of one marshaled mvccpb.KeyValue. */
   add(bytes: Uint8Array, start: number, end: number): void {
     const run = (this.#filling ??= new Run(this.#runs.length));
     const i = run.count;
@@ -111,13 +115,13 @@ export class RecordSorter {
     if (run.full) this.#sealRun(run);
   }
 
-  /** No record follows; `next` may be called. */
+  /** Ends the input. `next` may be called afterwards. */
   seal(): void {
     if (this.#filling !== null) this.#sealRun(this.#filling);
     for (let i = (this.#runs.length >>> 1) - 1; i >= 0; i--) this.#siftDown(i);
   }
 
-  /** Moves to the next record in order; false after the last. */
+  /** Moves to the next record in order. Returns false if there is none. */
   next(): boolean {
     const run = this.#runs[0];
     if (run === undefined) return false;

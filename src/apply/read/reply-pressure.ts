@@ -1,25 +1,30 @@
 /**
- * Bounds what clients may leave lying: while replies of `pendingBytesMax` bytes wait for clients that do not read, no
- * further long read begins, but for pages, one at a time in each queue: one slow reader must not stop everybody's
- * lists. Short reads, writes and watches go on. The edge closes connections that take hardly anything meanwhile, so that
- * the others' turn comes, and serves none that leaves several answers lying.
+ * Backpressure for unread replies. While `pendingBytesMax` bytes of replies wait for slow clients, no new long read
+ * starts, except for paginated ranges. Those run one at a time per queue, so that one slow client cannot block every
+ * other client's lists. Short reads, writes and watches continue.
+ *
+ * During that time, the edge closes connections that read almost nothing, so that other clients can proceed. It also
+ * stops serving a connection that has several unread responses.
  */
 import type { LongRead } from "./read-call.js";
 
 const pendingBytesMax = 256 << 20;
-/** Nor does a page begin while so much waits: a client may have asked for a thousand before it lets one lie. */
+/**
+ * Above this limit, paginated ranges wait too: a client may have requested a thousand pages before it leaves one
+ * unread.
+ */
 const pagesBytesMax = 2 * pendingBytesMax;
-/** The limit of a read that is a page. */
+/** A range with a limit of at most this many keys counts as paginated. */
 const pageKeysMax = 10_000;
-/** Whether there is room again is asked so often. */
+/** Interval at which active backpressure is rechecked. */
 const recheckMs = 20;
 
 export interface ReplyPressureOptions {
-  /** Bytes of replies that clients have not taken yet; without it there is no bound. */
+  /** Returns the bytes of replies that clients have not read yet. If omitted, there is no backpressure. */
   readonly pendingReplyBytes?: (() => number) | undefined;
-  /** Runs a function once, after so many milliseconds. */
+  /** Runs a function once after the given time. */
   readonly after?: ((milliseconds: number, run: () => void) => void) | undefined;
-  /** A turn has something to do. */
+  /** Schedules a turn. */
   readonly wake: () => void;
 }
 
@@ -31,17 +36,17 @@ export class ReplyPressure {
     this.#options = options;
   }
 
-  /** As of the last `feel`. */
+  /** Whether backpressure applies, as of the last `poll`. */
   get isActive(): boolean {
     return this.#isActive;
   }
 
-  /** Whether one of the reads that wait may begin, as of the last `feel`, while `active` others are under way. */
+  /** Returns true if a waiting read may start while `active` others are in progress, as of the last `poll`. */
   canStart(waiting: readonly LongRead[], active: number): boolean {
     return this.#nextOf(waiting, active) !== -1;
   }
 
-  /** Takes the read that is to begin now. */
+  /** Removes and returns the next read that may start, if any. */
   takeNext(waiting: LongRead[], active: number): LongRead | undefined {
     if (waiting.length === 0) return undefined;
     this.poll();
@@ -55,7 +60,10 @@ export class ReplyPressure {
     return waiting.findIndex(({ limit }) => limit > 0 && limit <= pageKeysMax);
   }
 
-  /** Looks whether too much waits; if so, looks again a little later, and wakes the thread. */
+  /**
+   * Checks whether too many bytes are unread. If so, applies backpressure for `recheckMs` and then wakes the thread to
+   * check again.
+   */
   poll(): boolean {
     const { pendingReplyBytes, after, wake } = this.#options;
     if (this.#isActive || pendingReplyBytes === undefined || after === undefined) return this.#isActive;

@@ -1,28 +1,31 @@
 /**
- * One slice of a long range, named for the native threads that read it: a record that is in the pinned file by its
- * revision, any other as a copy.
+ * Collects one slice of a large range for the native reader threads. A record in the pinned file is referenced by its
+ * revision. Any other record is copied.
  *
- *   records.clear() → name → give (to a thread), or drop; all in one turn
+ *   records.clear() → collect → dispatch (to a thread) or drop; all within one turn
  */
 import { noRecords, RecordList, type ReadReport, type RecordSnapshot } from "../../platform/native/index.js";
 import { emptyRecordView, StoreCorruptError, type Backend, type RecordPin } from "../../storage/backend/index.js";
 import type { MvccStore, RangeScan, RangeSink, SliceLimits } from "../../storage/mvcc/index.js";
 
-/** Fewer records are read by apply itself in the time that a thread takes to begin. */
+/**
+ * Minimum number of records for using a reader thread. The apply thread reads fewer in the time that a thread takes to
+ * start.
+ */
 const recordsMin = 100;
-/** About 0.5 ms, and what may have to be copied. */
+/** About 0.5 ms of work. The byte limit bounds the records that have to be copied. */
 const slice: SliceLimits = { keys: 1024, bytes: 512 << 10 };
-/** Keys that are only counted. */
+/** Larger slice for keys that are only counted. */
 const countSlice: SliceLimits = { keys: 32 * slice.keys, bytes: slice.bytes };
 
 export interface SliceRefsOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
-  /** A record is damaged. */
+  /** Called when a record is corrupt. */
   readonly fatal: (error: unknown) => void;
 }
 
-/** Whether so many records are better read by the threads. */
+/** Returns true if reader threads are available and worthwhile for this many records. */
 export const shouldUseReaderThreads = (records: number, { reads }: Backend): boolean =>
   records >= recordsMin && reads !== undefined;
 
@@ -36,13 +39,13 @@ export class SliceRefs implements RangeSink {
     this.#options = options;
   }
 
-  /** Adds the scan's next records to `records`; true when it is done. */
+  /** Adds the scan's next records to `records`. Returns true when the scan is done. */
   collect(scan: RangeScan): boolean {
     this.#pin = this.#options.backend.pinRecords!();
     return scan.next(this, scan.isCounting ? countSlice : slice);
   }
 
-  /** `read` begins the thread's work, and `onRead` gets its result. The file stays pinned until then. */
+  /** Calls `read` to start a reader thread, and passes its result to `onRead`. The file stays pinned until then. */
   dispatch(
     read: (state: RecordSnapshot, onEnd: (report: ReadReport) => void) => void,
     onRead: (result: number) => void,
@@ -55,12 +58,12 @@ export class SliceRefs implements RangeSink {
     });
   }
 
-  /** There is nothing to read. */
+  /** Releases the pin when there is nothing to read. */
   drop(): void {
     this.#pin?.release();
   }
 
-  /** Takes the next records of the scan. */
+  /** Receives the revisions of the scan's next records. Returns the number of bytes copied. */
   recordRefs(mains: Float64Array, subs: Uint32Array, count: number): number {
     const endMain = this.#pin?.endMain ?? 0;
     let copied = 0;
@@ -71,10 +74,10 @@ export class SliceRefs implements RangeSink {
     return copied;
   }
 
-  /** Is not called: `named` is. */
+  /** Never called, because this sink receives revisions instead of record bytes. */
   record(): void {}
 
-  /** Of a record that is not in the file, or in none that can be read now. */
+  /** Copies a record that is not in the pinned file, or any record if no file could be pinned. Returns its size. */
   #copy(main: number, sub: number): number {
     const view = this.#view;
     this.#options.store.readRevision(main, sub, view);
@@ -82,7 +85,10 @@ export class SliceRefs implements RangeSink {
     return view.end - view.start;
   }
 
-  /** A thread could not read a record: it is read as ever, so that the error is the usual one. */
+  /**
+   * Returns the error for a record that a reader thread could not read. Rereads it on the normal path to get the usual
+   * error.
+   */
   #corruptionError(main: number, sub: number): unknown {
     try {
       this.#options.store.readRevision(main, sub, this.#view);

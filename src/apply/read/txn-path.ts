@@ -1,8 +1,10 @@
 /**
- * Finds the path of branches that a transaction takes: the compares of its whole tree, on the state before it.
- * Compares of ranges may look at any number of keys, so it goes in slices; nothing may be written between them.
+ * Determines which branches a transaction takes, by evaluating the compares of its whole tree against the state before
+ * it. A range compare can cover any number of keys, so this runs in slices. Nothing may be written between the slices.
  *
- *   start → step until true; then `taken`, and the request at `bytes[start, end)`, every variant given once
+ *   begin → step until true
+ *
+ * Afterwards `taken` holds the path, and `bytes[start, end)` holds the request with repeated oneof variants merged.
  */
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import { CompareEvaluator } from "./compare.js";
@@ -17,35 +19,35 @@ import {
   TxnTag,
 } from "../../proto/index.js";
 
-/** The branch of a transaction whose compares are under way. */
+/** Branch value of a transaction whose compares are still being evaluated. */
 const undecided = 0;
 
 export class TxnPath {
   readonly #compare: CompareEvaluator;
   readonly #cursors = new CursorStack();
   readonly #op = new OpReader();
-  /** Which branch each transaction of the tree takes, in the order in which they are met. */
+  /** Whether each transaction of the tree takes its success branch, in pre-order. */
   readonly taken: boolean[] = [];
   bytes: Uint8Array = new Uint8Array(0);
   start = 0;
   end = 0;
-  // Of the transaction at each depth.
+  // Byte range and branch of the transaction at each nesting depth.
   readonly #starts: number[] = [];
   readonly #ends: number[] = [];
   readonly #branches: number[] = [];
   #depth = -1;
   #comparing = false;
-  /** All compares so far of the transaction in hand have held. */
+  /** True if all compares of the current transaction have succeeded so far. */
   #succeeded = true;
   #merge = false;
-  /** Compares that were looked at. */
+  /** Number of compares evaluated. */
   compares = 0;
 
   constructor(store: MvccStore) {
     this.#compare = new CompareEvaluator(store);
   }
 
-  /** Begins on the TxnRequest at `bytes[start, end)`, which must stay. */
+  /** Starts on the TxnRequest in `bytes[start, end)`, which must stay valid. */
   begin(bytes: Uint8Array, start: number, end: number): void {
     this.bytes = bytes;
     this.start = start;
@@ -58,7 +60,7 @@ export class TxnPath {
     this.#enter(start, end);
   }
 
-  /** Does one slice; true when the path is known. */
+  /** Runs one slice. Returns true when the path is known. */
   step(slice: Slice): boolean {
     for (;;) {
       while (this.#depth >= 0) {
@@ -82,7 +84,7 @@ export class TxnPath {
     this.#cursors.at(depth).reset(this.bytes, start, end);
   }
 
-  /** Goes on with the compares; false when the slice is used up. */
+  /** Continues evaluating compares. Returns false when the slice is used up. */
   #stepCompare(cursor: FieldCursor, slice: Slice): boolean {
     if (!this.#comparing) {
       if (!this.#succeeded || !nextField(cursor, TxnTag.Compare)) {
@@ -108,7 +110,7 @@ export class TxnPath {
     cursor.reset(this.bytes, this.#starts[depth]!, this.#ends[depth]!);
   }
 
-  /** Looks for transactions within the chosen branch. */
+  /** Moves to the next operation of the chosen branch, and descends into it if it is a transaction. */
   #nextOp(cursor: FieldCursor, slice: Slice): void {
     if (!nextField(cursor, this.#branches[this.#depth]!)) {
       this.#depth--;

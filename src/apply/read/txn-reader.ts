@@ -1,8 +1,8 @@
 /**
- * Answers a transaction that only reads, in slices, at the revision that is current when it starts.
- * Such a one has no nested transactions: its ops, in both branches, are ranges.
+ * Serves a read-only transaction in slices, at the revision that is current when it starts. Such a transaction has no
+ * nested transactions: all operations in both branches are ranges.
  *
- *   start → step until true; then `refusal`, or a response that ends at `at`
+ *   start → step until true; then either `rejection` is set, or the response ends at `at`
  */
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
@@ -32,7 +32,7 @@ export class TxnReader {
   readonly #cursor = new FieldCursor();
   readonly #op = new OpReader();
   readonly #fields = new RangeFields();
-  /** What the step may still do, of all compares and ops together. */
+  /** Remaining budget of the current step, shared by all compares and operations. */
   readonly #slice = new Slice();
   #bytes: Uint8Array = new Uint8Array(0);
   #start = 0;
@@ -40,7 +40,7 @@ export class TxnReader {
   #revision = 0;
   #phase: Phase = Phase.Done;
   #succeeded = true;
-  /** A compare, or an op's range, is under way. */
+  /** True while a compare or a range is in progress. */
   #busy = false;
   #opStart = 0;
   #variantStart = 0;
@@ -48,7 +48,7 @@ export class TxnReader {
   #endMax = 0;
   #rejection: EtcdErrorClass | null = null;
   #overflowed = false;
-  /** Ranges read, compares among them. */
+  /** Number of ranges read, including compares. */
   ranges = 0;
 
   constructor(store: MvccStore, writer: ReplyBatchWriter, header: HeaderWriter) {
@@ -65,12 +65,15 @@ export class TxnReader {
   get rejection(): EtcdErrorClass | null {
     return this.#rejection;
   }
-  /** The response was longer than may be sent. */
+  /** Whether the response exceeded the maximum size. */
   get overflowed(): boolean {
     return this.#overflowed;
   }
 
-  /** `bytes` must stay until the transaction is done. The response goes to `at` of the writer's bytes. */
+  /**
+   * Starts the transaction. `bytes` must stay valid until it is done. The response is written at offset `at` of the
+   * writer's bytes.
+   */
   start(bytes: Uint8Array, start: number, end: number, at: number, endMax: number): void {
     if (this.#needsMerge(bytes, start, end)) {
       bytes = mergeVariants(bytes, start, end);
@@ -92,7 +95,7 @@ export class TxnReader {
     this.#cursor.reset(bytes, start, end);
   }
 
-  /** Does one slice; true when it is answered or refused. */
+  /** Runs one slice. Returns true when the response is complete or the transaction is rejected. */
   step(limits: SliceLimits): boolean {
     const slice = this.#slice;
     slice.reset(limits);
@@ -115,7 +118,7 @@ export class TxnReader {
     return false;
   }
 
-  /** Goes on with the compares; false when the slice is used up. */
+  /** Continues evaluating compares. Returns false when the slice is used up. */
   #stepCompare(slice: Slice): boolean {
     if (!this.#busy) {
       if (!this.#succeeded || !this.#nextField(TxnTag.Compare)) {
@@ -143,7 +146,7 @@ export class TxnReader {
     return this.#succeeded ? TxnTag.Success : TxnTag.Failure;
   }
 
-  /** All ranges of the branch are checked before the first is read. */
+  /** Checks the revisions of all ranges in the branch before any is read, then writes the start of the response. */
   #beginOps(): void {
     this.#phase = Phase.Ops;
     this.#cursor.reset(this.#bytes, this.#start, this.#end);
@@ -172,7 +175,7 @@ export class TxnReader {
     this.#phase = Phase.Done;
   }
 
-  /** Goes on with the ops; false when the slice is used up. */
+  /** Continues executing operations. Returns false when the slice is used up. */
   #stepOp(slice: Slice): boolean {
     if (!this.#busy) {
       if (!this.#nextField(this.#branch)) {

@@ -1,4 +1,4 @@
-/** Who may do what, asked of entries and reads: above all what etcd once let pass. */
+/** Tests authorization of entries and reads, especially the cases that etcd once wrongly allowed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
@@ -15,7 +15,9 @@ import { callRecord, methods, Harness } from "../harness.test-support.js";
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const denied = "etcdserver: permission denied";
 
-/** Auth is on; `alice` may read "r…" and write "w…" and "x", `root` all. The lease 7 holds "secret". */
+/**
+ * Enables authentication. `alice` may read "r…" and write "w…" and "x"; `root` may do anything. Lease 7 holds "secret".
+ */
 async function harnessWithUsers(): Promise<{
   harness: Harness;
   as: (user: string, request: InternalRaftRequestInit) => string;
@@ -61,7 +63,8 @@ test("puts and deletes require write permission, and prev_kv requires read permi
   assert.equal(as("nobody", { put: { key: bytes("w1") } }), denied);
 });
 
-// CVE-2026-33343: transactions in others were not judged. CVE-2026-44283: nor were prev_kv and leases of their puts.
+// CVE-2026-33343: nested transactions were not authorized. CVE-2026-44283: nor were the prev_kv and leases of their
+// puts.
 test("authorizes every branch of a transaction, including nested ones, prev_kv and leases", async () => {
   const { harness, as } = await harnessWithUsers();
   const revision = harness.store.currentRevision;

@@ -1,9 +1,10 @@
 /**
- * Whether a caller may do what it asks: the one place where a permission is asked for, of entries, reads, watches and
- * calls for administrators alike. First who asks is said (`entry`, `caller`), then what: each answer is why not, or null.
- * As in etcd a request is judged by all that it names, whichever branch a transaction takes.
+ * The single place where permissions are checked, for entries, reads, watches and administrative calls alike. Set the
+ * identity with `setCallerFromEntry()` or `setCaller()`, then call a check. Each check returns an error, or null if
+ * allowed. As in etcd, a request is authorized for every key that it names, whichever branch a transaction takes.
  *
- * Thread: apply. An entry is judged alike on all members: by its header, the auth store and the leases.
+ * Thread: apply. Authorization of an entry is the same on all members, because it depends only on the entry's header,
+ * the auth store and the leases.
  */
 import { copyOf, hashOfBytes } from "../../platform/base/index.js";
 import { Access, type AuthStore, compareBytes, type Rights } from "../../state/auth/index.js";
@@ -30,13 +31,13 @@ import {
   TxnTag,
 } from "../../proto/index.js";
 
-/** In place of a caller's number: nobody in particular, or one whose token is good for nothing. */
+/** Reserved caller numbers: a caller without credentials, and a caller with an invalid token. */
 export const anonymousCaller = 0;
 export const invalidTokenCaller = 1;
-/** Callers that are remembered; main gives one that is older a new number before it is used again. */
+/** Number of callers remembered. The main thread assigns a new number to an older caller before using it again. */
 export const callersMax = 1 << 16;
 
-/** Where a key, or a range of keys, lies in a request. */
+/** Location of a key or key range within a request's bytes. */
 interface KeySpan {
   readonly bytes: Uint8Array;
   readonly keyStart: number;
@@ -45,20 +46,20 @@ interface KeySpan {
   readonly endEnd: number;
 }
 
-/** Users whose entries' headers need not be read again; a power of two. */
+/** Number of slots in the cache of parsed entry headers. Must be a power of two. */
 const headerCacheSize = 1024;
 
 interface Identity {
   readonly user: string;
-  /** Of the permissions by which it is known; Infinity: those of now; 0: it has not said who it is. */
+  /** Auth revision at which the user was authenticated. Infinity means always current, and 0 means no credentials. */
   readonly revision: number;
 }
 
 const anonymousIdentity: Identity = { user: "", revision: 0 };
-/** Whoever shows a token that is good for nothing. */
+/** Identity of any caller that presents an invalid token. */
 const invalidTokenIdentity: Identity = { user: "", revision: 0 };
 
-/** Of entries: their headers without the ID. */
+/** A cached entry header, without its request ID, and the identity parsed from it. */
 interface CachedHeader {
   readonly bytes: Uint8Array;
   readonly identity: Identity;
@@ -68,7 +69,7 @@ export class Authorizer {
   readonly #auth: AuthStore;
   readonly #leases: Pick<LeaseTable, "has" | "keyCountOf" | "everyKey">;
   readonly #callers = new Map<number, Identity>();
-  /** By their hash. */
+  /** Cache of entry headers, indexed by their hash. */
   readonly #headers: (CachedHeader | undefined)[] = Array.from({ length: headerCacheSize }, () => undefined);
   readonly #header = new FieldCursor();
   readonly #cursors = new CursorStack();
@@ -77,12 +78,12 @@ export class Authorizer {
   readonly #delete = new DeleteRangeFields();
   readonly #range = new RangeFields();
   readonly #compare = new CompareFields();
-  /** An op has given its variant more than once. */
+  /** True if an operation repeats its oneof variant, so that the request has to be merged first. */
   #needsMerge = false;
-  // Who asks, and what follows from that now.
+  // The current caller and its permissions.
   #identity = anonymousIdentity;
   #rights: Rights | undefined;
-  /** Why no key may be touched; null: the rights decide. */
+  /** The error for any key access by the current caller, or null if its permissions decide. */
   #rejection: EtcdErrorClass | null = null;
 
   constructor(auth: AuthStore, leases: Pick<LeaseTable, "has" | "keyCountOf" | "everyKey">) {
@@ -90,22 +91,22 @@ export class Authorizer {
     this.#leases = leases;
   }
 
-  /** False: auth is off, and nothing need be asked. */
+  /** Whether authentication is enabled. If not, no check is needed. */
   get isEnabled(): boolean {
     return this.#auth.isEnabled;
   }
 
-  /** Main gives a caller this number; numbers rise. */
+  /** Registers a caller under the number that the main thread assigned. Numbers must increase. */
   addCaller(number: number, user: string, revision: number): void {
     this.#callers.set(number, { user, revision: revision || Infinity });
     this.#callers.delete(number - callersMax);
   }
 
-  /** The entry asks whose RequestHeader is `bytes[start, end)`. */
+  /** Sets the current caller from an entry's RequestHeader in `bytes[start, end)`. */
   setCallerFromEntry(bytes: Uint8Array, start: number, end: number): void {
     const cursor = this.#header;
     cursor.reset(bytes, start, end);
-    // Behind the ID, which comes first, the headers of one user's entries are alike.
+    // The request ID comes first. The rest of the header is identical for all entries of one user.
     const from = cursor.next() && cursor.tag === RequestHeaderTag.Id ? cursor.position : start;
     const slot = hashOfBytes(bytes, from, end) & (headerCacheSize - 1);
     let known = this.#headers[slot];
@@ -127,7 +128,7 @@ export class Authorizer {
     return { user: Buffer.from(bytes.subarray(userStart, userEnd)).toString(), revision };
   }
 
-  /** The caller of that number asks. */
+  /** Sets the current caller by its number. */
   setCaller(number: number): void {
     this.#setIdentity(
       this.#callers.get(number) ?? (number === anonymousCaller ? anonymousIdentity : invalidTokenIdentity),
@@ -152,7 +153,7 @@ export class Authorizer {
     return this.#identity === invalidTokenIdentity;
   }
 
-  /** What administrators alone may do; an old token will do. */
+  /** Requires the root role. A token from an older auth revision is accepted. */
   checkAdmin(): EtcdErrorClass | null {
     if (!this.isEnabled) return null;
     if (this.#hasInvalidToken) return ErrInvalidAuthToken;
@@ -161,31 +162,34 @@ export class Authorizer {
     return this.#rights.isRoot ? null : ErrPermissionDenied;
   }
 
-  /** What everybody may do who shows a good token, be it old or its user gone. `number` is the caller's. */
+  /**
+   * Requires a valid token, even if it is from an older auth revision or its user was deleted. `number` is the caller's
+   * number.
+   */
   checkAuthenticated(number: number): EtcdErrorClass | null {
     const isAnonymous = number === anonymousCaller && this.#rights === undefined;
     return this.isEnabled && isAnonymous ? ErrUserEmpty : this.checkToken();
   }
 
-  /** What needs no token, but no bad one either. */
+  /** Requires no token, but rejects an invalid one. */
   checkToken(): EtcdErrorClass | null {
     return this.isEnabled && this.#hasInvalidToken ? ErrInvalidAuthToken : null;
   }
 
-  /** What is about one user: its own business, and administrators'. */
+  /** Allows access to a user's details for that user and for administrators. */
   checkUserAccess(name: string): EtcdErrorClass | null {
     const rejection = this.checkAdmin();
     return rejection !== null && !this.#hasInvalidToken && name === this.#identity.user ? null : rejection;
   }
 
-  /** What is about one role: that of its users, and administrators'. */
+  /** Allows access to a role's details for users with that role and for administrators. */
   checkRoleAccess(name: string): EtcdErrorClass | null {
     const rejection = this.checkAdmin();
     const isOwn = !this.#hasInvalidToken && this.#auth.userOf(this.#identity.user)?.roles.includes(name) === true;
     return isOwn ? null : rejection;
   }
 
-  /** Of a Range, a watch or a Compare. */
+  /** Checks read permission for a Range, a watch or a Compare. */
   checkRead(span: KeySpan): EtcdErrorClass | null {
     return this.#checkSpan(Access.Read, span);
   }
@@ -195,7 +199,7 @@ export class Authorizer {
     const { bytes, keyStart, keyEnd, leaseLow, leaseHigh } = checkPut;
     const keyError = this.#rejection ?? this.#checkKey(Access.Write, bytes, keyStart, keyEnd);
     if (keyError !== null) return keyError;
-    // Whose lease holds keys that this user may not write could not be revoked by it.
+    // The user must be able to write all keys of the lease. Otherwise it could not revoke the lease.
     const rejection = checkPut.hasLease ? this.checkLease(leaseLow, leaseHigh) : null;
     return rejection ?? (checkPut.prevKv ? this.#checkKey(Access.Read, bytes, keyStart, keyEnd) : null);
   }
@@ -204,7 +208,7 @@ export class Authorizer {
     return this.#checkSpan(Access.Write, request) ?? (request.prevKv ? this.#checkSpan(Access.Read, request) : null);
   }
 
-  /** Of the TxnRequest `bytes[start, end)`. */
+  /** Checks all compares and operations of the TxnRequest in `bytes[start, end)`. */
   checkTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
     if (!this.isEnabled) return null;
     this.#needsMerge = false;
@@ -214,24 +218,24 @@ export class Authorizer {
     return this.#checkTxn(merged, 0, merged.length, 0);
   }
 
-  /** Whether all keys of a lease may be written; administrators need not ask. One that is not there has none. */
+  /** Requires write permission on all keys of a lease. Administrators always pass, and an unknown lease has no keys. */
   checkLease(low: number, high: number): EtcdErrorClass | null {
     const leases = this.#leases;
     if (this.checkAdmin() === null || !leases.has(low, high) || leases.keyCountOf(low, high) === 0) return null;
     if (this.#rejection !== null) return this.#rejection;
-    // Rights are made anew when a user or role changes.
+    // `rights` can serve as a cache key, because it is replaced whenever a user or role changes.
     const rights = this.#rights!;
     const mayWrite = (key: Uint8Array): boolean => this.#checkKey(Access.Write, key, 0, key.length) === null;
     return leases.everyKey(low, high, rights, mayWrite) ? null : ErrPermissionDenied;
   }
 
-  /** Of a transaction that only reads: as in etcd it needs a good token, even when it names nothing. */
+  /** Checks a read-only transaction. As in etcd, it requires a valid token even if it names no key. */
   checkReadonlyTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
     const isOld = this.isEnabled && this.#rejection === ErrAuthOldRevision;
     return this.checkToken() ?? this.checkTxn(bytes, start, end) ?? (isOld ? ErrAuthOldRevision : null);
   }
 
-  /** Of one key, whatever is asked of it. */
+  /** Checks the given access to a single key. */
   checkKey(access: Access, checkKey: Uint8Array): EtcdErrorClass | null {
     if (!this.isEnabled) return null;
     return this.#rejection ?? this.#checkKey(access, checkKey, 0, checkKey.length);

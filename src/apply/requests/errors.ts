@@ -1,31 +1,37 @@
-/** What a client gets in place of an answer: revisions that cannot be read, responses that may not be sent. */
+/** Errors for reads of unavailable revisions and for responses that are too large to send. */
 import { ErrCompacted, ErrFutureRevision, GrpcCode, type EtcdErrorClass } from "../../proto/errors/index.js";
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 
-/** Of a Range; null: the revision can be read. */
+/** Returns the error for a Range's revision status, or null if the revision can be read. */
 export function revisionError(status: RevisionStatus): EtcdErrorClass | null {
   if (status === RevisionStatus.Ok) return null;
   return status === RevisionStatus.Future ? ErrFutureRevision : ErrCompacted;
 }
 
-/** The bound check of a Range within a transaction: unlike a Range of its own, a negative revision is below all. */
+/**
+ * Checks the revision of a Range within a transaction. Unlike in a standalone Range, a negative revision is compared as
+ * is, so it can be below the compact revision.
+ */
 export function checkTxnRangeRevision(revision: number, store: MvccStore): EtcdErrorClass | null {
   if (revision === 0) return null;
   if (revision > store.currentRevision) return ErrFutureRevision;
   return revision < store.compactRevision ? ErrCompacted : null;
 }
 
-/** How long one response may be: gRPC's limit as etcd sets it, so that a record's length fits its 32 bits. */
+/**
+ * Maximum size of a response. This is gRPC's limit as etcd configures it, and it keeps a record's length within 32
+ * bits.
+ */
 export const responseBytesMax = 2 ** 31 - 1;
 
-/** What gRPC says of a message of `size` bytes. */
+/** Returns gRPC's error for an oversized message of `size` bytes. */
 export function tooLargeError(size: number): { readonly code: GrpcCode; readonly message: string } {
   const message = `grpc: trying to send message larger than max (${size} vs. ${responseBytesMax})`;
   return { code: GrpcCode.ResourceExhausted, message };
 }
 
-/** Takes back the response begun last, which has become too long, and answers with gRPC's error. */
+/** Discards the current response, which has grown too large, and responds with gRPC's error instead. */
 export function rejectTooLarge(replies: ReplyBatchWriter, callId: number): void {
   replies.abandon();
   const { code, message } = tooLargeError(responseBytesMax + 1);

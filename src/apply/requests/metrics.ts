@@ -1,7 +1,7 @@
 /**
- * Metrics of the apply thread. Series are made when first needed, as etcd's vectors print only what has happened, and
- * kept: on the hot path an observation is one look-up in a Map and a few additions.
- * What is counted elsewhere (store, backend) is read when the text is asked for.
+ * Metrics of the apply thread. As with etcd's vectors, a series is created on first use, so only what has happened is
+ * printed. Series are cached, so an observation on the hot path is one Map lookup and a few additions. Values that the
+ * store and the backend track are read at scrape time.
  */
 import type { AuthStore } from "../../state/auth/index.js";
 import { memberIdText, type Member, type MembershipStore } from "../../state/membership/index.js";
@@ -11,7 +11,7 @@ import type { Backend, CommitReport } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import { defaultQuotaBytes } from "../messages/control.js";
 
-/** Names of ops in etcd's label `op`. */
+/** Values of etcd's `op` label. */
 export type ApplyOp =
   | "Put"
   | "DeleteRange"
@@ -29,7 +29,7 @@ export type ApplyOp =
   | "TenantChange"
   | AuthOp;
 
-/** Of users, roles and logins: named as their fields. */
+/** Operations on users, roles and logins, named after their request fields. */
 type AuthOp = Extract<keyof typeof RequestField, `Auth${string}`>;
 
 const authOps = new Map(
@@ -38,7 +38,7 @@ const authOps = new Map(
   ),
 );
 
-/** The label of an entry's metrics; undefined: it cannot be applied. */
+/** Returns the `op` label for an entry's request field, or undefined if this server cannot apply it. */
 export function opOfField(field: number): ApplyOp | undefined {
   switch (field) {
     case RequestField.Put:
@@ -74,12 +74,13 @@ export function opOfField(field: number): ApplyOp | undefined {
   }
 }
 
-/** Kinds of requests in etcd's label `type`. */
+/** Values of etcd's `type` label. */
 type RequestType = ApplyOp | "ReadonlyTxn";
 
 /**
- * Counts for etcd_mvcc_*_total, kept as plain numbers. What etcd reads on the way counts as a range, too: a compare, the
- * key before a put or a delete, also when it is not there; and what does more than one thing counts as a transaction.
+ * Counters for etcd_mvcc_*_total, kept as plain numbers. As in etcd, implicit reads count as ranges too: a compare, or
+ * reading the previous value before a put or delete, even if the key does not exist. A request with more than one
+ * operation counts as a transaction.
  */
 export interface KvCounts {
   puts: number;
@@ -93,7 +94,7 @@ export function newKvCounts(): KvCounts {
   return { puts: 0, deletes: 0, ranges: 0, txns: 0, putBytes: 0 };
 }
 
-/** What lives under the prefixes that have quotas. */
+/** Usage of the prefixes that have quotas. */
 interface TenantUsage {
   readonly quotas: {
     readonly all: readonly {
@@ -105,7 +106,7 @@ interface TenantUsage {
   };
 }
 
-/** What the metrics are read from. */
+/** The state from which metrics are read at scrape time. */
 interface MeasuredState {
   readonly tenants: TenantUsage;
   readonly store: MvccStore;
@@ -129,7 +130,7 @@ export class ApplyMetrics {
   readonly #requests: Metric<Histogram>;
   readonly #requestsSucceeded = new Map<RequestType, Histogram>();
   readonly #requestsFailed = new Map<RequestType, Histogram>();
-  /** What, added to a time by main's clock, gives the time by this thread's. */
+  /** Offset that converts a time on the main thread's clock to this thread's clock. */
   mainClockOffsetMs = 0;
   readonly #alarms: Metric<Value>;
   readonly #slowApplies: Value;
@@ -191,8 +192,8 @@ export class ApplyMetrics {
   }
 
   /**
-   * A request is answered that came at `startMs`, by main's clock; it is now `nowMs`, by this one's. As in etcd an entry
-   * has succeeded once it is applied, whatever its outcome.
+   * Records the latency of a completed request. `startMs` is its arrival time on the main thread's clock, and `nowMs`
+   * is on this thread's clock. As in etcd, an entry counts as successful once it is applied, whatever its result.
    */
   observeRequest(type: RequestType, success: boolean, startMs: number, nowMs: number): void {
     const known = success ? this.#requestsSucceeded : this.#requestsFailed;
@@ -216,24 +217,24 @@ export class ApplyMetrics {
     this.#storeHashes.observe(milliseconds / 1000);
   }
 
-  /** One step of a compaction's removal has held this thread for so long. */
+  /** Records how long one batch of a compaction's removals occupied this thread. */
   compactionPaused(milliseconds: number): void {
     this.#compactionPauses.observe(Math.floor(milliseconds));
   }
 
-  /** The index is compacted; the time is that of all steps. */
+  /** Records the total time of all steps of an index compaction. */
   indexCompacted(milliseconds: number): void {
     this.#indexCompactions.observe(Math.floor(milliseconds));
   }
 
-  /** A compaction is done. */
+  /** Records a finished compaction. */
   compacted(milliseconds: number, removed: number, unixSeconds: number): void {
     this.#compactions.observe(Math.floor(milliseconds));
     this.#compactedKeys.inc(removed);
     this.#lastCompaction.set(unixSeconds);
   }
 
-  /** A snapshot from another member is being installed. */
+  /** Sets whether a snapshot from a peer is being installed. */
   installing(isActive: boolean): void {
     this.#installing.set(isActive ? 1 : 0);
   }
@@ -242,7 +243,7 @@ export class ApplyMetrics {
     this.#defragmenting.set(isActive ? 1 : 0);
   }
 
-  /** One is done. */
+  /** Records a finished defragmentation. */
   defragmented(milliseconds: number): void {
     this.#defragmentations.observe(milliseconds / 1000);
   }
@@ -252,20 +253,23 @@ export class ApplyMetrics {
     this.#leaseTtls.observe(ttlSeconds);
   }
 
-  /** bbolt's step "spill" puts changes into pages, its "write" brings those to the disk. */
+  /**
+   * Records a backend commit in bbolt's phases: "spill" puts the changes into pages, and "write" puts the pages on
+   * disk.
+   */
   committed({ seconds, writeSeconds }: CommitReport): void {
     this.#commits.observe(seconds);
     this.#commitSpills.observe(writeSeconds);
     this.#commitWrites.observe(seconds - writeSeconds);
   }
 
-  /** Each activation that is applied counts, also of an alarm that is active. */
+  /** Adjusts the alarm gauge. Every applied activation counts, even if the alarm is already active. */
   alarm(memberId: bigint, alarm: number, by: 1 | -1): void {
     const labels = { server_id: memberIdText(memberId), alarm_type: alarmNames[alarm] ?? String(alarm) };
     this.#alarms.with(labels).inc(by);
   }
 
-  /** From now on the text tells of this state. */
+  /** Registers the metrics that are read from `state` at scrape time. */
   attach(state: MeasuredState): void {
     const registry = this.#registry;
     const { quotaBackendBytes } = state;

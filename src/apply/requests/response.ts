@@ -1,15 +1,15 @@
 /**
- * Pieces of KV responses, written straight into the reply batch. `at` in, the new `at` out;
- * a function that may need more room than its caller asked `begin` for calls `ensure` itself.
+ * Helpers that write parts of KV responses directly into a reply batch. Each takes an offset `at` and returns the new
+ * offset. A helper that may need more space than its caller reserved with `begin` calls `ensure` itself.
  */
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
 import type { KeyValueReader } from "../../storage/mvcc/index.js";
 
-/** Tag, length, cluster ID, member ID, revision, term. */
+/** Maximum size of a response header: tag and length, cluster ID, member ID, revision and term. */
 export const headerBytesMax = 2 + 11 + 11 + 10 + 10;
 
-/** Copies `source[start, end)` to `target[at…)`. A loop beats `set(subarray)` for short pieces. */
+/** Copies `source[start, end)` to `target` at offset `at`. For short spans, a loop is faster than `set(subarray)`. */
 export function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, at: number): number {
   if (end - start > 128) {
     target.set(source.subarray(start, end), at);
@@ -19,7 +19,10 @@ export function copyBytes(source: Uint8Array, start: number, end: number, target
   return at;
 }
 
-/** Writes field 1 `header` of responses: everything but the revision is the same for long. */
+/**
+ * Writes the `header` field (field 1) of responses. Everything but the revision rarely changes, and is kept
+ * pre-encoded.
+ */
 export class HeaderWriter {
   readonly #identity: Uint8Array;
   #term = new Uint8Array(0);
@@ -34,7 +37,7 @@ export class HeaderWriter {
     this.#identity = identity.subarray(0, at);
   }
 
-  /** Main's current term, as of the batch in hand. */
+  /** Sets the term to write: the main thread's term as of the current batch. */
   set raftTerm(term: number) {
     if (term === this.#raftTerm) return;
     this.#raftTerm = term;
@@ -43,12 +46,12 @@ export class HeaderWriter {
     this.#term = term === 0 ? bytes.subarray(0, 0) : bytes.subarray(0, writeVarint(term, bytes, 1));
   }
 
-  /** Bytes that `write` will write. Revision 0 is left out, as protobuf wants it. */
+  /** Returns the number of bytes that `write` will write. As protobuf requires, a revision of 0 is omitted. */
   size(revision: number): number {
     return 2 + this.#identity.length + (revision === 0 ? 0 : 1 + sizeVarint(revision)) + this.#term.length;
   }
 
-  /** The header with its tag. */
+  /** Writes the header, including its tag. */
   write(revision: number, bytes: Uint8Array, at: number): number {
     bytes[at++] = 0x0a;
     bytes[at] = this.size(revision) - 2;
@@ -61,7 +64,7 @@ export class HeaderWriter {
   }
 }
 
-/** The header of a response within a transaction: the revision alone. */
+/** Writes the header of a response within a transaction, which contains only the revision. */
 export function writeNestedHeader(revision: number, bytes: Uint8Array, at: number): number {
   bytes[at] = 0x0a;
   bytes[at + 1] = 1 + sizeVarint(revision);
@@ -69,10 +72,10 @@ export function writeNestedHeader(revision: number, bytes: Uint8Array, at: numbe
   return writeVarint(revision, bytes, at + 3);
 }
 
-/** Bytes that `writeNestedHeader` writes at most. */
+/** Maximum number of bytes that `writeNestedHeader` writes. */
 export const nestedHeaderBytesMax = 13;
 
-/** A length-delimited field: tag, length, `source[start, end)`. Ensures its own room. */
+/** Writes `source[start, end)` as a length-delimited field, growing the buffer as needed. */
 export function writeDelimited(
   writer: ReplyBatchWriter,
   at: number,
@@ -88,7 +91,7 @@ export function writeDelimited(
   return copyBytes(source, start, end, bytes, at);
 }
 
-/** The same of a marshalled mvccpb.KeyValue, its value left out. `kv` is moved to it. */
+/** Like `writeDelimited` for a marshaled mvccpb.KeyValue, but omits its value. Uses `kv` to decode it. */
 export function writeWithoutValue(
   writer: ReplyBatchWriter,
   at: number,
@@ -112,14 +115,17 @@ export function writeWithoutValue(
   return fields + kept;
 }
 
-/** Begins a length-delimited field whose length is not known yet; returns where its bytes go. */
+/** Starts a length-delimited field whose length is not known yet. Returns the offset of its content. */
 export function openDelimited(writer: ReplyBatchWriter, at: number, tag: number): number {
   writer.ensure(at + 2);
   writer.bytes[at] = tag;
   return at + 2;
 }
 
-/** Ends the field opened at `start`, its bytes ending at `end`; they move when the length needs more than one byte. */
+/**
+ * Ends the field whose content is at `[start, end)`. The content is moved if its length needs more than one byte.
+ * Returns the new end.
+ */
 export function closeDelimited(writer: ReplyBatchWriter, start: number, end: number): number {
   const length = end - start;
   const extra = sizeVarint(length) - 1;

@@ -1,15 +1,17 @@
-/** What one turn of a long request may still do. Steps take a slice as their limits, and their work off it. */
+/**
+ * The work budget of a long request for one turn. Steps use a slice as their limits and subtract the work that they do.
+ */
 import type { SliceLimits } from "../../storage/mvcc/index.js";
 
-/** About 1–2 ms of a long write. */
+/** Budget of a long write: about 1–2 ms. */
 export const writeSlice: SliceLimits = { keys: 512, bytes: 256 << 10 };
 
 export class Slice implements SliceLimits {
-  /** Keys that may still be looked at, and bytes that may still be written. */
+  /** Number of keys that may still be examined, and of bytes that may still be written. */
   keys = 0;
   bytes = 0;
 
-  /** Starts a turn. */
+  /** Refills the budget for a new turn. */
   reset(limits: SliceLimits): void {
     this.keys = limits.keys;
     this.bytes = limits.bytes;

@@ -1,12 +1,12 @@
 /**
- * The batches of passes that have ended, for the next ones.
+ * Pool of event batches, reused across catch-up passes.
  *
- * A watcher that is behind is read up in a new pass each time that its client has taken a response. A new batch for each
- * would be several times the events' bytes of garbage, of the kind that makes V8 collect the whole heap.
+ * An unsynced watcher starts a new pass each time its client has read a response. Allocating a batch for each pass
+ * would produce garbage several times the size of the events, of a kind that triggers full collections in V8.
  */
 import type { EventBatch } from "./event-batch.js";
 
-/** As many passes as mostly run at a time. Each keeps one block: 1 MiB at most. */
+/** Maximum number of pooled batches: the usual number of concurrent passes. Each retains one block of at most 1 MiB. */
 const sparesMax = 4;
 
 export class BatchPool {
@@ -17,12 +17,12 @@ export class BatchPool {
     this.#make = make;
   }
 
-  /** An empty one. */
+  /** Returns an empty batch. */
   acquire(): EventBatch {
     return this.#spares.pop() ?? this.#make();
   }
 
-  /** No watcher is touched in it any more. */
+  /** Returns a batch to the pool. No watcher may still have a slot in it. */
   release(batch: EventBatch): void {
     if (this.#spares.length === sparesMax) return;
     batch.clear(1);

@@ -1,21 +1,21 @@
 /**
- * A hash table of watchers. Those that meet in a bucket are a list through the watchers themselves, and the buckets
- * become more one at a time (linear hashing): it takes 4 bytes a watcher, and none waits while all are sorted anew.
+ * A hash table of watchers. Each bucket is an intrusive list through the watchers themselves. The table grows by one
+ * bucket at a time (linear hashing), so it needs 4 bytes per watcher and never pauses for a full rehash.
  */
 import { Column } from "./column.js";
 import { none, type Watcher } from "./watcher.js";
 
-/** What a table hashes by, and the field that it links through. */
+/** A table's hash function, and accessors for the field that links a bucket's watchers. */
 export interface BucketLinks {
   hash(watcher: Watcher): number;
   next(watcher: Watcher): Watcher;
   setNext(watcher: Watcher, other: Watcher): void;
 }
 
-/** Watchers a bucket. */
+/** Maximum average number of watchers per bucket. */
 const loadMax = 2;
 
-/** All bits up to the highest of `number`. */
+/** Returns a mask of all bits up to the highest set bit of `number`. */
 function maskOf(number: number): number {
   return (1 << (32 - Math.clz32(number))) - 1;
 }
@@ -33,7 +33,7 @@ export class Buckets {
     return this.#size;
   }
 
-  /** The first of the bucket where a watcher with that hash would be. */
+  /** Returns the first watcher in the bucket for `hash`. */
   first(hash: number): Watcher {
     return this.#size === 0 ? none : this.#heads.get(this.#bucketOf(hash));
   }
@@ -44,19 +44,19 @@ export class Buckets {
     if (this.#size > loadMax * this.#heads.length) this.#split();
   }
 
-  /** Takes out a watcher that is in the table. */
+  /** Removes a watcher, which must be in the table. */
   delete(watcher: Watcher): void {
     this.#relink(watcher, this.#links.next(watcher));
     if (--this.#size === 0) this.#heads.clear();
   }
 
-  /** `other`, of equal hash, takes the place of a watcher that is in the table. */
+  /** Replaces `watcher` with `other`, which must have the same hash. */
   replace(watcher: Watcher, other: Watcher): void {
     this.#links.setNext(other, this.#links.next(watcher));
     this.#relink(watcher, other);
   }
 
-  /** All of them, in no particular order. */
+  /** Returns all watchers, in no particular order. */
   all(): Watcher[] {
     const found: Watcher[] = [];
     for (let at = 0; at < this.#heads.length; at++) {
@@ -72,7 +72,7 @@ export class Buckets {
     this.#heads.set(at, watcher);
   }
 
-  /** What leads to `watcher` leads to `to` now. */
+  /** Redirects the link that points to `watcher` so that it points to `to`. */
   #relink(watcher: Watcher, to: Watcher): void {
     const links = this.#links;
     const at = this.#bucketOf(links.hash(watcher));
@@ -89,7 +89,7 @@ export class Buckets {
     return at < length ? at : at & (mask >>> 1);
   }
 
-  /** One bucket more, which takes watchers from one of those there were. */
+  /** Adds a bucket and redistributes the watchers of one existing bucket. */
   #split(): void {
     const from = this.#heads.length & (maskOf(this.#heads.length) >>> 1);
     this.#heads.push(none);

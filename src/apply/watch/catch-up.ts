@@ -1,16 +1,17 @@
 /**
- * Reads watchers up from history: a group of them shares one pass over the records, from the first revision that any
- * of them wants to the present one.
+ * Replays history to unsynced watchers. A group of them shares one pass over the records, from the lowest revision that
+ * any of them needs to the current one.
  *
- *   step until it returns true: every watcher of `index` has then been sent all up to the current revision.
+ * Call `step` until it returns true. Every watcher in `index` has then been sent all events up to the current revision.
  *
- * A step reads one slice of records, or sends what was gathered. What is gathered is sent at the end of a revision
- * only: to a watcher with enough for a response, and to all when the batch is full. A watcher whose stream takes no
- * more is given up to `held`, with the first revision that it has not been sent; nothing is kept for it. So is one whose
- * response was the last that its stream took: else it alone would go on, and the stream's others would starve.
+ * A step either reads one slice of records or sends buffered events. Events are sent only at the end of a revision: to
+ * a watcher that has enough for a response, or to all watchers when the batch is full. A watcher whose stream is
+ * blocked is passed to `held`, with the first revision that it has not been sent, and nothing stays buffered for it.
+ * The same happens to a watcher whose response filled its stream. Otherwise it alone would continue, and the stream's
+ * other watchers would starve.
  *
- * Invariants: a watcher has been offered every record from its `minRevision` up to `#main`, that not included;
- * records of an open transaction, which lie above the current revision, are not seen.
+ * Invariants: each watcher has been offered every record from its `minRevision` up to, but excluding, `#position`.
+ * Records of an open transaction are above the current revision and are not visible.
  */
 import type { Backend, RecordVisitor, ScanPosition } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
@@ -23,21 +24,27 @@ import type { WatchResponses } from "./watch-responses.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
-/** About 1 ms: so many records, or so many deliveries of them and then the rest of the revision. */
+/**
+ * A slice takes about 1 ms. It ends after these records or bytes, or at the end of the revision in which it reaches
+ * `sliceDeliveriesMax`.
+ */
 const slice = { records: 512, bytes: 256 << 10 };
 const sliceDeliveriesMax = 10_000;
-/** Distinct revisions of one response, as in etcd. */
+/** Maximum number of distinct revisions per response, as in etcd. */
 const revisionsMax = 1000;
-/** Bytes of one response, but for a revision that has more; what a slow reader can be sent at once. */
+/** Maximum bytes per response, unless a single revision is larger. This bounds what a slow client is sent at once. */
 const responseBytesMax = 256 << 10;
-/** Fewer events than these, which are large ones, may have more, as etcd sends them: but not while slow readers owe much. */
+/**
+ * A response with fewer than `fewEvents` large events may grow to `fewEventsBytesMax`, to match etcd's batching. This
+ * does not apply while slow clients have `unreadBytesMax` bytes unread.
+ */
 const fewEvents = 8;
 const fewEventsBytesMax = 4 << 20;
 const unreadBytesMax = 32 << 20;
-/** Bytes and deliveries gathered before they are sent. */
+/** Maximum bytes and deliveries buffered before the batch is sent. */
 const batchBytesMax = 4 << 20;
 const deliveriesMax = 100_000;
-/** More touches than this are sent in any order: a number of 32 bits times this is a safe integer yet. */
+/** With more slots than this, the send order is arbitrary. A 32-bit number times this value is still a safe integer. */
 const sortedMax = 2 ** 21;
 
 export interface CatchUpDependencies {
@@ -48,47 +55,47 @@ export interface CatchUpDependencies {
   readonly responses: WatchResponses;
   readonly times: SendTimes;
   readonly batches: BatchPool;
-  /** All passes'. */
+  /** Shared by all passes. */
   readonly long: LongResponse;
-  /** These watchers have all there is up to the current revision. */
+  /** Called with watchers that have caught up to the current revision. */
   readonly joined: (group: RangeIndex) => void;
-  /** The watcher has left the pass: its stream takes nothing now. */
+  /** Called when a watcher has left the pass because its stream is blocked. */
   readonly held: (watcher: Watcher) => void;
-  /** The watcher had its turn: others go before it now. */
+  /** Called when a watcher has been sent a response, so that other watchers go first next time. */
   readonly sent: (watcher: Watcher) => void;
-  /** Of 32 bits; the smaller, the longer it had no turn. */
+  /** Returns a 32-bit rank. The smaller it is, the longer the watcher has waited for a response. */
   readonly waitOrderOf: (watcher: Watcher) => number;
-  /** The watcher has left the pass: what it wants is compacted. */
+  /** Called when a watcher has left the pass because the revision that it needs is compacted. */
   readonly compacted: (watcher: Watcher) => void;
 }
 
 export class CatchUp implements RecordVisitor, MatchVisitor {
-  /** Who is being read up. */
+  /** The watchers in this pass. */
   index: RangeIndex;
   readonly #dependencies: CatchUpDependencies;
   readonly #watchers: WatcherTable;
   readonly #batch: EventBatch;
   readonly #position: ScanPosition;
   #keepsRecords: boolean;
-  /** Touches with enough for a response. */
+  /** Slots that have enough events for a response. */
   readonly #fullSlots: number[] = [];
-  /** The watcher whose long response is in the making. */
+  /** The watcher whose long response is being built, if any. */
   #longResponseWatcher: Watcher = none;
-  /** The touches that are being sent, in order, and where that goes on; null: nothing is being sent. */
+  /** The slots being sent, in order, and the position of the next one. Null if nothing is being sent. */
   #sending: Float64Array | null = null;
   #sendingAt = 0;
-  /** The revision being read, whether its event is a delete, and whether anybody wants that. */
+  /** The revision being read, and whether the current record is a delete. */
   #lastMain = 0;
   #isDelete = false;
-  /** The first record that this slice must not take. */
+  /** Revision of the first record that is left for the next slice. `#cutMain` is 0 if the slice was not cut short. */
   #cutMain = 0;
   #cutSub = 0;
-  /** Deliveries gathered before this slice. */
+  /** Number of deliveries in the batch when this slice started. */
   #sliceStart = 0;
 
   /**
-   * `index` holds the group, which must not be changed but by `delete`; `from`: the first revision that one wants.
-   * `keepsRecords`: compactions wait for this pass; see `CatchUps.firstUnread`.
+   * `index` holds the group, which others may modify only with `delete`. `from` is the lowest revision that any watcher
+   * needs. If `keepsRecords` is true, compactions wait for this pass; see `CatchUps.firstUnread`.
    */
   constructor(dependencies: CatchUpDependencies, index: RangeIndex, from: number, keepsRecords = false) {
     this.#dependencies = dependencies;
@@ -99,34 +106,34 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#position = { main: from, sub: 0 };
   }
 
-  /** Deliveries that were gathered and not yet sent. */
+  /** Number of deliveries buffered and not yet sent. */
   get pendingEvents(): number {
     return this.#batch.deliveries;
   }
 
-  /** The first revision whose records must stay for this pass; Infinity: any may go. */
+  /** The first revision that compaction must keep for this pass, or Infinity if there is none. */
   get firstKept(): number {
     return this.#keepsRecords && this.index.size > 0 ? this.#position.main : Infinity;
   }
 
-  /** The store is another one, of which records may be gone. */
+  /** Called when a snapshot has replaced the store, so that the records this pass needs may be gone. */
   restored(): void {
     this.#keepsRecords = false;
   }
 
-  /** `step` has returned true, and is not called again. */
+  /** Releases the batch. Call after `step` has returned true. */
   end(): void {
     this.#dependencies.batches.release(this.#batch);
   }
 
-  /** Sends at most about `bytesMax`, or reads a slice; true when the group has all there is. */
+  /** Sends up to about `bytesMax`, or reads one slice. Returns true when the group has caught up. */
   step(bytesMax: number): boolean {
     if (this.#longResponseWatcher !== none && !this.#stepLong(this.#longResponseWatcher)) return false;
     if (this.index.size === 0) return true;
     if (this.#sending !== null) return this.#send(bytesMax) && this.#isDone;
     this.#cancelCompacted();
     const atEnd = this.#read();
-    // Without a cut the slice may have ended within a revision.
+    // Unless it was cut at a revision boundary, the slice may have ended in the middle of a revision.
     if (!atEnd && this.#cutMain === 0) return false;
     if (atEnd || this.#batchIsFull || this.#fullSlots.some((slot) => this.#needsLong(slot))) {
       this.#sending = this.#sendOrder();
@@ -138,7 +145,10 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return false;
   }
 
-  /** The touches, first of those who had no turn for longest: as doubles that hold both, for those sort fast. */
+  /**
+   * Returns the slots, longest-waiting watcher first. Rank and slot are packed into one double, because those sort
+   * quickly.
+   */
   #sendOrder(): Float64Array {
     const { pending } = this.#batch;
     const order = new Float64Array(pending.count);
@@ -156,7 +166,9 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return this.#dependencies.waitOrderOf(this.#batch.pending.watcher(slot));
   }
 
-  /** Who gets nothing need not wait until a long response is made. */
+  /**
+   * Lets watchers without events rejoin the synced watchers now, instead of waiting for a long response to be built.
+   */
   #releaseIdleWatchers(): void {
     const { indices, joined } = this.#dependencies;
     const order = this.#sending!;
@@ -173,13 +185,13 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     joined(others);
   }
 
-  /** The touch is still one of a watcher of this pass. */
+  /** Returns true if the slot still belongs to a watcher in this pass. */
   #belongsToPass(slot: number): boolean {
     const watcher = this.#batch.pending.watcher(slot);
     return this.#watchers.deliverySlot(watcher) === slot && this.#watchers.group(watcher) === this.index.number;
   }
 
-  /** Sends to those with enough for a response. */
+  /** Sends to the watchers that have enough events for a response. */
   #sendFull(): void {
     if (this.#fullSlots.length === 0) return;
     const { times } = this.#dependencies;
@@ -190,12 +202,12 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#fullSlots.length = 0;
   }
 
-  /** The group's batch is empty and it stands beyond the current revision. */
+  /** Whether the pass has read beyond the current revision. Once its batch is sent, it is then complete. */
   get #isDone(): boolean {
     return this.#position.main > this.#dependencies.store.currentRevision;
   }
 
-  /** Here a slice ends, if a revision does. */
+  /** Whether the slice should end at the next revision boundary. */
   get #isSliceDone(): boolean {
     const gathered = this.#batch.deliveries - this.#sliceStart;
     return this.#fullSlots.length > 0 || gathered >= sliceDeliveriesMax || this.#batchIsFull;
@@ -205,7 +217,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return this.#batch.length >= batchBytesMax || this.#batch.deliveries >= deliveriesMax;
   }
 
-  /** Gathers a slice; true when nothing is left to read. */
+  /** Reads one slice into the batch. Returns true when nothing is left to read. */
   #read(): boolean {
     const { backend, store } = this.#dependencies;
     const position = this.#position;
@@ -253,7 +265,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     if (pending.bytes(slot) >= this.#bytesMax(pending.events(slot))) this.#markFull(slot);
   }
 
-  /** Of a response with so many events. */
+  /** Returns the size limit for a response with this many events. */
   #bytesMax(events: number): number {
     return events < fewEvents && this.#dependencies.responses.unreadBytes < unreadBytesMax
       ? fewEventsBytesMax
@@ -267,7 +279,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#fullSlots.push(slot);
   }
 
-  /** Goes on sending the batch; true when all of it is sent. */
+  /** Continues sending the batch. Returns true when all of it is sent. */
   #send(bytesMax: number): boolean {
     const { times } = this.#dependencies;
     const order = this.#sending!;
@@ -288,7 +300,9 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return true;
   }
 
-  /** Sends what was gathered for a watcher, unless it is gone or takes nothing; returns the bytes written. */
+  /**
+   * Sends a watcher's buffered events, unless it has left the pass or its stream is blocked. Returns the bytes written.
+   */
   #sendTo(slot: number): number {
     const { responses, store } = this.#dependencies;
     const { pending } = this.#batch;
@@ -303,7 +317,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return 0;
   }
 
-  /** The watcher was sent all that was gathered for it, unless it is gone. */
+  /** Called after a watcher's buffered events were sent. Holds the watcher if that filled its stream. */
   #afterSend(watcher: Watcher): void {
     const { responses, sent, held } = this.#dependencies;
     const watchers = this.#watchers;
@@ -323,7 +337,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return this.#dependencies.long.isNeededFor(slot, this.#batch) && this.#belongsToPass(slot);
   }
 
-  /** False: another pass is making one. */
+  /** Starts a long response. Returns false if another pass is building one. */
   #beginLong(slot: number): boolean {
     const { long, store } = this.#dependencies;
     if (!long.isIdle) return false;
@@ -332,7 +346,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return true;
   }
 
-  /** One slice of it; true when it is made, or nobody wants it any more. */
+  /** Advances the long response by one slice. Returns true when it is complete or was dropped. */
   #stepLong(watcher: Watcher): boolean {
     const { long, times } = this.#dependencies;
     times.begin();
@@ -350,7 +364,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#dependencies.held(watcher);
   }
 
-  /** The watcher leaves the pass, and wants again what was gathered for it. */
+  /** Removes the watcher from the pass, and rewinds its `minRevision` to its first unsent event. */
   #leavePass(watcher: Watcher): void {
     const { pending } = this.#batch;
     const slot = this.#watchers.deliverySlot(watcher);
@@ -361,7 +375,10 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.index.delete(watcher);
   }
 
-  /** Records below a compaction may be gone: whoever wants some has to be told, after what was gathered for it. */
+  /**
+   * Cancels the watchers that need records below the compact revision, which may be gone. They are notified after any
+   * events already sent.
+   */
   #cancelCompacted(): void {
     const { store, compacted } = this.#dependencies;
     const { compactRevision } = store;

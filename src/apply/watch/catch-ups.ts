@@ -1,7 +1,7 @@
 /**
- * The watchers that are behind: held while their stream takes nothing, waiting to be read up from history, or being
- * read up by one of the passes under way. Those who wait are grouped by how far they are behind, so that a few
- * revisions need not wait for a million.
+ * Manages unsynced watchers. Each is held because its stream is blocked, waiting for a catch-up pass, or in a running
+ * pass. Waiting watchers are grouped by how far they lag, so that one that needs a few revisions does not wait for one
+ * that needs a million.
  */
 import { CatchUp, type CatchUpDependencies } from "./catch-up.js";
 import type { RangeIndex } from "./range-index.js";
@@ -9,11 +9,11 @@ import type { WatchStream } from "./watch-stream.js";
 import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import { emptyList, none, type Watcher } from "./watcher.js";
 
-/** Bytes that a pass sends in a turn: well below a millisecond. */
+/** Maximum bytes that a pass sends per turn, which takes well under a millisecond. */
 const sendBytesMax = 1 << 20;
-/** Watchers that are fewer revisions behind are read up apart from those that are more. */
+/** Watchers that lag by at most this many revisions are "near", and catch up separately from the "far" ones. */
 const nearRevisions = 10_000;
-/** Passes at a time for watchers that are further behind. */
+/** Maximum number of concurrent passes for far watchers. */
 const farPassesMax = 3;
 
 interface Pass {
@@ -24,10 +24,13 @@ interface Pass {
 export class CatchUps {
   readonly #dependencies: CatchUpDependencies;
   readonly #watchers: WatcherTable;
-  /** Who waits to be read up, near or far. */
+  /** Watchers that wait for a pass, near or far. */
   readonly #pending = emptyList();
   readonly #passes: Pass[] = [];
-  /** Of turns, modulo 2^32; it starts shortly before it begins anew, so that this is nothing rare. */
+  /**
+   * Counter for the fairness order, modulo 2^32. It starts just before the wraparound, so that this case is routinely
+   * exercised.
+   */
   #sequence = 2 ** 32 - 13;
 
   constructor(dependencies: Omit<CatchUpDependencies, "held" | "sent" | "waitOrderOf">) {
@@ -40,24 +43,24 @@ export class CatchUps {
   get hasWork(): boolean {
     return this.#pending.first !== none || this.#passes.length > 0;
   }
-  /** Events gathered and not yet sent. */
+  /** Number of events buffered and not yet sent. */
   get pendingEvents(): number {
     return this.#passes.reduce((sum, { catchUp }) => sum + catchUp.pendingEvents, 0);
   }
 
-  /** The watcher is to be read up from its `minRevision` on. It may go meanwhile. */
+  /** Queues the watcher to catch up from its `minRevision`. It may be removed while it waits. */
   enqueue(watcher: Watcher): void {
     this.#moveToBack(watcher);
     this.#queue(watcher);
   }
 
-  /** The watcher waits from now on until its stream takes what it was sent, and is read up then. */
+  /** Holds the watcher until its client has read what it was sent. It then catches up. */
   hold(watcher: Watcher): void {
     this.#moveToBack(watcher);
     this.#holdKeepingOrder(watcher);
   }
 
-  /** The stream has taken what it was sent. */
+  /** Queues the stream's held watchers. Called when its client has read what it was sent. */
   release(stream: WatchStream): void {
     for (let watcher = stream.held.first; watcher !== none; watcher = stream.held.first) {
       this.#watchers.unlink(stream.held, watcher);
@@ -65,7 +68,7 @@ export class CatchUps {
     }
   }
 
-  /** A watcher that waits, or is held, waits no longer. */
+  /** Removes a watcher that is queued or held. */
   remove(watcher: Watcher): void {
     const watchers = this.#watchers;
     const isHeld = watchers.state(watcher) === WatcherState.Held;
@@ -73,14 +76,14 @@ export class CatchUps {
   }
 
   /**
-   * A whole group is to be read up from `revision` on; costs nothing for each of its watchers. `hadAll`: up to there they
-   * had all there is, and a compaction since then is no reason to end any of them.
+   * Starts a pass for a whole group from `revision`, in constant time. `wasSynced` means that the watchers had all
+   * earlier events, so a later compaction must not cancel any of them.
    */
   startGroup(group: RangeIndex, revision: number, wasSynced: boolean): void {
     this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, revision, wasSynced), near: false });
   }
 
-  /** The first revision whose records a compaction must leave for now; Infinity: none. */
+  /** The first revision that compaction must keep for now, or Infinity if there is none. */
   get firstUnread(): number {
     return this.#passes.reduce((first, { catchUp }) => Math.min(first, catchUp.firstKept), Infinity);
   }
@@ -89,7 +92,7 @@ export class CatchUps {
     for (const { catchUp } of this.#passes) catchUp.restored();
   }
 
-  /** One slice for those who are near, and one for some of those who are far. */
+  /** Runs one slice of the near pass and one slice of the next far pass. */
   work(): void {
     if (this.#pending.first !== none) this.#startPasses();
     const near = this.#passes.find((pass) => pass.near);
@@ -105,12 +108,12 @@ export class CatchUps {
     this.#watchers.setWaitsSince(watcher, ++this.#sequence);
   }
 
-  /** Of two, the one with the smaller number had no turn for longer; also where the sequence has begun anew. */
+  /** Returns a rank that is smaller for a watcher that has waited longer, even across a wraparound of the sequence. */
   #waitOrderOf(watcher: Watcher): number {
     return (this.#watchers.waitsSince(watcher) - this.#sequence - 1) >>> 0;
   }
 
-  /** Likewise, and it does not lose its turn to those who have waited less. */
+  /** Like `hold`, but the watcher keeps its place in the fairness order. */
   #holdKeepingOrder(watcher: Watcher): void {
     const watchers = this.#watchers;
     watchers.setState(watcher, WatcherState.Held);
@@ -129,7 +132,7 @@ export class CatchUps {
     if (farRuns < farPassesMax) this.#startPass(false);
   }
 
-  /** Reads up those who wait and are near, or far. */
+  /** Starts a pass for the queued watchers that are near, or for those that are far. */
   #startPass(near: boolean): void {
     const watchers = this.#watchers;
     const { currentRevision } = this.#dependencies.store;

@@ -1,4 +1,4 @@
-/** A list of numbers in chunks: it grows without being copied, however long it becomes. */
+/** A list of numbers stored in chunks, so that it can grow to any length without being copied. */
 
 const chunkBits = 12;
 const chunkLength = 1 << chunkBits;
@@ -16,7 +16,7 @@ export class Column {
     const at = this.#length++;
     let chunk = this.#chunks[at >>> chunkBits];
     if (chunk === undefined) {
-      // Most lists are short, and there are many of them.
+      // Start small, because there are many lists and most are short.
       chunk = new Float64Array(at === 0 ? 8 : chunkLength);
       this.#chunks.push(chunk);
     } else if (at < chunkLength && at === chunk.length) chunk = this.#enlarge(chunk);
@@ -31,13 +31,13 @@ export class Column {
     this.#chunks[at >>> chunkBits]![at & chunkMask] = value;
   }
 
-  /** Forgets all; the first chunk's memory is kept. */
+  /** Empties the list, keeping the first chunk's memory. */
   clear(): void {
     this.#length = 0;
     this.#chunks.length = Math.min(this.#chunks.length, 1);
   }
 
-  /** The first chunk, which is not of full length yet. */
+  /** Grows the first chunk, which has not reached its full length yet. */
   #enlarge(chunk: Float64Array): Float64Array {
     const larger = new Float64Array(Math.min(chunkLength, 4 * chunk.length));
     larger.set(chunk);

@@ -1,4 +1,4 @@
-/** etcd's own watch bugs, each by its number. */
+/** Regression tests for watch bugs that etcd has had, by issue number. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,12 +7,12 @@ import { test } from "node:test";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { eventsOf, revisionOf, WatchHarness, type Client } from "./harness.test-support.js";
 
-/** What a client may be sent in a test, more than any is: a program that sends without end is stopped there. */
+/** More than any test sends to a client. Stops a test in which the server sends without end. */
 const sentMax = { responses: 2_000, bytes: 256 << 20 };
-/** Turns until watches are at rest, more than any test needs. */
+/** More turns than any test needs for the watches to become idle. */
 const turnsMax = 2_000;
 
-/** One turn; nobody may have been sent too much. */
+/** Runs one turn, and checks that no client was sent too much. */
 function turn(harness: WatchHarness): void {
   harness.turn();
   for (const { sizes } of harness.clients.values()) {
@@ -22,7 +22,7 @@ function turn(harness: WatchHarness): void {
   }
 }
 
-/** Turns until nothing is left to do; after each `look`. */
+/** Runs turns until no work is left, calling `afterTurn` after each. */
 function settle(harness: WatchHarness, afterTurn = (): void => {}): void {
   const awaitsWritable = (): boolean =>
     [...harness.clients.values()].some(({ writableRequested, slow }) => writableRequested && !slow);
@@ -52,7 +52,7 @@ test("etcd#15220: a progress response never overtakes events", async () => {
     if (response.events.length > 0) received = Number(response.events.at(-1)!.kv!.modRevision);
     else assert.equal(revisionOf(response), received);
   }
-  // Behind its stream's reader a watcher gets no answer at all.
+  // A watcher that lags because of a slow client gets no progress response at all.
   client.slow = true;
   for (let i = 0; i < 100; i++) harness.put("a", "x".repeat(10_000));
   harness.progress(1);
@@ -136,7 +136,7 @@ test("etcd#17247: events sent before a snapshot is installed are not sent again"
     settle(harness);
   }
   assert.deepEqual(eventsOf(client.drainResponses().slice(1)), ["a@2", "a@3", "a@4", "a@5"]);
-  // Nor again when a snapshot follows a snapshot.
+  // Nor are they repeated when one snapshot follows another.
   harness.store.changeListener = undefined;
   harness.put("a");
   harness.store.changeListener = watches;
@@ -160,7 +160,7 @@ test("etcd#17247: events replayed while the backend commits are delivered once",
   const starts = [2, 400, 1500, 2900];
   for (let i = 0; i < 3000; i++) harness.put("a", String(i));
   for (const startRevision of starts) harness.create(1, { key: "a", startRevision });
-  // Records go from memory to the disk while slices of them are read, and further ones are made.
+  // Records move from memory to disk while they are read in slices, and new ones are written.
   for (let i = 0; i < 200; i++) {
     turn(harness);
     if (i % 3 === 0) harness.put("a", "later");
@@ -222,7 +222,7 @@ test("etcd#17529: no watcher of a slow stream gets far ahead while others wait",
   const value = "x".repeat(2000);
   for (let i = 0; i < 2000; i++) harness.put("a", value);
   const seen = new Map<bigint, number>();
-  // Read as fast as one watch is read up, and no faster than there is more to read.
+  // The client reads as fast as one watcher catches up, and no faster than new events arrive.
   for (let reads = 0; reads < 60; reads++) {
     turn(harness);
     drainInOrder(client, seen);
@@ -276,7 +276,7 @@ test("etcd#17529: among watchers that missed the same few events, the longest-wa
   );
 });
 
-/** Notes the last revision that each watch was told; none may be left out. */
+/** Records the last revision that each watcher received, and checks that none is skipped or repeated. */
 function drainInOrder(client: Client, seen: Map<bigint, number>): void {
   for (const response of client.drainResponses()) {
     for (const event of response.events) {

@@ -1,10 +1,11 @@
 /**
- * Events gathered for many watchers: each event is encoded once, and whoever gets it holds a reference.
+ * Buffers events for many watchers. Each event is encoded once, and its recipients hold references to it.
  *
- * Events lie one behind the other in blocks as the field `events` of a WatchResponse; one that somebody wants with its
- * previous value lies there a second time. Which watcher gets which events is a list of deliveries a watcher, linked
- * through columns. A revision may have a million events, so nothing here is copied as it grows.
- * Invariant: a watcher has deliveries in one batch at most.
+ * Events are stored back to back in blocks, encoded as the `events` field of a WatchResponse. An event that a watcher
+ * wants with its previous value is stored a second time in that form. Each watcher's events form a list of deliveries,
+ * linked through columns. A revision can have a million events, so nothing here is copied as it grows.
+ *
+ * Invariant: a watcher has deliveries in at most one batch.
  */
 import { sizeVarint, writeVarint } from "../../proto/index.js";
 import { emptyRecordView } from "../../storage/backend/index.js";
@@ -22,18 +23,18 @@ const kvTag = 0x12;
 const prevKvTag = 0x1a;
 const modRevisionTag = 0x18;
 const typeDelete = 1;
-/** What an event is: a put of a key that was there or may have been, a delete, a put that made its key. */
+/** Kinds of event: a put on a key that may have existed, a delete, or a put that is known to have created its key. */
 const Kind = { put: 0, delete: 1, create: 2 } as const;
 const blockBytesMin = 1 << 14;
 const blockBytes = 1 << 20;
-/** Blocks kept for the next batch. */
+/** Number of blocks retained for the next batch. */
 const usualBlocksKept = 4;
-/** Tags and lengths around an event's parts. */
+/** Maximum bytes of tags and lengths around an event's parts. */
 const overheadMax = 64;
-/** Deliveries of one watcher without a look at its events' bytes. */
+/** Marks an event whose form with the previous value has not been encoded yet. */
 const notEncoded = -1;
 
-/** etcd reads an event's previous value for each watcher that wants it, and counts a range each time. */
+/** Range counter. etcd reads an event's previous value for each watcher that wants it, and counts a range each time. */
 export interface PreviousReads {
   ranges: number;
 }
@@ -44,12 +45,12 @@ export class EventBatch {
   readonly #kv = new KeyValueReader();
   readonly #view = emptyRecordView();
   readonly #blocks = [newBlock(blockBytesMin)];
-  /** The block that is being filled, its number, and how far it is filled. */
+  /** The block being filled, its index, and the number of bytes used in it. */
   #block = this.#blocks[0]!;
   #blockAt = 0;
   #filled = 0;
   #length = 0;
-  // The record in hand, and whether its event is in the batch: then it is the last one.
+  // The current record, and whether its event has been added. If so, it is the last event of the batch.
   #source: Uint8Array = this.#block;
   #sourceStart = 0;
   #sourceEnd = 0;
@@ -57,7 +58,7 @@ export class EventBatch {
   #revision = 0;
   #isAdded = false;
   #lastBytes = 0;
-  // Of each event: its block and where it lies there.
+  // Per event: its block and offsets, for the plain form and the form with the previous value.
   readonly #inBlock = new Column();
   readonly #starts = new Column();
   readonly #ends = new Column();
@@ -67,7 +68,7 @@ export class EventBatch {
   readonly #prevEnds = new Column();
   readonly #revisions = new Column();
   readonly #kinds = new Column();
-  // Of each delivery.
+  // Per delivery: its event, and the same watcher's next delivery.
   readonly #deliveryEvents = new Column();
   readonly #deliveryNext = new Column();
   readonly #columns = [
@@ -91,7 +92,7 @@ export class EventBatch {
     this.#reads = reads;
   }
 
-  /** Bytes of all events. */
+  /** Total bytes of all events. */
   get length(): number {
     return this.#length;
   }
@@ -99,7 +100,7 @@ export class EventBatch {
     return this.#deliveryEvents.length;
   }
 
-  /** Forgets everything; no watcher may be touched any more. The memory of so many blocks is kept. */
+  /** Empties the batch, keeping the memory of `blocksKept` blocks. No watcher may still have a slot in it. */
   clear(blocksKept = usualBlocksKept): void {
     this.#length = this.#filled = this.#blockAt = 0;
     this.#blocks.length = Math.min(this.#blocks.length, blocksKept);
@@ -111,8 +112,8 @@ export class EventBatch {
   }
 
   /**
-   * Tells `visitor` of each watcher of `index` whose range holds the key of the record `source[start, end)`, for it to
-   * `deliver` the record's event. One that nobody is given is not encoded.
+   * Calls `visitor` for each watcher in `index` whose range contains the key of the record `source[start, end)`. The
+   * visitor may call `deliver`. An event without a recipient is not encoded.
    */
   offer(
     index: RangeIndex,
@@ -134,7 +135,7 @@ export class EventBatch {
     index.match(source, kv.keyStart, kv.keyEnd, visitor);
   }
 
-  /** Adds the event of the record in hand. */
+  /** Encodes the current record as an event. */
   #appendEvent(): void {
     const [source, start, end] = [this.#source, this.#sourceStart, this.#sourceEnd];
     const [isDelete, revision] = [this.#isDelete, this.#revision];
@@ -171,7 +172,7 @@ export class EventBatch {
     this.#filled = at;
   }
 
-  /** The watcher gets the event of the record in hand, after those that it has. */
+  /** Appends the current record's event to the watcher's deliveries. */
   deliver(watcher: Watcher): void {
     if (!this.#isAdded) this.#appendEvent();
     const { pending } = this;
@@ -184,12 +185,12 @@ export class EventBatch {
     pending.addDelivery(slot, delivery, this.#revision, this.#lastBytes);
   }
 
-  /** The delivery after `delivery`; −1: none. */
+  /** Returns the same watcher's next delivery, or −1 if there is none. */
   nextDelivery(delivery: number): number {
     return this.#deliveryNext.get(delivery);
   }
 
-  /** Bytes of the delivered event in the form that its watcher wants, which is made now if need be. */
+  /** Returns the size of the delivery's event, with or without the previous value. Encodes that form if necessary. */
   sizeOf(delivery: number, prevKv: boolean): number {
     const event = this.#deliveryEvents.get(delivery);
     if (!prevKv) return this.#ends.get(event) - this.#starts.get(event);
@@ -197,7 +198,7 @@ export class EventBatch {
     return this.#prevEnds.get(event) - this.#prevStarts.get(event);
   }
 
-  /** Writes that event; `sizeOf` has been asked. Returns where it ends. */
+  /** Writes the delivery's event and returns its end offset. `sizeOf` must have been called first. */
   write(delivery: number, prevKv: boolean, target: Uint8Array, at: number): number {
     const event = this.#deliveryEvents.get(delivery);
     if (!prevKv) return copyBytes(this.#blockOf(event), this.#starts.get(event), this.#ends.get(event), target, at);
@@ -214,7 +215,7 @@ export class EventBatch {
     this.#kv.read(this.#blockOf(event), this.#kvStarts.get(event), this.#ends.get(event));
   }
 
-  /** Encodes the event once more, with what its key held before; the same event when it held nothing. */
+  /** Encodes the event again with its key's previous value. Reuses the plain form if there is no previous value. */
   #addPrevious(event: number): void {
     const start = this.#starts.get(event);
     const end = this.#ends.get(event);
@@ -229,7 +230,7 @@ export class EventBatch {
     }
     const view = this.#view;
     const source = this.#blockOf(event);
-    // A compacted revision cannot be read: the event comes without.
+    // A compacted revision cannot be read, so the event is sent without a previous value.
     if (this.#store.checkRevision(before) !== RevisionStatus.Ok) return;
     if (!this.#store.readKey(source, kv.keyStart, kv.keyEnd, before, view)) return;
     const content = contentStart(source, start);
@@ -242,7 +243,7 @@ export class EventBatch {
     this.#prevStarts.set(event, at);
     bytes[at++] = eventsTag;
     at = writeVarint(length, bytes, at);
-    // The first block may be another one now.
+    // Look the block up again, because `#reserve` may have reallocated the first block.
     at = copyBytes(this.#blockOf(event), content, end, bytes, at);
     bytes[at++] = prevKvTag;
     at = writeVarint(prevLength, bytes, at);
@@ -252,7 +253,7 @@ export class EventBatch {
     this.#filled = at;
   }
 
-  /** Makes room for `count` bytes that lie together. Only the first block is copied as it grows, to its usual size. */
+  /** Reserves `count` contiguous bytes. Only the first block is ever copied, while it grows to the normal size. */
   #reserve(count: number): void {
     const needed = this.#filled + count;
     if (needed <= this.#block.length) return;
@@ -274,7 +275,7 @@ function newBlock(size: number): Buffer {
   return Buffer.allocUnsafeSlow(size);
 }
 
-/** Where the event's own fields begin, behind tag and length. */
+/** Returns the offset of the event's fields, after its tag and length. */
 function contentStart(bytes: Uint8Array, start: number): number {
   let at = start + 1;
   while (bytes[at]! > 0x7f) at++;

@@ -1,6 +1,6 @@
 /**
- * Watches on a store in memory, without a thread: requests in as call records, responses out decoded. The other side of
- * each stream takes what it is sent at once, or only when told (`slow`). Only tests import it.
+ * Test harness that runs watches on an in-memory store without a thread. Requests go in as call records, and responses
+ * come out decoded. Each stream's client reads immediately, or only on demand if it is `slow`.
  */
 import { createHash } from "node:crypto";
 import { AuthStore } from "../../state/auth/index.js";
@@ -25,33 +25,33 @@ import { Watches } from "./watches.js";
 const bytesOf = (text: string): Uint8Array => Buffer.from(text, "latin1");
 export const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
 
-/** "key@revision" of each event, deletes with a minus. */
+/** Formats each event as "key@revision", with a leading minus for deletes. */
 export const eventsOf = (responses: readonly WatchResponse[]): string[] =>
   responses.flatMap((response) =>
     response.events.map(({ type, kv }) => `${type === 1 ? "-" : ""}${textOf(kv!.key)}@${String(kv!.modRevision)}`),
   );
 export const revisionOf = (response: WatchResponse): number => Number(response.header!.revision);
 
-/** One side of a Watch call. */
+/** The client side of a Watch call. */
 export class Client {
   readonly responses: WatchResponse[] = [];
-  /** Bytes of each response. */
+  /** Size of each response in bytes. */
   readonly sizes: number[] = [];
-  /** It takes nothing until `WatchRig.read`. */
+  /** If true, the client reads only when `WatchHarness.read` is called. */
   slow = false;
   writableRequested = false;
-  /** Bytes that it has not taken. */
+  /** Bytes that the client has not read yet. */
   unreadBytes = 0;
-  /** Of all messages. */
+  /** Digest of all messages received. */
   readonly digest = createHash("sha256");
-  /** Of a response that is not whole. */
+  /** Parts of an incomplete response. */
   parts: Uint8Array[] = [];
   end: { code: number; text: string } | null = null;
 
   drainResponses(): WatchResponse[] {
     return this.responses.splice(0);
   }
-  /** The next response; there must be one. */
+  /** Removes and returns the next response. Throws if there is none. */
   next(): WatchResponse {
     const response = this.responses.shift();
     if (response === undefined) throw new Error("no response was received");
@@ -63,7 +63,7 @@ interface WatchHarnessOptions {
   readonly fragmentBytesMax?: number;
   readonly progressIntervalMs?: number;
   readonly longLimits?: LongLimits;
-  /** With what an earlier rig has written; in memory and empty when not given. */
+  /** A backend that an earlier harness has written to. Defaults to an empty in-memory backend. */
   readonly backend?: Backend;
 }
 
@@ -74,10 +74,10 @@ export class WatchHarness {
   readonly clients = new Map<number, Client>();
   readonly registry = new Registry();
   readonly counts = { ranges: 0 };
-  /** What `after` was asked for. */
+  /** Timers that were set through `after`. */
   readonly timers: { at: number; run: () => void }[] = [];
   now = 0;
-  /** Bytes of the longest part, or message, that was handed over at a time. */
+  /** Size of the largest single part or message that was sent. */
   longestRecord = 0;
   #entry: number;
   #isEntryOpen = false;
@@ -112,7 +112,7 @@ export class WatchHarness {
     this.watches.raftTerm = 5;
   }
 
-  // The store.
+  // Store operations.
 
   put(key: string, value = "v"): number {
     return this.txn(() => this.putOne(key, value));
@@ -120,7 +120,7 @@ export class WatchHarness {
   remove(key: string, end = ""): number {
     return this.txn(() => this.removeSome(key, end));
   }
-  /** One revision; within it `putOne` and `removeSome`. */
+  /** Runs `changes`, which may call `putOne` and `removeSome`, as one revision. */
   txn(changes: () => void): number {
     this.#isEntryOpen = true;
     this.store.begin();
@@ -138,7 +138,7 @@ export class WatchHarness {
     const bytes = bytesOf(key + end);
     return this.store.deleteRange(bytes, 0, key.length, key.length, bytes.length);
   }
-  /** Compacts, also physically: at once, or as soon as watches have read what they must. */
+  /** Schedules a compaction, and runs it as soon as watchers have read the records that they need. */
   compact(revision: number): void {
     this.#schedule(revision);
     this.#runAllowedCompactions();
@@ -152,12 +152,12 @@ export class WatchHarness {
     for (const { revision } of [...this.store.pendingCompactions])
       if (this.watches.firstUnread > revision) this.store.endCompaction(this.#compactPhysically());
   }
-  /** Compacts, also physically, and does not note that it is done. */
+  /** Schedules and runs a compaction, but does not record its completion. */
   compactUnfinished(revision: number): Compaction {
     this.#schedule(revision);
     return this.#compactPhysically();
   }
-  /** Does again what a restart finds undone. */
+  /** Reruns an unfinished compaction, as a restart would. */
   resumeCompaction(): void {
     this.store.endCompaction(this.#compactPhysically());
   }
@@ -168,7 +168,7 @@ export class WatchHarness {
     return compaction;
   }
 
-  // The streams.
+  // Stream operations.
 
   open(callId: number): Client {
     const client = new Client();
@@ -197,7 +197,7 @@ export class WatchHarness {
   sendBytes(callId: number, message: Uint8Array): void {
     this.#record(callId, CallKind.Message, message);
   }
-  /** The client takes what it was sent. */
+  /** Has the client read everything that it was sent. */
   read(callId: number): void {
     const client = this.clients.get(callId)!;
     client.unreadBytes = 0;
@@ -205,13 +205,13 @@ export class WatchHarness {
     client.writableRequested = false;
     this.#record(callId, CallKind.Writable);
   }
-  /** The client goes. */
+  /** Disconnects the client. */
   close(callId: number): void {
     this.clients.delete(callId);
     this.watches.cancel(callId);
   }
 
-  // The thread.
+  // Apply loop simulation.
 
   turn(): void {
     this.watches.beginTurn();
@@ -220,7 +220,7 @@ export class WatchHarness {
     for (const [callId, client] of this.clients) if (!client.slow) this.read(callId);
     this.#runAllowedCompactions();
   }
-  /** Turns until nothing is left to do. */
+  /** Runs turns until no work is left. */
   settle(): void {
     this.turn();
     for (let turns = 0; this.watches.hasWork || this.#awaitsWritable; turns++) {
@@ -228,7 +228,7 @@ export class WatchHarness {
       this.turn();
     }
   }
-  /** Time passes, and timers ring. */
+  /** Advances the clock and fires the timers that are due. */
   advanceTime(ms: number): void {
     const until = this.now + ms;
     for (;;) {

@@ -1,5 +1,13 @@
 /**
- * Watches: streams, watchers, what they are told as changes are made, and how those behind are read up from history.
- * Thread: apply. Invariants: `watches.ts`; bounds on slow readers: `watch-responses.ts`.
+ * Watch streams and their watchers. Synced watchers are notified of changes as they happen. Unsynced watchers catch up
+ * by replaying history.
+ *
+ * Thread: apply. See `watches.ts` for the ordering guarantees, and `watch-responses.ts` for the limits on slow clients.
+ *
+ *   const watches = new Watches(options);   // registers itself as the store's change listener
+ *   watches.beginTurn();
+ *   watches.handleRecord(record);           // for each call record of a watch stream
+ *   watches.work();                         // one slice of catch-up
+ *   watches.flush();                        // sends the turn's responses
  */
 export { Watches } from "./watches.js";

@@ -1,9 +1,10 @@
 /**
- * Who is to be told of a transaction with very many changes. They are found while it is made, a part at a time: when it
- * ends, they are read up from it, and all others have nothing to wait for.
+ * Finds the watchers affected by a transaction with very many changes. Matching is done in parts while the transaction
+ * runs. When it ends, the affected watchers catch up from its revision, and all others are not delayed.
  *
- * Those found leave the synced watchers at once, which misses nothing: no other change can end before this transaction.
- * Whoever becomes synced meanwhile was not there for the parts before, and waits with them.
+ * Matched watchers leave the synced set immediately. They miss nothing, because no other change can complete before
+ * this transaction. A watcher that becomes synced during the transaction was not matched against the earlier parts, so
+ * it waits with them.
  */
 import { emptyRecordView } from "../../storage/backend/index.js";
 import { KeyValueReader, type TxnChanges } from "../../storage/mvcc/index.js";
@@ -11,7 +12,9 @@ import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
 import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import type { Watcher } from "./watcher.js";
 
-/** So many a part are taken out one by one, in 2 or 3 ms; when there are more, all synced ones wait. */
+/**
+ * Maximum number of watchers moved individually per part, which takes 2–3 ms. If more match, all synced watchers wait.
+ */
 const movedMax = 4_096;
 
 export class LongChanges implements MatchVisitor {
@@ -19,10 +22,10 @@ export class LongChanges implements MatchVisitor {
   readonly #indices: RangeIndices;
   readonly #view = emptyRecordView();
   readonly #kv = new KeyValueReader();
-  /** Those found, and groups that wait as a whole; none: no long transaction is open. */
+  /** The matched watchers, followed by groups that wait as a whole. Empty if no long transaction is open. */
   readonly #groups: RangeIndex[] = [];
   #matchedChanges = 0;
-  /** Of the change in hand. */
+  /** Revision and type of the current change. */
   #revision = 0;
   #isDelete = false;
   readonly #found: Watcher[] = [];
@@ -32,12 +35,15 @@ export class LongChanges implements MatchVisitor {
     this.#indices = indices;
   }
 
-  /** A long transaction is open, and has been looked at. */
+  /** Whether a long transaction is open and matching has started. */
   get isOpen(): boolean {
     return this.#groups.length > 0;
   }
 
-  /** Takes those out of `synced` whom the changes made since the last call concern; false: there are too many. */
+  /**
+   * Moves the watchers affected by the changes since the last call out of `synced`. Returns false if there are too
+   * many.
+   */
   matchNewChanges(changes: TxnChanges, synced: RangeIndex): boolean {
     if (!this.isOpen) this.#groups.push(this.#indices.open());
     const first = this.#matchedChanges;
@@ -53,18 +59,18 @@ export class LongChanges implements MatchVisitor {
     return true;
   }
 
-  /** The watcher has become synced. */
+  /** Adds a watcher that must wait for the transaction to end. */
   add(watcher: Watcher): void {
     this.#watchers.setState(watcher, WatcherState.Indexed);
     this.#groups[0]!.add(watcher);
   }
 
-  /** All of the group wait. */
+  /** Adds a whole group that must wait for the transaction to end. */
   addGroup(group: RangeIndex): void {
     this.#groups.push(group);
   }
 
-  /** The transaction has ended: who waits. */
+  /** Called when the transaction has ended. Returns the waiting groups. */
   end(): RangeIndex[] {
     this.#matchedChanges = 0;
     return this.#groups.splice(0);

@@ -1,12 +1,12 @@
 /**
- * Makes a response with very many events in slices: a revision may have a million of them. First its size is counted,
- * for which events that are wanted with their previous values are encoded; then it is handed over in parts. To the
- * client it is one message, or its fragments, like any other.
+ * Builds a response with very many events in slices; a revision can have a million. First it measures the response,
+ * which encodes the events that are wanted with their previous values. Then it passes the response to the edge in
+ * parts. The client sees an ordinary message, or ordinary fragments.
  *
  *   begin → step until true
  *
- * Invariants: one at a time, for the parts of two responses of a stream could not be told apart; the batch is not
- * changed meanwhile but by this.
+ * Invariants: only one is built at a time, because the parts of two responses on one stream could not be distinguished.
+ * Nothing else modifies the batch during that time.
  */
 import { fail } from "../../platform/base/index.js";
 import type { EventBatch } from "./event-batch.js";
@@ -17,19 +17,19 @@ import { none, type Watcher } from "./watcher.js";
 import { responseBytesMax } from "../requests/errors.js";
 
 export interface LongLimits {
-  /** Beyond so many events, or bytes of them, a response is made in slices. */
+  /** A response with more events or bytes than these is built in slices. */
   readonly shortEvents: number;
   readonly shortBytes: number;
-  /** The same where events are wanted with what was there before, each of which has to be read. */
+  /** The event threshold for watchers that want previous values, each of which has to be read. */
   readonly shortPrevious: number;
-  /** Events that a slice counts, of those with previous values, and events and bytes that one writes. */
+  /** Per slice: events measured, events measured with previous values, events written, and bytes written. */
   readonly counted: number;
   readonly previous: number;
   readonly written: number;
   readonly bytes: number;
 }
 
-/** A slice takes about 1 ms. */
+/** With these limits, a slice takes about 1 ms. */
 export const defaultLongLimits: LongLimits = {
   shortEvents: 8192,
   shortBytes: 1 << 20,
@@ -50,9 +50,9 @@ export class LongResponse {
   #batch: EventBatch | null = null;
   #revision = 0;
   #events = 0;
-  /** It is cut into fragments. */
+  /** True if the response is split into fragments. */
   #isFragmented = false;
-  // The response, or the fragment in hand: deliveries from `#from` up to `#to`, not included, are counted.
+  // The current response or fragment. Deliveries from `#from` up to, but excluding, `#to` have been measured.
   #from = -1;
   #to = -1;
   #count = 0;
@@ -60,10 +60,10 @@ export class LongResponse {
   #isCounted = false;
   /** The next delivery to write. */
   #next = -1;
-  /** Nobody wants it any more. */
+  /** True if the watcher was removed before the response was complete. */
   #isDropped = false;
 
-  /** `tooLong`: a response is longer than gRPC's limit, and will not be sent. */
+  /** `tooLong` is called when a response exceeds gRPC's limit and will not be sent. */
   constructor(
     watchers: WatcherTable,
     responses: WatchResponses,
@@ -76,7 +76,7 @@ export class LongResponse {
     this.#tooLong = tooLong;
   }
 
-  /** Whether the touch has so many deliveries. */
+  /** Returns true if the slot has enough deliveries to need a sliced response. */
   isNeededFor(slot: number, { pending }: EventBatch): boolean {
     const { shortEvents, shortBytes, shortPrevious } = this.#limits;
     if (pending.bytes(slot) > shortBytes) return true;
@@ -84,12 +84,12 @@ export class LongResponse {
     return events > shortEvents || (events > shortPrevious && this.#watchers.prevKv(pending.watcher(slot)));
   }
 
-  /** Nothing is in the making. */
+  /** Whether no response is being built. */
   get isIdle(): boolean {
     return this.#batch === null;
   }
 
-  /** Begins on what the touch has gathered, and ends it. */
+  /** Starts a response with the slot's deliveries, and releases the slot. */
   begin(slot: number, batch: EventBatch, revision: number): void {
     if (this.#batch !== null)
       fail("watch: started a long response while another is in progress", { revision, underWay: this.#revision });
@@ -104,7 +104,7 @@ export class LongResponse {
     pending.release(slot);
   }
 
-  /** Does one slice; true when all of it is handed over, or nobody wants it any more. */
+  /** Runs one slice. Returns true when the whole response has been written or was dropped. */
   step(): boolean {
     if (!this.#isDropped && !this.#advance()) return false;
     this.#batch = null;
@@ -112,7 +112,7 @@ export class LongResponse {
     return true;
   }
 
-  /** The watcher wants nothing any more, or its stream is gone. */
+  /** Drops the response if it is for this watcher. Called when the watcher is canceled or its stream closes. */
   drop(watcher: Watcher): void {
     if (watcher !== this.#watcher) return;
     this.#isDropped = true;
@@ -160,7 +160,7 @@ export class LongResponse {
     }
   }
 
-  /** The whole response is counted, or a fragment of it. */
+  /** Called when the whole response, or one fragment, has been measured. */
   #counted(): void {
     const { fragmentBytesMax } = this.#responses;
     const isTooLong = this.#watchers.fragment(this.#watcher) && this.#count > 1 && this.#size >= fragmentBytesMax;

@@ -1,8 +1,8 @@
-/** etcd's metrics of watches: numbers that are read when they are asked for, and how long sending took. */
+/** etcd's watch metrics: gauges and counters that are read at scrape time, and histograms of send durations. */
 import type { Registry } from "../../platform/metrics/index.js";
 import type { Clock } from "../../platform/base/index.js";
 
-/** What they are read from. */
+/** The state from which the metrics are read. */
 interface MeasuredWatches {
   readonly streams: number;
   readonly watchers: number;
@@ -26,15 +26,15 @@ export function attachWatchMetrics(registry: Registry, watches: MeasuredWatches)
   });
 }
 
-/** What has been sent since the start. */
+/** Totals sent since startup. */
 interface SentCounts {
   readonly responsesSent: number;
   readonly eventsSent: number;
 }
 
 /**
- * How long it took to make responses ready to send. Those of one go are measured together and count with their mean:
- * ten thousand watchers of one key are told in a few milliseconds.
+ * Measures the time taken to prepare responses. Responses produced together are timed as a group, and each is recorded
+ * with the mean, because ten thousand watchers of one key are notified within a few milliseconds.
  */
 export class SendTimes {
   readonly #clock: Clock;
@@ -57,14 +57,14 @@ export class SendTimes {
     this.#progress = registry.histogram(`${name}_progress_duration_seconds`);
   }
 
-  /** Something is about to be sent; `eventsSent`, `answered` or `ticked` ends that. */
+  /** Starts a measurement, which `eventsSent`, `controlSent` or `progressSent` ends. */
   begin(): void {
     this.#startedAt = this.#clock.now();
     this.#responsesBefore = this.#counts.responsesSent;
     this.#eventsBefore = this.#counts.eventsSent;
   }
 
-  /** Responses with events, or none. */
+  /** Ends the measurement of any number of event responses, possibly none. */
   eventsSent(): void {
     const responses = this.#counts.responsesSent - this.#responsesBefore;
     if (responses === 0) return;
@@ -73,12 +73,12 @@ export class SendTimes {
     this.#events.observeTimes(seconds / (this.#counts.eventsSent - this.#eventsBefore), responses);
   }
 
-  /** A watcher is created, or refused. */
+  /** Ends the measurement of a create request, whether accepted or rejected. */
   controlSent(): void {
     this.#control.observe(this.#seconds);
   }
 
-  /** A stream's progress timer has rung. */
+  /** Ends the measurement of a stream's progress tick. */
   progressSent(): void {
     this.#progress.observe(this.#seconds);
   }

@@ -7,7 +7,7 @@ import { PendingDeliveries } from "./pending-deliveries.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
-/** Touches of a table of which nothing else is used. */
+/** Tests `PendingDeliveries` with a minimal fake watcher table. */
 function open(): { pending: PendingDeliveries; slotOfWatcher: (watcher: Watcher) => number } {
   const numbers = new Map<Watcher, number>();
   const slotOfWatcher = (watcher: Watcher): number => numbers.get(watcher) ?? none;
@@ -60,7 +60,7 @@ test("frees the memory of a million slots when they are cleared", { timeout: 600
   for (let watcher = 0; watcher < count; watcher++) pending.release(pending.slotOf(watcher));
   assert.ok(process.memoryUsage().arrayBuffers >= 64 * count);
   pending.clear();
-  // What is dropped is freed soon after the collection that finds it.
+  // Array buffers are freed shortly after the collection that finds them unreachable.
   while (process.memoryUsage().arrayBuffers > others + (8 << 20)) {
     collect();
     await nextTurn();

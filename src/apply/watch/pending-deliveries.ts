@@ -1,15 +1,15 @@
 /**
- * Which watchers a batch of events has something for, and what: a touch each, from its first event that is gathered
- * until what was gathered is sent, or given up. Its deliveries are a list in the batch.
+ * Tracks which watchers have events waiting in an `EventBatch`. Each such watcher has a slot, from its first matching
+ * event until its events are sent or discarded. The slot points to the watcher's list of deliveries in the batch.
  */
 import { Slab } from "./slab.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
-/** Memory for so many is kept when all are forgotten; a change may have a million. */
+/** Number of slots whose memory `clear` retains. One change can need a million. */
 const slotsKept = 1 << 14;
 
-// Fields of a record: int32 each, but for the doubles `bytes`, `lastRevision` and `firstRevision`.
+// Field indexes in a slot's record. All are int32, except for the doubles `bytes`, `lastRevision` and `firstRevision`.
 const watcherField = 0;
 const firstDelivery = 1;
 const lastDelivery = 2;
@@ -33,18 +33,18 @@ export class PendingDeliveries {
     return this.#count;
   }
 
-  /** The watcher's touch, which is begun now if there is none. */
+  /** Returns the watcher's slot, allocating one if necessary. */
   slotOf(watcher: Watcher): number {
     const existing = this.#table.deliverySlot(watcher);
     return existing === none ? this.#allocate(watcher) : existing;
   }
 
-  /** The watcher has no touch any more; what is known of it stays until all are forgotten. */
+  /** Detaches the slot from its watcher. The slot's data stays readable until `clear`. */
   release(slot: number): void {
     this.#table.setDeliverySlot(this.watcher(slot), none);
   }
 
-  /** Forgets all; none of a watcher may be left. */
+  /** Discards all slots, which must have been released. */
   clear(): void {
     this.#count = 0;
     this.#slab.trim(slotsKept);
@@ -53,14 +53,14 @@ export class PendingDeliveries {
   watcher(slot: number): Watcher {
     return this.#slab.int(slot, watcherField);
   }
-  /** −1: nothing is to be sent to it. */
+  /** Returns the slot's first delivery, or −1 if there is nothing to send. */
   firstDelivery(slot: number): number {
     return this.#slab.int(slot, firstDelivery);
   }
   lastDelivery(slot: number): number {
     return this.#slab.int(slot, lastDelivery);
   }
-  /** Of the first delivery. */
+  /** Returns the revision of the slot's first delivery. */
   firstRevision(slot: number): number {
     return this.#slab.double(slot, firstRevision);
   }
@@ -71,7 +71,7 @@ export class PendingDeliveries {
     return this.#slab.double(slot, bytes);
   }
 
-  /** A further delivery of `size` bytes. */
+  /** Records another delivery of `size` bytes. */
   addDelivery(slot: number, delivery: number, revision: number, size: number): void {
     const slab = this.#slab;
     if (slab.int(slot, firstDelivery) === none) {
@@ -83,7 +83,10 @@ export class PendingDeliveries {
     slab.setDouble(slot, bytes, slab.double(slot, bytes) + size);
   }
 
-  /** The watcher's range was touched at this revision, whether or not it wants the event; how many revisions that makes. */
+  /**
+   * Notes that the watcher's range changed at `revision`, even if the event is filtered out. Returns the number of
+   * distinct revisions so far.
+   */
   countRevision(slot: number, revision: number): number {
     const slab = this.#slab;
     if (slab.double(slot, lastRevision) !== revision) {
@@ -93,7 +96,7 @@ export class PendingDeliveries {
     return slab.int(slot, revisions);
   }
 
-  /** It has enough for a response. */
+  /** Returns true if the slot has enough events for a response. */
   isFull(slot: number): boolean {
     return this.#slab.int(slot, isFull) === 1;
   }

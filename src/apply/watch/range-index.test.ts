@@ -1,4 +1,4 @@
-/** The index of ranges against a list that is walked whole. */
+/** Tests the range index against a linear scan of a list. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
@@ -7,7 +7,7 @@ import { WatchStream } from "./watch-stream.js";
 import { WatcherTable } from "./watcher-table.js";
 import type { Watcher } from "./watcher.js";
 
-/** A range as the test knows it. */
+/** The test's model of a watched range. */
 interface Item {
   readonly start: string;
   readonly end: string | null | undefined;

@@ -1,18 +1,19 @@
 /**
- * Watchers by what they watch: a hash of single keys, and a tree of ranges for all else, so that a change finds its
- * watchers without passing those of other keys.
+ * Indexes watchers by the keys that they watch: a hash table for single keys, and an interval tree for ranges. A change
+ * finds its watchers without visiting those of other keys.
  *
- * Watchers of one key, or of one range, are a list through the table, whose first is in the hash, or under the range's
- * node. The tree is a treap, ordered by (start, end), whose texts are Latin-1 and compare as the bytes do; each node
- * knows the greatest end below it.
- * Invariant: a watcher is in one index at most; nothing is added or removed while `match` runs.
+ * The watchers of one key or one range form a list through the watcher table. The list's head is stored in the hash
+ * table or in the range's node. The tree is a treap ordered by (start, end). Its keys are Latin-1 strings, which
+ * compare like the bytes, and each node stores the greatest end in its subtree.
+ *
+ * Invariants: a watcher is in at most one index. Nothing is added or removed while `match` runs.
  */
 import { latin1Of, type Prng } from "../../platform/base/index.js";
 import { Buckets } from "./buckets.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
-/** Hears of each watcher whose range holds the key. */
+/** Called for each watcher whose range contains the key. */
 export interface MatchVisitor {
   matched(watcher: Watcher): void;
 }
@@ -21,7 +22,7 @@ class Node {
   readonly start: string;
   readonly end: string | null;
   readonly priority: number;
-  /** The greatest end of this subtree; null: some range has none. */
+  /** The greatest end in this subtree, or null if some range is unbounded. */
   maxEnd: string | null;
   left: Node | null = null;
   right: Node | null = null;
@@ -54,7 +55,7 @@ function update(node: Node): Node {
   return node;
 }
 
-/** Joins two trees, all of the first before the second. */
+/** Joins two trees. All ranges of `a` must sort before those of `b`. */
 function join(a: Node | null, b: Node | null): Node | null {
   if (a === null) return b;
   if (b === null) return a;
@@ -96,7 +97,7 @@ function remove(root: Node | null, node: Node): Node | null {
   return update(root);
 }
 
-/** The indices that there are, under numbers that none has had before: a watcher's group. */
+/** Registry of the open indexes. Each gets a fresh number, which its watchers store as their group. */
 export class RangeIndices {
   readonly #table: WatcherTable;
   readonly #prng: Prng;
@@ -115,12 +116,12 @@ export class RangeIndices {
     return index;
   }
 
-  /** The index is not used any more; who was in it is in another one, or gone. */
+  /** Unregisters an index. Its watchers must have been moved to another index or removed. */
   close(index: RangeIndex): void {
     this.#open.delete(index.number);
   }
 
-  /** The one that the watcher is in. */
+  /** Returns the index that contains the watcher. */
   of(watcher: Watcher): RangeIndex | undefined {
     return this.#open.get(this.#table.group(watcher));
   }
@@ -146,7 +147,7 @@ export class RangeIndex {
     return this.#size;
   }
 
-  /** Takes a watcher that is in no list, and in no other index that is used any more. */
+  /** Adds a watcher, which must not be in a list or in another index that is still in use. */
   add(watcher: Watcher): void {
     const table = this.#table;
     this.#size++;
@@ -162,7 +163,7 @@ export class RangeIndex {
     node.head = watcher;
   }
 
-  /** Takes out a watcher that is in this index. */
+  /** Removes a watcher, which must be in this index. */
   delete(watcher: Watcher): void {
     const table = this.#table;
     this.#size--;
@@ -174,7 +175,7 @@ export class RangeIndex {
     else this.#setHead(watcher, after);
   }
 
-  /** Tells of each watcher whose range holds the key `bytes[start, end)`. */
+  /** Calls `visitor` for each watcher whose range contains the key `bytes[start, end)`. */
   match(bytes: Uint8Array, start: number, end: number, visitor: MatchVisitor): void {
     const table = this.#table;
     if (this.#singles.size > 0) {
@@ -185,7 +186,7 @@ export class RangeIndex {
     if (this.#root !== null) this.#stab(this.#root, latin1Of(bytes, start, end), visitor);
   }
 
-  /** All watchers, in no particular order. */
+  /** Returns all watchers, in no particular order. */
   all(): Watcher[] {
     const table = this.#table;
     const found: Watcher[] = [];
@@ -217,13 +218,13 @@ export class RangeIndex {
     else this.#singles.replace(first, watcher);
   }
 
-  /** The first watcher of a key has gone, and left the rest of its list. */
+  /** Updates the hash table after the first watcher of a key was removed. `after` is the new head of its list. */
   #replaceFirst(watcher: Watcher, after: Watcher): void {
     if (after === none) this.#singles.delete(watcher);
     else this.#singles.replace(watcher, after);
   }
 
-  /** The first watcher of a range has gone. */
+  /** Updates the tree after the first watcher of a range was removed. */
   #setHead(watcher: Watcher, head: Watcher): void {
     const node = this.#find(this.#table.startText(watcher), this.#table.endText(watcher))!;
     node.head = head;

@@ -1,7 +1,8 @@
 /**
- * Records of 64 bytes, one line of the processor's cache each, in blocks that are never moved once they are of full
- * size: nothing for the collector to walk, and no pause as they become many.
- * A record has 16 fields of 32 bits; doubles take two each.
+ * Storage for 64-byte records, each the size of a CPU cache line, in blocks that never move once they reach full size.
+ * The garbage collector has nothing to trace, and growth causes no pause.
+ *
+ * A record has 16 fields of 32 bits. A double occupies two fields.
  */
 
 const fieldBits = 4;
@@ -16,12 +17,12 @@ export class Slab {
   readonly #doubles: Float64Array[] = [];
   #capacity = 0;
 
-  /** Records below `count` can be used from now on; new ones are all zeros. */
+  /** Makes the records below `count` usable. Newly allocated records are zeroed. */
   reserve(count: number): void {
     while (count > this.#capacity) this.#grow();
   }
 
-  /** Records from `count` on are not used any more: the blocks that hold nothing else go. */
+  /** Frees the blocks that hold only records from `count` on. */
   trim(count: number): void {
     const blocks = Math.max(1, Math.ceil(count / recordsPerBlock));
     if (blocks >= this.#ints.length) return;
@@ -29,7 +30,7 @@ export class Slab {
     this.#capacity = blocks * recordsPerBlock;
   }
 
-  /** Of the fields 0 to 15. */
+  /** Returns the int32 in `field`, which is 0 to 15. */
   int(record: number, field: number): number {
     return this.#ints[record >>> recordBits]![((record & recordMask) << fieldBits) | field]!;
   }
@@ -37,7 +38,7 @@ export class Slab {
     this.#ints[record >>> recordBits]![((record & recordMask) << fieldBits) | field] = value;
   }
 
-  /** Of the double at the fields 2 × `field` and 2 × `field` + 1. */
+  /** Returns the double that occupies the int32 fields 2 × `field` and 2 × `field` + 1. */
   double(record: number, field: number): number {
     return this.#doubles[record >>> recordBits]![((record & recordMask) << (fieldBits - 1)) | field]!;
   }
@@ -45,7 +46,9 @@ export class Slab {
     this.#doubles[record >>> recordBits]![((record & recordMask) << (fieldBits - 1)) | field] = value;
   }
 
-  /** Only the first block is copied as it grows: most slabs are small. */
+  /**
+   * Adds capacity. The first block starts small, because most slabs are small, and is the only one that is ever copied.
+   */
   #grow(): void {
     if (this.#capacity >= recordsPerBlock)
       return this.#setBlock(this.#ints.length, new Int32Array(recordsPerBlock << fieldBits));

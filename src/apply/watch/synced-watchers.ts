@@ -1,7 +1,7 @@
 /**
- * The watchers that have all there is: they are told of changes as they are made. One that cannot be sent an event (its
- * stream has not taken what it was sent, or the turn has sent enough) leaves them with nothing but the revision that it
- * wants next.
+ * The synced watchers, which have all events so far and are notified of changes as they happen. A watcher that cannot
+ * be sent an event, because its stream is blocked or the turn has sent enough, becomes unsynced. Only the next revision
+ * that it needs is kept.
  */
 import { emptyRecordView } from "../../storage/backend/index.js";
 import type { ChangeListener, MvccStore, TxnChanges } from "../../storage/mvcc/index.js";
@@ -14,9 +14,14 @@ import type { WatchResponses } from "./watch-responses.js";
 import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import type { Watcher } from "./watcher.js";
 
-/** After about 1 ms of responses and bytes a turn tells of no further change: all are read up from there, in fewer. */
+/**
+ * Limits per turn, about 1 ms of work. Later changes are not sent directly: all watchers catch up on them, in fewer
+ * responses.
+ */
 const turnMax = { deliveries: 1_000, bytes: 512 << 10 };
-/** Likewise within one change, whose watchers then go one by one, which costs more. */
+/**
+ * Limits that also apply within one change. The remaining watchers then become unsynced one by one, which costs more.
+ */
 const changeMax = { deliveries: 20_000, bytes: 16 << 20 };
 
 interface SyncedDependencies {
@@ -26,11 +31,11 @@ interface SyncedDependencies {
   readonly responses: WatchResponses;
   readonly times: SendTimes;
   readonly counts: PreviousReads;
-  /** For those who fall behind. */
+  /** Takes over the watchers that become unsynced. */
   readonly catchUps: CatchUps;
-  /** Hands over what is written when that has become much. */
+  /** Sends the buffered responses if they have grown large. */
   readonly flushIfLarge: () => void;
-  /** A turn is wanted. */
+  /** Schedules a turn. */
   readonly wake: () => void;
 }
 
@@ -39,12 +44,12 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
   readonly #watchers: WatcherTable;
   #index: RangeIndex;
   readonly #longChanges: LongChanges;
-  /** Of the transaction in hand. */
+  /** Events of the current transaction. */
   readonly #batch: EventBatch;
   readonly #view = emptyRecordView();
   #revision = 0;
   #isDelete = false;
-  /** The revision up to which they have been told. */
+  /** The revision up to which the synced watchers have been notified. */
   #notifiedRevision: number;
   #turn = { deliveries: 0, bytes: 0 };
 
@@ -63,7 +68,7 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     return this.#index.size;
   }
 
-  /** Whether the watcher has had all up to the current revision, and that is not before its start. */
+  /** Returns true if the watcher has all events up to the current revision, and its start revision has been reached. */
   has(watcher: Watcher): boolean {
     const watchers = this.#watchers;
     if (watchers.group(watcher) !== this.#index.number) return false;
@@ -82,7 +87,7 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     this.#index.add(watcher);
   }
 
-  /** The group has all there is: it joins the synced watchers, or they join it when they are fewer. */
+  /** Merges a group that has caught up into the synced watchers. The smaller index is moved into the larger. */
   join(group: RangeIndex): void {
     if (this.#longChanges.isOpen) return this.#longChanges.addGroup(group);
     let [large, small] = [this.#index, group];
@@ -92,14 +97,14 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     this.#index = large;
   }
 
-  /** The store holds another, later state than they were told of: see `Watches.restored`. */
+  /** Called when a snapshot has replaced the store. See `Watches.restored`. */
   restored(): void {
-    // The store may have been compacted since.
+    // The new store may already be compacted beyond this revision, so the records cannot be retained.
     this.#fallBehind(this.#notifiedRevision + 1, false);
     this.#notifiedRevision = this.#dependencies.store.currentRevision;
   }
 
-  /** Tells the watchers of a transaction that has just ended. */
+  /** Notifies the watchers of a transaction that has just ended. */
   keysChanged(changes: TxnChanges): void {
     this.#notifiedRevision = changes.revision;
     if (this.#longChanges.isOpen) return this.#endLongChanges(changes);
@@ -117,7 +122,10 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     batch.clear();
   }
 
-  /** The open transaction has made more changes than can be told at once: whom they concern is read up from it. */
+  /**
+   * Called while an open transaction has too many changes to send at once. The affected watchers will catch up on it
+   * instead.
+   */
   keysChanging(changes: TxnChanges): void {
     if (this.#longChanges.matchNewChanges(changes, this.#index)) return;
     this.#longChanges.addGroup(this.#index);
@@ -130,7 +138,7 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     this.#dependencies.wake();
   }
 
-  /** A synced watcher's range holds the changed key. */
+  /** Called for each synced watcher whose range contains the changed key. */
   matched(watcher: Watcher): void {
     const watchers = this.#watchers;
     if (this.#revision < watchers.minRevision(watcher)) return;
@@ -168,7 +176,7 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     wake();
   }
 
-  /** All synced watchers are to be read up from `revision` on; costs nothing for each. */
+  /** Makes all synced watchers catch up from `revision`, in constant time. */
   #fallBehind(revision: number, wasSynced: boolean): void {
     if (this.#index.size === 0) return;
     this.#dependencies.catchUps.startGroup(this.#index, revision, wasSynced);

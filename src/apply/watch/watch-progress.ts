@@ -1,7 +1,7 @@
 /**
- * When streams are due for their progress notifications: each has a period of its own, up to a tenth longer than the
- * interval, so that streams opened together do not tick together. One timer serves all; it rings at most each
- * `coarseMs`.
+ * Schedules the periodic progress notifications of streams. Each stream has its own period, up to 10% longer than the
+ * interval, so that streams opened together do not tick together. One timer serves all streams and fires at most once
+ * per `timerResolutionMs`.
  */
 import type { Clock, Prng } from "../../platform/base/index.js";
 import type { WatchStream } from "./watch-stream.js";
@@ -13,7 +13,7 @@ interface WatchProgressOptions {
   readonly intervalMs: number;
   readonly clock: Clock;
   readonly prng: Prng;
-  /** Runs a function once, after so many milliseconds. */
+  /** Runs a function once after the given time. */
   readonly after: (ms: number, run: () => void) => void;
   readonly tick: (stream: WatchStream) => void;
 }
@@ -27,16 +27,16 @@ export class WatchProgress {
     this.#options = options;
   }
 
-  /** A stream has begun: its timer runs from now on, though nobody may want its ticks. */
+  /** Called when a stream opens. Its period starts now, even if no watcher wants notifications yet. */
   opened(stream: WatchStream): void {
     const { intervalMs, prng, clock } = this.#options;
     stream.progressEveryMs = intervalMs + prng.below(Math.max(1, Math.floor(intervalMs / 10)));
     stream.progressAt = clock.now() + stream.progressEveryMs;
   }
 
-  /** The first watcher of this stream wants notifications. */
+  /** Starts ticking a stream. Called when its first watcher requests progress notifications. */
   add(stream: WatchStream): void {
-    // Ticks that nobody wanted have passed meanwhile.
+    // Skip the ticks that passed while no watcher wanted them.
     const late = this.#options.clock.now() - stream.progressAt;
     if (late >= 0) stream.progressAt += (Math.floor(late / stream.progressEveryMs) + 1) * stream.progressEveryMs;
     this.#streams.add(stream);
@@ -54,7 +54,7 @@ export class WatchProgress {
   }
 
   #onTimer(armedFor: number): void {
-    // An earlier timer was set after this one.
+    // This timer was superseded by one with an earlier deadline.
     if (armedFor !== this.#armedFor) return;
     this.#armedFor = Infinity;
     const now = this.#options.clock.now();

@@ -1,10 +1,11 @@
 /**
- * Writes WatchResponses into a reply batch of their own, in the order in which Go's encoder writes the fields, and
- * keeps count of what each stream has not yet taken.
+ * Writes WatchResponses into their own reply batch, with the fields in the same order as Go's encoder, and tracks how
+ * many bytes each stream's client has not read.
  *
- * A stream that was sent more than `askBytes` asks the edge for a Writable record; until that comes it is sent no more
- * than `streamBytesMax`, and less when all such streams together have `totalBytesMax` outstanding. So a reader that
- * has stopped costs so many bytes and one response, and those who read go on.
+ * Flow control: once a stream has been sent `#writableThreshold` bytes, it requests a Writable record from the edge.
+ * Until that arrives, the stream is sent at most `streamBytesMax`, or less if all such streams together have
+ * `totalBytesMax` unread. A stalled client therefore costs that many bytes plus one response, and does not delay other
+ * clients.
  */
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
@@ -16,13 +17,13 @@ import type { WatchId, Watcher } from "./watcher.js";
 
 const writableThresholdMax = 64 << 10;
 const writableThresholdMin = 4 << 10;
-/** What streams that have not asked may owe, all together. */
+/** Maximum total of unread bytes on streams that have not requested a Writable record. */
 const untrackedBytesMax = 256 << 20;
 const streamBytesMax = 128 << 10;
 const totalBytesMax = 128 << 20;
-/** Fields of a response beside its header, reason and events. */
+/** Maximum size of a response's fields, excluding its header, cancel reason and events. */
 const fieldsBytesMax = 11 + 2 + 2 + 11 + 2;
-/** Bytes of a response before its events. */
+/** Maximum size of a response before its events. */
 const headBytesMax = headerBytesMax + fieldsBytesMax;
 
 const watchIdTag = 0x10;
@@ -34,7 +35,7 @@ const fragmentTag = 0x38;
 
 /** A response without events. */
 interface ControlResponse {
-  /** 0: the header has none. */
+  /** Revision for the header, or 0 to omit it. */
   readonly revision: number;
   readonly watchId: WatchId;
   readonly created?: boolean;
@@ -43,7 +44,7 @@ interface ControlResponse {
   readonly cancelReason?: string;
 }
 
-/** Of a response with events that is made in parts. */
+/** Describes one part of an event response that is built in parts. */
 interface ResponsePart {
   readonly watcher: Watcher;
   readonly revision: number;
@@ -56,12 +57,12 @@ export class WatchResponses {
   readonly #watchers: WatcherTable;
   readonly #writer: ReplyBatchWriter;
   readonly #header: HeaderWriter;
-  /** A response that long is cut for watchers that take fragments. */
+  /** A response of this size or more is split for watchers that accept fragments. */
   readonly fragmentBytesMax: number;
   #writableThreshold = writableThresholdMax;
-  /** Bytes that streams which have asked have not taken. */
+  /** Total unread bytes on streams that have requested a Writable record. */
   #unreadBytes = 0;
-  /** Events sent since the start, and the responses that had them; what is cut into fragments counts as one. */
+  /** Number of events and event responses sent since startup. A fragmented response counts once. */
   eventsSent = 0;
   responsesSent = 0;
 
@@ -72,7 +73,7 @@ export class WatchResponses {
     this.fragmentBytesMax = fragmentBytesMax;
   }
 
-  /** So many streams are open: the more, the sooner each must ask. */
+  /** Sets the number of open streams. The more there are, the sooner each must request a Writable record. */
   set streams(count: number) {
     this.#writableThreshold = Math.max(
       writableThresholdMin,
@@ -80,17 +81,17 @@ export class WatchResponses {
     );
   }
 
-  /** Bytes outstanding at streams that have asked. */
+  /** Total unread bytes on streams that have requested a Writable record. */
   get unreadBytes(): number {
     return this.#unreadBytes;
   }
 
-  /** Whether events may be sent to the stream now. */
+  /** Returns true if events may be sent to the stream now. Otherwise the stream is said to be blocked. */
   maySend(stream: WatchStream): boolean {
     return !stream.writableRequested || (stream.unreadBytes < streamBytesMax && this.#unreadBytes < totalBytesMax);
   }
 
-  /** The stream's client has taken what was sent, or the stream is gone. */
+  /** Resets the stream's unread bytes. Called when its client has read everything, or the stream has closed. */
   markRead(stream: WatchStream): void {
     if (stream.writableRequested) this.#unreadBytes -= stream.unreadBytes;
     stream.writableRequested = false;
@@ -120,7 +121,7 @@ export class WatchResponses {
     stream.unreadControlBytes += at - start;
   }
 
-  /** Sends what a touch has gathered, and ends it; returns the bytes written. */
+  /** Sends a slot's events and releases the slot. Returns the bytes written. */
   sendEvents(slot: number, batch: EventBatch, revision: number): number {
     const { pending } = batch;
     const watcher = pending.watcher(slot);
@@ -140,7 +141,9 @@ export class WatchResponses {
     return this.#write(watcher, batch, revision, size + headBytesMax, first, -1, false);
   }
 
-  /** Cuts between events as etcd does: each part but one of a single event stays below the bound. */
+  /**
+   * Splits a response between events, as etcd does. Each fragment stays below the limit, unless it has only one event.
+   */
   #writeFragments(watcher: Watcher, batch: EventBatch, revision: number, head: number, first: number): number {
     const prevKv = this.#watchers.prevKv(watcher);
     let written = 0;
@@ -190,14 +193,17 @@ export class WatchResponses {
     return fragment ? writeTrue(bytes, at, fragmentTag) : at;
   }
 
-  // A response that is made in parts: see `LongResponse`.
+  // Responses that are built in parts. See `LongResponse`.
 
-  /** Bytes of a response before its events. */
+  /** Returns the size of a response before its events. */
   headBytes(watcher: Watcher, revision: number, fragment: boolean): number {
     return this.#header.size(revision) + idSize(this.#watchers.id(watcher)) + (fragment ? 2 : 0);
   }
 
-  /** Begins a part of `bytesMax` at most, the first one with the response's head; returns where events go. */
+  /**
+   * Starts a part of at most `bytesMax`. The first part includes the response's head. Returns the offset for the
+   * events.
+   */
   beginPart(part: ResponsePart, bytesMax: number): number {
     const { watcher, revision, fragment, isFirst, isLast } = part;
     const kind = isLast ? (isFirst ? ReplyKind.Message : ReplyKind.LastPart) : ReplyKind.Part;
@@ -205,23 +211,23 @@ export class WatchResponses {
     return isFirst ? this.#writeHead(watcher, revision, fragment, at) : at;
   }
 
-  /** The part's bytes go here. */
+  /** The buffer into which the current part is written. */
   get partBytes(): Uint8Array {
     return this.#writer.bytes;
   }
 
-  /** Ends a part; `size`: of the whole response, when it is the last one. */
+  /** Ends a part. For the last part, `size` is the size of the whole response. */
   endPart(part: ResponsePart, end: number, size: number): void {
     if (part.isLast) this.#finish(this.#watchers.stream(part.watcher), size, end);
     else this.#writer.finish(end);
   }
 
-  /** The response in parts will not be finished. */
+  /** Discards the parts of a response that will not be completed. */
   dropParts(stream: WatchStream): void {
     this.#writer.dropParts(stream.callId);
   }
 
-  /** A response with so many events is sent, or about to be. */
+  /** Counts a response with this many events, and suppresses the watcher's next progress notification. */
   countSent(watcher: Watcher, events: number): void {
     this.eventsSent += events;
     this.responsesSent++;
@@ -250,14 +256,14 @@ function idSize(id: WatchId): number {
   return 1 + (isVarint(id) ? sizeVarint(id) : 10);
 }
 
-/** The field `watch_id`. */
+/** Writes the `watch_id` field. */
 function writeId(id: WatchId, bytes: Uint8Array, at: number): number {
   if (id === 0) return at;
   bytes[at++] = watchIdTag;
   return isVarint(id) ? writeVarint(id, bytes, at) : writeVarint64(BigInt(id), bytes, at);
 }
 
-/** Neither negative nor too large for a number. */
+/** Returns true if the ID is non-negative and fits in a number. */
 function isVarint(id: WatchId): id is number {
   return typeof id === "number" && id >= 0;
 }

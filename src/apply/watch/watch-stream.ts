@@ -1,4 +1,4 @@
-/** A stream of watches (one Watch call): its watchers by ID, and what its client has not yet taken. */
+/** One Watch call: its watchers by ID, and its flow control state. */
 import { type BucketLinks, Buckets } from "./buckets.js";
 import { emptyList, none, watchIdOf, type WatchId, type Watcher } from "./watcher.js";
 
@@ -11,23 +11,23 @@ interface WatchIdIndex {
 
 export class WatchStream {
   readonly callId: number;
-  /** Under which the table of watchers knows it. */
+  /** This stream's index in the watcher table. */
   number = 0;
   readonly #table: WatchIdIndex;
-  /** By their IDs. */
+  /** The stream's watchers, hashed by ID. */
   readonly watchers: Buckets;
-  /** Watchers that wait until this stream is read; longest first. */
+  /** Watchers that are held until the client reads, longest-waiting first. */
   readonly held = emptyList();
   #nextId = 0n;
-  /** A Writable record has been asked for; `owed` counts from there. */
+  /** True while a Writable record has been requested and has not arrived. */
   writableRequested = false;
-  /** Bytes sent since the last Writable record, or since the stream began. */
+  /** Bytes sent since the last Writable record, or since the stream opened. */
   unreadBytes = 0;
-  /** Of these, bytes of answers to requests. */
+  /** The part of `unreadBytes` that consists of responses without events. */
   unreadControlBytes = 0;
-  /** Watchers with progress_notify. */
+  /** Number of watchers with progress_notify. */
   progressWatchers = 0;
-  /** When its progress timer ticks next, and how far apart ticks are. */
+  /** Time of the next progress tick, and the period between ticks. */
   progressAt = 0;
   progressEveryMs = 0;
 
@@ -37,7 +37,7 @@ export class WatchStream {
     this.watchers = new Buckets(table.byId);
   }
 
-  /** The watcher with that ID, or −1. */
+  /** Returns the watcher with this ID, or −1. */
   find(id: WatchId): Watcher {
     const table = this.#table;
     let watcher = this.watchers.first(table.hashOfId(id));
@@ -45,7 +45,7 @@ export class WatchStream {
     return watcher;
   }
 
-  /** The next automatic ID. */
+  /** Returns the next unused automatic ID. */
   allocateId(): bigint {
     while (this.find(watchIdOf(this.#nextId)) !== none) this.#nextId++;
     return this.#nextId++;

@@ -1,14 +1,15 @@
 /**
- * All watchers of the member. Each is a number, under which this table has what is known of it: a record of 64 bytes
- * and its key. A member may have a million of them.
+ * Stores all watchers of the member, which may number a million. A watcher is an integer handle to a 64-byte record and
+ * its key bytes.
  *
- * Where a watcher is: in the index of the synced ones, and it hears of changes as they are made; in the index of a
- * catch-up, which reads it up from history; or in none, and then it waits for a catch-up (Pending), or until its stream
- * takes what it was sent (Held), or was told that what it wants is gone (Compacted: only its ID is left until the
- * client cancels it).
+ * A watcher is in one of these states:
+ * - Indexed: in the index of synced watchers, or in the index of a catch-up pass that replays history to it.
+ * - Pending: waiting for a catch-up pass.
+ * - Held: waiting for its client to read what it was sent.
+ * - Compacted: notified that its revision is compacted. It only reserves its ID until the client cancels it.
  *
- * A number is given out again when its watcher is gone: who keeps one for later also keeps by what to tell that it is
- * still the same one (the group, or the touch of its batch).
+ * Handles are reused. Code that stores one must also store a way to verify that it still refers to the same watcher:
+ * its group, or its slot in a batch.
  */
 import { hashOfBytes, KeyBytes } from "../../platform/base/index.js";
 import type { BucketLinks } from "./buckets.js";
@@ -20,23 +21,27 @@ import type { WatcherList } from "./watcher.js";
 export const WatcherState = { Indexed: 0, Pending: 1, Held: 2, Compacted: 3 } as const;
 export type WatcherState = (typeof WatcherState)[keyof typeof WatcherState];
 
-/** What a client wants to watch. */
+/** Parameters of a new watcher. */
 interface WatcherOptions {
   readonly id: WatchId;
   readonly start: Uint8Array;
-  /** Key behind the range; null: the range has no end; undefined: it is the key `start` alone. */
+  /** Exclusive end of the range. Null means unbounded, and undefined means the single key `start`. */
   readonly end: Uint8Array | null | undefined;
   readonly noPut: boolean;
   readonly noDelete: boolean;
   readonly prevKv: boolean;
   readonly fragment: boolean;
   readonly progressNotify: boolean;
-  /** Nothing below this revision is to be sent to it; `isLater`: the store has not come to it yet. */
+  /**
+   * The lowest revision to send to the watcher. `startsInFuture` is true if the store has not reached its start
+   * revision.
+   */
   readonly minRevision: number;
   readonly startsInFuture: boolean;
 }
 
-// Fields of a record: int32 each, but for `minRevision`, the double at 2 and 3. The ID is an int64 in two halves.
+// Field indexes in a record. All are int32, except `minRevision`, a double that occupies fields 2 and 3. The ID is an
+// int64 in two halves.
 const idLow = 0;
 const idHigh = 1;
 const minRevision = 1;
@@ -45,7 +50,7 @@ const nextId = 5;
 const streamNumber = 6;
 const keyAddress = 7;
 const startLength = 8;
-/** −1: a single key; 0: no end. */
+/** Length of the range end: −1 for a single key, 0 for an unbounded range. */
 const endLength = 9;
 const next = 10;
 const previous = 11;
@@ -73,16 +78,16 @@ export class WatcherTable {
   readonly #keys = new KeyBytes();
   readonly #streams: (WatchStream | undefined)[] = [];
   readonly #freeStreams: number[] = [];
-  /** Gone watchers, linked by `next`. */
+  /** Head of the free list, which is linked through `next`. */
   #firstFree: Watcher = none;
   #end = 0;
   #count = 0;
   readonly #hashBasis: number;
-  /** For hashes by the first key, and by the ID within a stream. */
+  /** Links for the hash tables by start key, and by ID within a stream. */
   readonly byKey: BucketLinks;
   readonly byId: BucketLinks;
 
-  /** `hashBasis`: by chance, so that no client knows what meets in a bucket. */
+  /** `hashBasis` should be random, so that clients cannot provoke hash collisions. */
   constructor(hashBasis: number) {
     this.#hashBasis = hashBasis;
     const slab = this.#slab;
@@ -106,13 +111,13 @@ export class WatcherTable {
     stream.number = this.#freeStreams.pop() ?? this.#streams.length;
     this.#streams[stream.number] = stream;
   }
-  /** The stream has no watchers any more. */
+  /** Unregisters a stream, which must have no watchers left. */
   removeStream({ number }: WatchStream): void {
     this.#streams[number] = undefined;
     this.#freeStreams.push(number);
   }
 
-  /** It is in no list and no index. */
+  /** Creates a watcher that is not in any list or index yet. */
   add(stream: WatchStream, options: WatcherOptions): Watcher {
     const watcher = this.#allocate();
     const slab = this.#slab;
@@ -151,12 +156,12 @@ export class WatcherTable {
   hasId(watcher: Watcher, id: WatchId): boolean {
     return this.#slab.int(watcher, idLow) === lowOf(id) && this.#slab.int(watcher, idHigh) === highOf(id);
   }
-  /** As `byId.hash`, of an ID. */
+  /** Hashes an ID in the same way as `byId.hash`. */
   hashOfId(id: WatchId): number {
     return this.#hashId(lowOf(id), highOf(id));
   }
 
-  /** Whether its filters let such a change through. */
+  /** Returns true if the watcher's filters accept this type of event. */
   wants(watcher: Watcher, isDelete: boolean): boolean {
     return !this.#has(watcher, isDelete ? Flag.noDelete : Flag.noPut);
   }
@@ -169,11 +174,11 @@ export class WatcherTable {
   progressNotify(watcher: Watcher): boolean {
     return this.#has(watcher, Flag.progressNotify);
   }
-  /** When it was made, its start revision was still to come. */
+  /** Returns true if the watcher's start revision was in the future when it was created. */
   startsInFuture(watcher: Watcher): boolean {
     return this.#has(watcher, Flag.startsInFuture);
   }
-  /** It had no event since the last tick of its stream's progress timer. */
+  /** Returns true if the watcher has had no event since its stream's last progress tick. */
   progressDue(watcher: Watcher): boolean {
     return this.#has(watcher, Flag.progressDue);
   }
@@ -189,14 +194,14 @@ export class WatcherTable {
     this.#slab.setInt(watcher, flags, (this.#slab.int(watcher, flags) & flagMask) | (state << stateShift));
   }
 
-  /** Nothing below this revision is to be sent to it. */
+  /** Returns the lowest revision to send to the watcher. */
   minRevision(watcher: Watcher): number {
     return this.#slab.double(watcher, minRevision);
   }
   setMinRevision(watcher: Watcher, revision: number): void {
     this.#slab.setDouble(watcher, minRevision, revision);
   }
-  /** Since when it waits, as a number that grows and starts anew at 2^32. */
+  /** Returns the sequence number at which the watcher started waiting. It wraps around at 2^32. */
   waitsSince(watcher: Watcher): number {
     return this.#slab.int(watcher, waitsSince);
   }
@@ -204,14 +209,14 @@ export class WatcherTable {
     this.#slab.setInt(watcher, waitsSince, since);
   }
 
-  /** The number of the index that it is in, while Indexed. */
+  /** Returns the number of the index that contains the watcher, while it is Indexed. */
   group(watcher: Watcher): number {
     return this.#slab.int(watcher, group);
   }
   setGroup(watcher: Watcher, index: number): void {
     this.#slab.setInt(watcher, group, index);
   }
-  /** What a batch has gathered for it: see `Touches`. */
+  /** Returns the watcher's slot in an event batch, or −1. See `PendingDeliveries`. */
   deliverySlot(watcher: Watcher): number {
     return this.#slab.int(watcher, slotField);
   }
@@ -219,22 +224,22 @@ export class WatcherTable {
     this.#slab.setInt(watcher, slotField, number);
   }
 
-  // Its keys.
+  // Key accessors.
 
   isSingle(watcher: Watcher): boolean {
     return this.#slab.int(watcher, endLength) === -1;
   }
-  /** Latin-1 text of the first key. */
+  /** Returns the start key as a Latin-1 string. */
   startText(watcher: Watcher): string {
     return this.#keys.text(this.#address(watcher), 0, this.#slab.int(watcher, startLength));
   }
-  /** Of the key behind the range; null: it has no end. */
+  /** Returns the range end as a Latin-1 string, or null if the range is unbounded. */
   endText(watcher: Watcher): string | null {
     const from = this.#slab.int(watcher, startLength);
     const length = this.#slab.int(watcher, endLength);
     return length === 0 ? null : this.#keys.text(this.#address(watcher), from, from + length);
   }
-  /** As `byKey.hash`, of a key. */
+  /** Hashes a key in the same way as `byKey.hash`. */
   hashOf(bytes: Uint8Array, start: number, end: number): number {
     return hashOfBytes(bytes, start, end, this.#hashBasis);
   }
@@ -248,7 +253,7 @@ export class WatcherTable {
     return this.#keys.areEqual(this.#address(a), this.#address(b), length);
   }
 
-  // Lists: of an index's watchers with one range, of those that are held, or wait.
+  // Intrusive lists, used for an index's watchers of one range, and for held and pending watchers.
 
   next(watcher: Watcher): Watcher {
     return this.#slab.int(watcher, next);
@@ -256,7 +261,7 @@ export class WatcherTable {
   previous(watcher: Watcher): Watcher {
     return this.#slab.int(watcher, previous);
   }
-  /** Links two neighbours; either may be none. */
+  /** Links two neighbors. Either may be `none`. */
   link(before: Watcher, after: Watcher): void {
     if (before !== none) this.#slab.setInt(before, next, after);
     if (after !== none) this.#slab.setInt(after, previous, before);

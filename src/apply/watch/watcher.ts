@@ -2,10 +2,10 @@
 
 export type Watcher = number;
 
-/** In place of a watcher, a touch or a group: none. */
+/** Sentinel for no watcher, slot or group. */
 export const none = -1;
 
-/** A watch ID: a number where that holds it exactly. */
+/** A watch ID. It is a number whenever a number can represent it exactly. */
 export type WatchId = number | bigint;
 
 export function watchIdOf(id: bigint): WatchId {
@@ -17,7 +17,7 @@ export function emptyList(): WatcherList {
   return { first: none, last: none };
 }
 
-/** Watchers in order, linked through the table. */
+/** A doubly linked list of watchers, whose links are stored in the watcher table. */
 export interface WatcherList {
   first: Watcher;
   last: Watcher;

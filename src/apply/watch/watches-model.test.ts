@@ -1,6 +1,6 @@
 /**
- * Random changes, watches, cancels, compactions, progress requests and readers that stop, against a history that is
- * walked whole: every watcher gets each event of its range once, in order, whole revisions at a time.
+ * Model test with random changes, watches, cancellations, compactions, progress requests and stalled clients. Checks
+ * against a full history that every watcher gets each event of its range once, in order, and in whole revisions.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ import { textOf, WatchHarness } from "./harness.test-support.js";
 const seedGiven = process.env["SEED"];
 const seeds = seedGiven === undefined ? [1, 2, 3, 4, 5, 6] : [Number(seedGiven)];
 const steps = 2500;
-/** Nearly every response is made in slices. */
+/** Limits under which nearly every response is built in slices. */
 const tinyLimits: LongLimits = {
   shortEvents: 2,
   shortBytes: 1000,
@@ -23,7 +23,7 @@ const tinyLimits: LongLimits = {
   bytes: 10_000,
 };
 
-/** One event as the model and the checks see it. */
+/** A received event, in the form that the checks compare. */
 interface Seen {
   readonly revision: number;
   readonly text: string;
@@ -40,10 +40,10 @@ interface Watch {
   readonly noDelete: boolean;
   readonly prevKv: boolean;
   readonly seen: Seen[];
-  /** Parts of a revision that is not yet whole: more fragments follow. */
+  /** True if the last response was a fragment, so that its revision is not complete yet. */
   fragmented: boolean;
   state: "open" | "compacted" | "canceled";
-  /** What it is to get, of so many changes of the history. */
+  /** The events that the watch should get from the first `scanned` changes of the history. */
   readonly expected: Change[];
   scanned: number;
 }
@@ -70,11 +70,11 @@ function holds({ key: start, end }: Watch, key: string): boolean {
 class Run {
   readonly harness: WatchHarness;
   readonly prng: SeededPrng;
-  /** Events with what was there before, by revision. */
+  /** All changes with their previous values, in revision order. */
   readonly history: Change[] = [];
   readonly live = new Map<string, Kv>();
   readonly watches: Watch[] = [];
-  /** Of each stream: requests whose answers have not come, in order. */
+  /** Per stream, the callbacks of requests that await a response, in order. */
   readonly pendingRequests = new Map<number, ((response: WatchResponse) => void)[]>();
   compactRevision = 0;
   progressSeen = 0;
@@ -107,7 +107,7 @@ class Run {
     });
   }
 
-  /** Between two slices of a long transaction. */
+  /** Performs a random action between two slices of a long transaction. */
   #interleave(): void {
     const callId = this.anyCall();
     const choice = this.prng.below(4);
@@ -204,7 +204,7 @@ class Run {
     this.compactRevision = revision;
   }
 
-  /** Looks at what has come. */
+  /** Checks all responses received so far. */
   checkResponses(): void {
     for (const [callId, client] of this.harness.clients) {
       assert.equal(client.end, null);
@@ -233,7 +233,7 @@ class Run {
     }
   }
 
-  /** Everything up to the revision has come. */
+  /** Checks that all events up to a progress response's revision have arrived. */
   #progress(callId: number, response: WatchResponse, revision: number): void {
     assert.equal(response.watchId, -1n);
     this.progressSeen++;
@@ -266,7 +266,7 @@ class Run {
     });
   }
 
-  /** All that the watcher is to get, of the history so far. */
+  /** Returns all events that the watch should get from the history so far. */
   #expected(watch: Watch): Change[] {
     for (; watch.scanned < this.history.length; watch.scanned++) {
       const change = this.history[watch.scanned]!;
@@ -276,14 +276,14 @@ class Run {
     return watch.expected;
   }
 
-  /** Texts that the event may have: a previous value may have been compacted away. */
+  /** Returns the acceptable descriptions of an event. Its previous value may be missing after a compaction. */
   #texts({ revision, key, isDelete, kv, before }: Change, prevKv: boolean): string[] {
     const plain = isDelete ? `D ${key} ${revision}` : `P ${key} ${kvText(kv!)}`;
     const full = before === null || !prevKv ? plain : `${plain} < ${kvText(before)}`;
     return revision - 1 < this.compactRevision ? [full, plain] : [full];
   }
 
-  /** All readers read, all is sent: nothing may be missing. */
+  /** Lets all clients read until idle, and checks that no event is missing. */
   finish(): void {
     for (const client of this.harness.clients.values()) client.slow = false;
     this.harness.settle();

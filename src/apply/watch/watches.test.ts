@@ -1,4 +1,4 @@
-/** Requests and answers of watch streams, field by field. */
+/** Tests the requests and responses of watch streams, field by field. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GrpcCode } from "../../proto/errors/index.js";
@@ -169,7 +169,7 @@ test("as in etcd, each previous value that a watcher requests counts as a range"
   harness.remove("a");
   harness.settle();
   assert.equal(harness.counts.ranges, 4);
-  // Also where the value is compacted, and for who is read up from history.
+  // It also counts if the value is compacted, and for a watcher that catches up from history.
   harness.compact(4);
   harness.create(1, { key: "a", startRevision: 4, prevKv: true });
   harness.settle();
@@ -291,7 +291,7 @@ test("a stalled client costs a bounded number of bytes, and misses nothing when 
 
 test("catching up response by response reads each record once and reuses its buffers", async (t) => {
   const { harness, client } = await open();
-  // Of two keys, so that responses and slices of the scan end at different places.
+  // Use two keys, so that responses and scan slices end at different records.
   for (let i = 0; i < 2000; i++) harness.put(i % 10 === 0 ? "other" : "a", "x".repeat(10_000));
   const scans = t.mock.method(harness.backend, "scanRecords");
   const visits = t.mock.method(CatchUp.prototype, "visit");
@@ -300,7 +300,7 @@ test("catching up response by response reads each record once and reuses its buf
   harness.settle();
   assert.equal(eventsOf(client.responses).length, 1800);
   assert.ok(client.responses.length > 50);
-  // A scan ends with the first record that is left to the next one.
+  // Each scan visits one extra record: the first one that it leaves to the next scan.
   assert.ok(visits.mock.callCount() <= 2000 + scans.mock.callCount(), `${visits.mock.callCount()} records were read`);
   assert.ok(blocks.mock.callCount() < 10, `${blocks.mock.callCount()} blocks were allocated`);
 });
@@ -340,7 +340,10 @@ test("a large transaction is replayed in slices and sent in one response", async
   );
 });
 
-/** What three watchers get of a revision of many puts, and how it went. */
+/**
+ * Sends a revision of many puts to three watchers. Returns what they received, the largest record and the number of
+ * turns.
+ */
 const watchLargeRevision = async (
   longLimits: LongLimits,
 ): Promise<{ digests: string[]; longest: number; turns: number; counts: number[][] }> => {
@@ -370,7 +373,7 @@ test("a very large revision is built and sent in slices, and yields the same mes
   assert.equal(sliced.counts[2]!.length, 3, "fragments");
   assert.ok(whole.longest > 4 << 20, "the unsliced response is one large record");
   assert.ok(sliced.longest < 600 << 10, `${sliced.longest} bytes at a time`);
-  // To encode 30,000 events with what was there before takes more than a hundred slices.
+  // Encoding 30,000 events with their previous values takes more than a hundred slices.
   assert.ok(sliced.turns > whole.turns + 100, `${sliced.turns} turns, but ${whole.turns} unsliced`);
 });
 
@@ -380,7 +383,7 @@ function putMany(harness: WatchHarness): void {
   });
 }
 
-/** A stream that is to get one revision of 50,000 events, and another one that watches "other". */
+/** Opens a stream that is due one revision of 50,000 events, and another stream that watches "other". */
 async function openWithMany(): Promise<{ harness: WatchHarness; client: Client; other: Client }> {
   const { harness, client } = await open();
   const other = harness.open(2);
@@ -518,14 +521,15 @@ test("a watcher that leaves one catch-up pass and joins another gets each event 
     const last = 11_200;
     harness.put("b");
     while (harness.store.currentRevision < last) harness.put("a", "v".repeat(150));
-    // Both are read up by one pass; this one's reader takes nothing, so the pass gives it up and goes on with the other.
+    // Both watchers share one pass. This client does not read, so the pass holds its watcher and continues with the
+    // other.
     client.slow = true;
     harness.create(1, { key: "a", startRevision: 2 });
     harness.create(2, { key: "b", startRevision: 2 });
     while (harness.watches.slowWatchers > 0 && client.unreadBytes < 128 << 10) harness.turn();
     for (let i = 0; i < 4 + lead; i++) harness.turn();
     assert.equal(harness.watches.slowWatchers, 2);
-    // Now it is near enough to be read up apart, while the first pass comes to its end.
+    // The watcher is now near enough for a separate pass, which runs while the first pass finishes.
     client.slow = false;
     harness.settle();
     const expected = Array.from({ length: last - 2 }, (_, i) => `a@${i + 3}`);
@@ -534,7 +538,7 @@ test("a watcher that leaves one catch-up pass and joins another gets each event 
   }
 });
 
-/** Two watches that have all there is, and a turn that has told so much that it tells of no further change. */
+/** Opens two synced watches, then exhausts the turn's send budget, so that later changes are left to catch-up. */
 const busyTurn = async (): Promise<{ harness: WatchHarness; client: Client }> => {
   const { harness, client } = await open();
   const large = harness.open(2);
@@ -559,7 +563,7 @@ test("a synced watch is not canceled by a compaction that arrives before it catc
 
 test("such a watch is canceled as compacted if a snapshot replaces the store", async () => {
   const { harness, client } = await busyTurn();
-  // As when a snapshot is installed meanwhile.
+  // Simulate the installation of a snapshot.
   harness.watches.restored();
   harness.compact(5);
   harness.settle();

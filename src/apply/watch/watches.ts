@@ -1,11 +1,14 @@
 /**
- * All watch streams of the member: takes their requests, tells watchers of changes as they are made, and has those
- * who are behind read up from history.
+ * Manages all watch streams of the member: handles their requests, notifies synced watchers of changes, and replays
+ * history to unsynced ones.
  *
- * Promises kept, as etcd's: a watcher gets each event of its range once and in order; all events of a revision in one
- * response (or in its fragments); none before the answer to its creation; a progress response only after every event
- * up to its revision. Answers, events and progress of a stream go through one writer in the order in which they are
- * made here, so none overtakes another.
+ * Guarantees, as in etcd:
+ * - A watcher gets each event of its range once and in order.
+ * - All events of a revision are in one response, or in its fragments.
+ * - No event precedes the response to the watcher's creation.
+ * - A progress response follows every event up to its revision.
+ *
+ * All responses of a stream go through one writer in the order in which they are produced, so none overtakes another.
  *
  * Thread: apply.
  */
@@ -32,35 +35,34 @@ import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { Authorizer } from "../requests/authorizer.js";
 import type { HeaderWriter } from "../requests/response.js";
 
-/** The watch ID of answers that are about no watcher. */
+/** The watch ID in responses that do not refer to a watcher. */
 const noWatchId = -1;
-/** Answers to requests that a client may leave unread before its stream is ended. */
+/** Maximum bytes of control responses that a client may leave unread before its stream is closed. */
 const controlBytesMax = 1 << 20;
 /**
- * Responses are handed over in the midst of a turn when so many bytes have gathered: fewer than the writer's buffer
- * has, so that this need not grow for one more.
+ * Responses are sent in the middle of a turn once this many bytes are buffered. It is less than the writer's buffer
+ * size, so that the next response does not force the buffer to grow.
  */
 const flushBytes = 960 << 10;
 
-/** What `Watches` is given. */
 interface WatchesOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly authorizer: Authorizer;
-  /** This object's alone: its term is set by `raftTerm`. */
+  /** Must not be shared, because `raftTerm` sets its term. */
   readonly header: HeaderWriter;
   readonly send: (bytes: Uint8Array, length: number) => void;
-  /** A turn is wanted. */
+  /** Schedules a turn. */
   readonly wake: () => void;
   readonly clock: Clock;
   readonly prng: Prng;
   readonly registry: Registry;
   readonly counts: PreviousReads;
-  /** --max-request-bytes and gRPC's overhead. */
+  /** --max-request-bytes plus gRPC's overhead. */
   readonly fragmentBytesMax: number;
   readonly progressIntervalMs: number;
   readonly after: (ms: number, run: () => void) => void;
-  /** When responses are made in slices, and how much of them at a time; for tests. */
+  /** Overrides the thresholds and slice sizes for long responses. For tests. */
   readonly longLimits?: LongLimits | undefined;
 }
 
@@ -110,36 +112,36 @@ export class Watches {
     attachWatchMetrics(options.registry, this);
   }
 
-  // What metrics show.
+  // Values for metrics.
   get streams(): number {
     return this.#streams.size;
   }
   get watchers(): number {
     return this.#watchers.count;
   }
-  /** Watchers that are not told of changes as they are made. */
+  /** Number of unsynced watchers. */
   get slowWatchers(): number {
     return this.#watchers.count - this.#compactedCount - this.#synced.size;
   }
   get eventsSent(): number {
     return this.#responses.eventsSent;
   }
-  /** Events gathered and not yet sent. */
+  /** Number of events buffered and not yet sent. */
   get pendingEvents(): number {
     return this.#catchUps.pendingEvents;
   }
 
-  /** Main's term, for response headers. */
+  /** Sets the main thread's current term, for response headers. */
   set raftTerm(term: number) {
     this.#options.header.raftTerm = term;
   }
 
-  /** A further turn has something to do. */
+  /** Whether another turn is needed. */
   get hasWork(): boolean {
     return this.#catchUps.hasWork;
   }
 
-  /** See `CatchUps.firstUnread`. */
+  /** The first revision that compaction must keep for watchers. See `CatchUps.firstUnread`. */
   get firstUnread(): number {
     return this.#catchUps.firstUnread;
   }
@@ -148,19 +150,19 @@ export class Watches {
     this.#synced.beginTurn();
   }
 
-  /** Reads a slice for those who are behind. */
+  /** Runs a slice of catch-up for unsynced watchers. */
   work(): void {
     this.#catchUps.work();
   }
 
-  /** Hands over what the turn has written. */
+  /** Sends the buffered responses. */
   flush(): void {
     if (this.#writer.length === 0) return;
     this.#options.send(this.#writer.bytes, this.#writer.length);
     this.#writer.clear();
   }
 
-  /** Takes a record of a watch stream: its opening, a request, or that it may be sent more. */
+  /** Handles a record of a watch stream: its opening, a request, or a Writable notification. */
   handleRecord(record: CallBatchReader): void {
     const { callId, kind } = record;
     if (kind === CallKind.Call) this.#open(callId);
@@ -173,15 +175,15 @@ export class Watches {
     }
   }
 
-  /** The call is gone, whatever it was. */
+  /** Closes the stream of a canceled call. Does nothing if the call is not a watch. */
   cancel(callId: number): void {
     const stream = this.#streams.get(callId);
     if (stream !== undefined) this.#close(stream);
   }
 
   /**
-   * The store holds another, later state than watchers were told of (a snapshot was installed): they are read up from
-   * where they stand, those that wait for a later revision than that still wait.
+   * Called when a snapshot has replaced the store with a later state. Watchers catch up from their current position.
+   * Those whose start revision is still in the future keep waiting.
    */
   restored(): void {
     this.#catchUps.restored();
@@ -211,7 +213,7 @@ export class Watches {
     this.#watchers.removeStream(stream);
   }
 
-  /** The watcher is not told of anything any more, and its number is free; its ID is when the caller says so. */
+  /** Stops a watcher and frees its handle. The caller must remove it from the stream's ID table. */
   #remove(watcher: Watcher): void {
     const state = this.#watchers.state(watcher);
     if (state === WatcherState.Compacted) this.#compactedCount--;
@@ -238,7 +240,7 @@ export class Watches {
         this.#requestProgress(stream);
         break;
       default:
-        // As in etcd, what is unknown ends no stream.
+        // As in etcd, an unknown request does not close the stream.
         return;
     }
     if (stream.unreadControlBytes > controlBytesMax) this.#end(stream, ErrTooManyRequests);
@@ -273,7 +275,10 @@ export class Watches {
     else this.#synced.add(watcher);
   }
 
-  /** Why the caller may not see these keys, as etcd's client library would print the error. */
+  /**
+   * Returns null if the caller may read the range. Otherwise returns the error, formatted as etcd's client library
+   * prints it.
+   */
   #authorize({ rangeEnd }: WatchCreateRequest, { start }: WatchedRange, caller: number): string | null {
     const { authorizer } = this.#options;
     if (!authorizer.isEnabled) return null;
@@ -295,14 +300,14 @@ export class Watches {
     this.#responses.sendControl(stream, { revision: this.#options.store.currentRevision, watchId, canceled: true });
   }
 
-  /** Answered only when every watcher of the stream has all there is, and then for all of them at once. */
+  /** Responds only if every watcher of the stream is synced, with one response for all of them. */
   #requestProgress(stream: WatchStream): void {
     if (stream.watchers.size === 0 || !this.#responses.maySend(stream)) return;
     for (const watcher of stream.watchers.all()) if (!this.#synced.has(watcher)) return;
     this.#responses.sendControl(stream, { revision: this.#options.store.currentRevision, watchId: noWatchId });
   }
 
-  /** The stream's progress timer has rung. */
+  /** Called when the stream's progress timer fires. */
   #tick(stream: WatchStream): void {
     const revision = this.#options.store.currentRevision;
     this.#times.begin();
@@ -317,7 +322,7 @@ export class Watches {
     this.#options.wake();
   }
 
-  /** What the watcher wants next is compacted. Its ID stays taken until the client cancels it. */
+  /** Notifies a watcher that its next revision is compacted. Its ID stays reserved until the client cancels it. */
   #cancelCompacted(watcher: Watcher): void {
     const watchers = this.#watchers;
     watchers.setState(watcher, WatcherState.Compacted);
@@ -331,7 +336,7 @@ export class Watches {
 const emptyRange = "mvcc: watcher range is empty";
 const duplicateId = "mvcc: duplicate watch ID provided on the WatchStream";
 
-/** See `WatcherOptions`. */
+/** A watched key range. See `WatcherOptions` for the meaning of `end`. */
 interface WatchedRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array | null | undefined;
@@ -339,7 +344,9 @@ interface WatchedRange {
 
 const smallestKey = Uint8Array.of(0);
 
-/** An empty key is the smallest one; an empty range_end means the key alone, the byte 0 no end. */
+/**
+ * An empty key means the smallest key. An empty range_end means a single key, and a zero byte means an unbounded range.
+ */
 function watchedRangeOf({ key, rangeEnd }: WatchCreateRequest): WatchedRange {
   const start = key.length === 0 ? smallestKey : key;
   if (rangeEnd.length === 0) return { start, end: undefined };
@@ -347,7 +354,9 @@ function watchedRangeOf({ key, rangeEnd }: WatchCreateRequest): WatchedRange {
   return { start, end: rangeEnd };
 }
 
-/** The reason that the client is told, in the order in which etcd looks; null: the watch is made. */
+/**
+ * Validates a create request in the same order as etcd. Returns the cancel reason, or null if the watch can be created.
+ */
 function checkCreateRequest(
   request: WatchCreateRequest,
   range: WatchedRange,

@@ -1,6 +1,7 @@
 /**
- * Alarms that are active, one a (member, type), kept in the backend's `alarm` bucket: the key is the marshalled
- * AlarmMember, the value empty.
+ * Active alarms, at most one per member and type. They are stored in the backend's `alarm` bucket, with the marshaled
+ * AlarmMember as the key and an empty value.
+ *
  * Thread: apply.
  */
 import type { AlarmBoard } from "../../platform/base/index.js";
@@ -15,7 +16,10 @@ export class AlarmStore {
   readonly #board: AlarmBoard | undefined;
   #alarms: ActiveAlarm[] = [];
 
-  /** Loads what the backend holds. `board` has the types of the active ones, before anybody is told of them. */
+  /**
+   * Loads the alarms from the backend. The active types are published to `board` before any client or thread is
+   * notified.
+   */
   constructor(backend: Backend, board?: AlarmBoard) {
     this.#backend = backend;
     this.#board = board;
@@ -27,18 +31,18 @@ export class AlarmStore {
     this.#publish();
   }
 
-  /** Becomes what `other` is, as a snapshot has it. */
+  /** Replaces the alarms with those of `other`, which was loaded from a snapshot. */
   adopt(other: AlarmStore): void {
     this.#alarms = other.#alarms;
     this.#publish();
   }
 
-  /** Of all types, in order of type and member. */
+  /** All alarms, sorted by type and member. */
   get all(): readonly ActiveAlarm[] {
     return this.#alarms;
   }
 
-  /** Those of one type; NONE asks for all. */
+  /** Returns the alarms of one type, or all alarms for NONE. */
   get(alarm: number): readonly ActiveAlarm[] {
     return alarm === AlarmType.NONE ? this.#alarms : this.#alarms.filter((active) => active.alarm === alarm);
   }
@@ -47,7 +51,7 @@ export class AlarmStore {
     return this.#alarms.some((active) => active.alarm === alarm);
   }
 
-  /** Also answers with an alarm that was active already. */
+  /** Activates an alarm and returns it, even if it was already active. */
   activate(memberId: bigint, alarm: number): ActiveAlarm {
     const known = this.#find(memberId, alarm);
     if (known !== undefined) return known;
@@ -59,7 +63,7 @@ export class AlarmStore {
     return active;
   }
 
-  /** Undefined: it was not active. */
+  /** Deactivates an alarm and returns it. Returns undefined if it was not active. */
   deactivate(memberId: bigint, alarm: number): ActiveAlarm | undefined {
     const known = this.#find(memberId, alarm);
     if (known === undefined) return undefined;

@@ -1,4 +1,6 @@
-/** Seeded random requests to the applier and to a slow, obvious store: every answer must be equal, byte for byte. */
+/**
+ * Sends seeded random requests to the applier and to a reference model. All responses must be identical, byte for byte.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
@@ -28,7 +30,7 @@ import { clusterId, memberId, raftTerm, Harness, type Reply } from "../harness.t
 const seed = Number(process.env["SEED"] ?? 20_261);
 const lease = 0x7123_4567_89ab_cdefn;
 
-/** Makes requests that meet each other often: few keys, small numbers, all options. */
+/** Generates requests that often interact: few keys, small numbers, and all options. */
 class Generator {
   readonly #prng: SeededPrng;
   readonly #model: Model;
@@ -137,7 +139,7 @@ class Generator {
   }
 }
 
-/** What the model says of a request, as the wire would carry it; an error by its text. */
+/** Returns the model's encoded response, or the text of its error. */
 function expected(respond: () => Uint8Array): Uint8Array | string {
   try {
     return respond();
@@ -159,7 +161,7 @@ function check(reply: Reply, want: Uint8Array | string, context: string): void {
   }
 }
 
-/** One random request to both. */
+/** Sends one random request to both the applier and the model. */
 function step(harness: Harness, model: Model, generator: Generator, context: string): void {
   const kind = generator.below(100);
   if (kind < 30) {
@@ -199,10 +201,10 @@ function step(harness: Harness, model: Model, generator: Generator, context: str
   }
 }
 
-/** Prefixes of which some lie within others. */
+/** Quota prefixes, some of which are nested. */
 const prefixes = ["", "a", "ab", "b", "lon"].map((text) => Buffer.from(text));
 
-/** What lives under each prefix that is counted is what the model has there. */
+/** Checks that the usage tracked for each prefix matches the model. */
 function checkUsage(harness: Harness, model: Model, context: string): void {
   const { kvs } = model.range(decodeRangeRequest(encodeRangeRequest({ key: Buffer.of(0), rangeEnd: Buffer.of(0) })));
   const live = kvs.map(({ key = Buffer.alloc(0), value = Buffer.alloc(0) }) => ({
@@ -228,7 +230,7 @@ test(`responses to random requests match the model (seed ${seed})`, async () => 
     for (let i = 0; i < 400; i++) {
       const context = `seed ${seed + run} step ${i}`;
       step(harness, model, generator, context);
-      // One after the other, over what is there already.
+      // Add the quotas one at a time, on top of existing keys.
       if (i % 20 === 10 && i / 20 < prefixes.length)
         assert.equal(harness.changeTenants({ setting: { quota: { prefix: prefixes[Math.floor(i / 20)]! } } }), "");
       if (i >= 20 * prefixes.length) checkUsage(harness, model, context);

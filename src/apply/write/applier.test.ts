@@ -1,4 +1,4 @@
-/** Entries: headers, errors, alarms, quota, membership, replay, and entries that end the member. */
+/** Tests applying entries: headers, errors, alarms, quota, membership, replay, and entries that are fatal. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch, EntryType, silentLogger, type LogFields } from "../../platform/base/index.js";
@@ -170,7 +170,7 @@ test("etcd#18667: a transaction that reads a compacted revision is rejected enti
     [99, GrpcCode.OutOfRange],
     [4, undefined],
   ] as const) {
-    // At once, below another operation, and in a transaction within one.
+    // Place the read first, after another operation, and in a nested transaction.
     for (const ops of [
       [readAt(revision), putA],
       [putA, readAt(revision)],
@@ -217,7 +217,7 @@ test("an empty entry only advances the index, and entries that cannot be applied
     return harness;
   };
   const harness = await open();
-  // An empty message of field 1500.
+  // Appends an empty message as the unknown field 1500.
   const unknown = Buffer.concat([encodeInternalRaftRequest({ header: { ID: 1n } }), Buffer.of(0xe2, 0x5d, 0)]);
   assert.throws(() => harness.applyEntries([unknown], [0]), /entry 2: request field 1500 is not implemented/);
   const withoutId = encodeInternalRaftRequest({ put: { key: a } });
@@ -227,7 +227,7 @@ test("an empty entry only advances the index, and entries that cannot be applied
   assert.throws(() => third.applyEntries([withoutId], [0], EntryType.ConfChangeV2), /entry type 2 is not implemented/);
 });
 
-/** As etcd 3.5 writes a request for the v2 store: all its fields, the empty ones too. */
+/** Encodes a v2 store request as etcd 3.5 does, including the empty fields. */
 function legacyRequest(method: string, path: string, value: string): Uint8Array {
   const field = (tag: number, text: string): Buffer =>
     Buffer.concat([Uint8Array.of(tag, text.length), Buffer.from(text)]);

@@ -1,11 +1,12 @@
 /**
- * Applies committed entries, one after another: reads the request in place, changes the store, the members or the
- * alarms, ends the entry in the backend together with its index, and answers whoever waits for it.
+ * Applies committed entries in order. For each, it decodes the request in place, updates the store, the membership or
+ * the alarms, ends the entry in the backend together with its index, and responds to the waiting call.
  *
- * What may refuse a request, in etcd's order: a CORRUPT alarm, a NOSPACE alarm, its user's rights, the quota; before that
- * one, the quotas of prefixes.
- * Invariants: indexes are consecutive; an entry at or below the backend's consistent index changes nothing again;
- * a call named with an entry gets exactly one answer; effects depend on the log alone.
+ * A request can be rejected by these checks, in etcd's order: a CORRUPT alarm, a NOSPACE alarm, the user's permissions,
+ * and the backend quota. Prefix quotas are checked just before the backend quota.
+ *
+ * Invariants: indexes are consecutive. An entry at or below the backend's consistent index has no effect. A call that
+ * waits for an entry gets exactly one response. Effects depend only on the Raft log.
  */
 import { assert, type Clock, EntryType, fail, type Logger } from "../../platform/base/index.js";
 import { ErrCompacted, ErrCorrupt, ErrKeyNotFound, ErrNoSpace, type EtcdErrorClass } from "../../proto/errors/index.js";
@@ -41,17 +42,20 @@ import { leaseCost, putCost, Quota, txnCost } from "./quota.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { writeSlice } from "../requests/slice.js";
 
-/** From this cluster version on every member stores what checkpoints leave of leases. */
+/** From this cluster version on, every member persists the remaining TTL from lease checkpoints. */
 const checkpointPersistVersion = { major: 3, minor: 6, patch: 0 } as const;
 
-/** A committed entry cannot be applied by this server; the member must stop. */
+/** Thrown when this server cannot apply a committed entry. The member must stop. */
 class ApplyError extends Error {
   override readonly name = "ApplyError";
 }
 
-/** Does what the log's compactions ask for (upkeep/'s Compactor). */
+/** Executes compaction entries. Implemented by `Compactor` in `maintenance/`. */
 interface Compactions {
-  /** Schedules the CompactionRequest `bytes[start, end)`, and answers `callId` in time; why it is refused, or null. */
+  /**
+   * Schedules the CompactionRequest in `bytes[start, end)` and responds to `callId`, now or later. Returns the error,
+   * or null.
+   */
   apply(bytes: Uint8Array, start: number, end: number, callId: number, raftTerm: number): EtcdErrorClass | null;
 }
 
@@ -65,21 +69,21 @@ interface ApplierOptions {
   readonly tenants: TenantStore;
   readonly authorizer: Authorizer;
   readonly compactor: Compactions;
-  /** Answers go here; whoever calls `apply` sends and clears it. */
+  /** Receives the responses. The caller of `apply` sends and clears it. */
   readonly replies: ReplyBatchWriter;
-  /** Sends a batch of its own: a long answer is not copied into `replies`. */
+  /** Sends a separate reply batch, so that a large response is not copied into `replies`. */
   readonly send: (bytes: Uint8Array, length: number) => void;
   readonly header: HeaderWriter;
   readonly localId: bigint;
   readonly quotaBackendBytes: number;
-  /** What is left of a lease by a checkpoint outlasts a restart even in a cluster of a version that has no such rule. */
+  /** Persists the remaining TTL from lease checkpoints even if the cluster version does not require it. */
   readonly leaseCheckpointPersist?: boolean | undefined;
   readonly warningApplyDurationMs: number;
-  /** How long an answer may be, if not as gRPC allows. */
+  /** Overrides gRPC's limit on the size of a response. */
   readonly responseBytesMax?: number | undefined;
-  /** What one turn does of a long write, if not the usual. */
+  /** Overrides the work that a long write does per turn. */
   readonly writeSlice?: SliceLimits | undefined;
-  /** Tells main. */
+  /** Posts an event to the main thread. */
   readonly post: (event: FromApply) => void;
   readonly clock: Clock;
   readonly metrics: ApplyMetrics;
@@ -106,21 +110,21 @@ export class Applier {
   #appliedIndex: number;
   #appliedTerm: number;
   #dbSize = 0;
-  // The message in hand: entries before `#next` are applied.
+  // The current message. Its entries before `#next` are applied.
   #message: ApplyMessageReader | null = null;
   #next = 0;
-  /** The entry at `#next` is a delete, a transaction or a revoke that goes on in slices. */
+  /** True while the entry at `#next` is a delete, transaction or revoke that is being applied in slices. */
   #busy = false;
   #busyStartedAt = 0;
-  /** The transaction under way does not take the store beyond its quota. */
+  /** True if the current transaction does not take the store over its quota. */
   #txnFits = true;
   readonly #slice: SliceLimits;
   #hasNoSpaceAlarm = false;
   #hasCorruptAlarm = false;
-  // Of the entry in hand.
+  // State of the current entry.
   #bytes: Uint8Array = new Uint8Array(0);
   #callId = 0;
-  /** This member has proposed it. */
+  /** True if this member proposed the entry. */
   #isOwnProposal = false;
 
   constructor(options: ApplierOptions) {
@@ -146,7 +150,7 @@ export class Applier {
   get appliedIndex(): number {
     return this.#appliedIndex;
   }
-  /** As in etcd: members of 3.5 need to be told to, and all of a cluster must do alike. */
+  /** As in etcd, a 3.5 cluster persists checkpoints only if configured to, and all members must behave the same. */
   get #persistsCheckpoints(): boolean {
     const { leaseCheckpointPersist, membership } = this.#options;
     return leaseCheckpointPersist === true || membership.isAtLeast(checkpointPersistVersion);
@@ -154,22 +158,23 @@ export class Applier {
   get appliedTerm(): number {
     return this.#appliedTerm;
   }
-  /** An entry is under way: it goes on in slices. */
+  /** Whether an entry is partly applied and has more slices to run. */
   get isBusy(): boolean {
     return this.#busy;
   }
-  /** Leases revoked, by whomever. */
+  /** Number of leases revoked, whether by a client or by expiry. */
   get leasesRevoked(): number {
     return this.#lease.revokedCount;
   }
-  /** Counts for etcd_mvcc_*_total. */
+  /** Counters for etcd_mvcc_*_total. */
   get counts(): KvCounts {
     return this.#kv.counts;
   }
 
   /**
-   * Applies one ENTRIES message. False: it is not done yet; its bytes must stay, and `resume` is to be called, turn
-   * by turn, until it returns true. Until then the store may be read at its current revision, and no more.
+   * Applies one ENTRIES message. Returns false if it is not finished. In that case its bytes must stay valid, and
+   * `resume` must be called each turn until it returns true. Until then, the store may only be read up to its current
+   * revision.
    */
   apply(message: ApplyMessageReader): boolean {
     if (this.#message !== null)
@@ -182,12 +187,12 @@ export class Applier {
     return this.#run();
   }
 
-  /** The caller of what is under way, perhaps, is gone: it need not be answered. */
+  /** Called when a client has canceled a call. If the entry in progress belongs to it, its response is skipped. */
   cancel(callId: number): void {
     if (this.#busy) this.#longWrites.cancel(callId);
   }
 
-  /** The backend holds another, later state: entries up to its consistent index are applied. */
+  /** Called when a snapshot has replaced the backend. Entries up to its consistent index count as applied. */
   restored(): void {
     if (this.#message !== null)
       fail("apply: installed a snapshot while an entry is in progress", { applied: this.#appliedIndex });
@@ -196,7 +201,7 @@ export class Applier {
     this.#readAlarms();
   }
 
-  /** Goes on with the message in hand; true when it is done. */
+  /** Continues the current message. Returns true when it is finished. */
   resume(): boolean {
     return this.#run();
   }
@@ -236,10 +241,10 @@ export class Applier {
     return true;
   }
 
-  /** Returns the time at which it was done, the begin of the next entry. */
+  /** Applies a normal entry. Returns the time at which it finished, which serves as the next entry's start time. */
   #applyNormal(index: number, term: number, start: number, end: number, startedAt: number): number {
     if (start === end) {
-      // A new leader's first entry.
+      // A new leader's empty first entry.
       this.#backend.endEntry(index, term);
       return startedAt;
     }
@@ -265,7 +270,7 @@ export class Applier {
     return ended;
   }
 
-  /** As in etcd: what is not about members can only come of damage. */
+  /** Skips a legacy v2 request about membership. As in etcd, any other v2 request indicates corruption. */
   #dropLegacy(index: number, start: number, end: number): void {
     const request = readLegacyRequest(this.#bytes, start, end);
     const text = `RequestV2{ID:${request.id} Method:${JSON.stringify(request.method)} Path:${JSON.stringify(request.path)}}`;
@@ -274,7 +279,7 @@ export class Applier {
     this.#options.logger.info("dropping legacy v2 WAL request", { request: text });
   }
 
-  /** Applies and answers the request; what refused it, or null. */
+  /** Applies the request and responds to it. Returns the error, or null on success. */
   #dispatch(index: number, field: number, start: number, end: number): EtcdErrorClass | null {
     switch (field) {
       case RequestField.Put:
@@ -311,14 +316,15 @@ export class Applier {
       default:
         if (isAuthRequest(field))
           return this.#respondIfRejected(this.#auth.apply(index, field, this.#bytes, start, end, this.#callId));
-        // Reads in the log, which no server of this version proposes, have no effect.
+        // Read requests in the Raft log have no effect. No server of this version proposes them.
         return null;
     }
   }
 
-  /** Answers a refused request with its error. */
+  /** Responds with the error if the request was rejected. Returns `rejection` unchanged. */
   #respondIfRejected(rejection: EtcdErrorClass | null): EtcdErrorClass | null {
-    // Nobody hears of it before the alarm is on, which is main's to raise.
+    // The client must not see this error before the alarm is active, so the main thread raises the alarm and then
+    // responds.
     if (rejection === ErrNoSpace && !this.#hasNoSpaceAlarm)
       this.#options.post({ type: "noSpace", callId: this.#callId });
     else if (rejection !== null && this.#callId !== 0)
@@ -354,7 +360,7 @@ export class Applier {
     return null;
   }
 
-  /** In slices: `#busy` tells that it is not done, and it is called again. */
+  /** Runs one slice of a delete. While `#busy` is set, it is not finished and is called again. */
   #applyDeleteRange(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
       if (this.#hasCorruptAlarm) return ErrCorrupt;
@@ -375,7 +381,7 @@ export class Applier {
     if (this.#hasCorruptAlarm) return this.#respondIfRejected(ErrCorrupt);
     const { compactor } = this.#options;
     const rejection = compactor.apply(this.#bytes, start, end, this.#callId, this.#message!.raftTerm);
-    // etcd reads some key, for the revision.
+    // etcd reads an arbitrary key to get the revision, which counts as a range.
     if (rejection === null) this.counts.ranges++;
     return rejection;
   }
@@ -393,7 +399,7 @@ export class Applier {
     return null;
   }
 
-  /** In slices, as a DeleteRange. */
+  /** Runs one slice of a revoke, like `#applyDeleteRange`. */
   #applyLeaseRevoke(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
       if (this.#hasCorruptAlarm) return ErrCorrupt;
@@ -405,7 +411,7 @@ export class Applier {
     return null;
   }
 
-  /** In slices, as a DeleteRange. */
+  /** Runs one slice of a transaction, like `#applyDeleteRange`. */
   #applyTxn(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
       const rejection = this.#beginTxn(start, end);
@@ -426,7 +432,7 @@ export class Applier {
     return null;
   }
 
-  /** Main hears of it first, and answers. */
+  /** On success, the main thread is notified first and sends the response. */
   #applyTenantChange(index: number, start: number, end: number): EtcdErrorClass | null {
     const { auth, authorizer, membership, post, tenants } = this.#options;
     const rejection =
@@ -457,7 +463,7 @@ export class Applier {
     });
   }
 
-  /** The request in hand, as etcd writes it but for its header. */
+  /** Formats the current request as etcd logs it, but without its header. */
   #requestText(op: ApplyOp): string {
     const { start, end } = this.#entry;
     const name = { Put: "put", Txn: "txn", DeleteRange: "delete_range" }[op as string];

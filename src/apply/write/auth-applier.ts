@@ -1,7 +1,8 @@
 /**
- * Applies what the log says of users, roles and logins. Main hears of each change before whoever has asked for it: it
- * sends the answer, so that a client's next call finds this member knowing of it.
- * Requests that only read, which no server of this version proposes, have no effect.
+ * Applies entries about users, roles and logins. Each change is posted to the main thread, which then sends the
+ * response, so that the client's next call already sees the change on this member.
+ *
+ * Read-only auth requests have no effect. No server of this version proposes them.
  */
 import { copyOf } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
@@ -38,7 +39,7 @@ interface AuthApplierOptions {
   readonly post: (event: FromApply) => void;
 }
 
-/** Whether an entry's request is one of auth's. */
+/** Returns true if an entry's request field is an auth request. */
 export function isAuthRequest(field: number): boolean {
   return field >= RequestField.AuthEnable && field <= RequestField.AuthRoleRevokePermission;
 }
@@ -51,7 +52,10 @@ export class AuthApplier {
     this.#options = options;
   }
 
-  /** Applies the request of `field`, of the entry at `index`, whose caller the judge knows; why it is refused, or null. */
+  /**
+   * Applies the request in `field` of the entry at `index`. The authorizer's caller must be set. Returns the error, or
+   * null.
+   */
   apply(
     index: number,
     field: number,
@@ -96,7 +100,10 @@ export class AuthApplier {
     }
   }
 
-  /** A user without a password needs no hash, which anybody could ask for while there are no users. */
+  /**
+   * Skips hashing for a user without a password. Hashing is expensive, and any client could trigger it while
+   * authentication is disabled.
+   */
   #addUser(request: AuthUserAddRequest): EtcdErrorClass | null {
     return this.#options.auth.addUser(request.options?.noPassword === true ? request : withHash(request));
   }
@@ -110,14 +117,14 @@ export class AuthApplier {
     return null;
   }
 
-  /** The password has been checked by the member that was asked. */
+  /** Applies a login. The member that received the request has already verified the password. */
   #logIn(index: number, bytes: Uint8Array, start: number, end: number, callId: number): EtcdErrorClass | null {
     const { auth } = this.#options;
     if (!auth.isEnabled) return ErrAuthNotEnabled;
     const { name, simpleToken } = decodeInternalAuthenticateRequest(bytes, start, end);
     const user = auth.userOf(name);
     if (user === undefined || user.options?.noPassword === true) return ErrAuthFailed;
-    // All members, etcd's too, form the same token: with the index that was applied before this entry.
+    // All members, including etcd's, derive the same token from the index applied before this entry.
     this.#postResult(callId, { login: { user: name, token: `${simpleToken}.${index - 1}` } });
     return null;
   }
@@ -136,19 +143,19 @@ export class AuthApplier {
   }
 }
 
-/** The user whose tokens are worth nothing after the request; undefined: nobody's. */
+/** Returns the user whose tokens the request invalidates, if any. */
 function invalidatedUserOf(field: number, bytes: Uint8Array, start: number, end: number): string | undefined {
   if (field === RequestField.AuthUserDelete) return decodeAuthUserDeleteRequest(bytes, start, end).name;
   if (field === RequestField.AuthUserChangePassword) return decodeAuthUserChangePasswordRequest(bytes, start, end).name;
   return undefined;
 }
 
-/** What --bcrypt-cost is unless it is set. */
+/** The default of --bcrypt-cost. */
 const defaultBcryptCost = 10;
 
 /**
- * Entries of an etcd before 3.5 hold the password itself, and each member makes a hash of its own, as etcd's do: the one
- * case in which stores differ. It takes this thread 50 to 100 ms, once in the life of such a log.
+ * Entries from etcd before 3.5 hold the plaintext password. As in etcd, each member hashes it separately, which is the
+ * only case in which stores differ. It blocks this thread for 50–100 ms, once per such entry.
  */
 function withHash<T extends { readonly password: string; readonly hashedPassword: string }>(request: T): T {
   if (request.password === "" || request.hashedPassword !== "") return request;

@@ -1,6 +1,6 @@
 /**
- * Entries about the cluster rather than its keys: membership, attributes, versions, alarms.
- * They are rare, so they are decoded whole; main hears of each by the worker's port.
+ * Applies entries about the cluster rather than its keys: membership, attributes, versions and alarms. They are rare,
+ * so they are fully decoded, and each is reported to the main thread through the worker's port.
  */
 import { parseConfChangeContext, type ConfChange, type MembershipStore } from "../../state/membership/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
@@ -43,7 +43,7 @@ export class ClusterApplier {
     this.#options = options;
   }
 
-  /** The ConfState to store with the entry; undefined when the change was refused. */
+  /** Applies a ConfChange. Returns the ConfState to store with the entry, or undefined if the change was rejected. */
   confChange(index: number, bytes: Uint8Array, start: number, end: number): Uint8Array | undefined {
     const { membership, localId, post, tenants } = this.#options;
     const change = readConfChange(bytes, start, end);
@@ -101,7 +101,7 @@ export class ClusterApplier {
     replies.finish(restAt + rest.length);
   }
 
-  /** The alarms that the answer names. */
+  /** Executes an alarm request, and returns the alarms to list in its response. */
   #changeAlarm(request: AlarmRequest): readonly ActiveAlarm[] {
     const { alarms, metrics } = this.#options;
     const { action, memberID, alarm } = request;

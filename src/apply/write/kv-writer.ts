@@ -1,6 +1,6 @@
 /**
- * Puts within an open write transaction, and their responses' bodies.
- * Whoever calls has begun the transaction, writes what stands around the body, and ends the transaction.
+ * Executes puts within an open write transaction, and writes their response bodies. The caller begins and ends the
+ * transaction, and writes the rest of the response.
  */
 import { ErrKeyNotFound, ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
@@ -13,9 +13,9 @@ import { type KvCounts, newKvCounts } from "../requests/metrics.js";
 
 const putPreviousTag = 0x12;
 
-/** What a put must know of leases. */
+/** The part of the lease table that a put needs. */
 interface LeaseLookup {
-  /** Whether the lease whose int64 ID has these two halves exists. */
+  /** Returns true if the lease exists. Its int64 ID is given as two halves. */
   has(low: number, high: number): boolean;
 }
 
@@ -34,7 +34,7 @@ export class KvWriter {
   readonly #kv = new KeyValueReader();
   readonly counts: KvCounts;
 
-  /** What several writers do may be counted together. */
+  /** Several writers may share one `counts`. */
   constructor({ store, leases, tenants }: KvWriterOptions, writer: ReplyBatchWriter, counts: KvCounts = newKvCounts()) {
     this.#store = store;
     this.#leases = leases;
@@ -44,8 +44,8 @@ export class KvWriter {
   }
 
   /**
-   * Why the put must be refused, judged on what the store holds now; if nothing else, `refuseGrowth` is to be asked.
-   * `requestBytes`: of the whole request to which it belongs.
+   * Validates a put against the store's current state, and returns an error or null. If all puts of the request pass,
+   * call `checkPrefixQuotas` next. `requestBytes` is the size of the whole request that contains the put.
    */
   checkPut(fields: PutFields, requestBytes: number): EtcdErrorClass | null {
     if (fields.hasLease && !this.#leases.has(fields.leaseLow, fields.leaseHigh)) return ErrLeaseNotFound;
@@ -55,12 +55,14 @@ export class KvWriter {
     return null;
   }
 
-  /** Why the request's puts, each of which could be made, must be refused together; to be asked once a request. */
+  /**
+   * Returns an error if the request's validated puts together exceed a prefix quota, or null. Call once per request.
+   */
   checkPrefixQuotas(): EtcdErrorClass | null {
     return this.#quotas.checkRequest();
   }
 
-  /** Stores the key. With `at` ≥ 0 the response's `prev_kv` is written there; returns the new `at`. */
+  /** Stores the key. If `at` ≥ 0, writes the response's `prev_kv` at that offset. Returns the new offset. */
   put(fields: PutFields, at: number): number {
     const { bytes, keyStart, keyEnd } = fields;
     let { valueStart, valueEnd, leaseLow, leaseHigh } = fields;

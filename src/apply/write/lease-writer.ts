@@ -1,7 +1,6 @@
 /**
- * Applies the log's lease requests: grants, revokes with the keys of the lease, checkpoints.
- * A revoke deletes the keys in the order of their names, all in one revision, then the lease; it goes in slices, as a
- * lease may have any number of keys.
+ * Applies lease entries: grants, revokes and checkpoints. A revoke deletes the lease's keys in key order, all in one
+ * revision, and then the lease. It runs in slices, because a lease can have any number of keys.
  */
 import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
 import type { LeaseTable } from "../../state/lease/index.js";
@@ -15,13 +14,13 @@ export class LeaseWriter {
   readonly #leases: LeaseTable;
   readonly #counts: KvCounts;
   readonly #cursor = new FieldCursor();
-  // The lease of the request in hand.
+  // The lease of the current request.
   #low = 0;
   #high = 0;
   #ttl = 0;
-  /** Gathers the keys of the revoke under way, in order of name; null: it has. */
+  /** Collects and sorts the keys of the revoke in progress. Null once that is done. */
   #sorting: Generator<undefined, Uint8Array[]> | null = null;
-  /** Those keys, and how many of them are deleted. */
+  /** The keys to delete, and how many of them have been deleted. */
   #keys: readonly Uint8Array[] = [];
   #deleted = 0;
   /** For etcd_debugging_lease_revoked_total. */
@@ -39,12 +38,12 @@ export class LeaseWriter {
   get high(): number {
     return this.#high;
   }
-  /** Seconds that the lease of the request in hand has got. */
+  /** TTL in seconds that was granted to the current request's lease. */
   get grantedTtl(): number {
     return this.#leases.ttlOf(this.#low, this.#high);
   }
 
-  /** LeaseGrantRequest: 1 TTL, 2 ID. */
+  /** Applies a LeaseGrantRequest (field 1: TTL, field 2: ID). */
   grant(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
     const cursor = this.#cursor;
     this.#low = this.#high = this.#ttl = 0;
@@ -56,7 +55,9 @@ export class LeaseWriter {
     return this.#leases.grant(this.#low, this.#high, this.#ttl);
   }
 
-  /** LeaseRevokeRequest: 1 ID. Without an error `stepRevoke` is called until it returns true. */
+  /**
+   * Starts a LeaseRevokeRequest (field 1: ID). Unless it returns an error, call `stepRevoke` until that returns true.
+   */
   beginRevoke(bytes: Uint8Array, start: number, end: number, authorizer: Authorizer): EtcdErrorClass | null {
     const cursor = this.#cursor;
     this.#low = this.#high = 0;
@@ -74,7 +75,7 @@ export class LeaseWriter {
     return null;
   }
 
-  /** Does one slice, of at most `keysMax` keys; true: the lease is gone. */
+  /** Runs one slice, deleting at most `keysMax` keys. Returns true when the lease has been removed. */
   stepRevoke(keysMax: number): boolean {
     if (this.#sorting !== null && !this.#stepSort()) return false;
     const end = Math.min(this.#deleted + keysMax, this.#keys.length);
@@ -90,7 +91,7 @@ export class LeaseWriter {
     return true;
   }
 
-  /** True: all keys are gathered. */
+  /** Advances the sort. Returns true when all keys are collected. */
   #stepSort(): boolean {
     const { done, value } = this.#sorting!.next();
     if (done !== true) return false;
@@ -105,7 +106,10 @@ export class LeaseWriter {
     if (keys.length > 1) this.#counts.txns++;
   }
 
-  /** LeaseCheckpointRequest: repeated 1 LeaseCheckpoint {1 ID, 2 remaining_TTL}. `isStored`: to outlast a restart. */
+  /**
+   * Applies a LeaseCheckpointRequest (repeated field 1: LeaseCheckpoint {1: ID, 2: remaining_TTL}). If `persist` is
+   * true, the checkpoints survive a restart.
+   */
   checkpoint(bytes: Uint8Array, start: number, end: number, persist: boolean): void {
     const each = new FieldCursor();
     each.reset(bytes, start, end);

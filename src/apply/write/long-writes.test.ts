@@ -1,4 +1,4 @@
-/** Transactions that touch many keys: slices, what is read between them, answers that are too long or not awaited. */
+/** Tests transactions on many keys: slices, reads between slices, and responses that are too large or not awaited. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -16,7 +16,7 @@ import { Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const keyCount = 1000;
-/** Keys of a slice in these tests. */
+/** Number of keys per slice in these tests. */
 const sliceKeys = 100;
 
 async function filledHarness(options: HarnessOptions = {}): Promise<Harness> {

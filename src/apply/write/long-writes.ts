@@ -1,8 +1,8 @@
 /**
- * The write requests that may touch any number of keys, DeleteRange and Txn: applied in slices, one request at a time,
- * and answered in a reply batch of their own, since other answers are written between the slices.
+ * Applies the writes that can affect any number of keys: DeleteRange and Txn. They run in slices, one request at a
+ * time. Their responses are built in a separate reply batch, because other responses are written between the slices.
  *
- *   beginDelete | beginTxn → step until true; then `refusal`, or it has been answered
+ *   beginDelete | beginTxn → step until true; then either `rejection` is set, or the response has been written
  */
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
@@ -16,15 +16,15 @@ import { DeleteRangeFields } from "../../proto/index.js";
 import { rejectTooLarge, responseBytesMax } from "../requests/errors.js";
 import type { KvCounts } from "../requests/metrics.js";
 
-/** An answer up to this size is copied into the batch of its turn. */
+/** A response up to this size is copied into the turn's shared batch. */
 const copiedReplyBytesMax = 64 << 10;
 
 interface LongWritesOptions extends KvWriterOptions {
   readonly replies: ReplyBatchWriter;
-  /** Sends a batch of its own: a long answer is not copied into `replies`. */
+  /** Sends a separate reply batch, so that a large response is not copied into `replies`. */
   readonly send: (bytes: Uint8Array, length: number) => void;
   readonly header: HeaderWriter;
-  /** How long an answer may be, if not as gRPC allows. */
+  /** Overrides gRPC's limit on the size of a response. */
   readonly responseBytesMax?: number | undefined;
 }
 
@@ -44,15 +44,15 @@ export class LongWrites {
   readonly #responseBytesMax: number;
   readonly #writeHeader = (revision: number, bytes: Uint8Array, at: number): number =>
     this.#header.write(revision, bytes, at);
-  // Of the request in hand.
+  // State of the current request.
   #phase: Phase = Phase.None;
   #callId = 0;
   #rejection: EtcdErrorClass | null = null;
-  /** Where the answer starts, and the room left for its header. */
+  /** Start offset of the response, and the bytes reserved for its header. */
   #at = 0;
   #headerSpace = 0;
   #opsBefore = 0;
-  /** Who has waited for the answer is gone. */
+  /** True if the client has canceled the call. */
   #isCanceled = false;
 
   constructor(options: LongWritesOptions, counts: KvCounts) {
@@ -66,12 +66,15 @@ export class LongWrites {
     this.#txn = new TxnWriter(options.store, kv, this.#reply);
   }
 
-  /** Why the request was refused; right when `step` has returned true. */
+  /** The error if the request was rejected. Valid once `step` has returned true. */
   get rejection(): EtcdErrorClass | null {
     return this.#rejection;
   }
 
-  /** The request at `bytes[start, end)` must stay until it is done. Call 0: nobody waits for the answer. */
+  /**
+   * Starts the DeleteRange in `bytes[start, end)`, which must stay valid until it is done. If `callId` is 0, no
+   * response is built.
+   */
   beginDelete(bytes: Uint8Array, start: number, end: number, callId: number): void {
     this.#begin(Phase.Delete, callId);
     this.#delete.read(bytes, start, end);
@@ -85,13 +88,13 @@ export class LongWrites {
     this.#deleter.start(this.#delete, at, at + this.#responseBytesMax, this.#writeHeader);
   }
 
-  /** As `beginDelete`. */
+  /** Starts a Txn. The parameters are as for `beginDelete`. */
   beginTxn(bytes: Uint8Array, start: number, end: number, callId: number): void {
     this.#begin(Phase.TxnPath, callId);
     this.#txn.begin(bytes, start, end);
   }
 
-  /** Does one slice; true when the request is applied and answered, or refused. The header's term must be set. */
+  /** Runs one slice. Returns true when the request is complete or rejected. The header's term must be set. */
   step(limits: SliceLimits): boolean {
     const slice = this.#slice;
     slice.reset(limits);
@@ -115,7 +118,7 @@ export class LongWrites {
     return true;
   }
 
-  /** The caller is gone: nobody waits for the answer of the request in hand, if it is that one's. */
+  /** Skips the current request's response if it belongs to the canceled call. */
   cancel(callId: number): void {
     if (this.#phase === Phase.None || this.#callId !== callId) return;
     if (this.#phase === Phase.TxnPath) this.#callId = 0;
@@ -130,7 +133,7 @@ export class LongWrites {
     this.#isCanceled = false;
   }
 
-  /** Where the answer goes; −1: nowhere. */
+  /** Starts the reply and returns its offset, or −1 if no call waits for it. */
   #beginReply(): number {
     return this.#callId === 0 ? -1 : this.#reply.begin(this.#callId, ReplyKind.MessageAndEnd, headerBytesMax);
   }
@@ -139,7 +142,9 @@ export class LongWrites {
     return this.#counts.puts + this.#counts.deletes + this.#counts.ranges;
   }
 
-  /** The answer's header goes first, and is known last. */
+  /**
+   * Starts executing the transaction. Reserves space for the header, which comes first but is only known at the end.
+   */
   #beginExecute(): void {
     this.#phase = Phase.Txn;
     this.#opsBefore = this.#opCount;
@@ -166,7 +171,7 @@ export class LongWrites {
     this.#end(this.#txn.overflowed, responseEnd);
   }
 
-  /** Answers, if anyone waits: refuses an answer that has become too long. */
+  /** Sends the response if a call waits for it, or an error if the response has grown too large. */
   #end(overflowed: boolean, responseEnd: number): void {
     this.#phase = Phase.None;
     if (this.#callId === 0) return;

@@ -1,7 +1,8 @@
 /**
- * Quotas by prefix: what lives under each prefix that has one, and whether a write would make it more than it may be.
- * What counts follows from the keys that live, so that all members judge alike. What a request deletes makes room for
- * the next one, not for itself.
+ * Per-prefix quotas: tracks the live keys and bytes under each prefix that has a quota, and checks whether a write
+ * would exceed it. Usage is derived from live keys only, so all members reach the same decision. Space that a request
+ * frees by deleting keys is available to the next request, but not to the request itself.
+ *
  * Thread: apply.
  */
 import { PrefixMap, quoteBytes, type PrefixEntry } from "../../platform/base/index.js";
@@ -9,15 +10,15 @@ import { type EtcdErrorClass, prefixQuotaExceeded } from "../../proto/errors/ind
 import type { PrefixQuota, PutFields } from "../../proto/index.js";
 import type { LiveUsage, MvccStore, ValueListener } from "../../storage/mvcc/index.js";
 
-/** A prefix with a quota, and what lives under it. */
+/** A prefix that has a quota, with the number of live keys and bytes under it. */
 export class CountedPrefix implements LiveUsage {
   readonly quota: PrefixQuota;
   keys: number;
   bytes: number;
-  /** What the request in hand would add. */
+  /** Keys and bytes that the current request would add. */
   newKeys = 0;
   newBytes = 0;
-  /** Requests that were refused. */
+  /** Number of requests that this quota has rejected. */
   rejected = 0;
   #keysError: EtcdErrorClass | undefined;
   #bytesError: EtcdErrorClass | undefined;
@@ -28,13 +29,16 @@ export class CountedPrefix implements LiveUsage {
     this.bytes = bytes;
   }
 
-  /** A request of so many bytes cannot go beyond the quota, whatever it puts. */
+  /** Returns whether a request of `requestBytes` stays within the quota regardless of what it puts. */
   hasCapacityFor(requestBytes: number): boolean {
     const { keys, bytes } = this.quota;
     return (keys === 0 || this.keys + requestBytes <= keys) && (bytes === 0 || this.bytes + requestBytes <= bytes);
   }
 
-  /** Why what is new does not fit. Whoever is beyond a quota may still write what adds nothing. */
+  /**
+   * The error to return if `newKeys` or `newBytes` would exceed the quota, or null. A prefix that is already over its
+   * quota still accepts writes that add nothing.
+   */
   get quotaError(): EtcdErrorClass | null {
     const { prefix, keys, bytes } = this.quota;
     if (keys > 0 && this.newKeys > 0 && this.keys + this.newKeys > keys)
@@ -51,18 +55,18 @@ export class PrefixQuotas implements ValueListener {
   readonly #store: MvccStore;
   #all: readonly CountedPrefix[] = [];
   #byPrefix = new PrefixMap<CountedPrefix>([]);
-  /** Those that the request in hand may take beyond their quotas. */
+  /** Prefixes whose quota the current request might exceed. */
   readonly #affected: CountedPrefix[] = [];
 
   constructor(store: MvccStore) {
     this.#store = store;
   }
 
-  /** In order of their prefixes. */
+  /** All tracked prefixes, sorted by prefix. */
   get all(): readonly CountedPrefix[] {
     return this.#all;
   }
-  /** From now on these are counted on, and no others. */
+  /** Replaces the set of tracked prefixes. */
   set all(prefixes: readonly CountedPrefix[]) {
     this.#all = prefixes.toSorted((a, b) => Buffer.compare(a.quota.prefix, b.quota.prefix));
     this.#byPrefix = new PrefixMap(prefixes.map((each) => [each.quota.prefix, each]));
@@ -80,11 +84,14 @@ export class PrefixQuotas implements ValueListener {
     }
   }
 
-  /** Notes a put of the request in hand, which has so many bytes; `refusal` judges all of them together. */
+  /**
+   * Records one put of the current request, whose total size is `requestBytes`. `checkRequest` then checks all recorded
+   * puts together.
+   */
   add({ bytes, keyStart, keyEnd, valueStart, valueEnd, ignoreValue }: PutFields, requestBytes: number): void {
     if (this.#all.length === 0 || ignoreValue) return;
     const innermost = this.#byPrefix.find(bytes, keyStart, keyEnd);
-    // What the key has now is looked up only where it matters.
+    // Skip looking up the key's current value size unless a quota could be exceeded.
     if (allHaveCapacityFor(innermost, requestBytes)) return;
     const before = this.#store.valueBytesOf(bytes, keyStart, keyEnd);
     const after = valueEnd - valueStart;
@@ -95,7 +102,7 @@ export class PrefixQuotas implements ValueListener {
     }
   }
 
-  /** Why the puts that were added may not be made, or null; the next ones are another request's. */
+  /** Returns the error if the recorded puts exceed a quota, or null. Resets the state for the next request. */
   checkRequest(): EtcdErrorClass | null {
     let error: EtcdErrorClass | null = null;
     for (const each of this.#affected) {
@@ -116,7 +123,10 @@ function allHaveCapacityFor(innermost: Counted, requestBytes: number): boolean {
   return true;
 }
 
-/* What a key adds whose value had `before` bytes and has `after`; −1: there is none. */
+/*
+ * Change in usage when a key's value size goes from `before` to `after` bytes. A size of −1 means that the key does not
+ * exist.
+ */
 const keysAdded = (before: number, after: number): number => (after < 0 ? 0 : 1) - (before < 0 ? 0 : 1);
 const bytesAdded = (keyBytes: number, before: number, after: number): number =>
   (after < 0 ? 0 : keyBytes + after) - (before < 0 ? 0 : keyBytes + before);

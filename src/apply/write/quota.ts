@@ -1,21 +1,23 @@
 /**
- * What a write costs of --quota-backend-bytes, and whether it fits. As in etcd the file's size counts, so that an
- * answer may differ from member to member; the effects never do.
+ * Computes the cost of a write against --quota-backend-bytes and checks whether it fits. As in etcd, the check uses the
+ * size of the database file, so the response may differ between members. The effects on the store never do.
  */
 import { FieldCursor, OpKind, OpReader, PutFields, RequestField, TxnTag } from "../../proto/index.js";
 import { defaultQuotaBytes } from "../messages/control.js";
 
 const kvOverheadBytes = 256;
-/** What a lease costs. */
+/** Cost of a lease grant, in bytes. */
 export const leaseCost = 64;
-/** The dearest op for its length, a put without anything in 4 bytes. */
+/**
+ * Upper bound of a transaction's cost per encoded byte. The worst case is an empty put, which is encoded in 4 bytes.
+ */
 const txnCostPerByteMax = kvOverheadBytes / 4;
 
 export function putCost(fields: PutFields): number {
   return kvOverheadBytes + fields.keyEnd - fields.keyStart + fields.valueEnd - fields.valueStart;
 }
 
-/** What one transaction of a walk has cost so far. */
+/** Accumulates the cost of one (possibly nested) transaction while `txnCost` traverses it. */
 class TxnCost {
   readonly #cursor = new FieldCursor();
   #success = 0;
@@ -25,7 +27,7 @@ class TxnCost {
     this.#cursor.reset(bytes, start, end);
   }
 
-  /** Reads the next op of either branch; false: there is none. */
+  /** Reads the next op of either branch into `op`. Returns false if there are no more. */
   next(bytes: Uint8Array, op: OpReader): boolean {
     const cursor = this.#cursor;
     while (cursor.next()) {
@@ -36,19 +38,22 @@ class TxnCost {
     return false;
   }
 
-  /** Counts for the branch of the op read last. */
+  /** Adds `cost` to the branch that contains the op read last. */
   charge(cost: number): void {
     if (this.#cursor.tag === TxnTag.Success) this.#success += cost;
     else this.#failure += cost;
   }
 
-  /** The dearer branch counts, whichever is taken. */
+  /** The cost of the more expensive branch, regardless of which one executes. */
   get total(): number {
     return Math.max(this.#success, this.#failure);
   }
 }
 
-/** Without recursion: clients nest transactions as deep as a parser lets them, deeper than a stack may be. */
+/**
+ * Returns the cost of a transaction. It is iterative because clients can nest transactions as deeply as the parser
+ * allows, which could overflow the stack.
+ */
 export function txnCost(bytes: Uint8Array, start: number, end: number): number {
   const op = new OpReader();
   const put = new PutFields();
@@ -72,7 +77,10 @@ export function txnCost(bytes: Uint8Array, start: number, end: number): number {
   }
 }
 
-/** What a request costs, of InternalRaftRequest's `field`; only puts, transactions and grants cost anything. */
+/**
+ * Returns the cost of a request. `field` is its field number in InternalRaftRequest. Only puts, transactions and lease
+ * grants have a cost.
+ */
 export function requestCost(field: number, bytes: Uint8Array, start: number, end: number): number {
   if (field === RequestField.Txn) return txnCost(bytes, start, end);
   if (field === RequestField.LeaseGrant) return leaseCost;
@@ -82,7 +90,7 @@ export function requestCost(field: number, bytes: Uint8Array, start: number, end
   return putCost(put);
 }
 
-/** --quota-backend-bytes: 0 = the default, negative = none. */
+/** Enforces --quota-backend-bytes. 0 selects the default quota, and a negative value disables it. */
 export class Quota {
   readonly #bytesMax: number;
   readonly #used: () => number;
@@ -93,14 +101,14 @@ export class Quota {
   }
 
   /**
-   * Whether a request of so many bytes fits whatever it holds: its cost need not be counted then. The overhead is of a
-   * put outside a transaction, which may have no bytes at all.
+   * Returns whether a request of `messageBytes` fits regardless of its contents, in which case its cost need not be
+   * computed. The extra overhead covers a put outside a transaction, whose encoding may be empty.
    */
   allowsAny(messageBytes: number): boolean {
     return this.#used() + kvOverheadBytes + messageBytes * txnCostPerByteMax < this.#bytesMax;
   }
 
-  /** Whether a write of this cost fits; one of no cost always does. */
+  /** Returns whether a write of this cost fits. A write with no cost always fits. */
   allows(cost: number): boolean {
     return cost === 0 || this.#used() + cost < this.#bytesMax;
   }

@@ -1,8 +1,9 @@
 /**
- * Deletes a range within an open write transaction, and writes its DeleteRangeResponse, in slices. Between slices the store may be read at its current revision, which
- * does not grow before the transaction ends; it must not be written.
+ * Deletes a range within an open write transaction and writes its DeleteRangeResponse, in time slices. Between slices
+ * the store may be read at its current revision, which does not advance until the transaction ends. It must not be
+ * written.
  *
- *   start → step until true; then the response ends at `at`
+ * Call `start`, then `step` until it returns true. The response then ends at `at`.
  */
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { type DeleteRangeFields, writeVarint } from "../../proto/index.js";
@@ -11,13 +12,16 @@ import { copyBytes, writeDelimited } from "../requests/response.js";
 
 const previousTag = 0x1a;
 const deletedTag = 0x10;
-/** Room for what stands before the previous records and is known last: the header and the count. */
+/**
+ * Space reserved for the header and the deleted count, which precede the previous key-value pairs but are known only at
+ * the end.
+ */
 const gapBytes = 64;
 
-/** `deleteNext` looks at so many keys that are not alive before it says that it found none. */
+/** Minimum work charged for one `deleteNext` call, which may skip dead keys even if it deletes none. */
 const keysSkippedMax = 16;
 
-/** Writes a response's header at `at`; returns where it ends. */
+/** Writes a response header at offset `at` and returns the offset after it. */
 type WriteHeader = (revision: number, bytes: Uint8Array, at: number) => number;
 
 const Phase = { Previous: 0, Delete: 1, Done: 2 } as const;
@@ -54,21 +58,24 @@ export class RangeDeleter implements RangeSink {
     this.#scan = store.newRangeScan();
   }
 
-  /** Where the response ends. */
+  /** End offset of the response. */
   get at(): number {
     return this.#at;
   }
-  /** The response would have been longer than may be sent. */
+  /** Whether the response would have exceeded the maximum size. */
   get overflowed(): boolean {
     return this.#overflowed;
   }
 
-  /** Keys that the last `step` has looked at, about. */
+  /** Approximate number of keys that the last `step` visited. */
   get worked(): number {
     return this.#worked;
   }
 
-  /** Begins. With `at` ≥ 0 the response is written there, not beyond `endMax`. `fields.bytes` must stay. */
+  /**
+   * Starts a deletion. If `at` ≥ 0, the response is written at that offset and must end by `endMax`. `fields.bytes`
+   * must remain valid until the deletion is done.
+   */
   start(fields: DeleteRangeFields, at: number, endMax: number, header: WriteHeader): void {
     const query = this.#query;
     query.bytes = fields.bytes;
@@ -89,13 +96,13 @@ export class RangeDeleter implements RangeSink {
     }
   }
 
-  /** Does one slice; true when all is deleted and the response is written. */
+  /** Runs one slice. Returns true when the whole range is deleted and the response is written. */
   step(limits: SliceLimits): boolean {
     this.#worked = 1;
     if (this.#phase === Phase.Previous) {
       const isRead = this.#scan.next(this, limits);
       this.#worked += this.#scan.visited;
-      // A response that may not be sent need not be read on.
+      // Once the response is too large to send, there is no need to read the remaining previous values.
       if (!isRead && !this.#overflowed) return false;
       this.#beginDelete();
     }
@@ -110,7 +117,7 @@ export class RangeDeleter implements RangeSink {
     return true;
   }
 
-  /** Takes one record that is about to be deleted. */
+  /** Appends a record that is about to be deleted to the response's previous key-value pairs. */
   record(bytes: Uint8Array, start: number, end: number): void {
     this.#overflowed ||= this.#at + 11 + end - start > this.#endMax;
     if (this.#overflowed) return;
@@ -123,7 +130,7 @@ export class RangeDeleter implements RangeSink {
     this.#phase = Phase.Delete;
   }
 
-  /** The previous records, if any, are moved down behind what is now known to stand before them. */
+  /** Writes the header and the count, then moves the previous key-value pairs down so that they follow directly. */
   #writeResponse(): void {
     const previousEnd = this.#at;
     const previousStart = this.#responseStart + gapBytes;

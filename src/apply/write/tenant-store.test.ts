@@ -1,4 +1,7 @@
-/** Quotas by prefix: what is refused, what is counted after a restart, and when settings are in force at all. */
+/**
+ * Tests of tenant settings: which writes a prefix quota rejects, usage after a restart, and when settings are in
+ * effect.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryType } from "../../platform/base/index.js";
@@ -21,7 +24,7 @@ const usage = (harness: Harness): Record<string, [keys: number, bytes: number]> 
 const exceeded = (prefix: string, limit: string): string =>
   `etcdserver: mvcc: database space exceeded: keys that begin with "${prefix}" have a quota of ${limit}`;
 
-/** Adds a member as etcd's entries do. */
+/** Adds a member with a configuration change entry, as etcd does. */
 function addMember(harness: Harness, id: bigint): void {
   const member = { id, name: "", peerURLs: [`http://${id}:2380`], clientURLs: [], isLearner: false };
   const change = { nodeId: id, context: Buffer.from(formatMember(member)) };
@@ -105,7 +108,7 @@ test("the first setting requires confirmation from all members, and a member add
   addMember(harness, 3n);
   assert.equal(harness.changeTenants({ setting: { quota: { prefix: bytes("b") } }, members: [] }), "");
   assert.equal((await Harness.open({ backend })).tenants.state.settings.length, 2);
-  // As an etcd does that was given a copy of the data.
+  // Simulates etcd adding a member while running on a copy of the data.
   backend.put(Bucket.Members, Buffer.from("0000000000000004"), Buffer.from(formatMember({ ...member4 })));
   assert.deepEqual((await Harness.open({ backend })).tenants.state.settings, []);
 });
@@ -131,7 +134,7 @@ test("a role inherits the permissions of included roles, and callers without cre
     );
   assert.deepEqual([mayRead("alice"), mayRead("")], [["chief"], []]);
   const { revision } = auth;
-  // A circle does no harm.
+  // A cycle of inclusions is harmless.
   assert.equal(include("chief", "editor") + include("editor", "reader") + include("reader", "chief"), "");
   assert.equal(auth.revision, revision + 3, "each change advances the auth revision, so old tokens are detected");
   assert.deepEqual(mayRead("alice"), ["reader", "editor", "chief"]);

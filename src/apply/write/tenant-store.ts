@@ -1,11 +1,13 @@
 /**
- * What is set for tenants beyond what etcd knows: quotas by prefix, rates, roles that include others, and a role for
- * callers without credentials. As the log's entries make it, and so alike on all members; kept as one entry of the bucket
- * `cluster`, of which etcd reads only what it knows.
+ * Stores the tenant settings, an etcd-ts extension: per-prefix quotas, rate limits, role inclusions, and a role for
+ * callers without credentials. The settings change only through Raft entries, so they are identical on all members.
+ * They are stored under one key of the `cluster` bucket, where etcd ignores keys that it does not know.
  *
- * A member of etcd would not follow these settings, and so come to other keys than the others. So the first one needs the
- * word of all members that they know them, and as long as there are any, others are kept out (`TenantSettings` in
- * server/). What an etcd has made of a copy of such data has other members by now: there the settings are void.
+ * An etcd member would not enforce these settings, and its keys would diverge from those of its peers. The first
+ * setting therefore requires every member to confirm support, and members without support are kept out while any
+ * setting exists (see `TenantSettings` in server/). The member IDs are stored with the settings. If they no longer
+ * match, etcd has run on a copy of the data, and the settings are ignored.
+ *
  * Thread: apply.
  */
 import type { AuthStore, RoleExtensions } from "../../state/auth/index.js";
@@ -33,10 +35,10 @@ const settingsMax = 4096;
 const prefixBytesMax = 1024;
 const perSecondMax = 1_000_000_000;
 
-/** Members of the cluster, by ID. */
+/** The members of the cluster, by ID. */
 type Members = ReadonlyMap<bigint, unknown>;
 
-/** The entry that changes something, and who belongs to the cluster then. */
+/** The index of the entry that makes a change, and the cluster's membership at that entry. */
 interface ChangeContext {
   readonly index: number;
   readonly members: Members;
@@ -54,7 +56,7 @@ export class TenantStore {
   readonly #backend: Backend;
   readonly #store: MvccStore;
   readonly #auth: AuthStore;
-  /** By `nameOf`, in order of it. */
+  /** All settings, keyed and sorted by `nameOf`. */
   #settings: ReadonlyMap<string, TenantSetting> = new Map();
   #changedIndex = 0;
 
@@ -65,7 +67,7 @@ export class TenantStore {
     this.quotas = new PrefixQuotas(store);
   }
 
-  /** Loads what the backend holds. */
+  /** Loads the settings from the backend. */
   static open(options: TenantStoreOptions): TenantStore {
     const tenants = new TenantStore(options);
     const { backend, logger } = options;
@@ -82,19 +84,22 @@ export class TenantStore {
     return tenants;
   }
 
-  /** Becomes what `other` is, as a snapshot has it; the stores of keys and of roles have become its stores. */
+  /**
+   * Takes over the state of `other`, which was loaded from a snapshot. The MVCC and auth stores must already have
+   * adopted that snapshot's state.
+   */
   adopt(other: TenantStore): void {
     this.#settings = other.#settings;
     this.#changedIndex = other.#changedIndex;
     this.quotas.all = other.quotas.all;
   }
 
-  /** For main; quotas in order of their prefixes. */
+  /** The state that is sent to the main thread. Quotas are sorted by prefix. */
   get state(): TenantState {
     return { settings: [...this.#settings.values()], changedIndex: this.#changedIndex };
   }
 
-  /** Applies the TenantChangeRequest `bytes[start, end)`; why it is refused, or null. */
+  /** Applies the TenantChangeRequest in `bytes[start, end)`. Returns the error if it is rejected, or null. */
   change(bytes: Uint8Array, start: number, end: number, { index, members }: ChangeContext): EtcdErrorClass | null {
     const { setting, remove, members: knowing } = decodeTenantChangeRequest(copyOf(bytes, start, end));
     const name = setting === undefined ? null : nameOf(setting);
@@ -113,7 +118,7 @@ export class TenantStore {
     return null;
   }
 
-  /** What was set for a role goes with it. False: that was nothing. */
+  /** Removes the settings that refer to a deleted role. Returns false if there were none. */
   roleDeleted(role: string, { index, members }: ChangeContext): boolean {
     const remaining = [...this.#settings].filter(([, setting]) => !rolesOf(setting).includes(role));
     if (remaining.length === this.#settings.size) return false;
@@ -123,7 +128,10 @@ export class TenantStore {
     return true;
   }
 
-  /** The cluster has a member more or less; a new one is kept out unless it knows the settings. */
+  /**
+   * Called when a member is added or removed, to update the stored member IDs. A new member can only join if it
+   * supports the settings.
+   */
   membersChanged(members: Members): void {
     if (this.#changedIndex > 0) this.#save(members);
   }
@@ -150,7 +158,9 @@ export class TenantStore {
 
 const latin1 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
 
-/** What a setting is about: there is one for each name. null: about nothing. */
+/**
+ * Returns the name that identifies a setting; there is at most one setting per name. Returns null for an empty setting.
+ */
 function nameOf({ quota, rate, inclusion, anonymous }: TenantSetting): string | null {
   if (quota !== undefined) return `quota of ${latin1(quota.prefix)}`;
   if (rate !== undefined)
@@ -166,7 +176,7 @@ function isValid({ quota, rate }: TenantSetting): boolean {
   return rate === undefined || (rate.perSecond > 0 && rate.perSecond < perSecondMax);
 }
 
-/** Those that the setting names. */
+/** Returns the roles that a setting refers to. */
 function rolesOf({ inclusion, anonymous }: TenantSetting): string[] {
   if (inclusion !== undefined) return [inclusion.role, inclusion.included];
   return anonymous === undefined ? [] : [anonymous.role];

@@ -1,14 +1,16 @@
 /**
- * Applies a transaction: the compares of the whole tree on the state before, which gives the path of branches;
- * then the checks of all ops on that path; then their execution, where reads see the transaction's own writes.
- * Nothing is written unless every check has passed, so execution cannot fail.
+ * Applies a transaction in three phases. First, all compares of the nested transaction tree are evaluated against the
+ * initial state, which determines the path of branches. Then all ops on that path are checked. Finally they are
+ * executed, and reads see the transaction's own writes. Nothing is written unless every check has passed, so execution
+ * cannot fail.
  *
- * All but the checks goes in slices, since a small request may name any number of keys. Between them the store may be
- * read at its current revision, which does not grow before the write transaction ends; it must not be written.
+ * Compares and execution run in time slices, because a small request can cover any number of keys. Between slices the
+ * store may be read at its current revision, which does not advance until the write transaction ends. It must not be
+ * written.
  *
- *   begin → stepPath until true → refuse → beginExecute → stepExecute until true
+ *   begin → stepPath until true → check → beginExecute → stepExecute until true
  *
- * the last two within the write transaction that the caller has begun.
+ * The last two steps run inside a write transaction that the caller has opened.
  */
 import { fail } from "../../platform/base/index.js";
 import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
@@ -34,7 +36,7 @@ import { checkTxnRangeRevision } from "../requests/errors.js";
 
 const responsesTag = 0x1a;
 const succeededTag = 0x10;
-/** Where the response stands when there is none: nobody waits for it, or it has become too long. */
+/** Value of a response offset when no response is written, because no caller waits for it or it has grown too large. */
 const noResponse = -1;
 
 export class TxnWriter {
@@ -49,20 +51,20 @@ export class TxnWriter {
   readonly #put = new PutFields();
   readonly #delete = new DeleteRangeFields();
   readonly #rangeFields = new RangeFields();
-  /** How much of the path has been walked. */
+  /** Position of the next branch decision in the path. */
   #pathAt = 0;
-  // Of the transaction at each depth: the branch taken, and where the response of the op in hand is open.
+  // Indexed by nesting depth: the branch taken, and the offsets of the current op's open ResponseOp and of its variant.
   readonly #branches: number[] = [];
   readonly #opStarts: number[] = [];
   readonly #variantStarts: number[] = [];
   #depth = -1;
-  /** A Range or DeleteRange is under way. */
+  /** The kind of the Range or DeleteRange op in progress, or `None`. */
   #running: OpKind = OpKind.None;
   #at = noResponse;
   #endMax = 0;
   #overflowed = false;
 
-  /** `kv` must write to `writer`, too. */
+  /** `kv` must write its responses to the same `writer`. */
   constructor(store: MvccStore, kv: KvWriter, writer: ReplyBatchWriter) {
     this.#store = store;
     this.#kv = kv;
@@ -72,26 +74,26 @@ export class TxnWriter {
     this.#deleter = new RangeDeleter(store, writer);
   }
 
-  /** The response was longer than may be sent. */
+  /** Whether the response exceeded the maximum size. */
   get overflowed(): boolean {
     return this.#overflowed;
   }
-  /** Where the response ends; below 0 when there is none. */
+  /** End offset of the response; negative if there is no response. */
   get at(): number {
     return this.#at;
   }
 
-  /** Begins on the TxnRequest at `bytes[start, end)`, which must stay until it is done. */
+  /** Starts on the TxnRequest in `bytes[start, end)`, which must remain valid until the transaction is done. */
   begin(bytes: Uint8Array, start: number, end: number): void {
     this.#path.begin(bytes, start, end);
   }
 
-  /** Does one slice of the compares; true when the path is known. */
+  /** Evaluates one slice of the compares. Returns true when the path is known. */
   stepPath(slice: Slice): boolean {
     return this.#path.step(slice);
   }
 
-  /** Checks all ops on the path; the error, or null when they may be executed. */
+  /** Checks all ops on the path. Returns the error, or null if they may be executed. */
   check(): EtcdErrorClass | null {
     this.#pathAt = 0;
     const { counts } = this.#kv;
@@ -99,14 +101,14 @@ export class TxnWriter {
     counts.ranges += this.#path.compares;
     const opError = this.#checkTxn(this.#path.start, this.#path.end, 0);
     const quotaError = this.#kv.checkPrefixQuotas();
-    // To etcd this was a transaction of its own, which has only read.
+    // etcd's metrics count the compares and checks as a separate read-only transaction.
     if (counts.ranges - before > 1) counts.txns++;
     return opError ?? quotaError;
   }
 
   /**
-   * Begins the execution. With `at` ≥ 0 the response but for its header is written there, not much beyond
-   * `endMax`; without, only what changes the store is done.
+   * Starts execution. If `at` ≥ 0, the response (without its header) is written at that offset, and may extend only
+   * slightly past `endMax`. Otherwise only the ops that modify the store are executed.
    */
   beginExecute(at: number, endMax: number): void {
     this.#pathAt = 0;
@@ -118,7 +120,7 @@ export class TxnWriter {
     this.#enter(this.#path.start, this.#path.end);
   }
 
-  /** Does one slice; true when everything is executed. */
+  /** Runs one slice. Returns true when all ops have been executed. */
   stepExecute(slice: Slice): boolean {
     while (this.#depth >= 0) {
       if (slice.isUsedUp) return false;
@@ -130,7 +132,7 @@ export class TxnWriter {
     return true;
   }
 
-  /** No response is wanted any more: what only reads is left out from here on. */
+  /** Stops building the response. Read-only ops are skipped from here on. */
   dropResponse(): void {
     this.#at = noResponse;
     if (this.#running === OpKind.Range) this.#running = OpKind.None;
@@ -181,7 +183,7 @@ export class TxnWriter {
     this.#writer.bytes[this.#at++] = 1;
   }
 
-  /** One step of the op under way, or the next op; false: the slice is used up. */
+  /** Advances the op in progress, or starts the next one. Returns false if the slice is used up. */
   #advance(slice: Slice): boolean {
     if (this.#running === OpKind.Range) return this.#stepRange(slice);
     if (this.#running === OpKind.DeleteRange) this.#stepDelete(slice);
@@ -202,7 +204,7 @@ export class TxnWriter {
     this.#beginOp();
   }
 
-  /** Begins the op just read; one that is short is done with. */
+  /** Starts the op that was just read. Puts and empty ops complete immediately. */
   #beginOp(): void {
     const { kind, start, end } = this.#op;
     switch (kind) {
@@ -231,12 +233,12 @@ export class TxnWriter {
     const depth = this.#depth;
     this.#at = this.#opStarts[depth] = openDelimited(this.#writer, this.#at, responsesTag);
     this.#variantStarts[depth] = noResponse;
-    // A response's variants have the tags of the request's. Without a variant it stays empty.
+    // ResponseOp's variants have the same tags as RequestOp's. An op without a variant gets an empty response.
     if (kind === OpKind.None) return;
     this.#at = this.#variantStarts[depth] = openDelimited(this.#writer, this.#at, kind);
   }
 
-  /** The op in hand is done with. */
+  /** Completes the current op and closes its ResponseOp. */
   #closeOp(): void {
     this.#running = OpKind.None;
     if (this.#at < 0) return;
@@ -246,7 +248,7 @@ export class TxnWriter {
     if (this.#at > this.#endMax) this.#overflow();
   }
 
-  /** What follows is executed without an answer. */
+  /** Marks the response as too large. The remaining ops are executed without a response. */
   #overflow(): void {
     this.#overflowed = true;
     this.dropResponse();
@@ -284,7 +286,7 @@ export class TxnWriter {
   #stepDelete(slice: Slice): void {
     const isDone = this.#deleter.step(slice);
     slice.keys -= this.#deleter.worked;
-    // Its response may have been given up since it began.
+    // The response may have been dropped since the deletion started.
     if (this.#at >= 0 && this.#deleter.overflowed) this.#overflow();
     if (this.#at >= 0) this.#at = this.#deleter.at;
     if (isDone) this.#closeOp();
@@ -295,7 +297,7 @@ export class TxnWriter {
       this.#kv.put(this.#put, noResponse);
       return;
     }
-    // A put always changes something: the transaction's revision is the one after.
+    // A put always changes the store, so the transaction gets the next revision even if nothing has changed yet.
     const revision = this.#store.changeCount > 0 ? this.#store.visibleRevision : this.#store.visibleRevision + 1;
     this.#writer.ensure(this.#at + nestedHeaderBytesMax);
     this.#at = this.#kv.put(this.#put, writeNestedHeader(revision, this.#writer.bytes, this.#at));

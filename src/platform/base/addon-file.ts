@@ -1,15 +1,15 @@
 /**
- * Where the package is and where its native part lies. Here, and without imports of ours, so that scripts/setup.mjs can
- * know it in a package that comes without that part.
+ * Locates the package root and the native addon. This file imports none of our other modules, so that scripts/setup.mjs
+ * can use it in a package that has no addon.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** What the addon is called, without its platform. */
+/** Name of the addon, without the platform suffix. */
 export const addonName = "etcd-ts-native";
 
-/** Platforms that a release has a package for: package.json's napi targets in Node's words. */
+/** Platforms for which a release has a prebuilt package. These are package.json's napi targets in Node's naming. */
 export const addonPlatforms: readonly string[] = ["linux-x64-gnu", "linux-arm64-gnu", "darwin-x64", "darwin-arm64"];
 
 /** The npm package that holds the addon for `platform`. */
@@ -17,7 +17,7 @@ export function addonPackage(platform: string): string {
   return `${addonName}-${platform}`;
 }
 
-/** What to do on `platform` when neither `file` nor its package is there. */
+/** Returns the error message for when neither the addon `file` nor the package for `platform` exists. */
 export function addonMissingText(platform: string, file: string): string {
   const build = `Run \`npm run build\` in ${packageRoot()} to build it, which requires Rust (https://rustup.rs)`;
   if (!addonPlatforms.includes(platform)) {
@@ -29,14 +29,16 @@ export function addonMissingText(platform: string, file: string): string {
   );
 }
 
-/** The name napi-rs gives this platform, such as "linux-x64-gnu". */
+/** Returns napi-rs's name for this platform, such as "linux-x64-gnu". */
 export function addonPlatform(): string {
   const base = `${process.platform}-${process.arch}`;
   if (process.platform !== "linux") return base;
   return `${base}-${isGlibc() ? "gnu" : "musl"}`;
 }
 
-/** By the libraries that this process has mapped; Node's own report takes 5 ms, in each thread. */
+/**
+ * Detects glibc from the libraries that this process has mapped. Node's process report would take 5 ms in each thread.
+ */
 function isGlibc(): boolean {
   try {
     return !readFileSync("/proc/self/maps", "latin1").includes("/ld-musl-");
@@ -45,7 +47,7 @@ function isGlibc(): boolean {
   }
 }
 
-/** The folder of the package.json named "etcd-ts", wherever this file was compiled to. */
+/** Returns the nearest ancestor directory of this compiled file whose package.json has the name "etcd-ts". */
 export function packageRoot(): string {
   for (let dir = dirname(fileURLToPath(import.meta.url)); ; dir = dirname(dir)) {
     const file = join(dir, "package.json");
@@ -57,7 +59,7 @@ export function packageRoot(): string {
   }
 }
 
-/** Where a build in this tree puts the addon. */
+/** Returns the path at which a local build puts the addon. */
 export function addonFile(): string {
   return join(packageRoot(), "native", "addon", `${addonName}.${addonPlatform()}.node`);
 }

@@ -1,12 +1,13 @@
 /**
- * Which alarms are active, in memory that threads share: apply writes it before it answers the call that has changed
- * them, so that whoever has the answer and asks for the member's health finds it there.
- * One thread writes. Alarms are etcdserverpb.AlarmType numbers; those above 30 are not on the board.
+ * The set of active alarms, in memory shared between threads. The apply thread updates it before it responds to the
+ * call that changed the alarms, so a client that checks the member's health after that response sees the change.
+ *
+ * Only one thread writes. Alarms are etcdserverpb.AlarmType numbers, and those above 30 cannot be represented.
  */
 const typeMax = 30;
 
 export class AlarmBoard {
-  /** For another thread's `AlarmBoard`. */
+  /** The shared memory, from which another thread can construct its own `AlarmBoard`. */
   readonly memory: SharedArrayBuffer;
   readonly #bits: Int32Array;
 
@@ -15,19 +16,19 @@ export class AlarmBoard {
     this.#bits = new Int32Array(memory);
   }
 
-  /** Whether the board can tell of this alarm. */
+  /** Returns whether the board can represent this alarm type. */
   static holds(alarm: number): boolean {
     return alarm >= 0 && alarm <= typeMax;
   }
 
-  /** These are active, and no others. */
+  /** Replaces the set of active alarms. */
   write(alarms: Iterable<number>): void {
     let bits = 0;
     for (const alarm of alarms) if (AlarmBoard.holds(alarm)) bits |= 1 << alarm;
     Atomics.store(this.#bits, 0, bits);
   }
 
-  /** Those that are active now, each once, in order. */
+  /** Returns the active alarms in ascending order, without duplicates. */
   read(): number[] {
     const bits = Atomics.load(this.#bits, 0);
     const alarms: number[] = [];

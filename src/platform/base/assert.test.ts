@@ -1,4 +1,4 @@
-/** What a broken invariant tells the maintainer who finds it in the log. */
+/** Tests of the information that a failed assertion puts in the log output. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Worker } from "node:worker_threads";

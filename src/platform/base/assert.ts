@@ -1,19 +1,20 @@
 /**
- * Assertions for programmer errors. They stay on in production.
- * Never assert on bytes that come from a client, a peer or the disk: those get typed errors.
+ * Assertions for programmer errors. They stay enabled in production. Never assert on bytes from a client, a peer or the
+ * disk; use typed errors for those.
  *
- * A condition over values names them, at no cost until it fails; `assert` is for one that says all itself:
+ * Use `fail` to report the values involved, which costs nothing until the check fails. Use `assert` if the message says
+ * enough:
  *
  *     if (index !== lastIndex + 1) fail("log gap", { index, lastIndex });
- *     assert(this.#batch === null, "a batch is begun within another");
+ *     assert(this.#batch === null, "a batch is already open");
  */
 
-/** What an assertion shows of the state that broke it. */
+/** The values that a failed assertion reports. */
 type AssertionValues = Readonly<Record<string, number | bigint | boolean | string | null | undefined>>;
 
 /**
- * An invariant of this program does not hold; the process must not go on. The values stand in the message, "log gap
- * (index 9, lastIndex 7)", which is what reaches the fatal line from every thread.
+ * Thrown when an invariant is violated; the process must then exit. The values are formatted into the message, as in
+ * "log gap (index 9, lastIndex 7)", because the message reaches the fatal log line from any thread.
  */
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
@@ -24,7 +25,7 @@ export class AssertionError extends Error {
   }
 }
 
-/** Throws `AssertionError` with `message` and the values that were wrong. */
+/** Throws `AssertionError` with `message` and the offending values. */
 export function fail(message: string, values: AssertionValues): never {
   throw new AssertionError(message, values);
 }

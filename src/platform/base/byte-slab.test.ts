@@ -7,7 +7,7 @@ import { SeededPrng } from "./prng.js";
 test("copies of any length are unaffected by later copies and by changes to the source", () => {
   const slab = new ByteSlab();
   const prng = new SeededPrng(5);
-  // What a socket or LMDB hands over is a Buffer, and used again.
+  // Sockets and LMDB provide their data in a Buffer that is reused.
   const source = Buffer.alloc(10_000);
   const kept: { copy: Uint8Array; expected: Uint8Array }[] = [];
   for (let i = 0; i < 2000; i++) {

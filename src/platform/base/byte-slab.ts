@@ -1,19 +1,23 @@
 /**
- * Short byte strings that live long, many of them in one allocation. An allocation each would cost the collector more
- * than the bytes themselves: a buffer object, its record of foreign memory, and the memory's own head.
+ * A slab allocator that packs many short, long-lived byte strings into one allocation. With an allocation per string,
+ * the overhead (a buffer object, its external memory record and the allocator's header) would cost the garbage
+ * collector more than the data.
  */
 import { copyOf } from "./copy-of.js";
 
-/** A block lives as long as anything in it, so strings that are kept in order and dropped in order waste little. */
+/**
+ * Size of a block. A block lives as long as any string in it, so little is wasted if strings are released in allocation
+ * order.
+ */
 const blockBytes = 64 << 10;
-/** Longer ones have an allocation of their own. */
+/** Maximum length of a string in a block. Longer strings get their own allocation. */
 const shortBytesMax = 4 << 10;
 
 export class ByteSlab {
   #block = new Uint8Array(0);
   #length = 0;
 
-  /** A copy of `bytes[0, length)` that is never changed again. */
+  /** Returns a copy of `bytes[0, length)` that is never overwritten. */
   copy(bytes: Uint8Array, length: number): Uint8Array {
     if (length > shortBytesMax) return copyOf(bytes, 0, length);
     if (this.#length + length > this.#block.length) {

@@ -1,8 +1,8 @@
-/** Copies of bytes, and why a byte array's own `slice` is none. */
+/** Copies byte arrays safely. A byte array's own `slice` method does not always copy. */
 
 /**
- * `bytes[start, end)` in memory of their own. `bytes.slice` would do that for a Uint8Array, but a Buffer is one, too, by
- * its type, and its `slice` is a view: the "copy" then changes when the memory is used again.
+ * Returns a copy of `bytes[start, end)`. `Uint8Array.slice` would copy too, but a Buffer also has that type and its
+ * `slice` returns a view, which changes when the memory is reused.
  */
 export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array<ArrayBuffer> {
   const copy = new Uint8Array(Math.max(0, end - start));
@@ -11,12 +11,12 @@ export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8A
 }
 
 /**
- * Marks the `slice` of every byte array as deprecated, so that the linter refuses it: whether the array is a Buffer, whose
- * `slice` is a view, its type does not tell.
+ * Marks `slice` as deprecated on all byte arrays, so that the linter rejects it. The type does not reveal whether an
+ * array is a Buffer, whose `slice` returns a view.
  */
 declare global {
   interface Uint8Array<TArrayBuffer extends ArrayBufferLike> {
-    /** @deprecated A Buffer's is a view, no copy: `copyOf` copies, `subarray` does not. */
+    /** @deprecated On a Buffer this returns a view, not a copy. Use `copyOf` for a copy or `subarray` for a view. */
     slice(this: Uint8Array<ArrayBufferLike>, start?: number, end?: number): Uint8Array<ArrayBuffer>;
   }
 }

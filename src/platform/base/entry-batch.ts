@@ -1,11 +1,13 @@
 /**
- * A run of consecutive Raft entries of one term, the unit that travels edge → raft → wal → apply.
- * One contiguous byte block holds the data of all its entries, so that a batch costs one WAL record,
- * one message to a peer and one hand-over to apply, and no object an entry.
+ * A run of consecutive Raft entries of one term: the unit that passes from the edge through Raft and the WAL to the
+ * apply thread. One contiguous block holds the data of all its entries, so a batch costs one WAL record, one message to
+ * a peer and one handoff to the apply thread, and needs no object per entry.
  *
- * Invariants: `count >= 1`; `ends` is non-decreasing and `ends[count - 1] === bytes.length`;
- * entry i (index `firstIndex + i`) has the data `bytes[i === 0 ? 0 : ends[i - 1], ends[i])`.
- * A batch is immutable once made; `bytes` is never a reused buffer.
+ * Invariants:
+ * - `count >= 1`.
+ * - `ends` is non-decreasing, and `ends[count - 1] === bytes.length`.
+ * - Entry i (index `firstIndex + i`) has the data `bytes[i === 0 ? 0 : ends[i - 1], ends[i])`.
+ * - A batch is immutable, and `bytes` is never a reused buffer.
  */
 import { fail } from "./assert.js";
 
@@ -15,7 +17,7 @@ export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
 export class EntryBatch {
   readonly term: number;
-  /** Index of the first entry; 0 in a proposal that has no place in the log yet. */
+  /** Index of the first entry; 0 in a proposal, which has not been assigned an index yet. */
   readonly firstIndex: number;
   readonly types: Uint8Array;
   readonly ends: Uint32Array;
@@ -36,7 +38,7 @@ export class EntryBatch {
     this.bytes = bytes;
   }
 
-  /** A batch of one entry. */
+  /** Creates a batch of one entry. */
   static single(fields: { term: number; index: number; type: EntryType; data: Uint8Array }): EntryBatch {
     return new EntryBatch({
       term: fields.term,
@@ -55,13 +57,13 @@ export class EntryBatch {
     return this.firstIndex + this.ends.length - 1;
   }
 
-  /** Where entry `index` starts in `bytes`. */
+  /** Returns the offset in `bytes` at which entry `index` starts. */
   startOf(index: number): number {
     const i = index - this.firstIndex;
     return i === 0 ? 0 : this.ends[i - 1]!;
   }
 
-  /** Where entry `index` ends in `bytes`. */
+  /** Returns the offset in `bytes` at which entry `index` ends. */
   endOf(index: number): number {
     return this.ends[index - this.firstIndex]!;
   }
@@ -70,12 +72,12 @@ export class EntryBatch {
     return this.types[index - this.firstIndex] as EntryType;
   }
 
-  /** The data of entry `index`, as a view. */
+  /** Returns the data of entry `index`, as a view. */
   dataOf(index: number): Uint8Array {
     return this.bytes.subarray(this.startOf(index), this.endOf(index));
   }
 
-  /** The entries with `first <= index <= last`, sharing this batch's bytes. */
+  /** Returns the entries with `first <= index <= last`, sharing this batch's bytes. */
   slice(first: number, last: number): EntryBatch {
     if (first < this.firstIndex || last > this.lastIndex || first > last)
       fail("entry batch: slice out of range", { first, last, firstIndex: this.firstIndex, lastIndex: this.lastIndex });
@@ -92,7 +94,7 @@ export class EntryBatch {
     });
   }
 
-  /** The same entries at another place of the log: a leader gives a proposal its term and index. */
+  /** Returns the same entries with another term and first index. The leader uses this to assign them to a proposal. */
   at(term: number, firstIndex: number): EntryBatch {
     return new EntryBatch({ term, firstIndex, types: this.types, ends: this.ends, bytes: this.bytes });
   }

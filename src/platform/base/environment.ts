@@ -1,2 +1,2 @@
-/** Variables of a process, by name. */
+/** The environment variables of a process, by name. */
 export type Environment = Readonly<Record<string, string | undefined>>;

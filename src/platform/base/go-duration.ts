@@ -1,4 +1,4 @@
-/** Durations as Go reads them. */
+/** Parses durations like Go's time.ParseDuration. */
 const unitsMs: Readonly<Record<string, number>> = {
   ns: 1e-6,
   us: 1e-3,
@@ -10,7 +10,7 @@ const unitsMs: Readonly<Record<string, number>> = {
   h: 3_600_000,
 };
 
-/** Reads a Go duration ("1h15m30.5s") as milliseconds; undefined when it is none. */
+/** Parses a Go duration, such as "1h15m30.5s", into milliseconds. Returns undefined if it is invalid. */
 export function parseGoDuration(value: string): number | undefined {
   const body = value.replace(/^[+-]/, "");
   if (body === "0") return 0;

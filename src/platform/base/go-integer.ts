@@ -1,4 +1,7 @@
-/** Go's integer literals: 0x…, 0o… or 0…, 0b…, and _ between digits. Undefined when it is none. */
+/**
+ * Parses a Go integer literal: decimal, 0x…, 0o… or 0…, or 0b…, with optional underscores between digits. Returns
+ * undefined if it is invalid.
+ */
 export function parseGoInteger(value: string): bigint | undefined {
   const match = /^([+-]?)(0x|0o|0b|0(?=[0-7_]))?(_?[0-9a-f]+(?:_[0-9a-f]+)*)$/i.exec(value);
   if (match === null) return undefined;

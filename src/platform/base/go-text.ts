@@ -1,5 +1,6 @@
 /**
- * Texts as Go writes them: quoted strings and characters in error messages. Clients see these, so they are etcd's.
+ * Quotes strings and characters the way Go does. The results appear in error messages that clients see, so they must
+ * match etcd's.
  */
 
 const shortEscapes: Readonly<Record<number, string>> = {
@@ -12,33 +13,35 @@ const shortEscapes: Readonly<Record<number, string>> = {
   13: "\\r",
   92: "\\\\",
 };
-/** Go's idea of a printable character: letters, marks, numbers, punctuation, symbols and the ASCII space. */
+/**
+ * Matches the characters that Go considers printable: letters, marks, numbers, punctuation, symbols and ASCII space.
+ */
 const printable = /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u;
 
 function hex(value: number, digits: number): string {
   return value.toString(16).padStart(digits, "0");
 }
 
-/** One character within a quoted text; `quote` is what must be escaped besides. */
+/** Escapes one code point for use in a quoted string. `quote` is the quote character, which is escaped too. */
 function escapeRune(rune: number, quote: number): string {
   if (rune === quote) return `\\${String.fromCharCode(quote)}`;
   const short = shortEscapes[rune];
   if (short !== undefined) return short;
   if (rune < 0x20 || rune === 0x7f) return `\\x${hex(rune, 2)}`;
   const text = String.fromCodePoint(rune);
-  // The expression takes 2 ms to compile, and each start quotes something.
+  // ASCII bypasses the regular expression, which takes 2 ms to compile. Every startup quotes some string.
   if (rune < 0x7f || printable.test(text)) return text;
   return rune < 0x10000 ? `\\u${hex(rune, 4)}` : `\\U${hex(rune, 8)}`;
 }
 
-/** A byte as encoding/json names it in its errors: as if it were a Latin-1 character, in single quotes. */
+/** Formats a byte as Go's encoding/json does in its errors: as a Latin-1 character in single quotes. */
 export function quoteByte(byte: number): string {
   if (byte === 0x27) return "'\\''";
   if (byte === 0x22) return "'\"'";
   return `'${escapeRune(byte, -1)}'`;
 }
 
-/** Bytes as `%q` prints them: bytes that are no UTF-8 as \xNN. */
+/** Quotes bytes as Go's `%q` does. Bytes that are not valid UTF-8 become \xNN. */
 export function quoteBytes(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length;) {
@@ -60,7 +63,7 @@ export function quoteText(text: string): string {
   return quoteBytes(Buffer.from(text));
 }
 
-/** How many bytes the character at `at` has; 0 when there is no valid one. */
+/** Returns the length in bytes of the UTF-8 sequence at `at`, or 0 if it is invalid. */
 export function runeLength(bytes: Uint8Array, at: number): number {
   const first = bytes[at]!;
   if (first < 0x80) return 1;
@@ -75,7 +78,7 @@ export function runeLength(bytes: Uint8Array, at: number): number {
   return length;
 }
 
-/** A JSON string as Go's encoding/json writes it: HTML's characters and line separators escaped. */
+/** Encodes a JSON string as Go's encoding/json does, which also escapes <, >, &, U+2028 and U+2029. */
 export function goJsonString(text: string): string {
   return JSON.stringify(text).replace(/[<>&\u2028\u2029]/g, (one) => `\\u${hex(one.charCodeAt(0), 4)}`);
 }

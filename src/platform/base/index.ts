@@ -1,15 +1,18 @@
 /**
- * Small pieces that every folder may use, and that import none: assertions, the batch in which entries travel, bytes,
- * chance, logger and clock, Go's way to write texts and numbers, names of threads.
+ * Small utilities that any directory may use and that import no other directory: assertions, entry batches, byte
+ * helpers, seeded randomness, logging and clocks, Go-compatible formatting and parsing, and thread helpers.
  *
- * Any thread. Invariants: nothing here knows of etcd; an assertion never depends on bytes of a client, a peer or the disk.
+ * Thread: any.
  *
- *   if (index !== lastIndex + 1) fail("log gap", { index, lastIndex });   // ends the member, values in its last line
- *   assert(this.#batch === null, "a batch is begun within another");
+ * Invariants: nothing here depends on etcd's server logic. An assertion never depends on bytes from a client, a peer or
+ * the disk.
+ *
+ *   if (index !== lastIndex + 1) fail("log gap", { index, lastIndex });   // fatal; the values are logged
+ *   assert(this.#batch === null, "a batch is already open");
  *   const batch = EntryBatch.single({ term, index, type: EntryType.Normal, data });
- *   const kept = copyOf(inbox, start, end);                               // never `slice`, a Buffer's is a view
- *   const prng = new SeededPrng(seed);                                    // chance that a simulation can repeat
- *   logger.warn("waiting for the disk", { took: durationText(ms) });    // constant message, and fields
+ *   const copy = copyOf(inbox, start, end);                               // not `slice`: a Buffer's returns a view
+ *   const prng = new SeededPrng(seed);                                    // reproducible in a simulation
+ *   logger.warn("waiting for the disk", { took: durationText(ms) });      // a constant message, and fields
  */
 export {
   addonFile,

@@ -1,20 +1,21 @@
 /**
- * Log lines as systemd's journal takes them by its own protocol: a datagram of fields a line, with those that etcd gives.
+ * Encodes log lines in the native protocol of systemd's journal: one datagram per line, with the same fields that etcd
+ * sends.
  */
 
-/** Where the journal listens. */
+/** Path of the journal's Unix datagram socket. */
 export const journalSocket = "/run/systemd/journal/socket";
 
-/** syslog's numbers of zap's levels. */
+/** Maps zap's log levels to syslog priorities. */
 const priorities: Readonly<Record<string, number>> = { debug: 7, info: 6, warn: 4, error: 3, panic: 2, fatal: 2 };
-/** Datagrams have a limit, of 200 KiB or so. */
+/** Maximum message length in characters. It keeps an entry below the datagram size limit of about 200 KiB. */
 const messageLengthMax = 48 << 10;
 
-/** The entry for the line `text`, of which `json` is the JSON form. */
+/** Returns the journal entry for the log line `text`. `json` is the same line in JSON format. */
 export function journalEntry(text: string, json: string): Buffer {
   const { level = "info", caller = "" } = JSON.parse(json) as Partial<Record<string, string>>;
   const message = Buffer.from(text.trimEnd().slice(0, messageLengthMax));
-  // With its length before it, a value may have line breaks.
+  // MESSAGE uses the length-prefixed encoding, which allows line breaks in the value.
   const length = Buffer.alloc(8);
   length.writeUInt32LE(message.length);
   return Buffer.concat([

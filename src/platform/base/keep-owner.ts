@@ -1,9 +1,9 @@
-/** A file that takes another one's place is its owner's, whoever makes it: a tool that root runs, say. */
+/** Preserves a file's owner when the file is replaced, for example by a tool that runs as root. */
 import { chownSync, statSync } from "node:fs";
 
 /**
- * Gives `successor` the owner of `file`, if this process may give files away: else the file serves its maker all the same.
- * Throws the system's error.
+ * Changes the owner and group of `replacement` to those of `file`. Does nothing if the process is not permitted to; the
+ * file is still usable by its creator. Throws any other system error.
  */
 export function keepOwner(file: string, replacement: string): void {
   const { uid, gid } = statSync(file);
@@ -13,7 +13,7 @@ export function keepOwner(file: string, replacement: string): void {
     chownSync(replacement, uid, gid);
   } catch (error) {
     const { code = "" } = error as NodeJS.ErrnoException;
-    // EINVAL: the other one is unknown in this process' user namespace.
+    // EINVAL means that the owner is not mapped in this process's user namespace.
     if (!["EPERM", "EINVAL"].includes(code)) throw error;
   }
 }

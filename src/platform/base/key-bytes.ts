@@ -1,20 +1,25 @@
 /**
- * Names of keys, each under an address: blocks of a multiple of 8 bytes in chunks of 64 KiB, and freed blocks used
- * again by their size. Longer names are kept each by itself.
- * Nothing ever moves, so that no caller waits while memory is put in order.
+ * An arena allocator for key bytes. Each key is identified by a numeric address.
+ *
+ * Keys are stored in blocks of a multiple of 8 bytes, carved from 64 KiB chunks. Freed blocks are reused through one
+ * free list per block size. Keys longer than `blockBytesMax` are allocated individually. Blocks never move, so there
+ * are no compaction pauses.
  */
 import { copyOf } from "./copy-of.js";
 
 const chunkBytes = 1 << 16;
 const unitBytes = 8;
 const unitsPerChunk = chunkBytes / unitBytes;
-/** The longest name that goes into a chunk. */
+/** Maximum length of a key that is stored in a chunk. */
 const blockBytesMax = 1024;
-/** Addresses from here on are of long names. */
+/** Addresses at or above this value refer to individually allocated (long) keys. */
 const longBase = 0x8000_0000;
 const none = 0xffff_ffff;
 
-/** FNV-1a of `bytes[start, end)`; `basis`: where it starts, so that no client knows which keys meet in a table. */
+/**
+ * Returns the FNV-1a hash of `bytes[start, end)`. `basis` is the initial state; a random one keeps clients from
+ * choosing keys that collide in a hash table.
+ */
 export function hashOfBytes(bytes: Uint8Array, start: number, end: number, basis = 0x811c9dc5): number {
   let hash = basis;
   for (let i = start; i < end; i++) hash = Math.imul(hash ^ bytes[i]!, 0x01000193);
@@ -23,16 +28,16 @@ export function hashOfBytes(bytes: Uint8Array, start: number, end: number, basis
 
 export class KeyBytes {
   readonly #chunks: Uint8Array[] = [];
-  /** By block size in units: the first freed block; each freed block holds the address of the next. */
+  /** Head of the free list for each block size, in units. Each free block stores the address of the next one. */
   readonly #free = new Uint32Array(blockBytesMax / unitBytes + 1).fill(none);
   readonly #long = new Map<number, Uint8Array>();
-  /** Addresses of long names that were removed: there are only 2^31. */
+  /** Addresses of removed long keys. They are reused because only 2^31 exist. */
   readonly #freeLong: number[] = [];
   #nextLong = longBase;
-  /** The next unused unit of the last chunk. */
+  /** Index of the next unused unit in the last chunk. */
   #nextUnit = unitsPerChunk;
 
-  /** Copies `bytes[start, end)`; returns its address. */
+  /** Stores a copy of `bytes[start, end)` and returns its address. */
   add(bytes: Uint8Array, start: number, end: number): number {
     const length = end - start;
     if (length > blockBytesMax) {
@@ -60,24 +65,24 @@ export class KeyBytes {
     return true;
   }
 
-  /** Whether two names are equal in their first `length` bytes. */
+  /** Returns whether the first `length` bytes of two stored keys are equal. */
   areEqual(a: number, b: number, length: number): boolean {
     return this.equals(a, length, this.#chunkOf(b), offsetOf(b));
   }
 
-  /** A copy of the name. */
+  /** Returns a copy of the key. */
   copy(address: number, length: number): Uint8Array {
     const at = offsetOf(address);
     return copyOf(this.#chunkOf(address), at, at + length);
   }
 
-  /** Latin-1 text of the bytes from `from` up to `to` of the name. */
+  /** Returns bytes `[from, to)` of the key as a Latin-1 string. */
   text(address: number, from: number, to: number): string {
     const { buffer, byteOffset } = this.#chunkOf(address);
     return Buffer.from(buffer, byteOffset + offsetOf(address) + from, to - from).toString("latin1");
   }
 
-  /** As `hashOfBytes`, of the name's first `length` bytes. */
+  /** Returns `hashOfBytes` of the key's first `length` bytes. */
   hash(address: number, length: number, basis: number): number {
     const at = offsetOf(address);
     return hashOfBytes(this.#chunkOf(address), at, at + length, basis);
@@ -99,7 +104,7 @@ export class KeyBytes {
     return address;
   }
 
-  /** What is left of the last chunk becomes a free block. */
+  /** Starts a new chunk. The unused tail of the previous chunk becomes a free block. */
   #newChunk(): void {
     const left = unitsPerChunk - this.#nextUnit;
     if (left > 0) this.#release((this.#chunks.length - 1) * unitsPerChunk + this.#nextUnit, left);

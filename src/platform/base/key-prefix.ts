@@ -1,13 +1,16 @@
-/** Prefixes of keys: where their keys end, and which of many a key begins with. */
+/** Key prefix utilities: the range end of a prefix, and longest-prefix matching. */
 
-/** Whether `bytes[start, end)` begins with `prefix`, without a view of them. */
+/** Returns whether `bytes[start, end)` starts with `prefix`. Does not allocate. */
 export function hasPrefix(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {
   if (end - start < prefix.length) return false;
   for (let i = 0; i < prefix.length; i++) if (bytes[start + i] !== prefix[i]) return false;
   return true;
 }
 
-/** The first key after all that begin with `prefix`; a zero byte when there is none, which means the end of all keys. */
+/**
+ * Returns the first key after all keys with this prefix. If there is none, returns a zero byte, which as a range end
+ * means the end of the keyspace.
+ */
 export function prefixEnd(prefix: Uint8Array): Buffer {
   const end = Buffer.from(prefix);
   for (let at = end.length - 1; at >= 0; at--) {
@@ -21,7 +24,7 @@ export function prefixEnd(prefix: Uint8Array): Buffer {
 export interface PrefixEntry<T> {
   readonly prefix: Uint8Array;
   readonly value: T;
-  /** That of the longest other prefix that this one begins with. */
+  /** The entry of the next shorter (or equal) prefix that this prefix starts with, or null. */
   readonly parent: PrefixEntry<T> | null;
 }
 
@@ -29,14 +32,20 @@ interface ChainedEntry<T> extends PrefixEntry<T> {
   readonly nextInSlot: ChainedEntry<T> | undefined;
 }
 
-/** Values by prefix. However many there are, those of a key are found by one walk over its bytes. */
+/**
+ * An immutable map from prefixes to values. One pass over a key finds all prefixes that match it, regardless of the
+ * map's size.
+ */
 export class PrefixMap<T> {
-  /** By the last bits of the prefix's hash; mostly empty, since a key asks for each length that some prefix has. */
+  /**
+   * Hash table indexed by the low bits of a prefix's hash. It is kept sparse, because a lookup probes it once for every
+   * prefix length in use.
+   */
   readonly #slots: (ChainedEntry<T> | undefined)[];
-  /** By number of bytes: 1 if some prefix has so many. */
+  /** Indexed by length in bytes: 1 if some prefix has that length. */
   readonly #lengths: Uint8Array;
 
-  /** A prefix may be there several times. */
+  /** The same prefix may appear more than once. */
   constructor(values: readonly (readonly [prefix: Uint8Array, value: T])[]) {
     const byLength = values.toSorted(([a], [b]) => a.length - b.length);
     this.#lengths = new Uint8Array((byLength.at(-1)?.[0].length ?? -1) + 1);
@@ -49,7 +58,7 @@ export class PrefixMap<T> {
     }
   }
 
-  /** That of the longest prefix that `bytes[start, end)` begins with; its other ones are around it. */
+  /** Returns the entry of the longest prefix of `bytes[start, end)`, or null. Follow `parent` for the other matches. */
   find(bytes: Uint8Array, start: number, end: number): PrefixEntry<T> | null {
     const lengths = this.#lengths;
     const lengthEnd = Math.min(end - start + 1, lengths.length);

@@ -1,9 +1,9 @@
-/** What becomes of lines that an output does not take. */
+/** Tests of the queuing and dropping of lines that an output does not accept. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogOutput } from "./log-output.js";
 
-/** An output with room for `room` more bytes. */
+/** Creates a LogOutput that writes to a fake file, which accepts `file.capacity` more bytes. */
 function createOutput(): { output: LogOutput; file: { capacity: number; text: string }; lost: number[] } {
   const file = { capacity: Infinity, text: "" };
   const lost: number[] = [];

@@ -1,10 +1,12 @@
 /**
- * One output of the log. The server outlives it: lines that a full disk, a reader that pauses or one that is gone does
- * not take wait here, and further ones are lost when too many wait, until there is room again.
- * Invariant: lines come whole and in order. Thread: main.
+ * Buffers log lines for one log output, so that a failing output never stops the server. Lines that cannot be written
+ * (the disk is full, or the reader is stalled or gone) are queued and retried. While the queue is full, new lines are
+ * dropped and counted.
+ *
+ * Invariant: lines are written whole and in order. Thread: main.
  */
 
-/** Takes what fits of a line, or of its rest, within `waitMs`; returns how many bytes that were. */
+/** Writes as much of `bytes` as the output accepts within `waitMs`. Returns the number of bytes written. */
 export type LogSink = (bytes: Uint8Array, waitMs: number) => number;
 
 const pendingBytesMax = 256 << 10;
@@ -18,7 +20,7 @@ export class LogOutput {
   #droppedLines = 0;
   #retryTimer: NodeJS.Timeout | null = null;
 
-  /** `onLost` is told how many lines were lost, once there is room again. */
+  /** `onDropped` is called with the number of dropped lines once the queue has drained. */
   constructor(sink: LogSink, onDropped: (lines: number) => void) {
     this.#sink = sink;
     this.#onDropped = onDropped;
@@ -35,7 +37,7 @@ export class LogOutput {
     this.flush();
   }
 
-  /** Writes what waits. A reader that pauses is given `waitMs` in all. */
+  /** Writes the queued lines, blocking for at most `waitMs` in total if the reader is stalled. */
   flush(waitMs = 0): void {
     const untilMs = performance.now() + waitMs;
     while (this.#pending.length > 0) {

@@ -1,11 +1,11 @@
 /**
- * Which lines are written when the same one comes again and again: of those with one level and message the first hundred
- * in a second, and then each hundredth, as zap does in etcd. What goes wrong for each of many messages costs little then.
+ * Samples repeated log lines, as zap does in etcd. For each level and message, the first 100 lines in a second are
+ * written, and after that every 100th. This bounds the cost of an error that is logged once per request.
  */
 const windowMs = 1000;
 const first = 100;
 const thereafter = 100;
-/** Messages are constants of the code; should some be made up as they are written, the memory they take is bounded. */
+/** Maximum number of distinct messages tracked. Messages should be constants; this bounds memory if some are not. */
 const messagesMax = 4096;
 
 interface Window {
@@ -17,12 +17,12 @@ export class LogSampler {
   readonly #nowMs: () => number;
   readonly #windows = new Map<string, Window>();
 
-  /** `nowMs`: milliseconds that never go back. */
+  /** `nowMs` is a monotonic clock in milliseconds. */
   constructor(nowMs: () => number = () => performance.now()) {
     this.#nowMs = nowMs;
   }
 
-  /** Whether one more such line is to be written. */
+  /** Counts a line and returns whether it should be written. */
   shouldLog(level: string, message: string): boolean {
     const now = this.#nowMs();
     const window = this.#windowOf(level + message);

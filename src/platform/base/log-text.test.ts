@@ -1,4 +1,4 @@
-/** Times as they stand in etcd's log. */
+/** Tests that timestamps have the format of etcd's log output. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { clockText } from "./log-text.js";

@@ -1,18 +1,18 @@
-/** Times and sizes as they stand in the log lines of a Go program. */
+/** Formats times, durations and sizes as they appear in etcd's log output. */
 
-/** Time for metrics and logs alone; nothing that is applied may depend on it. */
+/** A clock for metrics and log output only. Applied state must never depend on it. */
 export interface Clock {
-  /** Milliseconds of a clock that never goes back. */
+  /** Returns monotonic time in milliseconds. */
   now(): number;
-  /** What, added to `now()`, gives milliseconds since 1970. */
+  /** Offset that converts `now()` to Unix milliseconds. */
   readonly timeOrigin?: number;
 }
 
-/** The clock that has microseconds may drift from the one that is kept right by so much. */
+/** Maximum drift of the high-resolution clock from the wall clock before it is resynchronized. */
 const driftMsMax = 5;
 let origin = performance.timeOrigin;
 
-/** Milliseconds since the epoch, with microseconds behind the point. */
+/** Returns Unix time in milliseconds, with microseconds as the fraction. */
 export function nowMs(): number {
   const precise = origin + performance.now();
   const wall = Date.now();
@@ -21,7 +21,9 @@ export function nowMs(): number {
   return wall;
 }
 
-/** Local time with microseconds and its offset, as etcd's log has it: "2026-12-18T23:46:07.123456+0530", or "…Z". */
+/**
+ * Formats a local time with microseconds and UTC offset, as etcd logs it: "2026-12-18T23:46:07.123456+0530" or "…Z".
+ */
 export function clockText(milliseconds: number): string {
   const offset = -new Date(milliseconds).getTimezoneOffset();
   const local = new Date(milliseconds + offset * 60_000).toISOString().slice(0, -1);
@@ -35,7 +37,7 @@ function offsetText(minutes: number): string {
   return `${minutes < 0 ? "-" : "+"}${twoDigits(Math.floor(absolute / 60))}${twoDigits(absolute % 60)}`;
 }
 
-/** As Go prints a duration. */
+/** Formats a duration as Go's time.Duration does. */
 export function durationText(milliseconds: number): string {
   const rounded = (value: number, digits: number): number => Number(value.toFixed(digits));
   if (milliseconds === 0) return "0s";
@@ -50,13 +52,13 @@ export function durationText(milliseconds: number): string {
 
 const units = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
 
-/** As Go rounds: 20.5 to 20, 21.5 to 22. */
+/** Rounds as Go's fmt package does: 20.5 to 20, and 21.5 to 22. */
 function halfToEven(value: number): number {
   const whole = Math.floor(value);
   return value - whole === 0.5 ? whole + (whole % 2) : Math.round(value);
 }
 
-/** As the go-humanize package prints bytes: decimal units, one decimal below ten. */
+/** Formats a byte count as the go-humanize package does: SI units, with one decimal place below ten. */
 export function bytesText(bytes: number): string {
   if (bytes < 10) return `${bytes} B`;
   const unit = Math.min(units.length - 1, Math.floor(Math.log(bytes) / Math.log(1000)));

@@ -1,18 +1,18 @@
 /**
- * The logger that every module is handed. The implementation (pino, etcd's field names) is made
- * in `bin/`; tests pass `silentLogger` or one that records.
+ * The logger interface that is passed to every module. The real implementation (pino, with etcd's field names) is
+ * created in `bin/`. Tests pass `silentLogger` or a recording logger.
  */
 
-/** Fields of one log line, under etcd's names. bigint IDs are printed as the caller formats them. */
+/** Fields of one log line, named as in etcd. The caller is responsible for formatting bigint IDs. */
 export type LogFields = Readonly<Record<string, unknown>>;
 
-/** A structured logger: a constant message, and fields. */
+/** A structured logger. Messages are constant strings, and variable data goes into fields. */
 export interface Logger {
   debug(message: string, fields?: LogFields): void;
   info(message: string, fields?: LogFields): void;
   warn(message: string, fields?: LogFields): void;
   error(message: string, fields?: LogFields): void;
-  /** A logger whose lines carry `name` as etcd's `logger` field. */
+  /** Returns a logger whose lines have `name` in etcd's `logger` field. */
   named(name: string): Logger;
 }
 

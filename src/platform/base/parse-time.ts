@@ -1,4 +1,4 @@
-/** Points in time as people type them and `date` prints them. */
+/** Parses timestamps as users type them and as `date` prints them. */
 
 /** The text is not one unambiguous point in time. The message names the cause. */
 export class TimeError extends Error {
@@ -9,7 +9,7 @@ const example = "such as 2026-12-20T08:17:35Z or 2026-12-20 09:17:35+01:00";
 const dateTimePattern = /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?)? *(.*)$/is;
 /** Go prints a zone's name after its offset. */
 const offsetPattern = /^([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?$/i;
-/** The first second of the year 5138, which no one means; a larger number is in milliseconds. */
+/** Upper bound for Unix seconds (the year 5138). A larger number is probably in milliseconds, and is rejected. */
 const unixSecondsMax = 1e11;
 
 /**

@@ -1,4 +1,4 @@
-/** The shape of log lines, which scripts and process managers read. */
+/** Tests of the log line format, which scripts and process managers parse. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +10,7 @@ const write: LoggerOptions["write"] = (file, bytes) => writeSync(file, bytes);
 const dir = mkdtempSync(join(tmpdir(), "etcd-ts-logger-"));
 after(() => rmSync(dir, { recursive: true }));
 
-/** What a logger writes into its file. */
+/** Runs `log` with a new file logger and returns the lines that were written. */
 function logged(options: Partial<LoggerOptions>, log: (logger: RootLogger) => void): string[] {
   const file = join(dir, "log");
   rmSync(file, { force: true });

@@ -1,7 +1,10 @@
 /**
- * The Logger on pino, with the line shape of etcd's zap: level, ts, logger, caller, msg, then fields.
- * Thread: main; other threads send their lines there. Lines are written at once: one that explains why the process ends
- * must not be lost.
+ * Implements Logger on pino, with the line format of etcd's zap logger: level, ts, logger, caller, msg, then the
+ * fields.
+ *
+ * Lines are written synchronously, so that the line that explains an exit is not lost.
+ *
+ * Thread: main. Other threads send their log lines to the main thread.
  */
 import { openSync } from "node:fs";
 import { basename, dirname } from "node:path";
@@ -15,7 +18,7 @@ import { RotatingFile, type Rotation, type WriteWhatFits } from "./rotating-file
 import { sourceLocation } from "./source-lines.js";
 import { openErrorText } from "./system-reason.js";
 
-/** etcd's names of levels, by how grave a line is. Nothing here logs at panic: asking for it shows what is fatal. */
+/** Severity of each of etcd's log levels. Nothing logs at panic level, so selecting it shows only fatal lines. */
 const severity = { debug: 0, info: 1, warn: 2, error: 3, panic: 4, fatal: 4 } as const;
 export type LogLevel = keyof typeof severity;
 
@@ -26,36 +29,39 @@ export function isLogLevel(text: string): text is LogLevel {
 export interface LoggerOptions {
   readonly level: LogLevel;
   readonly format: "json" | "console";
-  /** "default", "stderr", "stdout" or paths; or "systemd/journal" alone. */
+  /** Any of "default", "stderr", "stdout" and file paths; or only "systemd/journal". */
   readonly outputs: readonly string[];
   readonly write: WriteWhatFits;
-  /** Of the one output that is a file. */
+  /** Rotation settings for the single output that is a file. */
   readonly rotation?: Rotation | null;
-  /** Sends a datagram to a socket; false: it has no room for it now. An empty one only shows whether somebody listens. */
+  /**
+   * Sends a datagram to a Unix socket. Returns false if the socket's queue is full. An empty datagram only checks that
+   * the socket has a listener.
+   */
   readonly send?: (socket: string, datagram: Uint8Array, waitMs: number) => boolean;
 }
 
-/** An output that cannot be written to. */
+/** A log output could not be opened. */
 export class LogOutputError extends Error {
   override readonly name = "LogOutputError";
 }
 
-/** Also logs at etcd's level fatal; the caller then ends the process. */
+/** The process's top-level logger. It adds etcd's fatal level, after which the caller must exit the process. */
 export interface RootLogger extends Logger {
-  /** The least grave lines that are written; also for loggers named by this one. */
+  /** Minimum level that is written. It also applies to the loggers returned by `named`. */
   level: LogLevel;
   fatal(message: string, fields?: LogFields): void;
-  /** Before the process ends: gives readers that pause a moment to take what waits. */
+  /** Writes queued lines, waiting briefly for stalled readers. Call it before the process exits. */
   flush(): void;
 }
 
-/** How long an output that takes nothing holds up the end of the process. */
+/** Maximum time that a stalled output can delay the exit of the process. */
 const exitFlushTimeoutMs = 1000;
 
-/** Places by the frames that V8 writes: one for each line of the sources that logs. */
+/** Caches source locations by V8 stack frame. It has at most one entry per logging call site. */
 const locationCache = new Map<string, string>();
 
-/** "folder/file.ts:12" of the code that has called `method`. */
+/** Returns the source location of the caller of `method`, as "directory/file.ts:12". */
 function callerOf(method: (message: string) => void): string {
   const holder: { stack?: string } = {};
   const limit = Error.stackTraceLimit;
@@ -76,7 +82,7 @@ function locationOf(stack: string): string {
   return `${basename(dirname(path))}/${basename(path)}:${line}`;
 }
 
-/** JSON cannot hold a bigint, and of an Error shows nothing: IDs print as decimals, errors as their message. */
+/** Converts values that JSON cannot represent: a bigint becomes a decimal string, and an Error becomes its message. */
 function printable(fields: LogFields): LogFields {
   const isPlain = Object.values(fields).every((value) => typeof value !== "bigint" && !(value instanceof Error));
   if (isPlain) return fields;
@@ -87,7 +93,7 @@ function printable(fields: LogFields): LogFields {
 
 class PinoLogger implements RootLogger {
   readonly #pino: pino.Logger;
-  /** One for all that are named by each other. */
+  /** The current level, shared by the root logger and all loggers derived from it. */
   readonly #threshold: { level: LogLevel };
   readonly #outputs: readonly LogOutput[];
   readonly #sampler: LogSampler;
@@ -135,20 +141,21 @@ class PinoLogger implements RootLogger {
   }
 }
 
-/** zap's console form: time, level, logger, caller, message, fields, between tabs. */
+/** Converts a JSON line to zap's console format: time, level, logger, caller, message and fields, separated by tabs. */
 function consoleLine(line: string): string {
   const { level, ts, logger, caller: location, msg, ...fields } = JSON.parse(line) as Record<string, string>;
-  // zap puts spaces between fields, not within the braces. No string of JSON holds a line break.
+  // zap puts spaces between fields but not next to the braces. Replacing newlines is safe, because JSON strings cannot
+  // contain raw ones.
   const spaced = JSON.stringify(fields, null, 1).replace(/,\n */g, ", ").replace(/\n */g, "");
   const rest = spaced === "{}" ? [] : [spaced];
   return `${[ts, level, ...(logger === undefined ? [] : [logger]), location, msg, ...rest].join("\t")}\n`;
 }
 
 const journal = "systemd/journal";
-/** Among other outputs, it stands for all of them. */
+/** If this is one of the outputs, all log output is discarded. */
 const devNull = "/dev/null";
 
-/** Throws LogOutputError. */
+/** Opens a log output by its name in --log-outputs. Throws LogOutputError. */
 function openOutput(output: string, { write, rotation = null, send }: LoggerOptions): LogSink {
   const toFile =
     (file: number): LogSink =>
@@ -176,13 +183,13 @@ function toJournal(send: NonNullable<LoggerOptions["send"]>): LogSink {
     try {
       return send(journalSocket, bytes, waitMs) ? bytes.length : 0;
     } catch {
-      // It starts anew, and will take what waits.
+      // The journal is probably restarting. The line stays queued and is retried.
       return 0;
     }
   };
 }
 
-/** Makes the process's logger. Throws LogOutputError. */
+/** Creates the process's logger. Throws LogOutputError. */
 export function createLogger(options: LoggerOptions): RootLogger {
   const { level, format } = options;
   const names = options.outputs.includes(devNull) ? [devNull] : options.outputs;

@@ -1,14 +1,14 @@
 /**
- * Chance, passed in: whoever needs a random choice is handed a `Prng`, so that a whole run follows
- * from one seed. Not for secrets.
+ * Seeded pseudo-random numbers. Code that needs randomness is passed a `Prng`, so that one seed reproduces a whole run.
+ * Not cryptographically secure.
  */
 import { fail } from "./assert.js";
 
 /** A source of pseudo-random numbers. */
 export interface Prng {
-  /** A uniform integer in [0, 2^32). */
+  /** Returns a uniform integer in [0, 2^32). */
   uint32(): number;
-  /** A uniform integer in [0, bound), for 0 < bound <= 2^32. */
+  /** Returns a uniform integer in [0, bound). Requires 0 < bound <= 2^32. */
   below(bound: number): number;
 }
 
@@ -24,20 +24,22 @@ function rotateLeft(x: number, bits: number): number {
   return (x << bits) | (x >>> (32 - bits));
 }
 
-/** xoshiro128** (Blackman and Vigna): small, fast, and equal on every machine. */
+/**
+ * The xoshiro128** generator (Blackman and Vigna). It is small and fast, and gives the same results on every machine.
+ */
 export class SeededPrng implements Prng {
   #a: number;
   #b: number;
   #c: number;
   #d: number;
 
-  /** Every safe non-negative integer is another stream. */
+  /** `seed` must be a non-negative safe integer. Each seed gives a different sequence. */
   constructor(seed: number) {
     if (!Number.isSafeInteger(seed) || seed < 0) fail("prng: seed must be a safe non-negative integer", { seed });
     this.#a = splitMix32((seed % 0x100000000) | 0);
     this.#b = splitMix32(this.#a ^ Math.floor(seed / 0x100000000));
     this.#c = splitMix32(this.#b);
-    // The state must not be all zero, in which the generator would stay.
+    // The state must not be all zeros, or the generator would return only zeros.
     this.#d = splitMix32(this.#c) | 1;
   }
 
@@ -55,7 +57,8 @@ export class SeededPrng implements Prng {
 
   below(bound: number): number {
     if (!Number.isInteger(bound) || bound <= 0 || bound > 0x100000000) fail("prng: bound out of range", { bound });
-    // Draws above the largest multiple of `bound` would favour small results, so they are thrown away.
+    // Rejection sampling: values from the largest multiple of `bound` upward would bias the result toward small
+    // numbers.
     const limit = 0x100000000 - (0x100000000 % bound);
     let drawn = this.uint32();
     while (drawn >= limit) drawn = this.uint32();

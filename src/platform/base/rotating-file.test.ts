@@ -1,4 +1,4 @@
-/** Log files and what becomes of former ones. */
+/** Tests of log rotation and of the cleanup of rotated files. */
 import assert from "node:assert/strict";
 import {
   mkdtempSync,

@@ -1,8 +1,11 @@
 /**
- * A log file that is rotated as etcd's is: a line that would make it too long goes into a new one, and the former one
- * takes the time into its name: `etcd.log`, `etcd-2026-12-18T23-46-07.123.log`. Former ones are compressed and removed
- * in the background.
- * Invariant: no line is cut in two. Whatever fails, lines go on into the file that is open. Thread: main.
+ * A log file that is rotated like etcd's. When a line would exceed the size limit, the file is renamed with a timestamp
+ * (`etcd.log` to `etcd-2026-12-18T23-46-07.123.log`) and the line goes into a new file. Rotated files are compressed
+ * and deleted in the background.
+ *
+ * Invariants: a line is never split across files. If rotation fails, writing continues in the open file.
+ *
+ * Thread: main.
  */
 import {
   chmodSync,
@@ -21,24 +24,27 @@ import { basename, dirname, extname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
 
-/** When a file is long enough, and which former ones are kept. */
+/** Settings for when a file is rotated and which rotated files are kept. */
 export interface Rotation {
   readonly bytesMax: number;
-  /** 0: however old they are. */
+  /** Maximum age of a rotated file in days, or 0 for no limit. */
   readonly daysMax: number;
-  /** 0: all. */
+  /** Maximum number of rotated files, or 0 for no limit. */
   readonly backupsMax: number;
-  /** Names have local time, not UTC. */
+  /** Whether the timestamps in file names are in local time instead of UTC. */
   readonly isLocalTime: boolean;
   readonly isCompressed: boolean;
 }
 
-/** Writes what an open file takes within `waitMs`; returns how many bytes that were. `native/` has it. */
+/**
+ * Writes as much as the file descriptor accepts within `waitMs`, and returns the number of bytes written. Implemented
+ * by the native addon.
+ */
 export type WriteWhatFits = (file: number, bytes: Uint8Array, waitMs: number) => number;
 
 const dayMs = 24 * 60 * 60 * 1000;
 const gzipSuffix = ".gz";
-/** Of a file that is there for the first time. */
+/** Permissions of the first log file. Later files inherit those of the file that they replace. */
 const newFileMode = 0o600;
 
 export class RotatingFile {
@@ -50,7 +56,7 @@ export class RotatingFile {
   #isMidLine = false;
   #cleanup: Promise<void> | null = null;
 
-  /** Throws the system's error when the file cannot be opened. */
+  /** Throws the system error if the file cannot be opened. */
   constructor(path: string, rotation: Rotation, write: WriteWhatFits) {
     this.#path = path;
     this.#rotation = rotation;
@@ -61,12 +67,12 @@ export class RotatingFile {
     this.#scheduleCleanup();
   }
 
-  /** Resolves when former files are as they should be. */
+  /** Resolves when the pending deletion and compression of rotated files has finished. */
   get cleanupDone(): Promise<void> {
     return this.#cleanup ?? Promise.resolve();
   }
 
-  /** Writes what fits of a line, or of its rest. */
+  /** Writes as much of a line (or of its remainder) as possible. Returns the number of bytes written. */
   write(line: Uint8Array, waitMs: number): number {
     const isFull = this.#bytes > 0 && this.#bytes + line.length > this.#rotation.bytesMax;
     if (isFull && !this.#isMidLine) this.#rotate();
@@ -80,7 +86,7 @@ export class RotatingFile {
     const path = this.#path;
     try {
       const { mode, uid, gid } = fstatSync(this.#file);
-      // Others may have moved it away already.
+      // Another program may already have moved the file away.
       if (existsSync(path)) renameSync(path, this.#backupName());
       const file = openSync(path, "a", mode & 0o777);
       closeSync(this.#file);
@@ -90,7 +96,7 @@ export class RotatingFile {
       chmodSync(path, mode & 0o777);
       chownSync(path, uid, gid);
     } catch {
-      // A log has nobody to tell of its own troubles; the next line tries again.
+      // A failure of the log output cannot be logged. The next line retries the rotation.
     }
   }
 
@@ -109,7 +115,7 @@ export class RotatingFile {
   }
 }
 
-/** Removes and compresses former files of `path` as the rotation wants it. */
+/** Deletes and compresses the rotated files of `path` according to `rotation`. */
 export async function cleanUpRotatedFiles(path: string, rotation: Rotation): Promise<void> {
   const { backupsMax, daysMax, isCompressed, isLocalTime } = rotation;
   if (backupsMax === 0 && daysMax === 0 && !isCompressed) return;
@@ -124,7 +130,7 @@ export async function cleanUpRotatedFiles(path: string, rotation: Rotation): Pro
   }
 }
 
-/** The newest first. */
+/** Lists the rotated files of `path`, newest first. */
 async function listRotatedFiles(path: string): Promise<{ readonly name: string; readonly time: string }[]> {
   const extension = extname(path);
   const prefix = `${basename(path, extension)}-`;
@@ -139,13 +145,16 @@ async function listRotatedFiles(path: string): Promise<{ readonly name: string; 
 
 const timePattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}$/;
 
-/** "2026-12-18T23-46-07.123"; such texts sort as their times do. */
+/** Formats a timestamp for a file name: "2026-12-18T23-46-07.123". The strings sort chronologically. */
 function timeInName(milliseconds: number, isLocal: boolean): string {
   const offset = isLocal ? new Date(milliseconds).getTimezoneOffset() * 60_000 : 0;
   return new Date(milliseconds - offset).toISOString().slice(0, -1).replaceAll(":", "-");
 }
 
-/** What is cut short has a name that no backup has, and is made anew. */
+/**
+ * Compresses a file through a temporary name, so that an interrupted attempt is not mistaken for a rotated file and is
+ * redone later.
+ */
 async function compress(path: string): Promise<void> {
   const { mode } = await stat(path);
   const tempPath = `${path}${gzipSuffix}.tmp`;

@@ -1,4 +1,4 @@
-/** Against the array's own sort, and that it pauses as often as it must. */
+/** Compares the results with Array's sort, and checks that the sort yields often enough. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ascending, SeededPrng, sortInSlices } from "./index.js";

@@ -1,12 +1,12 @@
 /**
- * A merge sort that pauses, so that a long one holds no thread. Equal items keep their order.
+ * A stable merge sort that yields periodically, so that a large sort does not block its thread.
  *
  *   for (const steps = sortInSlices(order, before, 10_000); ;) { const { done, value } = steps.next(); … }
  */
 
 /**
- * Sorts `order` (numbers that mean something to `before`); pauses after each `sliceMax` moves. Returns the sorted
- * array, which may be another one than `order`.
+ * Sorts the indexes in `order` by the less-than function `before`, yielding after every `sliceMax` moves. Returns the
+ * sorted array, which is not necessarily `order` itself.
  */
 export function* sortInSlices(
   order: Uint32Array,
@@ -36,7 +36,7 @@ export function* sortInSlices(
   return from;
 }
 
-/** 0, 1, 2, … */
+/** Returns the indexes 0 to `count - 1`. */
 export function ascending(count: number): Uint32Array {
   const order = new Uint32Array(count);
   for (let i = 0; i < count; i++) order[i] = i;

@@ -1,4 +1,4 @@
-/** Lines of a bundle and of its sources. */
+/** Tests of the mapping from bundle lines to source lines. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,27 +1,34 @@
 /**
- * From a line of a bundle back to the source's, for log lines and stacks. The bundle `x.js` has a table `x.js.lines`
- * beside it, made by scripts/bundle.ts; code that runs without a bundle has none and is named as it was compiled.
+ * Maps lines of a bundle back to source lines, for log output and stack traces. scripts/bundle.ts writes a table
+ * `x.js.lines` next to each bundle `x.js`. Unbundled code has no table and is reported by its compiled location.
  *
- * The engine's own source maps would cost a start 30 ms and each thread some MiB, for the few lines that are asked for.
+ * Node's source map support would add 30 ms to startup and several MiB to each thread, although only a few lines are
+ * ever looked up.
  */
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
-/** A line of a source, counted from 1. */
+/** A source file and a 1-based line number. */
 export interface SourceLocation {
-  /** Below the package's folder: "src/raft/log.ts". */
+  /** Path relative to the package root, such as "src/raft/log.ts". */
   readonly file: string;
   readonly line: number;
 }
 
-/** Runs of lines that follow each other in bundle and source alike. */
+/** Maps runs of lines that are consecutive in both the bundle and the source. */
 interface LineTable {
   readonly files: readonly string[];
-  /** Three numbers a run, by rising first ones: its first line in the bundle, a place in `files`, its line there. */
+  /**
+   * Three numbers per run, sorted by the first: the run's first line in the bundle, an index into `files`, and its
+   * first line in that file.
+   */
   readonly runs: readonly number[];
 }
 
-/** The table of a bundle whose line i + 1 is `places[i]`; null: no source's, it counts to what stands before it. */
+/**
+ * Builds the table for a bundle whose line i + 1 comes from `locations[i]`. A null location (a line without a source)
+ * extends the preceding run.
+ */
 export function lineTable(locations: readonly (SourceLocation | null)[]): LineTable {
   const files: string[] = [];
   const runs: number[] = [];
@@ -38,7 +45,7 @@ export function lineTable(locations: readonly (SourceLocation | null)[]): LineTa
   return { files, runs };
 }
 
-/** The source's place of a line of the bundle; null: before the first run. */
+/** Returns the source location of a bundle line, or null if the line precedes the first run. */
 export function findLine({ files, runs }: LineTable, line: number): SourceLocation | null {
   let [low, high] = [0, runs.length / 3];
   while (low < high) {
@@ -60,20 +67,20 @@ function tableOf(path: string): LineTable | null {
   try {
     table = JSON.parse(readFileSync(`${path}.lines`, "utf8")) as LineTable;
   } catch {
-    // No bundle: the code's own place is the best there is.
+    // The file is not a bundle, so its own location is used.
   }
   tables.set(path, table);
   return table;
 }
 
-/** The source of a line of running code, whose file is a path or a file: URL. */
+/** Returns the source location of a line of running code. `file` is a path or a file: URL. */
 export function sourceLocation(file: string, line: number): SourceLocation {
   const path = file.startsWith("file:") ? fileURLToPath(file) : file;
   const table = tableOf(path);
   return (table === null ? null : findLine(table, line)) ?? { file: path, line };
 }
 
-/** A stack with the sources' places. */
+/** Rewrites a stack trace to use source locations. */
 export function sourceStack(stack: string): string {
   return stack.replace(
     /(?<=[\s(])(file:\/\/[^\s()]+|\/[^\s()]+):(\d+):\d+(?=\)?$)/gm,

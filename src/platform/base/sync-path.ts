@@ -1,7 +1,7 @@
-/** Makes what was written to a file, or the names in a folder, outlive a power cut. */
+/** Makes the contents of a file, or the entries of a directory, durable. */
 import { closeSync, fsyncSync, openSync } from "node:fs";
 
-/** Throws the system's error. */
+/** Calls fsync on a file or directory. Throws the system error on failure. */
 export function syncPath(path: string): void {
   const fd = openSync(path, "r");
   try {

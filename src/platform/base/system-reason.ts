@@ -1,4 +1,4 @@
-/** Errors of the system in the words of Go, which tools look for. */
+/** Formats system errors with Go's wording, which external tools match on. */
 import { getSystemErrorMap } from "node:util";
 
 const reasons: Readonly<Record<string, string>> = {
@@ -13,7 +13,7 @@ const reasons: Readonly<Record<string, string>> = {
   EROFS: "read-only file system",
 };
 
-/** `otherwise`: what is known of a `code` that has no words here. */
+/** Returns Go's message for an errno name such as "ENOENT", or `fallback` if it is not in the table. */
 export function systemReason(code: string, fallback: string): string {
   return reasons[code] ?? fallback;
 }
@@ -23,7 +23,7 @@ function reasonOf(error: unknown): string {
   return systemReason(code, getSystemErrorMap().get(errno)?.[1] ?? message);
 }
 
-/** Why a file could not be opened. */
+/** Describes a failure to open a file, such as "open /a: permission denied". */
 export function openErrorText(path: string, error: unknown): string {
   return `open ${path}: ${reasonOf(error)}`;
 }

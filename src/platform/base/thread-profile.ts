@@ -1,27 +1,28 @@
 /**
- * V8's profiles of the calling thread: each thread of the server is asked for its own. What is native there, and threads
- * of Rust, are not in them.
- * Any thread.
+ * Collects V8 CPU and heap profiles of the calling thread. Each JavaScript thread of the server profiles itself. Native
+ * code and Rust threads are not covered.
+ *
+ * Thread: any.
  */
 import type { HeapProfiler, Profiler, Session } from "node:inspector";
 
-/** What is wanted of each thread. */
+/** The kind of profile requested from each thread. */
 export type ProfileRequest = { readonly kind: "cpu"; readonly seconds: number } | { readonly kind: "heap" };
 
-/** The answer, which travels between threads as JSON. */
+/** One thread's profile. It is passed between threads as JSON. */
 export interface ThreadProfile {
   readonly thread: string;
-  /** Where the thread was at each look that found it at work. */
+  /** Call tree of the samples that were taken while the thread was running. */
   readonly cpu?: Pick<Profiler.Profile, "nodes">;
-  /** What is held, by who has allocated it; a sample of it. */
+  /** Sampled live heap memory, by allocating call stack. */
   readonly heap?: HeapProfiler.SamplingHeapProfileNode;
-  /** Bytes of buffers, which are not in the heap. */
+  /** Total size of ArrayBuffers, which are allocated outside the heap. */
   readonly bufferBytes?: number;
 }
 
-/** As often as Go looks. */
+/** CPU sampling interval, the same as Go's. */
 export const cpuIntervalMs = 10;
-/** One allocation is looked at for so many bytes, as in Go. */
+/** Average number of allocated bytes between heap samples, the same as Go's. */
 const heapIntervalBytes = 512 << 10;
 
 type Post = (method: string, params?: object) => Promise<unknown>;
@@ -42,13 +43,13 @@ function postOf(session: Session): Post {
     });
 }
 
-/** Samples what is allocated from now on: a heap's profile knows of nothing before. */
+/** Starts sampling allocations. A heap profile covers only allocations made after this call. */
 export async function sampleHeap(): Promise<void> {
   heapSession ??= openSession();
   await postOf(await heapSession)("HeapProfiler.startSampling", { samplingInterval: heapIntervalBytes });
 }
 
-/** Rejects while such a profile is being made already. */
+/** Returns the thread's profile as JSON. Rejects if a profile of the same kind is already being collected. */
 export async function profileThread(thread: string, request: ProfileRequest): Promise<string> {
   const profile = request.kind === "cpu" ? await cpuProfile(request.seconds) : await heapProfile();
   return JSON.stringify({ thread, ...profile } satisfies ThreadProfile);

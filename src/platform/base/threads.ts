@@ -1,4 +1,4 @@
-/** Threads: their files, and their names for `top -H` and profilers. */
+/** Worker thread helpers: entry point paths, early startup, and thread names for `top -H` and profilers. */
 import { writeFileSync } from "node:fs";
 import { MessageChannel, type MessagePort, Worker, workerData } from "node:worker_threads";
 
@@ -11,13 +11,16 @@ export function threadFile(path: string): URL {
   return new URL(root + path, import.meta.url);
 }
 
-/** For the heap of each thread but main's, which the launcher sets (scripts/etcd.sh): 2 MiB for young objects, as there. */
+/**
+ * Heap limits for worker threads. They give a 2 MiB semi-space, which the launcher (scripts/etcd.sh) also sets for the
+ * main thread.
+ */
 export const heapLimits = { maxYoungGenerationSizeMb: 6 } as const;
 
-/** A thread that loads its modules, and then waits for what it works on. */
+/** A worker thread that loads its modules and then waits for its task. */
 interface WaitingThread {
   readonly worker: Worker;
-  /** Gives it that, which it gets by `threadTask`. */
+  /** Sends the task, which the thread receives from `threadTask`. */
   readonly start: (task: unknown) => void;
 }
 
@@ -27,24 +30,27 @@ function newThread(path: string, name: string): WaitingThread {
   return { worker: new Worker(threadFile(path), options), start: (task) => port1.postMessage(task) };
 }
 
-/** Threads that were begun and not taken yet, by their file: held by the process, as bundles share no modules. */
+/**
+ * Prestarted threads that have not been claimed yet, by entry point. The map is stored on `process`, because bundles do
+ * not share module state.
+ */
 const prestarted: Map<string, WaitingThread> = ((process as unknown as Record<symbol, Map<string, WaitingThread>>)[
   Symbol.for("etcd-ts.threads")
 ] ??= new Map());
 
-/** Begins a thread that will be taken later, so that it loads its modules while this thread loads its own. */
+/** Starts a thread for a later `acquireThread`, so that it loads its modules while the calling thread loads its own. */
 export function prestartThread(path: string, name: string): void {
   prestarted.set(path, newThread(path, name));
 }
 
-/** The thread that was begun, or a new one. */
+/** Returns the prestarted thread for `path`, or starts a new one. */
 export function acquireThread(path: string, name: string): WaitingThread {
   const thread = prestarted.get(path) ?? newThread(path, name);
   prestarted.delete(path);
   return thread;
 }
 
-/** On such a thread: resolves to what it works on. */
+/** Called on the worker thread. Resolves to the task that was passed to `WaitingThread.start`. */
 export function threadTask<T>(): Promise<T> {
   const port = workerData as MessagePort;
   return new Promise((resolve) => {
@@ -55,11 +61,11 @@ export function threadTask<T>(): Promise<T> {
   });
 }
 
-/** Gives the calling thread a name of at most 15 bytes where the system keeps one (Linux). */
+/** Sets the calling thread's name, of at most 15 bytes. Has an effect only on Linux. */
 export function nameThread(name: string): void {
   try {
     writeFileSync("/proc/thread-self/comm", name);
   } catch {
-    // Elsewhere threads go without a name.
+    // On other systems the thread stays unnamed.
   }
 }

@@ -25,7 +25,7 @@ test("writes chunks of any length in order", async () => {
 test("completes short writes, and passes errors to the caller", async () => {
   const path = join(dir, "parts");
   const file = await open(path, "wx");
-  /** Takes half of the first bytes that there are. */
+  /** Writes only half of the first buffer per call. */
   const slow = {
     writev: ([first]: readonly Uint8Array[]) => file.writev([first!.subarray(0, Math.ceil(first!.length / 2))]),
     datasync: () => file.datasync(),

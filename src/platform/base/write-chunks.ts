@@ -1,14 +1,15 @@
-/** Writes a large file while its bytes are still to come. */
+/** Streams chunks into a large file, overlapping writes and syncs with the production of further chunks. */
 import type { FileHandle } from "node:fs/promises";
 
-/** Bytes of a write: a busy machine takes its time for each, however small. */
+/** Minimum size of a write. On a busy machine every write has a fixed latency, however small it is. */
 const writeBytes = 1 << 20;
-/** Bytes between two flushes, so that the last one is no longer than others. */
+/** Number of bytes between fdatasync calls, so that the final sync takes no longer than the others. */
 const flushBytes = 64 << 20;
 
 /**
- * Appends the pieces, which stay as they are; null: the next one is not ready. Some are written, and those before are
- * flushed, on other threads while the next are made. Resolves with their length; a last flush is the caller's.
+ * Appends `chunks` to the file and resolves to their total length. Writes and syncs run on other threads while the next
+ * chunks are produced, so a chunk must not be modified after it is yielded. A null chunk means that the next one is not
+ * ready yet. The caller must perform the final sync.
  */
 export async function writeChunks(
   file: FileHandle,
@@ -53,7 +54,7 @@ async function writeAll(file: FileHandle, buffers: readonly Uint8Array[]): Promi
   }
 }
 
-/** What follows the first `bytes` bytes. */
+/** Returns what remains of `buffers` after the first `bytes` bytes. */
 function dropLeadingBytes(buffers: readonly Uint8Array[], bytes: number): Uint8Array[] {
   const left = [];
   for (const buffer of buffers) {
@@ -63,7 +64,7 @@ function dropLeadingBytes(buffers: readonly Uint8Array[], bytes: number): Uint8A
   return left;
 }
 
-/** A failure is thrown where the promise is awaited, which may be some time after it has happened. */
+/** Prevents an unhandled rejection, because the promise may be awaited some time after it fails. */
 function markHandled(step: Promise<void>): Promise<void> {
   step.catch(() => {});
   return step;

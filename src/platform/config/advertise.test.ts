@@ -1,4 +1,4 @@
-/** What is advertised for listeners on every address. */
+/** Tests of the URLs that are advertised for listeners on 0.0.0.0. */
 import assert from "node:assert/strict";
 import { networkInterfaces } from "node:os";
 import { test } from "node:test";

@@ -1,6 +1,6 @@
 /**
- * What a member advertises when only its listeners are given: one that listens on every address is reached at the
- * machine's own, not at localhost.
+ * Default advertise URLs. A member that listens on 0.0.0.0 and has no advertise URL configured advertises the machine's
+ * default address instead of localhost.
  */
 import { defaultHost } from "./default-host.js";
 import { parseUrls, type EtcdUrl } from "./go-url.js";
@@ -11,9 +11,12 @@ const listenAndAdvertiseOptions = [
   ["listen-client-urls", "advertise-client-urls"],
 ] as const;
 
-/** Puts the machine's address where etcd does. Returns it if it was used. */
+/**
+ * Replaces default advertise URLs in `given` with the machine's address, as etcd does. Returns that address if it was
+ * used.
+ */
 export function advertiseDefaultHost(given: Map<string, unknown>, hostOf = defaultHost): string | undefined {
-  // Each of these options has URLs for its value.
+  // The cast is safe because all of these options have URL lists as values.
   const urlsOf = (name: (typeof listenAndAdvertiseOptions)[number][number]): readonly EtcdUrl[] =>
     (given.get(name) as readonly EtcdUrl[] | undefined) ?? options[name].default;
   const print = (urls: readonly EtcdUrl[]): string => urls.map(({ text }) => text).join(",");

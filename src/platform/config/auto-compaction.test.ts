@@ -1,4 +1,4 @@
-/** Values as a real etcd 3.7 logs them at start. */
+/** The expected values are those that etcd 3.7 logs at startup. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { autoCompactionRule } from "./auto-compaction.js";

@@ -1,10 +1,10 @@
-/** --auto-compaction-mode and --auto-compaction-retention together, as etcd reads them at start. */
+/** Interprets --auto-compaction-mode and --auto-compaction-retention as etcd does at startup. */
 import { parseDurationMs } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
 
 export interface AutoCompactionRule {
   readonly mode: "periodic" | "revision";
-  /** periodic: milliseconds; revision: a count of revisions. */
+  /** Milliseconds in periodic mode, or a number of revisions in revision mode. */
   readonly retention: number;
 }
 
@@ -12,7 +12,9 @@ const hourMs = 3_600_000;
 const nsPerMs = 1e6;
 
 /**
- * null: nothing is compacted by itself. Throws OptionValueError. A bare number is hours or revisions; anything else a duration, as such or in ns.
+ * Returns the auto-compaction rule, or null if auto-compaction is disabled. A bare number means hours in periodic mode
+ * and revisions in revision mode. Any other value is parsed as a duration; revision mode uses its nanoseconds as the
+ * number of revisions. Throws OptionValueError.
  */
 export function autoCompactionRule(config: {
   readonly autoCompactionMode: string;

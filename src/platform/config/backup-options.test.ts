@@ -1,4 +1,4 @@
-/** The backup options, from flags, variables and the configuration file. */
+/** Tests of the backup options, set by flags, environment variables and the configuration file. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

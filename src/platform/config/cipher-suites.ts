@@ -1,10 +1,10 @@
 /**
- * Cipher suites by Go's names, as --cipher-suites has them. Those of TLS 1.3 are taken in any case, as by Go. The others
- * that are served are the ones that are still held to be safe: Go's CBC, RC4 and 3DES suites, and key exchange by RSA,
- * are not in the library.
+ * Maps the Go cipher suite names used by --cipher-suites to IANA numbers. As in Go, the TLS 1.3 suites are always
+ * enabled. Of the TLS 1.2 suites, only those still considered secure are supported: the TLS library does not implement
+ * Go's CBC, RC4 and 3DES suites, or RSA key exchange.
  */
 
-/** IANA's numbers of the served ones. */
+/** IANA numbers of the supported suites. */
 const supportedSuites: Readonly<Record<string, number>> = {
   TLS_AES_128_GCM_SHA256: 0x1301,
   TLS_AES_256_GCM_SHA384: 0x1302,

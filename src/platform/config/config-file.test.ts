@@ -1,4 +1,4 @@
-/** Configuration files against what etcd 3.7.4 was seen to read of the same. */
+/** Tests of configuration files. The expectations are the observed behavior of etcd 3.7.4. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,6 +1,6 @@
 /**
- * The configuration file: YAML 1.1, of which JSON is a part, as etcd reads it. Keys are flag names without regard to
- * case, some of them in groups; types are strict, and keys that are not known are left aside.
+ * Reads the configuration file as etcd does. The format is YAML 1.1, which includes JSON. Keys are flag names, matched
+ * case-insensitively, and some are nested in groups. Types are strict, and unknown keys are ignored.
  */
 import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
@@ -48,7 +48,10 @@ function readDocument(path: string): YamlDocument {
   }
 }
 
-/** Null when it is not there. Of keys that differ in case alone etcd takes the last one by the order of their bytes. */
+/**
+ * Looks up `key` case-insensitively and returns its value, or null if it is absent. If several keys differ only in
+ * case, the last one in byte order wins, as in etcd.
+ */
 function property(mapping: unknown, key: string): unknown {
   if (mapping === null) return null;
   if (typeof mapping !== "object" || Array.isArray(mapping))

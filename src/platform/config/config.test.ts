@@ -1,4 +1,4 @@
-/** The options taken together: defaults that depend on others, the line logged at start, help, and the table itself. */
+/** Tests of dependent defaults, the startup log line, the help text and the option table. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { makeConfig, printConfig, type OptionValues } from "./config.js";

@@ -1,6 +1,6 @@
 /**
- * The configuration as the server reads it: one frozen object with a property an option, in camelCase,
- * after defaults that depend on others have been filled in and the whole has been checked.
+ * Builds and validates the `Config`: a frozen object with one camelCase property per option. Defaults that depend on
+ * other options are filled in before validation.
  */
 import { isIP } from "node:net";
 import { autoCompactionRule } from "./auto-compaction.js";
@@ -18,19 +18,22 @@ type CamelCase<S extends string> = S extends `${infer Head}-${infer Tail}`
 type ValueOf<O> = O extends Option<infer T> ? T : never;
 type Options = typeof options;
 
-/** Every option's value. */
+/** The values of all options. */
 export type Config = { readonly [Name in OptionName as CamelCase<Name>]: ValueOf<Options[Name]> };
 
-/** Values by flag name, before they are checked together; absent: the default. */
+/** Parsed but not yet validated values, by flag name. An absent option has its default. */
 export type OptionValues = ReadonlyMap<OptionName, unknown>;
 
-/** The configuration as a whole is wrong; etcd logs the message as `failed to verify flags` and ends with 1. */
+/**
+ * The configuration is invalid. As in etcd, the message is logged with `failed to verify flags`, and the exit code is
+ * 1.
+ */
 export class ConfigError extends Error {
   override readonly name = "ConfigError";
 }
 
 const electionMsMax = 50_000;
-/** Between two notifications of a watch's progress. */
+/** Minimum interval between watch progress notifications. */
 const progressMsMin = 100;
 const bcryptCostMin = 4;
 const bcryptCostMax = 31;
@@ -40,12 +43,12 @@ function camelCase(name: string): string {
   return name.replace(/-([a-z0-9])/g, (_, letter: string) => letter.toUpperCase());
 }
 
-/** Fills defaults in and checks the whole. Throws ConfigError with etcd's text. */
+/** Fills in defaults and validates the configuration. Throws ConfigError with etcd's message. */
 export function makeConfig(given: OptionValues): Config {
   const values: Record<string, unknown> = {};
   for (const name of Object.keys(options) as OptionName[])
     values[camelCase(name)] = given.get(name) ?? options[name].default;
-  // One property was set for each option of the table, each with its option's own type.
+  // The cast is safe because the loop has set one property per option, each of that option's type.
   const config = values as { -readonly [K in keyof Config]: Config[K] };
   if (config.dataDir === "") config.dataDir = `${config.name}.etcd`;
   normalize(config);
@@ -54,7 +57,7 @@ export function makeConfig(given: OptionValues): Config {
   return Object.freeze(config);
 }
 
-/** Puts right what etcd puts right, too, instead of refusing it. */
+/** Replaces zero or out-of-range values that etcd also corrects instead of rejecting. */
 function normalize(config: { -readonly [K in keyof Config]: Config[K] }): void {
   if (config.snapshotCount === 0) config.snapshotCount = options["snapshot-count"].default;
   if (config.snapshotCatchupEntries === 0) config.snapshotCatchupEntries = options["snapshot-catchup-entries"].default;
@@ -69,7 +72,7 @@ function normalize(config: { -readonly [K in keyof Config]: Config[K] }): void {
   if (progressMs !== 0) config.watchProgressNotifyInterval = progressMs < 0 ? 0 : Math.max(progressMs, progressMsMin);
 }
 
-/** As in etcd, a member without a name of its own takes the default peer URL for granted. */
+/** Returns the default --initial-cluster. As in etcd, a member with the default name uses the default peer URL. */
 function defaultInitialCluster({ name, initialAdvertisePeerUrls }: Config): string {
   const isNamed = name !== options.name.default;
   const urls = isNamed ? initialAdvertisePeerUrls : options["initial-advertise-peer-urls"].default;
@@ -93,7 +96,7 @@ function validateConfig(config: Config, given: OptionValues): void {
   checkTracing(config);
 }
 
-/** A listener binds to an address, never to a name that DNS could change under it. */
+/** Requires listen URLs to have an IP address or localhost. What a DNS name resolves to could change after binding. */
 function checkBindable(urls: readonly EtcdUrl[]): void {
   for (const { scheme, hostname, text } of urls) {
     if (scheme.startsWith("unix") || hostname === "localhost") continue;
@@ -181,7 +184,7 @@ function checkLogging(config: Config): void {
   }
 }
 
-/** Words and bounds that etcd looks at only once all values are there. */
+/** Checks the keywords, formats and ranges that etcd validates only after all options have been read. */
 function checkValues(config: Config): void {
   const { autoCompactionMode, compactHashCheckTime } = config;
   if (autoCompactionMode === "") throw new ConfigError("undefined auto-compaction-mode");
@@ -208,7 +211,7 @@ function checkTlsVersionsAndSuites({ tlsMinVersion, tlsMaxVersion, cipherSuites 
   if (problem !== undefined) throw new ConfigError(problem);
 }
 
-/** `read` makes something of a text, or says why it cannot. */
+/** Runs `parse` and rethrows any error as a ConfigError. */
 function checkParses(parse: () => unknown): void {
   try {
     parse();
@@ -219,7 +222,7 @@ function checkParses(parse: () => unknown): void {
 
 function checkCertificates(config: Config): void {
   const isSecure = ({ scheme }: EtcdUrl): boolean => scheme === "https" || scheme === "unixs";
-  // In etcd such a socket has no TLS, and is dialled with it.
+  // etcd listens on a unixs:// peer socket without TLS but dials it with TLS, so the scheme does not work there either.
   const unsupported = config.listenPeerUrls.find(({ scheme }) => scheme === "unixs");
   if (unsupported !== undefined)
     throw new ConfigError(`cannot listen on ${unsupported.text}: peer URLs must use http, https or unix`);
@@ -259,7 +262,7 @@ function checkBackupEncryption({ backupTo, backupS3Sse, backupS3SseKmsKeyId }: C
 function checkTracing({ enableDistributedTracing, distributedTracingSamplingRate: rate }: Config): void {
   if (!enableDistributedTracing || (rate >= 0 && rate <= tracedPerMillionMax)) return;
   const bound = rate < 0 ? "positive" : `less than ${tracedPerMillionMax}`;
-  // etcd's own spelling.
+  // The misspelling is etcd's.
   throw new ConfigError(`distributed tracing configurition is not valid: (tracing sampling rate must be ${bound})`);
 }
 
@@ -276,7 +279,7 @@ function checkFeatures(config: Config): void {
     );
 }
 
-/** The configuration with its flags' names, for the line logged at start. */
+/** Returns the non-secret option values by flag name, for the startup log line. */
 export function printConfig(config: Config): Record<string, unknown> {
   const printed: Record<string, unknown> = {};
   for (const name of Object.keys(options) as OptionName[]) {

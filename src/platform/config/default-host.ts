@@ -1,6 +1,6 @@
 /**
- * The machine's address as others see it: the first of the interface that has the default route, IPv4 before IPv6.
- * Linux alone tells its routes by file; elsewhere there is no such address.
+ * Finds the machine's default address: the first address of the interface with the default route, preferring IPv4. The
+ * routing table is read from /proc, so there is no result on systems other than Linux.
  */
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
@@ -10,7 +10,7 @@ const routeTables = [
   { family: "IPv6", path: "/proc/self/net/ipv6_route", interfacePattern: /^0{32} 00 .* (?!lo$)(\S+)$/m },
 ] as const;
 
-/** Undefined where the machine has no default route. */
+/** Returns the machine's default address, or undefined if it has no default route. */
 export function defaultHost(): string | undefined {
   const interfaces = listInterfaces();
   for (const { family, path, interfacePattern } of routeTables) {
@@ -21,7 +21,7 @@ export function defaultHost(): string | undefined {
   return undefined;
 }
 
-/** None where the process may not ask for them, as below RestrictAddressFamilies of systemd. */
+/** Returns the network interfaces, or none if listing them is forbidden, as under systemd's RestrictAddressFamilies. */
 function listInterfaces(): ReturnType<typeof networkInterfaces> {
   try {
     return networkInterfaces();

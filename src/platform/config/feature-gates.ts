@@ -1,8 +1,8 @@
-/** --feature-gates: etcd's gates by name. */
+/** Parses --feature-gates and looks up etcd's feature gates by name. */
 import { parseBoolean, text, type Option } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
 
-/** etcd 3.7's gates and whether each is on without being asked for. */
+/** The feature gates of etcd 3.7 and their defaults. */
 const gateDefaults = {
   AllAlpha: false,
   AllBeta: false,
@@ -18,17 +18,17 @@ const gateDefaults = {
 } as const;
 type GateName = keyof typeof gateDefaults;
 
-/** Gates that are no longer on trial; all others are ALPHA. */
+/** Gates in the BETA stage. All others are ALPHA. */
 const betaGates: ReadonlySet<string> = new Set(["AllBeta", "FastLeaseKeepAlive", "TxnModeWriteWithSharedBuffer"]);
 
-/** One gate as metrics tell of it. */
+/** The state of one gate, as reported in metrics. */
 interface FeatureGate {
   readonly name: GateName;
   readonly stage: "ALPHA" | "BETA";
   readonly isOn: boolean;
 }
 
-/** Every gate, with those of the option's value switched. */
+/** Returns the state of every gate, given the value of --feature-gates. */
 export function featureGateStates(value: string): FeatureGate[] {
   const overrides = parseGatePairs(value);
   return Object.entries(gateDefaults).map(([name, defaultValue]) => ({
@@ -38,18 +38,18 @@ export function featureGateStates(value: string): FeatureGate[] {
   }));
 }
 
-/** Whether the configuration has a feature on. */
+/** Returns whether a feature gate is enabled. */
 export function hasFeature({ featureGates: value }: { readonly featureGates: string }, gate: GateName): boolean {
   return parseGatePairs(value).get(gate) ?? gateDefaults[gate];
 }
 
-/** Of one named twice, the last. */
+/** Parses "Name=true,Other=false". If a gate is listed twice, the last value wins. */
 function parseGatePairs(value: string): Map<string, boolean> {
   const pairs = value.split(",").filter((pair) => pair.trim() !== "");
   return new Map(pairs.map(readGate));
 }
 
-/** A line of the help for each gate, as etcd prints them. */
+/** One help line per gate, in etcd's format. */
 export const gateLines: readonly string[] = featureGateStates("")
   .map(({ name, stage, isOn }) => `${name}=true|false (${stage} - default=${isOn})`)
   .toSorted();
@@ -67,7 +67,10 @@ function readGate(pair: string): readonly [string, boolean] {
   }
 }
 
-/** The gates that the text switches away from their default, as text; "" for none. Throws OptionValueError. */
+/**
+ * Validates and normalizes the option's value. The result lists only the gates that differ from their defaults, and may
+ * be empty. Throws OptionValueError.
+ */
 function parseGates(value: string): string {
   const requested = parseGatePairs(value);
   const unknown = [...requested.keys()].find((name) => !Object.hasOwn(gateDefaults, name));
@@ -75,7 +78,7 @@ function parseGates(value: string): string {
   const defaults = featureGateStates("");
   return defaults
     .map(({ name, stage, isOn }) => {
-      // A group has those that are not named themselves.
+      // AllAlpha and AllBeta apply to the gates of their stage that are not listed explicitly.
       const wanted = requested.get(name) ?? requested.get(stage === "BETA" ? "AllBeta" : "AllAlpha");
       return wanted === undefined || wanted === isOn ? "" : `${name}=${wanted}`;
     })
@@ -83,7 +86,7 @@ function parseGates(value: string): string {
     .join(",");
 }
 
-/** The option; its value names the gates that are not at their default. */
+/** Defines the --feature-gates option. Its value lists the gates that differ from their defaults. */
 export function featureGates(spec: Parameters<typeof text>[0]): Option<string> {
   const base = text({ ...spec, lines: gateLines });
   return { ...base, parse: parseGates, fromYaml: (value) => parseGates(base.fromYaml(value)) };

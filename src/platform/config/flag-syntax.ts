@@ -1,28 +1,28 @@
 /**
- * The command line as Go's flag package reads it: -f and --f are one, a value follows after = or as the next
- * argument, a boolean takes one only after =, and the first argument that is no flag ends the flags.
+ * Splits the command line as Go's flag package does. -f and --f are equivalent. A value follows an = or is the next
+ * argument, except that a boolean's value must follow an =. Parsing stops at the first non-flag argument.
  */
 import { isTypoOf, suggestionText } from "../base/index.js";
 
-/** A flag could not be read: the text goes to stderr with the usage, and the process ends with 2. */
+/** A flag could not be parsed. The message is printed to stderr with the usage text, and the exit code is 2. */
 export class UsageError extends Error {
   override readonly name = "UsageError";
 }
 
-/** One flag as given; `value` is undefined for a boolean without one. */
+/** One flag from the command line. `value` is undefined for a boolean flag without a value. */
 interface GivenFlag {
   readonly name: string;
   readonly value: string | undefined;
 }
 
-/** What a flag takes; undefined: there is none of that name. */
+/** Whether a flag is a boolean or requires a value. Undefined means that the flag is unknown. */
 export type FlagKind = "boolean" | "value" | undefined;
 
 export interface CommandLine {
   readonly flags: readonly GivenFlag[];
-  /** -h or --help came before any mistake; what follows it was not read. */
+  /** Whether -h or --help appeared before any error. Later arguments were not parsed. */
   readonly isHelp: boolean;
-  /** What is left over; etcd takes none. */
+  /** The remaining non-flag arguments. etcd accepts none. */
   readonly rest: readonly string[];
 }
 

@@ -1,27 +1,27 @@
 /**
- * URLs as etcd reads them: Go's net/url takes them apart, and of http and https only host and port may be there.
- * Texts of refusals are Go's and etcd's.
+ * Parses listen and advertise URLs as etcd does, by the rules of Go's net/url. An http or https URL must have a port
+ * and no path. The error messages are Go's and etcd's.
  */
 import { OptionValueError } from "./option-value-error.js";
 
 const schemes = ["http", "https", "unix", "unixs"] as const;
 
-/** A listen or advertise URL; of a unix socket, `hostname` is its path. */
+/** A listen or advertise URL. For a Unix socket, `hostname` is the socket's path. */
 export interface EtcdUrl {
   readonly scheme: (typeof schemes)[number];
   readonly hostname: string;
   readonly port: number;
-  /** As etcd prints it and as members know it. */
+  /** The URL as etcd prints it and as it is shared with peers. */
   readonly text: string;
 }
 
-/** What a URL's listener is known by: "127.0.0.1:2379", or a unix socket's path. */
+/** Returns the URL's listen address: "127.0.0.1:2379", or the path of a Unix socket. */
 export function addressText({ scheme, hostname, port }: EtcdUrl): string {
   if (scheme === "unix" || scheme === "unixs") return hostname;
   return `${hostname.includes(":") ? `[${hostname}]` : hostname}:${port}`;
 }
 
-/** Reads URLs between commas: sorted, and each once. Throws OptionValueError. */
+/** Parses comma-separated URLs and returns them sorted and deduplicated. Throws OptionValueError. */
 export function parseUrls(value: string): readonly EtcdUrl[] {
   const byText = new Map(value.split(",").map((part) => [part.trim(), parseUrl(part.trim())]));
   const unique = new Map([...byText.values()].map((url) => [url.text, url]));
@@ -51,7 +51,7 @@ interface UrlParts {
   readonly text: string;
 }
 
-/** What follows ? or # is kept in the text alone. */
+/** Splits a URL into its parts. The query and fragment are kept only in `text`. */
 function splitUrl(value: string): UrlParts {
   // oxlint-disable-next-line no-control-regex -- Go rejects these characters
   if (/[\x00-\x1f\x7f]/.test(value)) throw parseError(value, "net/url: invalid control character in URL");

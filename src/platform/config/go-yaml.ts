@@ -1,20 +1,22 @@
 /**
- * YAML as etcd's parser, go-yaml 2, reads it: UTF-16 with a byte-order mark as well as UTF-8, every line break of
- * YAML 1.1, the first document alone, and plain scalars by Go's rules. Whole numbers are bigint.
+ * Parses YAML as go-yaml 2, etcd's parser, does. It accepts UTF-8, UTF-16 with a byte order mark, and all line breaks
+ * of YAML 1.1. It reads only the first document and resolves plain scalars by Go's rules. Integers become bigints.
  */
 import { createRequire } from "node:module";
 import type * as Yaml from "yaml";
 import { parseGoInteger } from "../base/index.js";
 
-/** The bytes are not YAML; the message is what follows go-yaml's "yaml: ". */
+/** The input is not valid YAML. The message is go-yaml's, without its "yaml: " prefix. */
 export class YamlError extends Error {
   override readonly name = "YamlError";
 }
 
 export interface YamlDocument {
-  /** Null if the file has no document. Of a repeated key it has the last value. */
+  /** The document's contents, or null if the file is empty. A repeated key has its last value. */
   readonly root: unknown;
-  /** Returns the value of each occurrence of a top-level key, which is given in lower case and matched in any. */
+  /**
+   * Returns the value of each occurrence of a top-level key. `key` must be lowercase and is matched case-insensitively.
+   */
   readonly occurrences: (key: string) => readonly unknown[];
 }
 
@@ -23,18 +25,18 @@ export function readYaml(bytes: Uint8Array): YamlDocument {
   const text = decode(bytes)
     .replace(/\r\n?|[\u0085\u2028\u2029]/g, "\n")
     .replace(/^\ufeff/gm, "");
-  // Loaded by a start with a configuration file alone: it takes 10 ms.
+  // Loading the package takes 10 ms, so it is loaded only when there is a configuration file.
   const { isMap, isNode, LineCounter, parseDocument } = createRequire(import.meta.url)("yaml") as typeof Yaml;
   const lineCounter = new LineCounter();
   const document = parseDocument(text, {
     schema: "failsafe",
     customTags: scalarTags,
     merge: true,
-    // Of equal keys the last one counts.
+    // The last duplicate key wins.
     uniqueKeys: false,
     prettyErrors: false,
     lineCounter,
-    // Else a second document is an error.
+    // At any other log level, a second document is an error.
     logLevel: "silent",
   });
   const [error] = document.errors;
@@ -59,7 +61,7 @@ const scalarTags: Yaml.ScalarTag[] = [
   { tag: "tag:yaml.org,2002:float", resolve: numberOrString },
 ];
 
-/** Dates, and numbers to the base 60, are texts. */
+/** Resolves a plain scalar that starts like a number. Dates and base-60 numbers remain strings. */
 function numberOrString(text: string): bigint | number | string {
   const plain = text.replaceAll("_", "");
   const integer = parseGoInteger(plain);
@@ -69,10 +71,10 @@ function numberOrString(text: string): bigint | number | string {
   return Number.isInteger(number) ? BigInt(number) : number;
 }
 
-/** A character, and how many bytes it takes. */
+/** A decoded character and its encoded length in bytes. */
 type Decoded = readonly [codePoint: number, width: number];
 
-/** The text of the bytes. Throws YamlError with go-yaml's words at the first that is no character. */
+/** Decodes UTF-8 or UTF-16. Throws YamlError with go-yaml's message at the first invalid character. */
 function decode(bytes: Uint8Array): string {
   const data = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const byteOrderMark = bytes.length < 2 ? 0 : data.getUint16(0);
@@ -100,7 +102,7 @@ function utf16At(data: DataView, at: number, isLittleEndian: boolean): Decoded {
   return [0x10000 + ((unit & 0x3ff) << 10) + (low & 0x3ff), 4];
 }
 
-/** The first code point that needs so many bytes. */
+/** The smallest code point of each UTF-8 sequence length, for detecting overlong encodings. */
 const codePointMinByWidth = [0, 0, 0x80, 0x800, 0x10000] as const;
 
 function utf8At(bytes: Uint8Array, at: number): Decoded {

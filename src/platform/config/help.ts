@@ -1,6 +1,4 @@
-/**
- * The texts of `etcd --help` and of a usage error, made from the option table.
- */
+/** Generates the `etcd --help` and usage texts from the option table. */
 import type { Option, Section } from "./kinds.js";
 import { options } from "./options.js";
 
@@ -17,7 +15,7 @@ const titles: Readonly<Record<Section, string>> = {
   unsafe: "Unsafe",
 };
 
-/** What stderr gets after a flag that cannot be read. */
+/** Printed to stderr after a flag error, and at the top of the help. */
 export const usageText = `Usage:
 
   etcd [flags]
@@ -53,7 +51,7 @@ function describe(name: string, option: Option<unknown>): string {
   return `${head}\n    ${option.help.replace(extensionMark, "")}${scopeNote}${noEffectNote(option)}${lines}`;
 }
 
-/** The whole help: usage, then etcd's options by section, then the extensions. */
+/** Returns the full help: the usage, etcd's options by section, and then the etcd-ts extensions. */
 export function helpText(): string {
   const all = Object.entries(options) as [string, Option<unknown>][];
   const extensions = new Set(extensionFlagNames());

@@ -1,8 +1,8 @@
-/** Settings that are taken and change nothing, which the log says at start: TLS beside listeners without it, as in etcd. */
+/** Warns, as etcd does, about TLS settings that have no effect because a listener does not use TLS. */
 import type { Config } from "./config.js";
 import type { EtcdUrl } from "./go-url.js";
 
-/** The lines to log of them. */
+/** Returns the warnings to log at startup. */
 export function ignoredSettings(config: Config): ConfigWarning[] {
   const isPlain = ({ scheme }: EtcdUrl): boolean => scheme === "http" || scheme === "unix";
   const peers = config.listenPeerUrls.filter(isPlain).flatMap(({ text }) => [
@@ -34,7 +34,7 @@ function warningIf(condition: boolean, warning: ConfigWarning): ConfigWarning[] 
 
 /** A line to log once logging is set up. */
 export interface ConfigWarning {
-  /** warn when it is not given. */
+  /** The log level. Defaults to warn. */
   readonly level?: "info";
   readonly message: string;
   readonly fields: Readonly<Record<string, unknown>>;

@@ -1,14 +1,18 @@
 /**
- * Configuration: the option table, and how a Config is made from flags, environment and file.
- * Thread: main, at start. Nothing else in the server reads `process.env` or `process.argv`.
- * Invariants: a Config is frozen and whole; a file that is not understood is refused, never left aside.
+ * Server configuration: the option table, and loading a `Config` from flags, environment variables or a file.
+ *
+ * Thread: main, at startup. No other part of the server reads `process.env` or `process.argv`.
+ *
+ * Invariants: a `Config` is frozen and has a value for every option. A file that cannot be parsed is an error and is
+ * never ignored.
  *
  *   const loaded = loadConfig(process.argv.slice(2), process.env); // throws UsageError, ConfigError, LoadError
  *   if (loaded.kind === "config") start(loaded.config, loaded.warnings);
  *   config.electionTimeout;                                        // --election-timeout, milliseconds
  *   hasFeature(config, "CompactHashCheck");
  *
- * An option is one row of `options.ts`: flag, environment variable, file key, help and documentation follow from it.
+ * Each option is one entry in `options.ts`, from which its flag, environment variable, file key, help and documentation
+ * are derived.
  */
 export { autoCompactionRule, type AutoCompactionRule } from "./auto-compaction.js";
 export {

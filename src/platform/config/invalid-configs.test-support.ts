@@ -1,14 +1,17 @@
-/** What etcd 3.7.5 refuses, and how: unit tests hold ours against it, and test/e2e a real etcd. */
+/**
+ * Configurations that etcd 3.7.5 rejects, with its messages. Unit tests check etcd-ts against them, and test/e2e checks
+ * a real etcd.
+ */
 
 const unmarshalError = "invalid log rotation config: json: cannot unmarshal";
 
-/** Values of --log-rotation-config-json with what etcd says. */
+/** Builds test cases from invalid values of --log-rotation-config-json and etcd's message for each. */
 function rotationCases(texts: readonly (readonly [json: string, text: string])[]): [string[], 1, string][] {
   const flags = ["--enable-log-rotation", "--log-outputs=/dev/null"];
   return texts.map(([json, text]) => [[...flags, `--log-rotation-config-json=${json}`], 1, text]);
 }
 
-/** Arguments with what etcd 3.7.5 says, and its exit status. */
+/** Invalid command lines, each with the exit code and message of etcd 3.7.5. */
 export const invalidArguments: readonly (readonly [readonly string[], 1 | 2, string])[] = [
   [["--nope"], 2, "flag provided but not defined: -nope"],
   [["--nope", "-h"], 2, "flag provided but not defined: -nope"],
@@ -181,7 +184,9 @@ export const invalidArguments: readonly (readonly [readonly string[], 1 | 2, str
   [["--config-file=/nope"], 1, "open /nope: no such file or directory"],
 ];
 
-/** Understood, such a file is refused with the values that were read. */
+/**
+ * A well-formed file with invalid values. The error message echoes the values, which proves that the file was parsed.
+ */
 const probe = "heartbeat-interval: 101\nelection-timeout: 7\n";
 const probeError = "--election-timeout[7ms] should be at least as 5 times as --heartbeat-interval[101ms]";
 const inUtf16 = Buffer.from(`\ufeff${probe}`, "utf16le");
@@ -191,7 +196,7 @@ const withOctets = (...octets: readonly number[]): Buffer =>
   Buffer.concat([Buffer.from("name: a"), Buffer.from(octets)]);
 const utf16Of = (...units: readonly number[]): Buffer => Buffer.from(Uint16Array.of(0xfeff, ...units).buffer);
 
-/** Configuration files by what is special about them, with etcd's text; the exit status is 1. */
+/** Invalid configuration files by description, each with etcd's message. The exit code is always 1. */
 export const invalidFiles: Readonly<Record<string, readonly [content: string | Uint8Array, text: string]>> = {
   "UTF-8": [probe, probeError],
   "UTF-8 with a BOM": [`\ufeff${probe}`, probeError],

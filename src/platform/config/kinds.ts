@@ -1,6 +1,6 @@
 /**
- * The kinds of option values: how each reads its text (flag, environment) and its YAML form, and prints itself.
- * Texts of refusals are those of Go's flag package, which etcd's users and tools see.
+ * The types of option values. Each type defines how it is parsed from a flag, an environment variable or YAML, and how
+ * it is printed. The error messages match Go's flag package, because etcd's users and tools see them.
  */
 import { parseGoDuration, parseGoInteger } from "../base/index.js";
 import { parseUrls, type EtcdUrl } from "./go-url.js";
@@ -18,34 +18,37 @@ export type Section =
   | "features"
   | "unsafe";
 
-/** What every option says of itself. */
+/** The declaration of an option, common to all types. */
 interface OptionSpec<T> {
   readonly section: Section;
   readonly default: T;
   readonly help: string;
-  /** Further lines of the help, one for each word that the value may hold. */
+  /** Additional help lines, one for each keyword that the value can contain. */
   readonly lines?: readonly string[];
-  /** Whether all members of a cluster must agree. */
+  /** "cluster" if the value must be the same on all members. */
   readonly scope?: "member" | "cluster";
-  /** Taken, so that what runs etcd runs this, but it changes nothing here, for this reason. */
+  /** If set, the option is accepted for compatibility with etcd but has no effect. The string gives the reason. */
   readonly noEffect?: string;
-  /** Where its YAML key is, when it is not the flag's name: groups, then the key; empty: the file has none. */
+  /**
+   * Path of the YAML key (its groups, then the key), if it differs from the flag name. Empty if the option cannot be
+   * set in the file.
+   */
   readonly yaml?: readonly string[];
-  /** Never printed. */
+  /** Whether the value must never be logged. */
   readonly secret?: boolean;
 }
 
-/** One option: how its value is read and shown. */
+/** An option, with the functions that parse and print its value. */
 export interface Option<T> extends OptionSpec<T> {
   readonly isBoolean: boolean;
-  /** From a flag or an environment variable. Throws OptionValueError. */
+  /** Parses the value of a flag or an environment variable. Throws OptionValueError. */
   readonly parse: (text: string) => T;
-  /** From the configuration file, where types are strict. Throws OptionValueError. */
+  /** Converts a value from the configuration file, where types are strict. Throws OptionValueError. */
   readonly fromYaml: (value: unknown) => T;
   /** Combines the values of a repeated flag or YAML key. Without it the last value wins, as in etcd. */
   readonly merge?: (earlier: T, later: T) => T;
   readonly print: (value: T) => string;
-  /** As the line logged at start shows it: numbers and truth values as such. */
+  /** Returns the value for the startup log line, where numbers and booleans are not converted to strings. */
   readonly logged: (value: T) => unknown;
 }
 
@@ -83,14 +86,14 @@ export function boolean(spec: OptionSpec<boolean>): Option<boolean> {
   return { ...base, isBoolean: true, fromYaml: (value) => asType("boolean", value), logged: (value) => value };
 }
 
-/** Reads what Go's strconv.ParseBool reads. Throws OptionValueError. */
+/** Parses a boolean as Go's strconv.ParseBool does. Throws OptionValueError. */
 export function parseBoolean(value: string): boolean {
   if (/^(1|t|T|true|TRUE|True)$/.test(value)) return true;
   if (/^(0|f|F|false|FALSE|False)$/.test(value)) return false;
   throw new OptionValueError("parse error");
 }
 
-/** The numbers that etcd's flag takes, of Go's int64, uint64 or uint32. */
+/** The Go type of etcd's flag, which determines the accepted range. */
 type GoInteger = "int64" | "uint64" | "uint32";
 
 const goRanges: Readonly<Record<GoInteger, readonly [bigint, bigint]>> = {
@@ -101,13 +104,13 @@ const goRanges: Readonly<Record<GoInteger, readonly [bigint, bigint]>> = {
 
 const safeMax = BigInt(Number.MAX_SAFE_INTEGER);
 
-/** As a number; what is beyond 2^53 - 1, and means "as much as there is", stays at that. */
+/** Converts to a number, clamped to ±(2^53 - 1). A value beyond that can only mean "unlimited". */
 function saturated(value: bigint): number {
   if (value > safeMax) return Number.MAX_SAFE_INTEGER;
   return value < -safeMax ? Number.MIN_SAFE_INTEGER : Number(value);
 }
 
-/** A whole number, unsigned unless `go` says otherwise. */
+/** An integer option. It is unsigned unless `go` specifies a signed type. */
 export function integer(spec: OptionSpec<number> & { go?: GoInteger }): Option<number> {
   const go = spec.go ?? "uint64";
   const [min, max] = goRanges[go];
@@ -127,7 +130,7 @@ export function integer(spec: OptionSpec<number> & { go?: GoInteger }): Option<n
   return { ...option(spec, parse, String), fromYaml, logged: (value) => value };
 }
 
-/** Whole milliseconds, which flag and file give as a bare number. */
+/** A duration that both the flag and the file give as an integer number of milliseconds. */
 export function milliseconds(spec: OptionSpec<number>): Option<number> {
   return { ...integer(spec), logged: printDuration };
 }
@@ -153,7 +156,7 @@ export function printDuration(ms: number): string {
   return minutes > 0 ? `${minutes}m${seconds}` : seconds;
 }
 
-/** A Go duration on the command line, whole nanoseconds in the file; the value is in milliseconds. */
+/** A duration option, in milliseconds. The flag takes a Go duration, and the file an integer number of nanoseconds. */
 export function duration(spec: OptionSpec<number>): Option<number> {
   const fromYaml = (value: unknown): number => {
     if (typeof value === "bigint") return Number(value) / 1e6;
@@ -188,7 +191,7 @@ export function period(spec: OptionSpec<number>): Option<number> {
   return { ...option(spec, parse, printDuration), fromYaml };
 }
 
-/** One of `values`; anything else is refused while flags are parsed. */
+/** An option that must be one of `values`. Anything else is rejected during flag parsing. */
 export function choice<const T extends string>(
   spec: OptionSpec<NoInfer<T>> & { values: readonly T[]; invalidMessage?: (value: string) => string },
 ): Option<T> {
@@ -200,14 +203,14 @@ export function choice<const T extends string>(
   return option(spec, parse, String, defaultIfEmpty(spec, parse));
 }
 
-/** Levels as zap reads them, in any case; other words are kept, for the logger to refuse. */
+/** A log level, parsed case-insensitively as zap does. Unknown levels are passed on for the logger setup to reject. */
 export function logLevel(spec: OptionSpec<string>): Option<string> {
   const aliases: Readonly<Record<string, string>> = { "": "info", warning: "warn", dpanic: "panic" };
   const parse = (value: string): string => aliases[value.toLowerCase()] ?? value.toLowerCase();
   return option(spec, parse, String);
 }
 
-/** Strings between commas, as they are; in the file a YAML list. */
+/** A comma-separated list of strings, which are not trimmed. The file takes a YAML list. */
 export function list(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
   const parse = (value: string): readonly string[] => (value === "" ? [] : value.split(","));
   return { ...listOption(spec, parse), fromYaml: stringsFromYaml };
@@ -228,7 +231,7 @@ export function extensionList(spec: OptionSpec<readonly string[]>): Option<reado
   return { ...listOption(spec, parse), fromYaml, merge: (earlier, later) => [...earlier, ...later] };
 }
 
-/** Strings between commas, sorted and each once; in the file a YAML list as it is, and an empty one the default. */
+/** Like `set`, except that the file takes a YAML list, which is used unchanged. An empty list selects the default. */
 export function yamlSet(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
   const fromYaml = (value: unknown): readonly string[] => {
     const items = stringsFromYaml(value);
@@ -237,17 +240,17 @@ export function yamlSet(spec: OptionSpec<readonly string[]>): Option<readonly st
   return { ...set(spec), fromYaml };
 }
 
-/** Strings between commas, sorted and each once, in the file as well. */
+/** A comma-separated list of strings, sorted and deduplicated. The file takes the same string. */
 export function set(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
   return listOption(spec, (value) => [...new Set(value.split(","))].toSorted());
 }
 
-/** Origins that --cors takes: "*", or URLs. */
+/** The origins for --cors: "*", or comma-separated URLs. */
 export function origins(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
   return listOption(spec, (value) => (value === "*" ? [value] : parseUrls(value).map((url) => url.text)));
 }
 
-/** Listen or advertise URLs; an empty text is the default. */
+/** Comma-separated listen or advertise URLs. An empty string selects the default. */
 export function urls(spec: OptionSpec<readonly EtcdUrl[]>): Option<readonly EtcdUrl[]> {
   const parse = (value: string): readonly EtcdUrl[] => (value === "" ? spec.default : parseUrls(value));
   const base = option(spec, parse, (value) => value.map((url) => url.text).join(","));
@@ -267,7 +270,7 @@ function stringsFromYaml(value: unknown): readonly string[] {
   throw typeMismatch("a list of strings", value);
 }
 
-/** In the file an empty text stands for the default. */
+/** Wraps `parse` so that an empty string selects the default, as it does in the configuration file. */
 function defaultIfEmpty<T>(spec: OptionSpec<T>, parse: (text: string) => T): (text: string) => T {
   return (value) => (value === "" ? spec.default : parse(value));
 }

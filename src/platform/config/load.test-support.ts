@@ -1,4 +1,4 @@
-/** Loads a configuration as the etcd command does, or tells how it fails. */
+/** Test helpers that load a configuration as the etcd command does. */
 import assert from "node:assert/strict";
 import { ConfigError, type Config } from "./config.js";
 import { UsageError } from "./flag-syntax.js";
@@ -15,7 +15,7 @@ export function load(args: readonly string[], env: Env = {}): { config: Config; 
 
 export const config = (...args: string[]): Config => load(args).config;
 
-/** What went wrong, as the exit status and the text of the line that says so. */
+/** Expects loading to fail, and returns the exit code and the error message. */
 export function failure(args: readonly string[], env: Env = {}): readonly [2 | 1, string] {
   try {
     loadConfig(args, env);

@@ -1,4 +1,4 @@
-/** Flags and variables against what etcd 3.7.4 was seen to do with the same. */
+/** Tests of flags and environment variables. The expectations are the observed behavior of etcd 3.7.4. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { featureGateStates, hasFeature } from "./feature-gates.js";

@@ -1,6 +1,6 @@
 /**
- * Gathers option values from where etcd takes them: the command line and ETCD_* variables, or else a
- * configuration file alone. Says what etcd says when something is wrong, and with its exit codes.
+ * Loads option values from the same sources as etcd: either the command line and ETCD_* environment variables, or only
+ * a configuration file. Errors have etcd's messages and exit codes.
  */
 import type { Environment } from "../base/index.js";
 import { unsupportedCipherSuites, unsupportedCipherSuitesMessage } from "./cipher-suites.js";
@@ -22,7 +22,7 @@ type LoadResult =
   | { readonly kind: "version" }
   | { readonly kind: "help" };
 
-/** The configuration could not be used; etcd logs this as fatal, and the process ends with 1. */
+/** The configuration could not be loaded. As in etcd, this is logged at fatal level, and the exit code is 1. */
 export class LoadError extends Error {
   override readonly name = "LoadError";
   readonly fields: Readonly<Record<string, unknown>>;
@@ -41,8 +41,8 @@ function variableOf(name: string): string {
 }
 
 /**
- * Reads the arguments (without node and the script) and the environment.
- * Throws UsageError (exit 2), LoadError and ConfigError (exit 1).
+ * Loads the configuration from the arguments (excluding node and the script) and the environment. Throws UsageError
+ * (exit code 2), or LoadError or ConfigError (exit code 1).
  */
 export function loadConfig(args: readonly string[], env: Environment): LoadResult {
   const warnings: ConfigWarning[] = [];
@@ -59,12 +59,15 @@ export function loadConfig(args: readonly string[], env: Environment): LoadResul
     return finishLoading(values, warnings, (name) => nullKeys.includes(name));
   }
   readEnvironment(env, given, warnings);
-  // In a file they may be left out.
+  // On the command line, --listen-client-urls requires --advertise-client-urls. A configuration file may omit it.
   if (given.has("listen-client-urls") && !given.has("advertise-client-urls")) given.set("advertise-client-urls", []);
   return finishLoading(given, warnings, (name) => env[variableOf(name)] === "");
 }
 
-/** etcd's line, which here also names the flags: whoever gives one beside a file expects something of it. */
+/**
+ * Returns etcd's log line for a configuration file. If flags were given too, it becomes a warning that lists them,
+ * because the user expects them to have an effect.
+ */
 function otherFlagsIgnored(path: string, names: readonly OptionName[]): ConfigWarning {
   const message =
     "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided";
@@ -72,7 +75,7 @@ function otherFlagsIgnored(path: string, names: readonly OptionName[]): ConfigWa
   return { message, fields: { path, "ignored-flags": names } };
 }
 
-/** What etcd says of flags that it will drop. Of the second one the value is of no account already. */
+/** etcd's warnings for deprecated flags. The value of --v2-deprecation is already ignored. */
 const deprecated: Partial<Record<OptionName, string>> = {
   "max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
   "v2-deprecation":
@@ -136,7 +139,7 @@ function readFlags(
   return { given, special };
 }
 
-/** A boolean without a value is true. */
+/** Parses a flag's value. A boolean flag without a value is true. */
 function readFlag<T>(name: string, isBoolean: boolean, parse: (text: string) => T, given = "true"): T {
   try {
     return parse(given);
@@ -149,7 +152,10 @@ function readFlag<T>(name: string, isBoolean: boolean, parse: (text: string) => 
   }
 }
 
-/** A variable beside the same flag is refused, even an empty one, as it would be shadowed. */
+/**
+ * Adds the values of ETCD_* variables to `given`. A variable whose flag is also set is an error, even if it is empty,
+ * because the flag would shadow it.
+ */
 function readEnvironment(env: Environment, given: Map<OptionName, unknown>, warnings: ConfigWarning[]): void {
   const known = new Set(["config-file", "unsupported-arch", "version", ...ignoredFlags].map(variableOf));
   for (const name of Object.keys(options) as OptionName[]) {

@@ -1,25 +1,25 @@
-/** How --log-rotation-config-json has the log file rotated, in lumberjack's words, which etcd uses. */
+/** Parses --log-rotation-config-json, which has the format of lumberjack, the rotation library that etcd uses. */
 import type { Rotation } from "../base/index.js";
 import { OptionValueError } from "./option-value-error.js";
 
-/** What of the configuration matters here. */
+/** The options that log rotation depends on. */
 interface LogOptions {
   readonly enableLogRotation: boolean;
   readonly logRotationConfigJson: string;
   readonly logOutputs: readonly string[];
 }
 
-/** What is no file, whatever rotation is asked for. */
+/** Log outputs that are not files, and so are never rotated. */
 const streams: readonly string[] = ["default", "stderr", "stdout"];
 
 const megabyte = 1 << 20;
 const megabytesDefault = 100;
 
-/** Types of the fields, as Go names them. */
+/** The Go type of each JSON field, as named in error messages. */
 const types = { maxsize: "int", maxage: "int", maxbackups: "int", localtime: "bool", compress: "bool" } as const;
 type Fields = { [Name in keyof typeof types]: (typeof types)[Name] extends "int" ? number : boolean };
 
-/** Null: the log is not rotated. Throws OptionValueError with etcd's text. */
+/** Returns the rotation settings, or null if rotation is disabled. Throws OptionValueError with etcd's message. */
 export function logRotation({ enableLogRotation, logRotationConfigJson, logOutputs }: LogOptions): Rotation | null {
   if (!enableLogRotation) return null;
   const files = logOutputs.filter((output) => !streams.includes(output));
@@ -70,7 +70,7 @@ function unmarshalError(what: string): OptionValueError {
   return new OptionValueError(`invalid log rotation config: json: cannot unmarshal ${what}`);
 }
 
-/** What Go calls a JSON value; of a number that is no int it says which. */
+/** Describes a JSON value as Go's unmarshal errors do. If an int was expected, the offending number is included. */
 function goValueDescription(value: unknown, expectedType: string): string {
   if (typeof value === "number") return expectedType === "int" ? `number ${value}` : "number";
   return typeof value === "boolean" ? "bool" : Array.isArray(value) ? "array" : typeof value;

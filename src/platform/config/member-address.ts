@@ -1,11 +1,11 @@
-/** From which address a member dials the others, where the gate SetMemberLocalAddr asks for one. */
+/** Chooses the source address for connections to peers when the SetMemberLocalAddr feature gate is enabled. */
 import { isIP } from "node:net";
 import type { Config } from "./config.js";
 import { hasFeature } from "./feature-gates.js";
 import type { EtcdUrl } from "./go-url.js";
 import type { ConfigWarning } from "./ignored-settings.js";
 
-/** Undefined: the system chooses. `lines` are to be logged. */
+/** Returns the source address (undefined lets the kernel choose) and the lines to log. */
 export function memberAddress(config: Config): {
   readonly address: string | undefined;
   readonly lines: readonly ConfigWarning[];
@@ -29,5 +29,5 @@ export function memberAddress(config: Config): {
 
 const plainHost = ({ hostname }: EtcdUrl): string => hostname.replace(/^\[|\]$/g, "");
 
-/** Loopback, or an address that stands for all. */
+/** Returns whether `host` is a loopback or wildcard address. */
 const isLoopbackOrWildcard = (host: string): boolean => /^(127\.|0\.0\.0\.0$|::1?$)/.test(host);

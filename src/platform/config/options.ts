@@ -1,6 +1,6 @@
 /**
- * All options in one table: flag, ETCD_ variable, YAML key, default and help come from here.
- * Names, defaults and meanings are etcd's; durations are in milliseconds inside.
+ * The table of all server options. Each option's flag, ETCD_* variable, YAML key, default and help come from here.
+ * Names, defaults and meanings are etcd's, except for the marked extensions. Durations are held in milliseconds.
  */
 import { featureGates } from "./feature-gates.js";
 import {
@@ -21,7 +21,7 @@ import {
 } from "./kinds.js";
 import { parseUrls } from "./go-url.js";
 
-/** Of connections to the discovery service. */
+/** Settings shared by the two keepalive options for connections to the discovery service. */
 const discoveryKeepalive = {
   section: "clustering",
   noEffect: "each request to the discovery service has its own timeout",
@@ -128,8 +128,10 @@ const discoveryOptions = {
   }),
 } as const;
 
-/** What a cluster's members must agree on has `scope: "cluster"`; what may be asked for and changes nothing has `noEffect`,
- * with the reason. */
+/**
+ * All options. `scope: "cluster"` marks those that must be the same on all members. `noEffect` marks those that are
+ * accepted but ignored, and gives the reason.
+ */
 export const options = {
   // Member
   name: text({
@@ -754,7 +756,7 @@ export const options = {
 
 export type OptionName = keyof typeof options;
 
-/** etcd's old flags that are accepted, with a warning, and do nothing. */
+/** Obsolete etcd flags, which are accepted with a warning and ignored. */
 export const ignoredFlags: readonly string[] = [
   "cluster-active-size",
   "cluster-remove-delay",

@@ -1,14 +1,14 @@
-/** How many requests about keys a second a member allows: --prefix-rates and --user-rates. */
+/** Parses --prefix-rates and --user-rates, which limit the key-value requests per second that a member serves. */
 import { OptionValueError } from "./option-value-error.js";
 
 export interface RequestRate {
   readonly of: "prefix" | "user";
-  /** Of bytes, which need not be text. */
+  /** The key prefix or username, as bytes because a prefix need not be text. */
   readonly name: Buffer;
   readonly perSecond: number;
 }
 
-/** Throws OptionValueError. */
+/** Returns the configured rate limits. Throws OptionValueError. */
 export function requestRates(options: {
   readonly prefixRates: readonly string[];
   readonly userRates: readonly string[];

@@ -1,6 +1,6 @@
 /**
- * Every metric of an etcd 3.7 server, and a few more: kind, help, labels and buckets as etcd has them (reference/metrics.md).
- * A metric is made by its name, so that no module can misspell one.
+ * Declares every metric of an etcd 3.7 server, with etcd's type, help, labels and buckets (reference/metrics.md), and
+ * the metrics that etcd-ts adds. Metrics are created by a name from this table, so a misspelled name does not compile.
  */
 
 type MetricKind = "counter" | "gauge" | "histogram";
@@ -9,11 +9,11 @@ export interface MetricDefinition {
   readonly kind: MetricKind;
   readonly help: string;
   readonly labels?: readonly string[];
-  /** Upper bounds, ascending, without +Inf. */
+  /** Upper bounds of the histogram's buckets in ascending order, excluding +Inf. */
   readonly buckets?: readonly number[];
 }
 
-/** `count` bounds from `first` on, each twice the one before. */
+/** Returns `count` bucket bounds, starting at `first` and doubling each time. */
 function exponentialBuckets(first: number, count: number): readonly number[] {
   return Array.from({ length: count }, (_, i) => Number((first * 2 ** i).toPrecision(15)));
 }
@@ -22,7 +22,10 @@ const B14 = exponentialBuckets(0.001, 14);
 const A20 = exponentialBuckets(0.0001, 20);
 const P16 = exponentialBuckets(0.0001, 16);
 
-/** The bucket sets that several metrics share, in seconds: 1 ms to 8 s, 0.1 ms to 52 s, 0.1 ms to 3.3 s. */
+/**
+ * Bucket sets shared by several metrics, in seconds. B14 covers 1 ms to 8 s, A20 0.1 ms to 52 s, and P16 0.1 ms to 3.3
+ * s.
+ */
 export const bucketSets = { B14, A20, P16 } as const;
 
 export const definitions = {
@@ -454,7 +457,7 @@ export const definitions = {
     help: "The latency distributions of fsync called by snap.",
     buckets: B14,
   },
-  // Not one of etcd's.
+  // This metric is an etcd-ts extension.
   etcd_tls_certificate_expiration_timestamp_seconds: {
     kind: "gauge",
     help: "Unix time in seconds of the earliest expiry among the certificates or revocation lists in a TLS file.",
@@ -518,7 +521,7 @@ export const definitions = {
 
 export type MetricName = keyof typeof definitions;
 
-/** The names of one kind. */
+/** The names of all metrics of the given kind. */
 export type NameOf<Kind extends MetricKind> = {
   [Name in MetricName]: (typeof definitions)[Name]["kind"] extends Kind ? Name : never;
 }[MetricName];

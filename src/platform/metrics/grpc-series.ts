@@ -1,24 +1,28 @@
 /**
- * gRPC's metrics as Go's middleware has them, each method's from the start at 0, from counts that are kept elsewhere.
+ * Exports the grpc_server_* metrics of Go's gRPC middleware from counters that are maintained elsewhere (by the edge).
+ * As in Go, every method's series exist from startup with a value of 0.
  */
 import type { Registry } from "./registry.js";
 
-/** What tells a method from others. */
+/** The properties of an RPC method that determine its labels. */
 interface GrpcMethod {
-  /** "etcdserverpb.KV" */
+  /** Fully qualified name, such as "etcdserverpb.KV". */
   readonly service: string;
   readonly name: string;
   readonly clientStreams: boolean;
   readonly serverStreams: boolean;
 }
 
-/** Where each method's counts stand, from the method's place on; see `edgeCounters` in src/platform/native/. */
+/**
+ * Offsets of the counters within each method's block of `perMethod` numbers. See `edgeCounters` in
+ * src/platform/native/.
+ */
 interface GrpcCounterLayout {
   readonly perMethod: number;
   readonly started: number;
   readonly messagesReceived: number;
   readonly messagesSent: number;
-  /** One for each status code. */
+  /** Offset of the counters of finished calls, one per status code. */
   readonly ended: number;
   readonly handling: number;
   readonly handlingMicroseconds: number;
@@ -27,9 +31,9 @@ interface GrpcCounterLayout {
 interface GrpcSeriesOptions {
   readonly methods: readonly GrpcMethod[];
   readonly layout: GrpcCounterLayout;
-  /** Of the status codes, in the order of their numbers. */
+  /** Names of the gRPC status codes, indexed by code. */
   readonly codeNames: readonly string[];
-  /** Upper bounds of the times; null: how long calls took is not shown. */
+  /** Bucket bounds of the latency histogram, or null to omit the histogram. */
   readonly bounds: readonly number[] | null;
 }
 
@@ -55,7 +59,7 @@ export class GrpcSeries {
     this.#latency = options.bounds === null ? null : registry.histogramVector("grpc_server_handling_seconds");
   }
 
-  /** `counts` has those of each method, in the order of the options. */
+  /** Updates all series from `counts`, which has one block per method in the order of `options.methods`. */
   load(counts: Float64Array): void {
     const { methods, layout, codeNames, bounds } = this.#options;
     methods.forEach((method, i) => {

@@ -1,13 +1,14 @@
 /**
- * Prometheus metrics under etcd's names. Each folder has a `metrics.ts` that makes its metrics in the registry of the
- * thread it runs on; each thread's registry prints its own text, and /metrics joins them.
- * Invariants: a name exists in `definitions` only; one thread of the process exports the process' metrics.
+ * Prometheus metrics, under etcd's names. Each directory has a `metrics.ts` that creates its metrics in the registry of
+ * the thread that it runs on. Each registry renders its own text, and /metrics merges the texts of all threads.
+ *
+ * Invariants: every metric name is declared in `definitions`. Only one thread exports the process-wide metrics.
  *
  *   const slow = registry.counter("etcd_server_slow_apply_total");
  *   slow.inc();
  *   const applied = registry.histogramVector("etcd_server_apply_duration_seconds").with({ version, op, success });
  *   applied.observe(seconds);
- *   registry.onCollect(() => size.set(backend.sizes().total));     // what is counted elsewhere is read when asked for
+ *   registry.onCollect(() => size.set(backend.sizes().total));     // reads an external value at each scrape
  *   mergeTexts([registry.text(), await apply.metrics()]);
  */
 export { bucketSets, definitions, type MetricName } from "./definitions.js";

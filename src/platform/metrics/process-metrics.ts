@@ -1,6 +1,6 @@
 /**
- * Metrics of the process as a whole: prom-client's (`process_*`, `nodejs_*`), and those of Go's client that it lacks.
- * One thread of the process exports them. Outside Linux what /proc would tell is absent.
+ * Process-wide metrics: those of prom-client (`process_*`, `nodejs_*`), and those of Go's Prometheus client that
+ * prom-client lacks. Only one thread exports them. Metrics read from /proc are absent on systems other than Linux.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import type { Registry as PromRegistry } from "prom-client";
@@ -14,7 +14,7 @@ function tryReadFile(path: string): string | undefined {
   }
 }
 
-/** Received and sent bytes of all network interfaces, as the process' network namespace sees them. */
+/** Returns the bytes received and sent on all interfaces of the process's network namespace. */
 function networkBytes(): { received: number; sent: number } | undefined {
   const table = tryReadFile("/proc/self/net/dev");
   if (table === undefined) return undefined;
@@ -31,7 +31,7 @@ function networkBytes(): { received: number; sent: number } | undefined {
   return { received, sent };
 }
 
-/** The soft limit of open files; Infinity when there is none, undefined when the system does not say. */
+/** Returns the soft limit on open files: Infinity if it is unlimited, or undefined if it cannot be read. */
 export function openFilesMax(): number | undefined {
   const match = /^Max open files\s+(\S+)/m.exec(tryReadFile("/proc/self/limits") ?? "");
   if (!match) return undefined;
@@ -46,7 +46,7 @@ function countOpenFiles(): number | undefined {
   }
 }
 
-/** Adds to `registry` what Go's client has of a process and prom-client has not. */
+/** Registers the process metrics that Go's Prometheus client has and prom-client lacks. */
 export function addProcessMetrics(registry: Registry): void {
   const limit = openFilesMax();
   const network = networkBytes();
@@ -69,9 +69,9 @@ export function addProcessMetrics(registry: Registry): void {
   virtual.set(match && match[1] !== "unlimited" ? Number(match[1]) : 2 ** 64);
 }
 
-/** prom-client's metrics of the process, as a source of text for `mergeTexts`; counted from when this is made. */
+/** Provides prom-client's process metrics as text for `mergeTexts`. Collection starts at construction. */
 export class ProcessMetrics {
-  /** The package is loaded beside what else a start waits for: nobody waits for it but a scrape. */
+  /** prom-client is loaded concurrently with the rest of startup. Only a scrape waits for it. */
   readonly #registry = createDefaultRegistry();
 
   async text(): Promise<string> {

@@ -1,20 +1,21 @@
 /**
- * A thread's metrics and their Prometheus text. Each thread has a registry of its own; /metrics joins the texts of all
- * threads (`mergeTexts`). Hot code holds a series (`metric.with({op: "Put"})`) and calls `inc` or `observe` on it:
- * no look-up and no allocation there. A vector without series prints nothing, as in Go's client.
+ * A per-thread metrics registry that renders the Prometheus text format. /metrics merges the texts of all threads with
+ * `mergeTexts`. Hot paths keep a reference to a series (`metric.with({op: "Put"})`) and call `inc` or `observe` on it,
+ * which involves no lookup or allocation. As in Go's client, a vector without series is not printed.
  *
- * Why not prom-client, which prints the process' metrics (process-metrics.ts): measured on Node 20 with a series held by
- * its caller, its histogram takes 470 ns an observation and its counter 68 ns, these 14 and 4 ns; an applied put moves
- * several of them and takes 8 µs in all. Printing alone by it is no way out: what is counted in Rust, in bulk, cannot be
- * put into its counters and histograms, which only go up by what they observe, and all texts would be made twice.
+ * prom-client is used only for the process metrics (process-metrics.ts), because it is too slow for hot paths. On Node
+ * 20, with the series already looked up, it takes 470 ns per histogram observation and 68 ns per counter increment,
+ * against 14 ns and 4 ns here. Applying a put updates several metrics and takes 8 µs in total. prom-client cannot be
+ * used just for rendering either: counts that Rust accumulates in bulk cannot be loaded into its counters and
+ * histograms, and all text would be generated twice.
  */
 import { assert, fail } from "../base/index.js";
 import { definitions, type MetricDefinition, type MetricName, type NameOf } from "./definitions.js";
 
-/** Values of a metric's labels. */
+/** Label values by label name. */
 type Labels = Readonly<Record<string, string>>;
 
-/** One number that moves: a series of a counter or gauge. */
+/** One series of a counter or gauge. */
 export class Value {
   value = 0;
 
@@ -31,10 +32,10 @@ export class Value {
   }
 }
 
-/** One series of a histogram. Counts are kept by bucket and summed up when printed. */
+/** One series of a histogram. Counts are stored per bucket and made cumulative when printed. */
 export class Histogram {
   readonly #bounds: Float64Array;
-  /** One more than bounds: the last is above all of them. */
+  /** Observations per bucket. The last element is the +Inf bucket. */
   readonly counts: Float64Array;
   sum = 0;
 
@@ -47,7 +48,7 @@ export class Histogram {
     this.observeTimes(value, 1);
   }
 
-  /** Observes `value` so many times. */
+  /** Records `times` observations of `value`. */
   observeTimes(value: number, times: number): void {
     const bounds = this.#bounds;
     let i = 0;
@@ -56,7 +57,10 @@ export class Histogram {
     this.sum += value * times;
   }
 
-  /** Takes over what was counted elsewhere (in Rust): observations in each bucket, +Inf last, and their sum. */
+  /**
+   * Replaces the state with counts accumulated elsewhere (in Rust): the observations per bucket, +Inf last, and their
+   * sum.
+   */
   load(counts: ArrayLike<number>, sum: number): void {
     if (counts.length !== this.counts.length) {
       fail("histogram: bucket counts do not match the bounds", { counts: counts.length, buckets: this.counts.length });
@@ -65,14 +69,14 @@ export class Histogram {
     this.sum = sum;
   }
 
-  /** Upper bounds with their cumulative counts, +Inf last. */
+  /** Returns each upper bound with its cumulative count, +Inf last. */
   cumulative(): [number, number][] {
     let total = 0;
     return Array.from(this.counts, (count, i) => [this.#bounds[i] ?? Infinity, (total += count)]);
   }
 }
 
-/** A named metric: its series by their labels. */
+/** A named metric, which holds one series per combination of label values. */
 export class Metric<Series> {
   readonly name: MetricName;
   readonly definition: MetricDefinition;
@@ -85,7 +89,7 @@ export class Metric<Series> {
     this.#createSeries = createSeries;
   }
 
-  /** The series with these labels, made at the first call. Keep it where it is used often. */
+  /** Returns the series with these labels, creating it on first use. Hot paths should keep the result. */
   with(labels: Labels): Series {
     const key = this.#key(labels);
     let series = this.series.get(key);
@@ -93,7 +97,7 @@ export class Metric<Series> {
     return series;
   }
 
-  /** Drops a series: it is no longer printed. */
+  /** Removes a series, so that it is no longer exported. */
   remove(labels: Labels): void {
     this.series.delete(this.#key(labels));
   }
@@ -103,7 +107,7 @@ export class Metric<Series> {
     this.series.clear();
   }
 
-  /** The printed form of the labels, sorted by name as Go's client prints them. */
+  /** Formats the labels, sorted by name as Go's client prints them. */
   #key(labels: Labels): string {
     const names = this.definition.labels ?? [];
     const given = Object.keys(labels);
@@ -117,12 +121,12 @@ export class Metric<Series> {
   }
 }
 
-/** What a thread exports. */
+/** The set of metrics that one thread exports. */
 export class Registry {
   readonly #metrics = new Map<MetricName, Metric<Value> | Metric<Histogram>>();
   readonly #collectors: (() => void)[] = [];
 
-  /** A counter without labels. */
+  /** Registers a counter without labels. */
   counter(name: NameOf<"counter">): Value {
     return this.counterVector(name).with({});
   }
@@ -131,7 +135,7 @@ export class Registry {
     return this.#add(new Metric(name, () => new Value()));
   }
 
-  /** A gauge without labels. */
+  /** Registers a gauge without labels. */
   gauge(name: NameOf<"gauge">): Value {
     return this.gaugeVector(name).with({});
   }
@@ -140,7 +144,7 @@ export class Registry {
     return this.#add(new Metric(name, () => new Value()));
   }
 
-  /** A histogram without labels. */
+  /** Registers a histogram without labels. */
   histogram(name: NameOf<"histogram">): Histogram {
     return this.histogramVector(name).with({});
   }
@@ -150,12 +154,12 @@ export class Registry {
     return this.#add(new Metric(name, () => new Histogram(buckets)));
   }
 
-  /** `collect` runs before each printing: for values that are counted or known elsewhere. */
+  /** Registers a callback that runs before each scrape, to update metrics whose values are maintained elsewhere. */
   onCollect(collect: () => void): void {
     this.#collectors.push(collect);
   }
 
-  /** The text of all metrics, sorted by name. */
+  /** Renders all metrics in the Prometheus text format, sorted by name. */
   text(): string {
     for (const collect of this.#collectors) collect();
     const metrics = [...this.#metrics.values()].filter((metric) => metric.series.size > 0);
@@ -202,7 +206,7 @@ function escapeLabelValue(value: string): string {
   return value.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
 }
 
-/** A number as Go's client prints it: the shortest form, with an exponent below 1e-4 and from 1e21 or 1e6 on. */
+/** Formats a number as Go's client does: in the shortest form, with an exponent below 1e-4 and from 1e6 upward. */
 function formatNumber(value: number): string {
   if (!Number.isFinite(value)) return Number.isNaN(value) ? "NaN" : value > 0 ? "+Inf" : "-Inf";
   const [mantissa, exponent] = value.toExponential().split("e") as [string, string];
@@ -213,8 +217,8 @@ function formatNumber(value: number): string {
 }
 
 /**
- * Joins the texts of several threads: one block a metric, sorted by name. Where two threads export one metric, their
- * series stand under one heading; such threads must use different labels.
+ * Merges the texts of several threads into one block per metric, sorted by name. If two threads export the same metric,
+ * their series share one HELP and TYPE header, so the threads must use different labels.
  */
 export function mergeTexts(texts: readonly string[]): string {
   const blocks = new Map<string, { heading: string; samples: string }>();

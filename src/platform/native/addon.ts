@@ -1,10 +1,10 @@
 /**
- * Finds and loads the addon: the one built in this tree, else the package of this platform.
+ * Loads the addon, from this source tree if it was built here, and otherwise from the npm package for this platform.
  *
  *   native/addon/etcd-ts-native.<platform>.node   written by scripts/setup.mjs
- *   etcd-ts-native-<platform>                     npm package with the same file, made by scripts/release.ts, an optional dependency
+ *   etcd-ts-native-<platform>                     optional dependency with the same file, built by scripts/release.ts
  *
- * Thread: any; one image serves all threads of the process, and its statics are shared.
+ * Thread: any. All threads share one instance of the addon, including its static variables.
  */
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -22,5 +22,5 @@ function load(): unknown {
   }
 }
 
-/** The addon's exports. Each file of this folder states the type of those that it wraps. */
+/** The addon's exports. Each file in this directory declares the types of the exports that it wraps. */
 export const addon: unknown = load();

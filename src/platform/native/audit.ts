@@ -13,7 +13,7 @@ export interface AuditField {
   readonly number: number;
   readonly name: string;
   readonly kind: AuditKind;
-  /** Index of a message's shape. */
+  /** For a message field, the index of its field list in `EdgeAudit.shapes`. */
   readonly shape: number;
 }
 
@@ -32,9 +32,9 @@ export interface EdgeAudit {
 /** A finished call of the JSON gateway, or one message of its streams. */
 export interface AuditedCall {
   readonly method: number;
-  /** "ip:port" */
+  /** The client's address, as "ip:port". */
   readonly remote: string;
-  /** Empty if the call has none. */
+  /** The auth token, or empty if the call has none. */
   readonly token: Uint8Array;
   /** Null if the request could not be read. */
   readonly request: Uint8Array | null;
@@ -45,7 +45,7 @@ export interface AuditedCall {
   readonly microseconds: number;
 }
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   auditCall(call: AuditedCall): void;
   auditUser(token: Uint8Array, name: string): void;
@@ -53,7 +53,7 @@ const native = addon as {
   closeAudit(timeoutMs: number): void;
 };
 
-/** Adds the call's line, if it is audited. */
+/** Queues the call's audit log line, unless the filters exclude it. */
 export const auditCall: (call: AuditedCall) => void = native.auditCall;
 /** Records the user that a token belongs to, for lines written from now on. */
 export const auditUser: (token: Uint8Array, name: string) => void = native.auditUser;

@@ -1,89 +1,100 @@
 /**
- * The binary batch in which calls travel: edge → main, gateway → main, main → apply.
- * `native/core/src/edge/batch.rs` is its twin; names and order are the same on both sides.
+ * The binary format of call batches, which the edge and the JSON gateway send to the main thread, and the main thread
+ * sends to the apply thread. `native/core/src/edge/batch.rs` is the Rust counterpart, with the same names and order.
  *
- * A batch is a run of records, each starting 8-byte aligned (lengths include padding), little-endian:
+ * A batch is a sequence of little-endian records, each aligned to 8 bytes:
  *
- *   u32 0  length       of the whole record, header and padding included; a multiple of 8
- *   u32 1  callId       names the call in replies; bit 31 set: the call came from the JSON gateway
+ *   u32 0  length       of the whole record, including header and padding; a multiple of 8
+ *   u32 1  callId       identifies the call in replies; bit 31 is set for calls from the JSON gateway
  *   u32 2  kind | flags << 8 | method << 16
  *   u32 3  messageLength
  *   u32 4  metadataLength
  *   u32 5  connectionId
  *   u32 6  arrival      µs since the process started, modulo 2^32
- *   u32 7  caller       who makes the call; 0, as it comes, is nobody in particular: main resolves it before it hands on
+ *   u32 7  caller       the caller's identity; 0 (anonymous) until the main thread resolves it, before forwarding
  *   metadata bytes: {u8 tag, u8 0, u16 length, bytes}*
  *   message bytes: one whole protobuf message, without the gRPC frame
  *
- * A reader never keeps a view: the buffer below is reused for the next drain.
+ * Readers must not keep views into a batch, because its buffer is reused for the next drain.
  */
 import { copyOf } from "../base/index.js";
 
-/** What a record says. */
+/** The type of a record. */
 export const CallKind = {
-  /** A unary or server-streaming call with its whole request message; a client or bidi stream's opening, without a message. */
+  /**
+   * Starts a call. For a unary or server-streaming call it contains the request. For a client-streaming or bidi call it
+   * has no message.
+   */
   Call: 1,
-  /** A further message of a client or bidi stream. */
+  /** A message on a client-streaming or bidi call. */
   Message: 2,
-  /** The client has sent all its messages of a client or bidi stream. */
+  /** The client has finished sending on a client-streaming or bidi call. */
   HalfClose: 3,
   /**
-   * The call is gone (reset, deadline, connection lost); no reply is wanted or possible. A stream's end is always told so,
-   * whoever has ended it. Who would go on answering a call that is gone is told again, then without its method.
+   * The call has ended (reset, deadline or lost connection), and replies to it are dropped. The end of a stream is
+   * always reported this way, whichever side ended it. If a handler sends a non-final reply to a call that has ended,
+   * the Cancel is repeated, without the method.
    */
   Cancel: 4,
-  /** A connection was accepted; metadata tells its address and certificate. */
+  /** A connection was accepted. The metadata has its address and certificate name. */
   Connect: 5,
-  /** A connection is gone. Its calls have each had their Cancel before. */
+  /** A connection was closed. A Cancel has already been delivered for each of its calls. */
   Disconnect: 6,
-  /** Little is left to send of a stream's replies, as one of them had asked to be told (`finish(end, true)`). */
+  /** A stream's send buffer has nearly drained. Sent only if a reply requested it with `finish(end, true)`. */
   Writable: 7,
   /**
-   * A unary call is answered that took as long as the edge was told to, or longer: u64 microseconds, u32 bytes of the
-   * request, u32 bytes of the answer (0: an error), five u64 of the answer's facts
-   * (fields 2 and 4 where they are varints, how often 2 and 3 are there as messages, the header's revision), u64 gRPC's
-   * status, and the first 16 KiB of the request. Comes for each call that is traced, too. The call's ID may be another's by now.
+   * A unary call has finished that was traced or that reached the edge's slow-call threshold. Its call ID may already
+   * have been reused. The message contains:
+   * - u64 duration in microseconds
+   * - u32 request size and u32 response size in bytes (0 for an error)
+   * - five u64 that summarize the response: the values of fields 2 and 4 if they are varints, the number of occurrences
+   *   of fields 2 and 3 as messages, and the header's revision
+   * - u64 gRPC status
+   * - the first 16 KiB of the request
    */
   Slow: 8,
-  /** A client of HTTP/1.1 waits, and nobody listens on the HTTP server's socket. Comes once. */
+  /** An HTTP/1.1 client is waiting, but the HTTP server is not listening on its socket yet. Sent only once. */
   HttpWanted: 9,
-  /** A connection was not accepted; metadata tells its address, the server's name that it asked for, and why. */
+  /** A connection was rejected. The metadata has its address, the server name that it requested, and the reason. */
   Rejected: 10,
 } as const;
 export type CallKind = (typeof CallKind)[keyof typeof CallKind];
 
 /** Bits of a record's flags. */
 export const CallFlag = {
-  /** `hasleader: true` was sent: the call needs a leader now. */
+  /** The client sent `hasleader: true`, so the call must fail if there is no leader. */
   RequireLeader: 1,
   /** `grpcgateway-accept` was sent, or the JSON gateway made the call. */
   Gateway: 2,
-  /** The `client-api-version` that was sent is not UTF-8: the call is to be refused. */
+  /** The `client-api-version` header is not valid UTF-8, so the call must be rejected. */
   BadClientApiVersion: 4,
-  /** The member's own probe (/health): needs no permission. Never set by the edge. */
+  /** The call is the member's own health probe and bypasses authorization. The edge never sets this flag. */
   Root: 8,
-  /** A Slow record will tell of its end, however quick it is. */
+  /** The call is traced: a Slow record reports its completion regardless of its duration. */
   Traced: 16,
 } as const;
 
 /** Tags of a record's metadata. */
 export const MetadataTag = {
-  /** Of a call: `token`, or `authorization` without "Bearer ". */
+  /** On a call: the `token` header, or `authorization` without "Bearer ". */
   Token: 1,
-  /** Of a call: `client-api-version`. */
+  /** On a call: the `client-api-version` header. */
   ClientApiVersion: 2,
-  /** Of a connection: the peer's address, "ip:port". */
+  /** On a connection: the client's address, as "ip:port". */
   RemoteAddress: 3,
-  /** Of a connection: the common name of a verified client certificate. */
+  /** On a connection: the common name of a verified client certificate. */
   CommonName: 4,
-  /** Of a rejected connection; the last two are there if its certificate was looked at, with commas between names. */
+  /**
+   * This and the next three tags describe a rejected connection. `IpAddresses` and `DnsNames` are comma-separated, and
+   * are present only if the client's certificate was examined.
+   */
   ServerName: 5,
   Reason: 6,
   IpAddresses: 7,
   DnsNames: 8,
-  /** Of a traced call: `traceparent`, or nothing. */
+  /** On a traced call: the `traceparent` header, if any. */
   TraceParent: 9,
-  /** Of a call with a token; see `CallBatchReader.tokenNumber`. */
+  /** On a call with a token. See `CallBatchReader.tokenNumber`. */
   TokenNumber: 10,
 } as const;
 
@@ -91,7 +102,7 @@ export const callHeaderBytes = 32;
 /** Call IDs with this bit belong to the JSON gateway. */
 export const gatewayCallBit = 0x8000_0000;
 
-/** A call that begins, with its whole message. */
+/** Encodes a Call record that contains `message`. */
 export function callRecord(callId: number, method: number, message: Uint8Array): Uint8Array {
   const record = new Uint8Array(Math.ceil((callHeaderBytes + message.length) / 8) * 8);
   const view = new DataView(record.buffer);
@@ -104,7 +115,7 @@ export function callRecord(callId: number, method: number, message: Uint8Array):
   return record;
 }
 
-/** The record that tells of a call's end. */
+/** Encodes a Cancel record. */
 export function cancelRecord(callId: number): Uint8Array {
   const record = new Uint8Array(callHeaderBytes);
   const view = new DataView(record.buffer);
@@ -114,18 +125,18 @@ export function cancelRecord(callId: number): Uint8Array {
   return record;
 }
 
-/** Walks the records of one drained batch; one instance is reused, and allocates nothing a record. */
+/** Iterates over the records of a batch. An instance is reusable and does not allocate per record. */
 export class CallBatchReader {
   #bytes: Uint8Array = new Uint8Array(0);
   #view = new DataView(this.#bytes.buffer);
   #end = 0;
   #next = 0;
   #start = 0;
-  /** Of the metadata that was looked for last. */
+  /** Bounds of the metadata value found by the last `findMetadata`. */
   valueStart = 0;
   valueEnd = 0;
 
-  /** Starts over on `bytes[from, length)`, which holds whole records. */
+  /** Starts reading `bytes[from, length)`, which must contain whole records. */
   reset(bytes: Uint8Array, length: number, from = 0): void {
     if (bytes !== this.#bytes) {
       this.#bytes = bytes;
@@ -135,7 +146,7 @@ export class CallBatchReader {
     this.#next = from;
   }
 
-  /** Moves to the next record; false at the end of the batch. */
+  /** Advances to the next record. Returns false at the end of the batch. */
   next(): boolean {
     if (this.#next >= this.#end) return false;
     this.#start = this.#next;
@@ -147,7 +158,7 @@ export class CallBatchReader {
   get bytes(): Uint8Array {
     return this.#bytes;
   }
-  /** Where the record starts and ends, for copying it whole into another batch. */
+  /** Offset of the current record. With `recordEnd`, it allows copying the record into another batch. */
   get recordStart(): number {
     return this.#start;
   }
@@ -179,7 +190,7 @@ export class CallBatchReader {
   get arrival(): number {
     return this.#view.getUint32(this.#start + 24, true);
   }
-  /** Who makes the call; written into the record, so that it goes wherever that goes. */
+  /** The caller's identity. It is stored in the record, so it is forwarded with it. */
   get caller(): number {
     return this.#view.getUint32(this.#start + 28, true);
   }
@@ -187,20 +198,20 @@ export class CallBatchReader {
     this.#view.setUint32(this.#start + 28, caller, true);
   }
 
-  /** A number for the call's token, which no other token has; 0: it has no token, or that has no number. */
+  /** A number that uniquely identifies the call's token, or 0 if there is no token or it has not been numbered. */
   get tokenNumber(): number {
-    // It comes before all other metadata.
+    // If present, the token number is always the first metadata item.
     const at = this.#start + callHeaderBytes;
     const isPresent = at < this.messageStart && this.#bytes[at] === MetadataTag.TokenNumber;
     return isPresent ? this.#view.getUint32(at + 4, true) : 0;
   }
 
-  /** The metadata value under `tag`, copied; undefined when it was not sent. */
+  /** Returns a copy of the metadata value for `tag`, or undefined if it is absent. */
   metadata(tag: number): Uint8Array | undefined {
     return this.findMetadata(tag) ? copyOf(this.#bytes, this.valueStart, this.valueEnd) : undefined;
   }
 
-  /** Points `valueStart` and `valueEnd` at the metadata value under `tag`; false: it was not sent. */
+  /** Sets `valueStart` and `valueEnd` to the metadata value for `tag`. Returns false if it is absent. */
   findMetadata(tag: number): boolean {
     const end = this.messageStart;
     for (let at = this.#start + callHeaderBytes; at < end; at = this.valueEnd) {

@@ -1,27 +1,31 @@
 /**
- * One gRPC call on a connection of its own; `native/core/src/edge/client_call.rs` makes it.
- * Thread: any, which it holds until the answer is there.
+ * Makes a single gRPC call on a dedicated connection. Implemented in `native/core/src/edge/client_call.rs`.
+ *
+ * Thread: any. The call blocks the thread until the response arrives.
  */
 import { addon } from "./addon.js";
 
-/** What the server said; without a status, the connection ended before it came. */
+/** The server's response. `status` is null if the connection closed before a status arrived. */
 interface ClientResponse {
   readonly status: string | null;
   readonly statusText: string;
-  /** Each message behind its prefix. */
+  /** The response messages, each with its gRPC length prefix. */
   readonly messages: Buffer;
 }
 
-/** Null: it takes a connection of another kind, or there is none within `connectMs`, and nothing was sent. */
+/**
+ * Returns null, without sending the request, if the address needs an unsupported kind of connection or no connection is
+ * established within `connectMs`.
+ */
 type ClientCall = (
   address: string,
-  /** Names and values in turn. */
+  /** Request headers, as alternating names and values. */
   headers: readonly string[],
   message: Uint8Array,
   connectMs: number,
-  /** Null: for as long as the server takes. When it is over, the status is DEADLINE_EXCEEDED. */
+  /** Timeout for the response, after which the status is DEADLINE_EXCEEDED. Null waits indefinitely. */
   waitMs: number | null,
 ) => ClientResponse | null;
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 export const { clientCall } = addon as { readonly clientCall: ClientCall };

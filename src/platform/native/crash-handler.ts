@@ -1,14 +1,17 @@
 /**
- * The end of a process whose database cannot be read through LMDB's map; `native/core/src/sys/crash_handler/` says how.
- * Thread: main, once; it holds for all threads.
+ * Reports crashes that are caused by reading the database through LMDB's memory map. See
+ * `native/core/src/sys/crash_handler/`.
+ *
+ * Thread: install it once, on the main thread. It covers all threads.
  */
 import { addon } from "./addon.js";
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as { installCrashHandler(): void };
 
 /**
- * From now on a page that the disk cannot give, or that leads LMDB astray, ends the process with a fatal line on stderr
- * and 1 instead of by a signal alone. Call it once everything else that handles SIGSEGV is there (Node's own does).
+ * Installs the crash handler. An unreadable page, or a corrupt page that makes LMDB crash, then prints a fatal log line
+ * to stderr and exits with code 1, instead of killing the process with a bare signal. Call it after all other SIGSEGV
+ * handlers, including Node's own, are installed.
  */
 export const installCrashHandler: () => void = native.installCrashHandler;

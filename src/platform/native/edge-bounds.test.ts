@@ -181,7 +181,7 @@ describe("misbehaving clients", () => {
       harness.edge.counters(counters);
       received = counters[edgeCounters.perMethod + edgeCounters.messagesReceived]!;
     }
-    // The queue's 8 MiB, and what a connection may have been granted to complete by then.
+    // The limit is the queue's 8 MiB plus the flow-control credit that the connection may already have been granted.
     assert.ok(received <= 8 + 22, `${received} MiB were received`);
     harness.paused = false;
     harness.drain();
@@ -191,7 +191,7 @@ describe("misbehaving clients", () => {
   });
 });
 
-/** How often the edge's thread of a process has waited for something to happen. */
+/** Returns the number of voluntary context switches of the edge thread of process `pid`. */
 function edgeSleeps(pid: number): number {
   const dir = `/proc/${pid}/task`;
   const threads = readdirSync(dir).map((thread) => readFileSync(`${dir}/${thread}/status`, "utf8"));
@@ -223,7 +223,7 @@ test(
     });
     t.after(() => sockets.forEach((socket) => socket.destroy()));
     while (served.size < 40) await setTimeout(20);
-    // An edge that goes on asking for descriptors never sleeps.
+    // An edge that retried accept in a busy loop would never sleep.
     const sleeps = edgeSleeps(child.pid!);
     while (edgeSleeps(child.pid!) < sleeps + 20) await setTimeout(20);
     assert.ok(served.size < 100, `${served.size} of 200 are served`);

@@ -1,4 +1,4 @@
-/** A process of its own with an edge that answers every unary call with its message; prints the port. Thread: main. */
+/** A test program that runs an edge, prints its port, and echoes the request of every unary call. Thread: main. */
 import { echo, EdgeHarness } from "./edge-harness.test-support.js";
 
 const harness = new EdgeHarness(echo);

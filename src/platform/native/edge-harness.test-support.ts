@@ -1,5 +1,7 @@
 /**
- * For tests of the edge: an edge with a handler in TypeScript, and a client on node:http2 that shows what it got.
+ * Test harness for the edge: an edge with a handler in TypeScript, and a node:http2 client that exposes exactly what it
+ * received.
+ *
  * Thread: main.
  */
 import http2 from "node:http2";
@@ -32,14 +34,14 @@ interface CallRecord {
   metadata: (tag: number) => string | undefined;
 }
 
-/** An edge whose calls go to `handle`, one record at a time; what it writes is sent after each drain. */
+/** Runs an edge and passes each call record to `handle`. Replies written to `writer` are sent after each batch. */
 export class EdgeHarness {
   readonly writer = new ReplyBatchWriter();
   readonly records: CallRecord[] = [];
   readonly edge: Edge;
   readonly port: number;
   wakes = 0;
-  /** While true, calls are left where they are. */
+  /** While true, wake-ups do not drain the edge, so calls stay queued. */
   paused = false;
   readonly #reader = new CallBatchReader();
   readonly #inbox = new InboxBuffer();
@@ -102,7 +104,7 @@ export class EdgeHarness {
     this.writer.clear();
   }
 
-  /** Resolves once a record fits; those seen before count too. */
+  /** Resolves to the first record that satisfies `matches`, including records that were received earlier. */
   async until(matches: (record: CallRecord) => boolean): Promise<CallRecord> {
     for (;;) {
       const found = this.records.find(matches);
@@ -120,13 +122,13 @@ export class EdgeHarness {
   }
 }
 
-/** Answers every unary call with its own message. */
+/** A handler that responds to every call with its request message. */
 export function echo(record: CallRecord, harness: EdgeHarness): void {
   if (record.kind !== CallKind.Call) return;
   harness.writer.message(record.callId, ReplyKind.MessageAndEnd, record.message);
 }
 
-/** `message` with gRPC's prefix. */
+/** Returns `message` with gRPC's 5-byte prefix. */
 export function framed(message: Uint8Array, flag = 0, length = message.length): Buffer {
   const prefix = Buffer.alloc(5);
   prefix[0] = flag;
@@ -134,7 +136,7 @@ export function framed(message: Uint8Array, flag = 0, length = message.length): 
   return Buffer.concat([prefix, message]);
 }
 
-/** Cuts a stream's bytes into messages; throws when the last one is cut short. */
+/** Splits a stream's bytes into gRPC messages. Throws if the last one is truncated. */
 export function unframed(bytes: Buffer): Buffer[] {
   const messages: Buffer[] = [];
   for (let at = 0; at < bytes.length;) {
@@ -146,10 +148,10 @@ export function unframed(bytes: Buffer): Buffer[] {
   return messages;
 }
 
-/** How a call ended, as the client saw it. */
+/** The result of a call as the client saw it. */
 interface Outcome {
   http: number | undefined;
-  /** The first header block was also the last. */
+  /** Whether the response was Trailers-Only: the first header block also ended the call. */
   trailersOnly: boolean;
   code: number | undefined;
   text: string | undefined;
@@ -164,7 +166,7 @@ export class Client {
   goaway: number | undefined;
 
   constructor(port: number, options: http2.ClientSessionOptions) {
-    // Node counts what it has yet to send, too, and would give up at 10 MB.
+    // Node counts unsent data against the session's memory limit, which is 10 MB by default.
     this.session = http2.connect(`http://127.0.0.1:${port}`, { maxSessionMemory: 1000, ...options });
     this.session.on("error", () => {});
     this.session.on("goaway", (code: number) => {
@@ -179,7 +181,7 @@ export class Client {
     return stream;
   }
 
-  /** Sends `chunks` and then the end, and waits for the call's end. */
+  /** Sends `chunks`, half-closes the stream, and waits for the call to finish. */
   async call(path: string, chunks: readonly Uint8Array[], headers: http2.OutgoingHttpHeaders = {}): Promise<Outcome> {
     const stream = this.open(path, headers);
     for (const chunk of chunks) stream.write(chunk);
@@ -192,7 +194,7 @@ export class Client {
   }
 }
 
-/** Waits for the call's end. */
+/** Collects the response on `stream` until it closes. */
 export function outcome(stream: http2.ClientHttp2Stream): Promise<Outcome> {
   return new Promise((resolve) => {
     const chunks: Buffer[] = [];

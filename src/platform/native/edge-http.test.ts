@@ -67,7 +67,7 @@ describe("HTTP/1.1 on the same port", () => {
       raw.write(character);
       await new Promise((resolve) => setImmediate(resolve));
     }
-    // "PR" could have begun the preface of HTTP/2. A method that the HTTP server does not know comes to it as PUT.
+    // "PR" is also how the HTTP/2 preface starts. An unknown method is passed to the HTTP server as PUT.
     assert.match(await response, /^HTTP\/1\.1 200 OK/);
     raw.destroy();
   });

@@ -172,7 +172,7 @@ describe("calls that the edge rejects as etcd 3.7.5 does", () => {
   });
 });
 
-/** One HTTP/2 frame. */
+/** Encodes an HTTP/2 frame. */
 function frame(kind: number, flags: number, stream: number, payload = Buffer.alloc(0)): Buffer {
   const header = Buffer.alloc(9);
   header.writeUInt16BE(payload.length, 1);

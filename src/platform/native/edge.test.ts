@@ -176,7 +176,7 @@ describe("streams", () => {
     let sent = 0;
     const harness = new EdgeHarness((record, { writer }) => {
       if (record.kind !== CallKind.Call && record.kind !== CallKind.Writable) return;
-      // Four messages a turn, the last of which asks to be told.
+      // Send four messages per record. The last one requests a Writable record.
       for (let i = 0; i < 4; i++, sent++) {
         const at = writer.begin(record.callId, ReplyKind.Message, part.length);
         writer.bytes.set(part, at);
@@ -202,7 +202,8 @@ describe("streams", () => {
 
 describe("bulk replies", () => {
   test("arrive whole and in order at any size, while other calls are served", async () => {
-    // A record has 16 bytes before its message: 64 of the second size make just what the edge takes in a turn.
+    // A record has a 16-byte header, so 64 messages of the second size exactly fill what the edge consumes per
+    // iteration.
     const sizes = [100, (16 << 10) - 16, 300_000, 0, 70_000];
     const batches = 120;
     const writer = new ReplyBatchWriter();

@@ -1,16 +1,18 @@
 /**
- * The gRPC edge: its thread speaks HTTP/2 and gRPC; calls come from it as batches of records (call-batch.ts),
- * and replies go back as batches of records (reply-batch.ts).
+ * Bindings of the edge, the Rust thread that speaks HTTP/2 and gRPC. It delivers calls in call batches (call-batch.ts)
+ * and accepts reply batches (reply-batch.ts).
  *
- * Invariants: a call's records come in order, and after its Cancel none by which it goes on. A reply to a call that is
- * gone is dropped. While calls wait undrained beyond a bound, no client is read.
- * Thread: `startEdge` and the Edge belong to one thread; the reply batches and `gatewaySubmit` are for any.
+ * Invariants: a call's records arrive in order, and no record that continues a call follows its Cancel. A reply to a
+ * call that has ended is dropped. While the queue of undrained calls is over its limit, the edge stops reading from
+ * clients.
+ *
+ * Thread: `startEdge` and the `Edge` belong to one thread. Any thread may send reply batches and call `gatewaySubmit`.
  */
 import { systemReason } from "../base/index.js";
 import { addon } from "./addon.js";
 import type { EdgeAudit } from "./audit.js";
 
-/** How many messages a method takes and gives. */
+/** The streaming type of an RPC method. */
 export const MethodKind = { Unary: 0, ClientStream: 1, ServerStream: 2, Bidi: 3 } as const;
 export type MethodKind = (typeof MethodKind)[keyof typeof MethodKind];
 
@@ -19,91 +21,98 @@ interface EdgeMethod {
   readonly path: string;
   readonly kind: MethodKind;
   /**
-   * A unary call that may wait for other calls to happen, as Lock does. It does not count among the calls that
-   * one connection may have in flight; beyond those, a connection's further calls wait in the edge.
+   * Marks a unary call that may wait for other calls, as Lock does. Such a call is exempt from the per-connection limit
+   * on calls in flight, beyond which the edge queues a connection's calls.
    */
   readonly blocking?: boolean;
 }
 
-/** A TCP address, or a Unix socket by its path. Port 0 lets the system choose. */
+/** A TCP address or the path of a Unix socket. Port 0 selects a free port. */
 export type EdgeAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 
-/** Where clients come in, and what is spoken there. */
+/** An address to listen on, and the protocols served there. */
 export interface EdgeListener {
   readonly address: EdgeAddress;
-  /** gRPC, by HTTP/2 with prior knowledge. */
+  /** Whether to serve gRPC (HTTP/2 with prior knowledge). */
   readonly grpc: boolean;
-  /** Unix socket of the HTTP server that gets whatever is not gRPC; without one it is closed. */
+  /** Unix socket of the HTTP server to which non-gRPC connections are proxied. If absent, they are closed. */
   readonly httpSocketPath?: string;
-  /** Whether clients speak TLS: never when not given, or as each likes. */
+  /** "only" requires TLS, and "both" accepts TLS and plaintext. If absent, only plaintext is accepted. */
   readonly tls?: "both" | "only";
-  /** With TLS: a client's certificate that names hosts must name the one that it comes from. */
+  /** With TLS: if a client's certificate has SANs, one of them must match the address that the client connects from. */
   readonly checksHosts?: boolean;
 }
 
-/** Certificates of all listeners with TLS, or of connections that are dialled, and whom they take. */
+/**
+ * TLS configuration for all listeners, or for outgoing connections: our certificate and how to verify the other side.
+ */
 export interface NativeTlsConfig {
-  /** PEM: a chain, and its key. Empty: servers that are dialled are shown none. */
+  /**
+   * Our certificate chain in PEM, whose private key is `key`. If empty, outgoing connections present no certificate.
+   */
   readonly certificate: Uint8Array;
   readonly key: Uint8Array;
-  /** PEM: who vouches for others. Null: clients need show no certificate, and servers may show any. */
+  /** The CAs, in PEM, that verify the other side. If null, clients need no certificate and servers are not verified. */
   readonly trustedCas: Uint8Array | null;
-  /** DER or PEM; for listeners. */
+  /** Certificate revocation list in DER or PEM. Used only by listeners. */
   readonly revocationList: Uint8Array | null;
-  /** Of which the other side's certificate must have one; empty: any. */
+  /** If not empty, the other side's certificate must be valid for one of these hostnames. */
   readonly allowedHostnames: readonly string[];
-  /** Likewise. */
+  /** If not empty, the other side's certificate must have one of these common names. */
   readonly allowedCommonNames: readonly string[];
   readonly allowsTls12: boolean;
   readonly allowsTls13: boolean;
-  /** IANA's numbers of suites of TLS 1.2; empty: all. */
+  /** IANA numbers of the allowed TLS 1.2 cipher suites. Empty allows all. */
   readonly cipherSuites: readonly number[];
-  /** The common name of a client's certificate may stand for a user: Connect records have it. */
+  /** Whether the common name of a client's certificate can serve as a username. If so, Connect records include it. */
   readonly identifiesUsers: boolean;
 }
 
 export interface EdgeOptions {
   readonly listeners: readonly EdgeListener[];
-  /** There must be some if a listener has TLS. */
+  /** Required if any listener uses TLS. */
   readonly tls?: NativeTlsConfig;
   /**
-   * Paths of HTTP/1.1 whose calls may wait for ever. They end as soon as their client ends its side of the connection;
-   * all others are still answered then.
+   * HTTP/1.1 paths whose requests can wait indefinitely. They are canceled as soon as the client half-closes its
+   * connection, whereas other requests still get their response.
    */
   readonly longPollHttpPaths?: readonly string[];
-  /** Other processes may listen on the same TCP ports (SO_REUSEPORT). False. */
+  /** Sets SO_REUSEPORT, so that other processes can listen on the same TCP ports. Default: false. */
   readonly reusePort?: boolean;
-  /** Their order gives each its number in call records. */
+  /** The methods to serve. Call records identify a method by its index in this list. */
   readonly methods: readonly EdgeMethod[];
-  /** Bytes of one received message; a larger one is refused as gRPC does. */
+  /** Maximum size of a received message in bytes. A larger one is rejected with gRPC's standard error. */
   readonly receiveBytesMax: number;
-  /** Streams a connection at once; 2^32 - 1: no limit is told to clients. */
+  /** Maximum number of concurrent streams per connection. With 2^32 - 1, no limit is advertised. */
   readonly maxConcurrentStreams: number;
-  /** A unary call that takes so many milliseconds, or more, is told of by a Slow record; none is without this. */
+  /** A unary call that takes at least this long is reported by a Slow record. Default: none is reported. */
   readonly slowAfterMs?: number;
-  /** Of a million unary calls so many are traced, beside those whose clients ask for it; none is without this. */
+  /**
+   * Number of unary calls per million to trace, in addition to those whose client requests tracing. If absent, tracing
+   * is disabled.
+   */
   readonly tracedPerMillion?: number;
-  /** What the audit log tells of; without it there is none. */
+  /** Audit log settings. If absent, auditing is disabled. */
   readonly audit?: EdgeAudit | null;
   /**
-   * File descriptors that clients may take together, three each for those of HTTP/1.1; further clients wait to be
-   * accepted until others have gone. Infinity.
+   * Maximum number of file descriptors for all clients together; an HTTP/1.1 connection uses three. At the limit, new
+   * connections are not accepted until others close. Default: unlimited.
    */
   readonly descriptorsMax?: number;
-  /** Times in milliseconds; the defaults are etcd's. */
+  /** Keepalive settings. The defaults are etcd's. */
   readonly keepalive?: {
-    /** A client that pings more often than this is sent away. 5,000. */
+    /** Minimum interval between a client's pings. A client that pings more often gets a GOAWAY. Default: 5,000. */
     readonly minTimeMs?: number;
-    /** Whether clients may ping at all without a call. False. */
+    /** Whether clients may ping while they have no active call. Default: false. */
     readonly permitWithoutStream?: boolean;
-    /** A silent client is pinged after this. 7,200,000. */
+    /** Idle time after which the edge pings a client. Default: 7,200,000. */
     readonly intervalMs?: number;
-    /** It must answer within this. 20,000. */
+    /** Time within which the client must acknowledge the ping. Default: 20,000. */
     readonly timeoutMs?: number;
   };
 }
 
-/** An address cannot be listened on; the message is worded as Go words it. */
+/** Listening on an address failed. The message matches Go's. */
 export class EdgeListenError extends Error {
   override readonly name = "EdgeListenError";
   /** "EADDRINUSE", "EADDRNOTAVAIL", "EACCES" or "ELISTEN". */
@@ -115,7 +124,7 @@ export class EdgeListenError extends Error {
   }
 }
 
-/** Calls of clients that sent the same `client-api-version`; "unknown" when they sent none. */
+/** Number of calls with one `client-api-version`. The version is "unknown" for calls without that header. */
 export interface ClientVersionCount {
   readonly version: string;
   readonly unary: number;
@@ -164,14 +173,14 @@ interface Native {
   edgeCounterCounts(): [number, number];
 }
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as Native;
 const [perMethod, totals] = native.edgeCounterCounts();
 
 /**
- * Where `counters` puts what. A method's numbers start at its index times `perMethod`, the totals after the
- * last method. `ended + code` counts the calls that ended with that gRPC status, `handling + i` those that took up to
- * `edgeHandlingBounds[i]` seconds and longer than the bound before.
+ * Layout of the array that `Edge.counters` fills. A method's counters start at its index times `perMethod`, and the
+ * totals follow the last method. `ended + code` counts the calls that finished with that gRPC status. `handling + i`
+ * counts the calls in the latency bucket whose upper bound is `edgeHandlingBounds[i]`; it is not cumulative.
  */
 export const edgeCounters = {
   perMethod,
@@ -185,7 +194,7 @@ export const edgeCounters = {
   total: { bytesReceived: 0, bytesSent: 1, connections: 2, calls: 3 },
 } as const;
 
-/** Upper bounds, in seconds, of the counts of how long calls took; one more count is for what took longer. */
+/** Upper bounds of the call latency buckets in seconds. An additional bucket counts the slower calls. */
 export const edgeHandlingBounds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10] as const;
 
 /** A running edge. */
@@ -198,47 +207,48 @@ export class Edge {
     this.#methodCount = methodCount;
   }
 
-  /** What the listeners are bound to, "127.0.0.1:2379", in the order of the options. */
+  /** The bound addresses, such as "127.0.0.1:2379", in the order of `EdgeOptions.listeners`. */
   get addresses(): string[] {
     return this.#native.addresses;
   }
 
   /**
-   * Copies whole call records into `into` and returns their bytes. 0: none is left, and the next one wakes
-   * again; so call it until 0. Negative: nothing was copied, since the first record has so many bytes.
+   * Copies whole call records into `into` and returns the number of bytes copied. Call it until it returns 0, which
+   * means that the queue is empty and re-arms the wake-up. A result of -n means that nothing was copied because the
+   * first record needs n bytes.
    */
   drain(into: Uint8Array): number {
     return this.#native.drain(into);
   }
 
-  /** A buffer for `counters`. */
+  /** Allocates a buffer of the size that `counters` needs. */
   counterBuffer(): Float64Array {
     return new Float64Array(this.#methodCount * perMethod + totals);
   }
 
-  /** Fills `into` with all counts since the start; see `edgeCounters`. */
+  /** Fills `into` with the counts since startup. See `edgeCounters` for the layout. */
   counters(into: Float64Array): void {
     this.#native.counters(into);
   }
 
-  /** Calls by the client's API version, in the order in which they were first seen; at most 33. */
+  /** Returns call counts by client API version, in the order first seen. There are at most 33 entries. */
   clientVersions(): ClientVersionCount[] {
     return this.#native.clientVersions();
   }
 
-  /** Unary calls that take so many milliseconds, or more, are told of from now on. */
+  /** Changes the duration from which unary calls are reported by a Slow record. */
   setSlowAfter(milliseconds: number): void {
     this.#native.setSlowAfter(milliseconds);
   }
 
-  /** For handshakes from now on. Throws when they cannot be used, and then the former ones stay. */
+  /** Sets the TLS configuration for future handshakes. If it is invalid, throws and keeps the previous one. */
   setTls(tls: NativeTlsConfig): void {
     this.#native.setTls(tls);
   }
 
   /**
-   * Stops listening, sends clients away (GOAWAY) and waits until their calls have ended, at most `graceMs`;
-   * what is left then is cut off. Calls are still to be drained and answered until this resolves.
+   * Stops listening, sends GOAWAY to all clients, and waits up to `graceMs` for their calls to finish. Remaining
+   * connections are then closed. The caller must keep draining and responding to calls until the promise resolves.
    */
   close(graceMs: number): Promise<void> {
     return this.#native.close(graceMs);
@@ -246,8 +256,8 @@ export class Edge {
 }
 
 /**
- * Opens the listeners and starts the edge's thread. `onWake` runs when calls wait that a `drain` has not seen.
- * Throws EdgeListenError. One edge at a time receives the replies: the one started last.
+ * Opens the listeners and starts the edge thread. `onWake` is called when there are new calls to `drain`. Replies are
+ * routed to the edge that was started last. Throws EdgeListenError.
  */
 export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
   try {
@@ -257,26 +267,30 @@ export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
   }
 }
 
-/** Sends the replies `bytes[0, length)`: to the edge, or those with the gateway's call IDs to its mailbox. */
+/**
+ * Sends the reply batch `bytes[0, length)` to the edge. Replies to the JSON gateway's calls go to its mailbox instead.
+ */
 export function replyBatch(bytes: Uint8Array, length: number): void {
   native.replyBatch(bytes, length, false);
 }
 
 /**
- * Likewise of what may be much: it goes out piece by piece between the other replies. All replies to a call that come
- * from one thread go the same way, so that none overtakes another.
+ * Like `replyBatch`, but for potentially large batches, which the edge sends in chunks between other replies. A thread
+ * must send all its replies to one call through the same function, or they could be reordered.
  */
 export function bulkReplyBatch(bytes: Uint8Array, length: number): void {
   native.replyBatch(bytes, length, true);
 }
 
-/** Reply bytes of all clients that they have not taken yet. For any thread. */
+/** Returns the total size of the replies that clients have not read yet. Thread: any. */
 export const pendingReplyBytes: () => number = native.pendingReplyBytes;
 
-/** Puts the gateway's call records `bytes[0, length)` among those that `drain` gives. False: no room now. */
+/**
+ * Adds the JSON gateway's call records `bytes[0, length)` to the queue that `drain` reads. Returns false if it is full.
+ */
 export const gatewaySubmit: (bytes: Uint8Array, length: number) => boolean = native.gatewaySubmit;
 
-/** Replies to the gateway's calls come into this mailbox, a batch a message; null ends that. */
+/** Sets the mailbox that receives replies to the JSON gateway's calls, one batch per message. Null unsets it. */
 export const setGatewayMailbox: (handle: number | null) => void = native.setGatewayMailbox;
 
 function toNativeAddress(address: EdgeAddress): { host: string; port: number; path: string | null } {
@@ -304,7 +318,7 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
     keepalive: {
       minTime: keepalive.minTimeMs ?? 5_000,
       permitWithoutStream: keepalive.permitWithoutStream ?? false,
-      // As in etcd, only both together change anything.
+      // As in etcd, the interval and the timeout take effect only if both are set.
       ...(intervalMs > 0 && timeoutMs > 0
         ? { interval: intervalMs, timeout: timeoutMs }
         : { interval: 7_200_000, timeout: 20_000 }),
@@ -313,7 +327,10 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
   };
 }
 
-/** The addon says "code|what|why". */
+/**
+ * Converts an addon error of the form "code|operation|reason" to an EdgeListenError. Other errors are returned
+ * unchanged.
+ */
 export function listenError(error: unknown): unknown {
   const [code, operation, reason] = error instanceof Error ? error.message.split("|") : [];
   if (code === undefined || operation === undefined || reason === undefined) return error;

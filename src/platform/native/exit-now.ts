@@ -1,14 +1,15 @@
 /**
- * The end of a process that must not write any more.
+ * Immediate process exit, for when nothing more may be written to disk.
+ *
  * Thread: any.
  */
 import { addon } from "./addon.js";
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as { exitNow(code: number): never };
 
 /**
- * Ends the process with `code` at once: no exit handler, cleanup hook or flush of any library runs. For failed writes
- * to disk: LMDB's own cleanup flushes again, and could confirm what its first flush lost.
+ * Exits with `code` without running any exit handlers, cleanup hooks or library flushes. Use it after a failed disk
+ * write: LMDB's cleanup would sync again, and that sync could report success for data that the first one lost.
  */
 export const exitNow: (code: number) => never = native.exitNow;

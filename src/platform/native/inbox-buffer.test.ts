@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
 
-/** One record of `length` bytes waits. */
+/** Returns a receive function with one pending record of `length` bytes. */
 const record =
   (length: number) =>
   (into: Uint8Array): number => {
@@ -11,7 +11,7 @@ const record =
     return length;
   };
 
-/** Receives a record; how large the buffer is then, and once it is done with. */
+/** Receives one record, and returns the buffer's size before and after `done`. */
 function receiveRecord(inbox: InboxBuffer, length: number): [number, number] {
   assert.equal(inbox.receive(record(length)), length);
   assert.equal(inbox.view.buffer, inbox.bytes.buffer);

@@ -1,18 +1,21 @@
 /**
- * The buffer into which a thread receives batches: small while little comes, as large as is usual when that is filled,
- * and larger for as long as records come that need it.
+ * A self-sizing buffer into which a thread receives batches. It starts small, grows to `inboxBytesUsual` under load,
+ * and grows beyond that only while oversized records arrive.
  *
- *   const length = inbox.receive((into) => mailbox.receive(into));   // then `inbox.bytes[0, length)`
- *   inbox.done(length);                                              // nobody reads it any more
+ *   const length = inbox.receive((into) => mailbox.receive(into));   // then read `inbox.bytes[0, length)`
+ *   inbox.done(length);                                              // the contents are no longer needed
  *
- * Thread: the one that receives.
+ * Thread: the receiving thread.
  */
 
 const bytesMin = 1 << 15;
-/** Enough for some thousand requests, and little enough to stay in the processor's cache. */
+/** Buffer size under load. It holds a few thousand requests and still fits in the CPU cache. */
 export const inboxBytesUsual = 1 << 18;
 
-/** Copies whole records into `into` and returns their bytes; −n: the first has n bytes and does not fit. */
+/**
+ * Copies whole records into `into` and returns the number of bytes copied, or -n if the first record needs n bytes and
+ * does not fit.
+ */
 type Receive = (into: Uint8Array) => number;
 
 export class InboxBuffer {
@@ -34,14 +37,14 @@ export class InboxBuffer {
     return receive(this.#bytes);
   }
 
-  /** What filled `length` bytes is done with. */
+  /** Called after a batch of `length` bytes has been processed. Grows or shrinks the buffer to suit the load. */
   done(length: number): void {
     const size = this.#bytes.length;
     if (size > inboxBytesUsual && length <= inboxBytesUsual) this.#replace(inboxBytesUsual);
     else if (size < inboxBytesUsual && 2 * length > size) this.#replace(2 * size);
   }
 
-  /** Somebody goes on reading the buffer: another one takes its place. */
+  /** Switches to a new buffer, so that the caller can keep reading the current one. */
   renew(): void {
     this.#replace(Math.min(this.#bytes.length, inboxBytesUsual));
   }

@@ -1,15 +1,17 @@
 /**
- * The sole door to the addon: gRPC edge, mailboxes between threads, write-ahead log, checksums, folder locks.
+ * The only interface to the Rust addon: the gRPC edge, mailboxes between threads, the WAL, checksums and directory
+ * locks.
  *
- * Thread: one addon image serves all JS threads of the process; each export says which thread may use it.
- * Invariants: what crosses is bytes and numbers, a batch at a time; Rust errors are mapped to classes here.
+ * Thread: all JavaScript threads share one instance of the addon. Each export documents which threads may use it.
+ *
+ * Invariants: only bytes and numbers cross the boundary, in batches. Rust errors are mapped to error classes here.
  *
  *   const edge = startEdge({ listeners, methods, … }, () => wake());
- *   const length = inbox.receive((into) => edge.drain(into));      // InboxBuffer: calls that have come
- *   for (calls.reset(inbox.bytes, length); calls.next();) …;       // CallBatchReader: each where it lies
+ *   const length = inbox.receive((into) => edge.drain(into));      // InboxBuffer: receives pending calls
+ *   for (calls.reset(inbox.bytes, length); calls.next();) …;       // CallBatchReader: reads them in place
  *   replies.message(callId, ReplyKind.MessageAndEnd, response);    // ReplyBatchWriter
  *   replyBatch(replies.bytes, replies.length);                     // from any thread
- *   const toApply = new Mailbox(capacityBytes);                    // the other thread: { attachTo: toApply.handle }
+ *   const toApply = new Mailbox(capacityBytes);                    // on the other thread: Mailbox.attach(handle)
  */
 export {
   auditCall,

@@ -1,12 +1,12 @@
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 
-/** O_PATH: a descriptor that names a file, and does not count as having it open. */
+/** O_PATH: a descriptor that refers to a file without counting as having it open. */
 const pathOnly = 0o10_000_000;
 
 /**
- * To be called while the file has its name. What it returns resolves when the file has been shrunk to nothing, and never
- * for one that was only removed.
+ * Returns a function that waits until the file has been truncated to zero length. It never resolves if the file is only
+ * unlinked. Call this before the file is unlinked.
  */
 export function watchTruncation(path: string): () => Promise<void> {
   const fd = openSync(path, pathOnly);

@@ -1,10 +1,12 @@
 /**
- * The check of an LMDB file and the checksums in it; `native/core/src/lmdb/` has the layout.
+ * Bindings for verifying and loading LMDB files, and for record checksums and compression. `native/core/src/lmdb/`
+ * describes the file layout.
+ *
  * Thread: any.
  */
 import { addon } from "./addon.js";
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   startLmdbCheck(path: string): void;
   findLmdbError(path: string): string | null;
@@ -18,106 +20,130 @@ const native = addon as {
   RecordCompressor: new () => RecordCompressor;
 };
 
-/** Compresses records before LMDB gets them, and makes dictionaries of what goes by. */
+/** Compresses records before they are written to LMDB, and trains compression dictionaries on them. */
 interface RecordCompressor {
   /**
-   * Compresses with this dictionary from now on, the `number`th of the environment. With number 0 there is none, and
-   * records stay plain. False: it is no dictionary.
+   * Sets the dictionary for subsequent compression. `number` is its sequence number in the database; 0 means that there
+   * is none and records stay uncompressed. Returns false if `bytes` is not a valid dictionary.
    */
   setDictionary(bytes: Uint8Array, number: number): boolean;
-  /** A dictionary made since the last call, or null. It is to be stored, then set. */
+  /**
+   * Returns a dictionary trained since the last call, or null. The caller must store it before it calls
+   * `setDictionary`.
+   */
   takeTrainedDictionary(): Uint8Array | null;
   /**
-   * Compresses the records that the instructions at `address` put into a database, on another thread. They may then be
-   * given to LMDB, and must be left alone until it has done its work; so must this.
+   * Compresses, on another thread, the records that the LMDB write instructions at `address` put into `database`. The
+   * instructions can then be submitted to LMDB. Neither they nor this packer may be touched until LMDB has executed
+   * them.
    */
   pack(address: number, database: number): Promise<void>;
 }
 
 export const newRecordPacker = (): RecordCompressor => new native.RecordCompressor();
 
-/** Begins on a thread of its own what `environmentFault` will be asked for; nobody may write the file before. */
+/**
+ * Starts verifying an LMDB file on a background thread; `findLmdbError` returns the result. The file must not be
+ * written in between.
+ */
 export function startLmdbCheck(path: string): void {
   native.startLmdbCheck(path);
 }
 
-/** Where the records of a file of etcd's are, as its meta page and the bucket `key` tell. */
+/** Location of the records in an etcd (bbolt) file, according to its meta page and its `key` bucket. */
 interface RecordSource {
   readonly path: string;
   readonly pageBytes: number;
-  /** Pages that the file has. */
+  /** Number of pages in the file. */
   readonly pages: number;
-  /** 0: there is none. */
+  /** Root page of the bucket, or 0 if it has none. */
   readonly root: number;
-  /** Instead of a root: the only page of a small bucket. */
+  /** The only page of a small (inline) bucket, which has no root. */
   readonly page: Uint8Array | null;
 }
 
-/** What was read: count and sum of checksums for the digest, and the last main revision. */
+/** Summary of the loaded records: their count and checksum sum for the digest, and the last main revision. */
 export interface LoadedRecords {
   readonly count: number;
   readonly checksums: number;
   readonly lastMain: number;
 }
 
-/** Records on their way from a file of etcd's into the file of a new environment, which nobody has open. */
+/** An incremental copy of the records of a bbolt file into a new LMDB file, which must not be open elsewhere. */
 export interface RecordLoader {
-  /** Goes on for about a millisecond; returns the bytes read, 0 at the end. Throws what is wrong with the file. */
+  /**
+   * Works for about a millisecond and returns the number of bytes read, or 0 at the end. Throws if the file is corrupt.
+   */
   read(): number;
-  /** All records have been read: they are the environment's, and on the disk with LMDB's next flush. */
+  /** Commits the records after all have been read. They become durable with LMDB's next sync. */
   finish(): LoadedRecords;
-  /** Lets go of the LMDB file. */
+  /** Closes the LMDB file. */
   close(): void;
 }
 
-/** Each record is checked, and written to the LMDB file at `into`; null: only checked. */
+/**
+ * Starts a load that verifies each record and writes it to the LMDB file at `into`. If `into` is null, it only
+ * verifies.
+ */
 export function loadRecords(source: RecordSource, into: string | null): RecordLoader {
   return new native.RecordLoader(source, into);
 }
 
-/** What is wrong with the LMDB file at `path`, which nobody writes meanwhile; null: nothing. Reads all of it. */
+/**
+ * Reads and verifies the whole LMDB file at `path`, which must not be written concurrently. Returns a description of
+ * the corruption, or null if there is none.
+ */
 export function findLmdbError(path: string): string | null {
   return native.findLmdbError(path);
 }
 
-/** The last entry of Raft's log that an environment holds. */
+/** The last Raft entry that was applied to an LMDB database. */
 interface LmdbPosition {
   readonly index: number;
   readonly term: number;
 }
 
-/** Reads all of the LMDB file at `path`, as `environmentFault` does. Throws what is wrong with it. */
+/**
+ * Verifies the whole LMDB file at `path`, as `findLmdbError` does, and returns its position. Throws if it is
+ * corrupt.
+ */
 export function readLmdbPosition(path: string): LmdbPosition {
   return native.readLmdbPosition(path);
 }
 
 /**
- * Writes the checksum of each entry behind its value and returns the sum of those of records. `table` has four numbers
- * an entry: start of its key in `keys`, length of the key (top bit: a record), start and end of its value in `values`.
+ * Writes each entry's checksum after its value, and returns the sum of the checksums of the entries that are records.
+ * `table` has four numbers per entry: the key's offset in `keys`, the key's length (with the top bit set for a record),
+ * and the value's start and end in `values`.
  */
 export function stampEntries(keys: Uint8Array, values: Uint8Array, table: Uint32Array): number {
   return native.lmdbWriteChecksums(keys, values, table);
 }
 
 /**
- * The checksum of an entry whose stored value is `stored[0, length)`: that of the plain value, also where it is
- * compressed. −1: it is not what was written.
+ * Returns the checksum of the entry whose stored value is `stored[0, length)`, or -1 if the entry is corrupt. The
+ * checksum always covers the uncompressed value.
  */
 export function entryChecksum(key: Uint8Array, stored: Uint8Array, length: number): number {
   return native.lmdbEntryChecksum(key, stored, length);
 }
 
-/** The plain length of a compressed record; −1: it cannot be one. */
+/** Returns the uncompressed length of a compressed record, or -1 if it is malformed. */
 export function uncompressedLength(stored: Uint8Array): number {
   return native.lmdbUncompressedLength(stored);
 }
 
-/** Expands the compressed record `stored[0, length)` into `room`, which has its plain length. False: it is damaged. */
+/**
+ * Decompresses the record `stored[0, length)` into `into`, which must have its uncompressed length. Returns false if
+ * the record is corrupt.
+ */
 export function decompressRecord(key: Uint8Array, stored: Uint8Array, length: number, into: Uint8Array): boolean {
   return native.lmdbDecompress(key, stored, length, into);
 }
 
-/** Lets all threads expand what was compressed with a dictionary; false: it is none. */
+/**
+ * Registers a dictionary, so that all threads can decompress the records that use it. Returns false if it is invalid.
+ */
 export function registerDictionary(bytes: Uint8Array): boolean {
   return native.lmdbRegisterDictionary(bytes);
 }

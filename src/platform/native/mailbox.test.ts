@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 
-/** Runs `body` in a worker; it finds Mailbox and `handle` there. */
+/** Runs `body` in a worker, with `Mailbox` and `handle` in scope. */
 function worker(body: string, handle: number): Worker {
   const url = new URL("./mailbox.js", import.meta.url).href;
   const code = `
@@ -19,7 +19,7 @@ function exitCode(thread: Worker): Promise<number> {
   });
 }
 
-/** The messages in `bytes[0, length)`. */
+/** Decodes the received messages in `bytes[0, length)`. */
 function messages(bytes: Uint8Array, length: number): string[] {
   const view = new DataView(bytes.buffer);
   const found: string[] = [];

@@ -1,10 +1,12 @@
 /**
- * A mailbox: a bounded queue of byte messages from any JS threads to one.
- * The handle is a number, so it can be given to a worker, which attaches to the same mailbox.
+ * A mailbox is a bounded queue of binary messages from any number of JavaScript threads to one receiver. Its handle is
+ * a number, which can be passed to a worker so that it can attach to the same mailbox.
  *
- * Invariants: messages arrive whole and in the order in which they were sent; at most the capacity waits, and
- * beyond it `send` says false. The receiver is woken once for all that has come since it found nothing left.
- * Thread: any may send, one receives.
+ * Invariants: messages arrive whole and in the order sent. The queued bytes are limited to the capacity, beyond which
+ * `send` returns false. The receiver is woken once for all messages that have arrived since it last found the mailbox
+ * empty.
+ *
+ * Thread: any thread may send, and one thread receives.
  */
 import { addon } from "./addon.js";
 
@@ -22,16 +24,16 @@ interface MailboxDoorClass {
   attach(handle: number): MailboxHandle;
 }
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const { MailboxHandle: NativeMailboxClass } = addon as { MailboxHandle: MailboxDoorClass };
 
-/** Bytes before each received message: `{u32 length, u32 0}`. */
+/** Size of the `{u32 length, u32 0}` prefix of each received message. */
 export const mailboxPrefixBytes = 8;
 
 export class Mailbox {
   readonly #native: MailboxHandle;
 
-  /** A number opens a new mailbox of that many bytes. */
+  /** Creates a mailbox with the given capacity in bytes, or attaches to an existing one. */
   constructor(capacityBytes: number | { attachTo: number }) {
     this.#native =
       typeof capacityBytes === "number"
@@ -39,41 +41,45 @@ export class Mailbox {
         : NativeMailboxClass.attach(capacityBytes.attachTo);
   }
 
-  /** The mailbox that another thread opened. Throws when it has been closed. */
+  /** Attaches to a mailbox that another thread created. Throws if it has been closed. */
   static attach(handle: number): Mailbox {
     return new Mailbox({ attachTo: handle });
   }
 
-  /** Names this mailbox in every thread of the process. */
+  /** Identifies this mailbox in every thread of the process. */
   get handle(): number {
     return this.#native.handle;
   }
 
-  /** Sends a copy of `bytes[0, length)`; false when the mailbox is full, or closed. An empty one takes any size. */
+  /**
+   * Sends a copy of `bytes[0, length)`. Returns false if the mailbox is full or closed. An empty mailbox accepts a
+   * message of any size.
+   */
   send(bytes: Uint8Array, length: number): boolean {
     return this.#native.send(bytes, length);
   }
 
   /**
-   * Copies whole messages into `into`, each as `{u32 length, u32 0, bytes, zeros up to a multiple of 8}`, and
-   * returns the bytes written. 0: nothing is left, and the next message wakes again; so call it until 0.
-   * Negative: nothing was copied, since the first message takes so many bytes (`InboxBuffer` gives them).
+   * Copies whole messages into `into`, each as `{u32 length, u32 0, bytes, zero padding to a multiple of 8}`, and
+   * returns the number of bytes written. Call it until it returns 0, which means that the mailbox is empty and re-arms
+   * the wake-up. A result of -n means that nothing was copied because the first message needs n bytes; `InboxBuffer`
+   * handles that case.
    */
   receive(into: Uint8Array): number {
     return this.#native.receive(into);
   }
 
-  /** `callback` runs on this thread when messages have come. Keeps the thread alive until `close` or `clearWake`. */
+  /** Runs `callback` on this thread when messages arrive. Keeps the thread alive until `close` or `clearWake`. */
   onWake(callback: () => void): void {
     this.#native.onWake(callback);
   }
 
-  /** Ends the wake-ups. */
+  /** Removes the callback set by `onWake`. */
   clearWake(): void {
     this.#native.clearWake();
   }
 
-  /** Refuses further messages, in every thread, and ends the wake-ups. */
+  /** Rejects further messages from all threads, and removes the wake-up callback. */
   close(): void {
     this.#native.close();
   }

@@ -1,5 +1,6 @@
 /**
- * Keeps the pages of a mapped file in memory; `native/core/src/sys/memory_lock.rs` says how.
+ * Locks the pages of a memory-mapped file in RAM. See `native/core/src/sys/memory_lock.rs`.
+ *
  * Thread: any.
  */
 import { addon } from "./addon.js";
@@ -7,14 +8,14 @@ import { addon } from "./addon.js";
 /** As declared in native/addon/src/memory_lock.rs. */
 export interface MemoryLock {
   /**
-   * Locks what the file has grown by since, or the file that has taken its place; resolves with the bytes that are locked,
-   * 0 while it is not mapped. Rejects where the system refuses. Works on a thread of libuv's pool.
+   * Locks the pages added since the last call, or the whole file if it was replaced. Resolves to the number of locked
+   * bytes, which is 0 while the file is not mapped. Rejects if the system denies the lock. Runs on libuv's thread pool.
    */
   extend(): Promise<number>;
 }
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as { MemoryLock: { of(path: string): MemoryLock } };
 
-/** For the file at `path`; nothing is locked yet. */
+/** Creates a MemoryLock for the file at `path`. Nothing is locked until `extend` is called. */
 export const memoryLockOf = (path: string): MemoryLock => native.MemoryLock.of(path);

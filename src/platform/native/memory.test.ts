@@ -6,7 +6,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import { collectGarbage, releaseMemory } from "./index.js";
 
-/** Loads the addon, and tells of the end of each collection of its whole heap (kind 4). */
+/** Worker code that loads the addon and posts a message after each major garbage collection (kind 4). */
 const code = `
   import { parentPort } from "node:worker_threads";
   import { PerformanceObserver } from "node:perf_hooks";
@@ -45,7 +45,7 @@ test(
   },
 );
 
-/** KiB that are resident: "RssFile" of files, "RssAnon" of the process' own. */
+/** Returns resident memory in KiB, either file-backed ("RssFile") or anonymous ("RssAnon"). */
 function residentKib(kind: "RssFile" | "RssAnon"): number {
   const status = readFileSync("/proc/self/status", "latin1");
   return Number(new RegExp(`^${kind}:\\s+(\\d+) kB`, "m").exec(status)![1]);
@@ -61,11 +61,11 @@ test(
     await releaseMemory();
     assert.ok(residentKib("RssFile") + 4096 < program, "pages of the Node executable were released");
 
-    // Every sixteenth block stays, so that `free` alone gives back nothing of what lies between.
+    // Keep every sixteenth block, so that `free` alone cannot return the memory in between.
     let blocks = Array.from({ length: 64_000 }, () => Buffer.allocUnsafeSlow(1000).fill(1));
     const full = residentKib("RssAnon");
     blocks = blocks.filter((_, i) => i % 16 === 0);
-    // The collector gives blocks to `free` when it has time.
+    // The garbage collector frees the blocks asynchronously.
     for (let rounds = 0; rounds < 1000 && residentKib("RssAnon") + 32_768 > full; rounds++) {
       collectGarbage();
       await turn();

@@ -1,20 +1,21 @@
 /**
- * Memory that the process holds and does not use.
+ * Returns unused memory to the operating system.
+ *
  * Thread: any.
  */
 import { addon } from "./addon.js";
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as { collectGarbage(): void; releaseMemory(): Promise<void> };
 
 /**
- * Has each thread that has loaded the addon collect its garbage in small steps, begin within its next turn, and make
- * its heap smaller. V8 itself does so only when a heap has grown.
+ * Makes every thread that has loaded the addon run an incremental garbage collection, starting in its next event loop
+ * iteration, and shrink its heap. On its own, V8 does this only after a heap has grown.
  */
 export const collectGarbage: () => void = native.collectGarbage;
 
 /**
- * Gives back free memory of `malloc`, and pages of Node's program that nobody has touched for a while; those that are
- * needed again come back by minor faults. Runs on a thread of libuv's pool.
+ * Releases malloc's free memory, and the pages of the Node executable that have not been used recently. Pages that are
+ * needed again return through minor page faults. Runs on libuv's thread pool.
  */
 export const releaseMemory: () => Promise<void> = native.releaseMemory;

@@ -2,7 +2,7 @@
 import { isIP } from "node:net";
 import { addon } from "./addon.js";
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as { resolveHost(host: string): Promise<string[]> };
 
 /** Each call occupies a thread, so concurrent calls for one name share it. */

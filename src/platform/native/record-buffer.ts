@@ -1,14 +1,15 @@
-/** Call-batch records gathered in one growing buffer. Thread: the one that made it. */
+/** Accumulates call batch records in a growable buffer. Thread: the one that created it. */
 
 const bytesMin = 1 << 14;
-/** A buffer that has grown larger is not kept once it is empty. */
+/** `clear` releases a buffer that has grown beyond this size. */
 const bytesKept = 1 << 20;
 const noBytes = new Uint8Array(0);
 
 export class RecordBuffer {
   #bytes = new Uint8Array(bytesMin);
   #copied = 0;
-  // Records that lie one behind the other in what they came in are copied together: `source[start, end)`.
+  // The pending range `source[start, end)`. Copying is deferred, so that records that are adjacent in their source are
+  // copied at once.
   #source: Uint8Array = noBytes;
   #start = 0;
   #end = 0;
@@ -16,13 +17,13 @@ export class RecordBuffer {
   get length(): number {
     return this.#copied + this.#end - this.#start;
   }
-  /** The records are `bytes[0, length)`. */
+  /** The buffer, which holds the records in `bytes[0, length)`. */
   get bytes(): Uint8Array {
     this.copy();
     return this.#bytes;
   }
 
-  /** Adds the record `source[start, end)`, which must stay as it is until `copy`. */
+  /** Appends the record `source[start, end)`, which must not be modified until `copy` has been called. */
   append(source: Uint8Array, start: number, end: number): void {
     if (source !== this.#source || start !== this.#end) {
       this.copy();
@@ -32,7 +33,7 @@ export class RecordBuffer {
     this.#end = end;
   }
 
-  /** Copies what was added. */
+  /** Copies the pending records into the buffer, after which their source can be reused. */
   copy(): void {
     const { length } = this;
     if (length === this.#copied) return;

@@ -1,83 +1,90 @@
 /**
- * Records as native code reads them from LMDB's file: long reads by threads of its own (`native/core/src/lmdb/reads/`
- * has the layout), and files of etcd's, made on the caller's.
+ * Bindings for reading records directly from the LMDB file in native code. Large reads run on the addon's reader
+ * threads (`native/core/src/lmdb/reads/` describes the layout). Pages of bbolt snapshot files are generated on the
+ * calling thread.
  *
- *   const state = file.newest();                      // while LMDB holds a read transaction of that state
- *   const answer = newListAnswer(callId, order);
- *   list.named(main, sub); list.record(bytes, …); …   // RecordList: a slice of the answer, in order
- *   reads.slice(answer, state, list, isLast, onRead); // RecordReads: the slice goes to the edge
+ *   const state = file.newest();                      // while an LMDB read transaction pins that state
+ *   const response = newListAnswer(callId, order);
+ *   list.addRef(main, sub); list.addRecord(bytes, …); // RecordList: one slice of the response, in order
+ *   reads.slice(response, state, list, isLast, onRead); // RecordReads: reads the slice and sends it to the edge
  *
- * Thread: apply; of files any but that and main.
+ * Thread: the apply thread. Generating bbolt files is for threads other than the apply and main threads.
  */
 import { addon } from "./addon.js";
 import { InboxBuffer } from "./inbox-buffer.js";
 import { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 
-/** Where a hash goes on from, and which records it is of. */
+/** The initial CRC of a hash, and the revisions that it covers. */
 interface HashBounds {
   readonly crc: number;
   readonly compactRevision: number;
   readonly endRevision: number;
 }
 
-/** What the records' tree takes in a file of etcd's. */
+/** The size of the records' B+tree in a bbolt file. */
 interface BboltTreeSize {
   readonly entries: number;
   readonly pages: number;
-  /** Of the root, which comes last. */
+  /** Number of pages of the root, which is written last. */
   readonly rootPages: number;
-  /** Infinity: there is more than one leaf. */
+  /** Size of the tree's only leaf in bytes, or Infinity if it has more than one. */
   readonly leafBytes: number;
 }
 
-/** The pages of that tree, counted or made. Throws when something stored is damaged. */
+/**
+ * Counts or generates the pages of the records' B+tree in a bbolt file. Its methods throw if the stored data is
+ * corrupt.
+ */
 interface BboltTree {
-  /** Goes on counting for about a millisecond; null: there is more. */
+  /** Counts for about a millisecond. Returns the size when finished, and otherwise null. */
   count(): BboltTreeSize | null;
-  /** Fills `into` with the next pages; with less, or nothing, only at the end. Returns the bytes written. */
+  /** Fills `into` with the next pages and returns the number of bytes written. A short or empty read means the end. */
   read(into: Uint8Array): number;
-  /** Lets go of the LMDB file. */
+  /** Closes the LMDB file. */
   close(): void;
 }
 
-/** All records as one transaction left them. */
+/** A snapshot of all records as of one committed transaction. */
 export interface RecordSnapshot {
-  /** The digests of all buckets as the transaction has stored them; null: they cannot be read. */
+  /** Returns the digests of all buckets as stored by the transaction, or null if they cannot be read. */
   digests(): Uint8Array | null;
-  /** Has the disk begin to read what follows that record, for a scan that has come to it. */
+  /** Starts disk read-ahead after the given record, for a scan that has reached it. */
   readAhead(main: number, sub: number): void;
-  /** The tree of a pass that makes its pages, the first with this number, or only counts them. */
+  /** Starts a pass that generates bbolt pages numbered from `firstPage`, or only counts them if it is null. */
   bboltTree(firstPage: number | null): BboltTree;
-  /** Reads that have begun go on. */
+  /** Releases the snapshot. Reads that are already in flight continue. */
   release(): void;
   /** See `RecordReads.hash`. */
   hash(bounds: HashBounds, kept: KeptRevisions, number: number, mailbox: number): void;
 }
 
-/** LMDB's file, open beside LMDB. */
+/** The LMDB file, opened separately from LMDB itself. */
 export interface RecordFile {
-  /** The records as of the last transaction; none may be on its way to the file. Null: they cannot be read. */
+  /** Returns the records as of the last transaction, or null if they cannot be read. No commit may be in flight. */
   newest(): RecordSnapshot | null;
   /** See `RecordReads.fetch`. */
   fetch(main: number, sub: number, number: number, mailbox: number): void;
   close(): void;
 }
 
-/** Which records a hash keeps: the arrays of a set of revisions; without any, all. */
+/**
+ * The revisions that survive compaction, as a copy of a revision set's arrays. If there are none, a hash includes all
+ * records.
+ */
 interface KeptRevisions {
-  /** Copies the next slots. */
+  /** Appends a copy of the set's next slots. */
   append(mains: Float64Array, subs: Uint32Array): void;
 }
 
-/** By what an answer's records are sorted: a field of KeyValue. Equal ones stay in order of key. */
+/** The sort order of a range response. `field` is a field number of KeyValue. Ties stay in key order. */
 export interface ListOrder {
   readonly field: number;
   readonly isDescending: boolean;
-  /** So many of them are wanted. */
+  /** Maximum number of records to return. */
   readonly limit: number;
 }
 
-/** The answer to a range of many keys. */
+/** The response to a large range request, which the reader threads send in parts. */
 export interface LargeRangeResponse {
   /** See `RecordReads.slice`. */
   read(
@@ -88,13 +95,13 @@ export interface LargeRangeResponse {
     number: number,
     mailbox: number,
   ): void;
-  /** Sends replies to its call, `bytes[0, length)`, behind the parts that have left. */
+  /** Sends the replies `bytes[0, length)` to the call, after the parts that have already been sent. */
   reply(bytes: Uint8Array, length: number): void;
-  /** Nobody waits for it any more. Its slices end all the same. */
+  /** Cancels the response because the client is gone. Slices in flight still report their completion. */
   cancel(): void;
 }
 
-/** Records as fields of a RangeResponse, which a thread has read for the caller. */
+/** A buffer of records that a reader thread has encoded as fields of a RangeResponse. */
 export interface FramedRecords {
   /** See `RecordReads.frame`. */
   read(
@@ -106,12 +113,12 @@ export interface FramedRecords {
     mailbox: number,
   ): void;
   length(): number;
-  /** Moves the bytes to the beginning of `into`; returns where the last record begins. */
+  /** Moves the bytes to the start of `into`, and returns the offset of the last record. */
   take(into: Uint8Array): number;
   clear(): void;
 }
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   RecordFile: { open(path: string): RecordFile };
   RecordSnapshot: new () => RecordSnapshot;
@@ -122,21 +129,24 @@ const native = addon as {
 };
 
 export const openRecordFile = (path: string): RecordFile => native.RecordFile.open(path);
-/** Without an order records leave as they are named. */
+/** Creates a range response. If `order` is null, records are sent in the order in which they are listed. */
 export const newListAnswer = (callId: number, order: ListOrder | null): LargeRangeResponse =>
   new native.LargeRangeResponse(callId, order);
 export const newFramedRecords = (): FramedRecords => new native.FramedRecords();
-/** How often this thread has waited for a page of a mapped file. */
+/** Returns the number of major page faults on this thread. */
 export const majorPageFaults = (): number => native.majorPageFaults();
-/** For slices of which no record is read from the file. */
+/** A placeholder state for slices that read no records from the file. */
 export const noRecords: RecordSnapshot = new native.RecordSnapshot();
 
 const wordsPerItem = 3;
-/** In place of a revision's upper half: `RECORD` and `FIELDS` of native/core/src/lmdb/reads/record_refs.rs. */
+/**
+ * Markers that replace the high word of a revision. They match `RECORD` and `FIELDS` in
+ * native/core/src/lmdb/reads/record_refs.rs.
+ */
 const recordMark = 0xffff_ffff;
 const fieldsMark = 0xffff_fffe;
 
-/** What a slice of an answer is made of. */
+/** The items of one slice of a response: references to records in the file, and inline bytes. */
 export class RecordList {
   #table = new Uint32Array(wordsPerItem * 256);
   #bytes = new Uint8Array(1024);
@@ -157,18 +167,18 @@ export class RecordList {
     this.#words = this.#length = 0;
   }
 
-  /** The record of a put that is in the file. */
+  /** Adds a reference to the record in the file that was put at this revision. */
   addRef(main: number, sub: number): void {
-    // The table keeps the lower 32 bits of each.
+    // The Uint32Array truncates each value to its low 32 bits.
     this.#add(main, main / 0x1_0000_0000, sub);
   }
 
-  /** A marshalled KeyValue, copied. */
+  /** Adds a copy of a marshaled KeyValue. */
   addRecord(bytes: Uint8Array, start: number, end: number): void {
     this.#copy(recordMark, bytes, start, end);
   }
 
-  /** Fields of the response as they are, copied. */
+  /** Adds a copy of already encoded response fields. */
   addFields(bytes: Uint8Array, start: number, end: number): void {
     this.#copy(fieldsMark, bytes, start, end);
   }
@@ -199,10 +209,10 @@ export class RecordList {
   }
 }
 
-/** What a thread says of a read that has ended. */
+/** A reader thread's report of a finished read. */
 export interface ReadReport {
   readonly result: number;
-  /** Of a record that is damaged, or not there; 0: none is. */
+  /** Revision of a corrupt or missing record, or 0 if there was none. */
   readonly corruptMain: number;
   readonly corruptSub: number;
 }
@@ -210,15 +220,21 @@ export interface ReadReport {
 const mailboxBytes = 1 << 16;
 const reportBytes = 32;
 
-/** Begins reads, and hears of their end. Keeps its thread alive only while some are under way. */
+/**
+ * Starts reads on the reader threads and dispatches their completions. It keeps the calling thread alive only while
+ * reads are in flight.
+ */
 export class RecordReads {
   readonly #waiting = new Map<number, (report: ReadReport) => void>();
   readonly #inbox = new InboxBuffer();
   #next = 1;
-  /** Made for the first read. */
+  /** Created on the first read. */
   #mailbox: Mailbox | null = null;
 
-  /** Has the next slice read. The result is its length in bytes, Infinity when the answer has become too long. */
+  /**
+   * Reads and sends the next slice of a response. The result is the slice's length in bytes, or Infinity if the
+   * response has become too large.
+   */
   slice(
     response: LargeRangeResponse,
     state: RecordSnapshot,
@@ -230,7 +246,10 @@ export class RecordReads {
     response.read(state, table, bytes, isLast, this.#registerCallback(onRead), mailbox);
   }
 
-  /** Has the records read into `framed`, none begun beyond `bytesMax`. The result is how many were. */
+  /**
+   * Reads records into `framed`, and starts no new record after `bytesMax` bytes. The result is the number of records
+   * read.
+   */
   frame(
     framed: FramedRecords,
     state: RecordSnapshot,
@@ -242,27 +261,28 @@ export class RecordReads {
     framed.read(state, table, bytes, bytesMax, this.#registerCallback(onRead), mailbox);
   }
 
-  /** Has the pages of a put's record brought into the system's cache. The result is 1 if they were not all there. */
+  /** Prefetches the pages of a put's record into the page cache. The result is 1 if any of them was not cached. */
   fetch(file: RecordFile, main: number, sub: number, onRead: (report: ReadReport) => void): void {
     const mailbox = this.#openMailbox().handle;
     file.fetch(main, sub, this.#registerCallback(onRead), mailbox);
   }
 
-  /** For a hash, which takes what is in it. */
+  /** Creates an empty set of kept revisions for `hash`, which consumes its contents. */
   newKept(): KeptRevisions {
     return new native.KeptRevisions();
   }
 
   /**
-   * Goes on from `crc` over key and value of the records below `endRevision`. Up to the compact revision they count only
-   * if they are kept, and not as tombstones exactly there. The result is the CRC.
+   * Extends `bounds.crc` with the keys and values of the records below `endRevision`. Records at or below the compact
+   * revision are included only if they are in `kept`, and tombstones at exactly that revision are excluded. The result
+   * is the CRC.
    */
   hash(state: RecordSnapshot, bounds: HashBounds, kept: KeptRevisions, onRead: (report: ReadReport) => void): void {
     const mailbox = this.#openMailbox().handle;
     state.hash(bounds, kept, this.#registerCallback(onRead), mailbox);
   }
 
-  /** Nobody hears of reads any more. */
+  /** Stops delivering completions. */
   close(): void {
     this.#mailbox?.close();
   }
@@ -288,7 +308,7 @@ export class RecordReads {
     }
   };
 
-  /** Hands on the report at `at` of the inbox. */
+  /** Passes the report at offset `at` in the inbox to its callback. */
   #report(at: number): void {
     const { view } = this.#inbox;
     const number = view.getFloat64(at, true);

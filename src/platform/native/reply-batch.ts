@@ -1,48 +1,48 @@
 /**
- * The binary batch in which replies travel: main or apply → edge or gateway.
- * `native/core/src/edge/batch.rs` is its twin.
+ * The binary format of reply batches, which the main and apply threads send to the edge or the JSON gateway.
+ * `native/core/src/edge/batch.rs` is the Rust counterpart.
  *
- * Records, each starting 8-byte aligned, little-endian:
+ * A batch is a sequence of little-endian records, each aligned to 8 bytes:
  *
- *   u32 0  length         of the whole record, header and padding included; a multiple of 8
+ *   u32 0  length         of the whole record, including header and padding; a multiple of 8
  *   u32 1  callId
  *   u8     kind           ReplyKind
- *   u8     code           End: gRPC status; Message, LastPart: 1 asks for a Writable record; Part: 1 drops those before;
- *                         else 0
+ *   u8     code           End: the gRPC status. Message, LastPart: 1 requests a Writable record.
+ *                         Part: 1 discards the preceding parts. Otherwise 0.
  *   u16    statusLength   bytes of the status message (UTF-8, not yet percent-encoded)
  *   u32 3  messageLength
  *   message bytes (protobuf, without the gRPC frame), then status message bytes
  *
- * A long message may come in parts: it is sent once its last part has come, and other messages of the call before it.
- * Replies to calls that are gone are dropped by the edge.
+ * A large message can be split into parts. It is sent once its last part has arrived, so other messages of the call can
+ * overtake it until then. The edge drops replies to calls that have ended.
  */
 import { assert, fail } from "../base/index.js";
 
 export const ReplyKind = {
   /** One message of a stream; more may follow. */
   Message: 1,
-  /** The call ends with a status and no further message. */
+  /** Ends the call with a status and no further message. */
   End: 2,
-  /** One message and the status OK: a unary call's answer. */
+  /** One message followed by the status OK: the response to a unary call. */
   MessageAndEnd: 3,
-  /** Bytes of a stream's message, of which more come. A call has one such message at a time. */
+  /** A non-final part of a stream's message. A call can have only one incomplete message at a time. */
   Part: 4,
-  /** The last of them. */
+  /** The final part of such a message. */
   LastPart: 5,
 } as const;
 export type ReplyKind = (typeof ReplyKind)[keyof typeof ReplyKind];
 
 const headerBytes = 16;
 const bufferBytesMin = 1 << 14;
-/** A writer's buffer goes back to this size after a larger batch. */
+/** After a larger batch, the buffer shrinks back to this size. */
 const bufferBytesKept = 1 << 20;
-/** A buffer doubles until it grows by so much at a time. */
+/** Maximum growth of the buffer in one step. Until it reaches this size, the buffer doubles. */
 const growthBytesMax = 256 << 20;
 const encoder = new TextEncoder();
 
 /**
- * Builds one reply batch in a buffer that is reused from batch to batch.
- * A message is written in place: `begin`, then the caller writes into `bytes` at `at`, then `finish`.
+ * Builds reply batches in a reusable buffer. To write a message in place, call `begin`, write into `bytes` at the
+ * returned offset, and call `finish`.
  */
 export class ReplyBatchWriter {
   bytes = new Uint8Array(bufferBytesMin);
@@ -51,19 +51,21 @@ export class ReplyBatchWriter {
   #start = -1;
   #kind: ReplyKind = ReplyKind.Message;
 
-  /** Bytes of the batch so far. */
+  /** Current size of the batch in bytes. */
   get length(): number {
     return this.#length;
   }
 
-  /** Forgets the batch; the buffer is kept unless it has grown large. */
+  /** Empties the batch, and shrinks the buffer if it has grown large. */
   clear(): void {
     if (this.#start !== -1) fail("reply batch: clear within a record", { start: this.#start });
     this.#length = 0;
     if (this.bytes.length > bufferBytesKept) this.#resize(bufferBytesKept);
   }
 
-  /** Starts a record and returns where its message begins. `messageBytesMax` bytes may then be written. */
+  /**
+   * Starts a record and returns the offset of its message. The caller may write up to `messageBytesMax` bytes there.
+   */
   begin(callId: number, kind: ReplyKind, messageBytesMax: number): number {
     if (this.#start !== -1) fail("reply batch: record begun within a record", { start: this.#start, callId });
     this.reserve(headerBytes + messageBytesMax + 8);
@@ -73,20 +75,21 @@ export class ReplyBatchWriter {
     return this.#start + headerBytes;
   }
 
-  /** Makes room for `count` more bytes after `length`; offsets stay valid, `bytes` may be another array. */
+  /** Ensures capacity for `count` bytes after `length`. Offsets stay valid, but `bytes` may be replaced. */
   reserve(count: number): void {
     const needed = this.#length + count;
     if (needed > this.bytes.length) this.#grow(needed);
   }
 
-  /** Within a record: makes sure that `bytes` reaches to `end`. */
+  /** Ensures that the open record can be written up to offset `end`. `bytes` may be replaced. */
   ensure(end: number): void {
     if (end + 8 > this.bytes.length) this.#grow(end + 8);
   }
 
   /**
-   * Ends the record begun last; its message ends at `messageEnd`. With `askWritable`, which a stream's whole message
-   * may have, a Writable record comes once the client has taken so much that little is left to send.
+   * Finishes the open record, whose message ends at `messageEnd`. `requestWritable` is allowed on a record that
+   * completes a stream's message. It makes the edge deliver a Writable record once the stream's send buffer has nearly
+   * drained.
    */
   finish(messageEnd: number, requestWritable = false): void {
     assert(this.#start !== -1, "reply batch: finish without a record");
@@ -96,13 +99,13 @@ export class ReplyBatchWriter {
     this.#close(messageEnd);
   }
 
-  /** Takes back the record begun last, as if it had not been. */
+  /** Discards the open record. */
   abandon(): void {
     assert(this.#start !== -1, "reply batch: abandon without a record");
     this.#start = -1;
   }
 
-  /** Appends whole records, `source[0, length)`. */
+  /** Appends the complete records in `source[0, length)`. */
   append(source: Uint8Array, length: number): void {
     if (this.#start !== -1) fail("reply batch: append within a record", { start: this.#start });
     this.reserve(length);
@@ -110,20 +113,20 @@ export class ReplyBatchWriter {
     this.#length += length;
   }
 
-  /** Appends a record with a message that exists already; `askWritable` as in `finish`. */
+  /** Appends a record with an already encoded message. See `finish` for `requestWritable`. */
   message(callId: number, kind: ReplyKind, message: Uint8Array, requestWritable = false): void {
     const at = this.begin(callId, kind, message.length);
     this.bytes.set(message, at);
     this.finish(at + message.length, requestWritable);
   }
 
-  /** Takes back the parts of a message that is not whole. */
+  /** Makes the edge discard the parts of the call's incomplete message. */
   dropParts(callId: number): void {
     const at = this.begin(callId, ReplyKind.Part, 0);
     this.finish(at, true);
   }
 
-  /** Appends the end of a call: gRPC status `code` and its text. */
+  /** Appends a record that ends the call with a gRPC status code and message. */
   status(callId: number, code: number, text: string): void {
     const at = this.begin(callId, ReplyKind.End, text.length * 3);
     const { written } = encoder.encodeInto(text, this.bytes.subarray(at, at + text.length * 3));

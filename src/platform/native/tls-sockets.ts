@@ -1,37 +1,42 @@
 /**
- * Connections by TLS, which threads of the addon speak: here each is a plain socket, by its file descriptor.
- * Thread: the one that has started them.
+ * TLS connections that are terminated on the addon's threads. JavaScript sees each one as the file descriptor of a
+ * plaintext socket.
+ *
+ * Thread: the one that created the `TlsSockets`.
  */
 import { getSystemErrorName } from "node:util";
 import { addon } from "./addon.js";
 import { listenError, type NativeTlsConfig } from "./edge.js";
 
-/** A client that has been let in. */
+/** An incoming connection that has completed its handshake. */
 interface TlsAccepted {
   readonly fd: number;
-  /** The listener by which it has come: 0 for the first one that was opened. */
+  /** Index of the listener that accepted it, in the order of the `listen` calls. */
   readonly listener: number;
-  /** "ip:port" */
+  /** The client's address, as "ip:port". */
   readonly remote: string;
 }
 
-/** A client that has not. */
+/** An incoming connection that was rejected. */
 export interface TlsRejected {
   readonly remote: string;
-  /** Which server it has asked for; may be empty. */
+  /** The server name (SNI) that the client requested. May be empty. */
   readonly serverName: string;
-  /** Of its certificate, if that was looked at. */
+  /** The IP SANs of the client's certificate, or null if it was not examined. `dnsNames` has the DNS SANs. */
   readonly ipAddresses: readonly string[] | null;
   readonly dnsNames: readonly string[] | null;
-  /** "EOF": it has gone by itself. */
+  /** The reason. "EOF" means that the client disconnected. */
   readonly error: string;
 }
 
-/** What has happened since the last time. */
+/** The events since the last `takeEvents`. */
 interface SocketEvents {
   readonly accepted: readonly TlsAccepted[];
   readonly rejected: readonly TlsRejected[];
-  /** Connections that were dialled, and could not be made or have broken: end them at once, or they seem to end by themselves. */
+  /**
+   * Outgoing connections that could not be established or have broken. Destroy their sockets immediately, or the
+   * failure looks like a normal close.
+   */
   readonly failed: readonly { readonly dial: number; readonly error: NodeJS.ErrnoException }[];
 }
 
@@ -63,7 +68,7 @@ interface TlsSocketsHandle {
   close(): void;
 }
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   TlsSocketsHandle: { start(listening: NativeTlsConfig | null, onWake: () => void): TlsSocketsHandle };
   TlsDialConfig: new (rules: NativeTlsConfig, protocols: readonly string[]) => TlsDialConfig;
@@ -75,7 +80,9 @@ export function tlsDialConfig(rules: NativeTlsConfig, protocols: readonly string
   return new native.TlsDialConfig(rules, protocols);
 }
 
-/** Reads the system's trust store as Go does, honouring SSL_CERT_FILE and SSL_CERT_DIR. Returns PEM, which may be empty. */
+/**
+ * Reads the system's trust store as Go does, honoring SSL_CERT_FILE and SSL_CERT_DIR. Returns PEM, which may be empty.
+ */
 export function systemRoots(): Buffer {
   return native.systemRoots();
 }
@@ -83,14 +90,17 @@ export function systemRoots(): Buffer {
 export class TlsSockets {
   readonly #native: TlsSocketsHandle;
 
-  /** `listening` is for clients, if any may come. `onNews` runs when there is something to `take`. */
+  /**
+   * `listening` is the configuration for incoming connections, or null if there are none. `onEvents` is called when
+   * `takeEvents` has something to return.
+   */
   constructor(listening: NativeTlsConfig | null, onEvents: () => void) {
     this.#native = native.TlsSocketsHandle.start(listening, onEvents);
   }
 
   /**
-   * What the listener is bound to, "127.0.0.1:2380". With `checksHosts` a client's certificate that names hosts must name
-   * the one that it comes from. Throws EdgeListenError.
+   * Starts listening and returns the bound address, such as "127.0.0.1:2380". With `checksHosts`, if a client's
+   * certificate has SANs, one of them must match the address that the client connects from. Throws EdgeListenError.
    */
   listen(host: string, port: number, checksHosts: boolean): string {
     try {
@@ -100,7 +110,7 @@ export class TlsSockets {
     }
   }
 
-  /** A connection's number, and its socket, which takes bytes at once. */
+  /** Starts connecting, and returns the connection's ID and its socket. The socket can be written to immediately. */
   dial(destination: TlsDestination, config: TlsDialConfig): { readonly dial: number; readonly fd: number } {
     return this.#native.dial(destination, config);
   }
@@ -110,12 +120,12 @@ export class TlsSockets {
     return { accepted, rejected, failed: failed.map(({ dial, ...cause }) => ({ dial, error: errorOf(cause) })) };
   }
 
-  /** For handshakes from now on. Throws when they cannot be used, and then the former ones stay. */
+  /** Sets the TLS configuration for future handshakes. If it is invalid, throws and keeps the previous one. */
   setTls(listening: NativeTlsConfig): void {
     this.#native.setTls(listening);
   }
 
-  /** Ends all connections. */
+  /** Closes all connections. */
   close(): void {
     this.#native.close();
   }

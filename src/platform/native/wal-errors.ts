@@ -1,16 +1,14 @@
-/**
- * Errors of the write-ahead log. `native/core/src/wal/error.rs` has the same names.
- */
+/** Error classes of the WAL. `native/core/src/wal/error.rs` uses the same names. */
 
-/** Any error of the log. */
+/** Base class of all WAL errors. */
 export class WalError extends Error {
   override readonly name: string = "WalError";
 }
 
-/** The operating system refused a file operation. */
+/** A file operation failed. */
 class WalIoError extends WalError {
   override readonly name = "WalIoError";
-  /** The disk, or this user's share of it, is full. */
+  /** Whether the disk is full or the user's disk quota is exhausted. */
   readonly noSpace: boolean;
 
   constructor(message: string, noSpace: boolean) {
@@ -19,7 +17,7 @@ class WalIoError extends WalError {
   }
 }
 
-/** Bytes are not what was written, so what was acknowledged may be missing. Nothing was changed. */
+/** The WAL is corrupt, so acknowledged entries may be missing. The files were left unchanged. */
 export class WalCorruptError extends WalError {
   override readonly name = "WalCorruptError";
   /** File name of the segment. */
@@ -35,22 +33,22 @@ export class WalCorruptError extends WalError {
   }
 }
 
-/** Another process has the log open. */
+/** Another process has the WAL open. */
 export class WalLockedError extends WalError {
   override readonly name = "WalLockedError";
 }
 
-/** There is no log in the folder. */
+/** The directory contains no WAL. */
 export class WalAbsentError extends WalError {
   override readonly name = "WalAbsentError";
 }
 
-/** A log is in the way of a new one. */
+/** A WAL cannot be created because one already exists. */
 export class WalExistsError extends WalError {
   override readonly name = "WalExistsError";
 }
 
-/** The log was asked to hold what no correct member writes. */
+/** The caller tried to append records that a correct member never writes. */
 export class WalInvalidError extends WalError {
   override readonly name = "WalInvalidError";
 }
@@ -64,7 +62,7 @@ interface SerializedWalError {
   readonly noSpace: boolean;
 }
 
-/** The error that Rust describes in `text`. */
+/** Converts the addon's error text, which is normally JSON, to the matching error class. */
 export function walErrorOf(text: string): WalError {
   if (!text.startsWith("{")) return new WalError(text);
   const parsed = JSON.parse(text) as SerializedWalError;

@@ -1,8 +1,11 @@
 /**
- * The write-ahead log in Rust (native/core/src/wal), as native/addon/src/wal.rs declares it.
- * Files are opened, read and closed on other threads; `append` only copies bytes into a queue, `appendHere` may wait
- * for a quick disk.
- * Thread: the one that opened the log. storage/wal makes a log of entries out of this one of bytes.
+ * Bindings of the Rust WAL (native/core/src/wal), as declared in native/addon/src/wal.rs. They work on encoded records;
+ * storage/wal builds the entry-level API on top.
+ *
+ * Files are opened, read and closed on other threads. `append` only copies bytes into a queue, whereas `appendInline` may
+ * block on a fast disk.
+ *
+ * Thread: the one that opened the WAL.
  */
 import { addon } from "./addon.js";
 import { walErrorOf } from "./wal-errors.js";
@@ -17,60 +20,72 @@ export interface WalDoorOptions {
   readonly spaceRetryMs: number;
 }
 
-/** What a log held when it was opened. */
+/** The state recovered from a WAL when it was opened. */
 export interface WalRecovered {
   readonly metadata: Uint8Array;
   readonly hardState?: { readonly term: number; readonly vote: bigint; readonly commit: number };
   readonly mark?: { readonly index: number; readonly term: number; readonly confState: Uint8Array };
   readonly lastIndex: number;
-  /** A torn batch that was cut. */
+  /** The torn write that was truncated from the end, if any. */
   readonly cut?: { readonly segment: string; readonly offset: number; readonly bytes: number };
-  /** Writes go past the page cache. */
+  /** Whether writes bypass the page cache (O_DIRECT). */
   readonly direct: boolean;
 }
 
-/** An open log. */
+/** An open WAL. */
 export interface WalHandle {
   takeRecovered(): WalRecovered | null;
-  /** Entries records, the next piece; empty at the end. Rejects with text for `walErrorOf`. */
+  /**
+   * Resolves to the next chunk of recovered entry records, which is empty at the end. Rejects with text for
+   * `walErrorOf`.
+   */
   nextChunk(): Promise<Uint8Array>;
-  /** Queues whole records; returns the bytes that wait to be written. */
+  /** Queues whole records, and returns the number of bytes waiting to be written. */
   append(records: Uint8Array, length: number, token: number): number;
-  /** Likewise, but where the log rests and its disk is quick this thread writes and syncs: true, they are durable. */
+  /**
+   * Like `append`, but if the WAL is idle and the disk is fast, writes and syncs on the calling thread. Returns true if
+   * it did, which means that the records are durable.
+   */
   appendInline(records: Uint8Array, length: number, token: number): boolean;
   release(index: number): void;
-  /** Fills in the newest durable token (-1: none) and `WalFlag` bits; what comes later wakes again. */
+  /** Fills `into` with the newest durable token (-1 if none) and the `WalFlag` bits, and re-arms the wake-up. */
   poll(into: Float64Array): void;
   stats(into: Float64Array): void;
   failure(): string | null;
   close(): Promise<void>;
 }
 
-/** Bits that `poll` tells. */
+/** Status bits reported by `poll`. */
 export const WalFlag = { Failed: 1, SpaceLow: 2 } as const;
 
-/** Numbers that `stats` fills in: fsync counts by bucket and their seconds, the same of writes, bytes written. */
+/**
+ * Number of values that `stats` fills in: the fsync histogram's bucket counts and sum in seconds, the same for writes,
+ * and the bytes written.
+ */
 export const walStatsNumbers = 33;
-/** Upper bounds of the buckets in seconds; one more counts what is above. */
+/** Upper bounds of the latency buckets in seconds. An additional bucket counts the slower operations. */
 export const walBuckets: readonly number[] = Array.from({ length: 14 }, (_, i) => 0.001 * 2 ** i);
 
-// The addon is built from this tree, or published with this version.
+// The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   walCreate(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle>;
   walOpen(options: WalDoorOptions, onWake: () => void): Promise<WalHandle>;
 };
 
-/** Makes a log. `onWake` says that `poll` has news, at times before the promise is fulfilled. Throws WalError. */
+/**
+ * Creates a WAL. `onWake` is called when `poll` has something new, possibly before the promise resolves. Throws
+ * WalError.
+ */
 export function createWalDoor(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle> {
   return withWalErrors(native.walCreate(options, metadata, onWake));
 }
 
-/** Opens a log: checks all of it, and cuts a torn batch. Throws WalError. */
+/** Opens an existing WAL, verifies all of it, and truncates a torn write at its end. Throws WalError. */
 export function openWalDoor(options: WalDoorOptions, onWake: () => void): Promise<WalHandle> {
   return withWalErrors(native.walOpen(options, onWake));
 }
 
-/** Gives a promise's rejection its class. */
+/** Converts a rejection from the addon to the matching WalError. */
 export async function withWalErrors<T>(promise: Promise<T>): Promise<T> {
   try {
     return await promise;

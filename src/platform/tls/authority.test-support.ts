@@ -1,4 +1,4 @@
-/** A certificate authority for tests: certificates of all kinds, and lists of those that it has revoked. */
+/** A certificate authority for tests. It issues certificates and revocation lists. */
 import { generateKeyPairSync, X509Certificate, type KeyObject } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,9 +17,9 @@ interface KeyPairOptions {
   readonly hosts?: readonly string[];
   readonly from?: Date;
   readonly days?: number;
-  /** Of its key. */
+  /** Elliptic curve of the key. */
   readonly curve?: "P-256" | "P-521";
-  /** It may sign others. */
+  /** Whether the certificate may sign other certificates. */
   readonly isCa?: boolean;
 }
 
@@ -32,7 +32,7 @@ export class CertificateAuthority {
   readonly #name: string;
   readonly #key: KeyObject;
 
-  /** Its files, and those of all that it makes, go into `folder`. */
+  /** The CA's certificate, and all certificates and keys that it issues, are written to `dir`. */
   constructor(dir: string, name = "authority") {
     const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
     mkdirSync(dir, { recursive: true });
@@ -45,7 +45,7 @@ export class CertificateAuthority {
     writeFileSync(this.certFile, this.certificate);
   }
 
-  /** Made anew under the same name, it takes the place of the former one. */
+  /** Issues a certificate and writes its files. Reusing a name overwrites the previous files. */
   issue(name: string, options: KeyPairOptions = {}): KeyPair {
     const { hosts = localHosts, from = new Date(Date.now() - 3_600_000), days = 30, commonName = name } = options;
     const { curve: namedCurve = "P-256", isCa = false } = options;
@@ -67,12 +67,12 @@ export class CertificateAuthority {
     return { certificate, key, certFile, keyFile };
   }
 
-  /** A list in DER, as etcd reads it. */
+  /** Returns a revocation list for these certificates in DER, the format that etcd reads. */
   revoke(...pairs: readonly KeyPair[]): Buffer {
     return this.revokeUntil(new Date(Date.now() + 30 * 24 * 3_600_000), ...pairs);
   }
 
-  /** The same; another one is promised for `end`. */
+  /** Like `revoke`, with the list's nextUpdate time set to `end`. */
   revokeUntil(end: Date, ...pairs: readonly KeyPair[]): Buffer {
     const { der, tag } = x509;
     const now = x509.time(new Date());

@@ -1,4 +1,7 @@
-/** --auto-tls and --peer-auto-tls: a pair of files in the data folder, made when it is not there, as etcd does. */
+/**
+ * Implements --auto-tls and --peer-auto-tls. As etcd does, it generates a self-signed certificate and key in the data
+ * directory unless they already exist.
+ */
 import { generateKeyPairSync } from "node:crypto";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -9,14 +12,14 @@ import { makeCertificate } from "./x509.js";
 interface AutoTlsOptions {
   readonly dataDir: string;
   readonly side: "client" | "peer" | "proxy";
-  /** What is listened on, as the certificate names it. */
+  /** The hosts of the listen URLs, which become the certificate's SANs. */
   readonly hosts: readonly string[];
-  /** --self-signed-cert-validity */
+  /** Validity in years, from --self-signed-cert-validity. */
   readonly years: number;
   readonly logger: Logger;
 }
 
-/** The paths of certificate and key. Throws TlsError. */
+/** Returns the paths of the certificate and key, generating them if necessary. Throws TlsError. */
 export function autoTls({ dataDir, side, hosts, years, logger }: AutoTlsOptions): {
   certFile: string;
   keyFile: string;

@@ -19,7 +19,7 @@ interface ClientTls {
   readonly skipVerify: boolean;
 }
 
-/** Throws TlsError. */
+/** Reads a certificate, key, CA or revocation file. Throws TlsError. */
 export function readTlsFile(path: string): Buffer {
   try {
     return readFileSync(path);
@@ -37,7 +37,10 @@ function optionsOf({ cert, key, cas, skipVerify }: ClientFiles): ClientTls {
   };
 }
 
-/** For the client URLs of other members, which are assumed to have certificates like this one's. Throws TlsError. */
+/**
+ * Returns the TLS options for other members' client URLs, whose certificates are assumed to be like ours. Throws
+ * TlsError.
+ */
 export function memberClientOptions(config: Config): ClientTls {
   const own =
     config.clientCertFile === "" ? [config.certFile, config.keyFile] : [config.clientCertFile, config.clientKeyFile];
@@ -45,7 +48,7 @@ export function memberClientOptions(config: Config): ClientTls {
   return optionsOf({ cert: own[0]!, key: own[1]!, cas, skipVerify: config.autoTls && config.certFile === "" });
 }
 
-/** For --discovery-endpoints. Throws TlsError. */
+/** Returns the TLS options for --discovery-endpoints. Throws TlsError. */
 export function discoveryClientOptions(config: Config): ClientTls {
   return optionsOf({
     cert: config.discoveryCert,

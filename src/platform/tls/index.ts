@@ -1,10 +1,12 @@
 /**
- * TLS from options to what listeners take: which files there are, what is in them, and when they change.
+ * Turns the TLS options into configurations for listeners and dialers. It loads the certificate, key, CA and revocation
+ * files, and reloads them when they change.
+ *
  * Thread: main.
  *
- *   const files = openClientTls(config, { logger, expiry });       // null: no certificate is given
- *   startEdge({ tls: listenRules(files.settings, files.material), … });
- *   files.onChange((material) => edge.setTls(listenRules(files.settings, material)));
+ *   const files = openClientTls(config, { logger, expiry });       // null if no certificate is configured
+ *   startEdge({ tls: listenConfig(files.settings, files.material), … });
+ *   files.onChange((material) => edge.setTls(listenConfig(files.settings, material)));
  */
 import type { Logger } from "../base/index.js";
 import type { Config, EtcdUrl } from "../config/index.js";
@@ -25,13 +27,13 @@ interface TlsDependencies {
   readonly expiry: CertificateExpiry;
 }
 
-/** What listeners for clients show and ask for; null without a certificate. Throws TlsError. */
+/** Loads the TLS files for client listeners. Returns null if no certificate is configured. Throws TlsError. */
 export function openClientTls(config: Config, dependencies: TlsDependencies): TlsFiles | null {
   const urls = [...config.listenClientUrls, ...config.listenClientHttpUrls];
   return open(clientSettings(config), { config, urls, isAuto: config.autoTls }, dependencies);
 }
 
-/** Likewise of connections between members, both ways. */
+/** Like `openClientTls`, but for incoming and outgoing peer connections. */
 export function openPeerTls(config: Config, dependencies: TlsDependencies): TlsFiles | null {
   const { listenPeerUrls: urls, peerAutoTls: isAuto } = config;
   return open(peerSettings(config), { config, urls, isAuto }, dependencies);
@@ -49,7 +51,7 @@ function open(
   if (hasFiles) return new TlsFiles(settings, dependencies);
   if (!isAuto) return null;
   const { dataDir, selfSignedCertValidity: years } = config;
-  // As in etcd, with such a certificate all else that was said of this side counts for nothing.
+  // As in etcd, auto TLS ignores the settings for verifying the other side.
   const noVerification = {
     trustedCaFile: "",
     clientCertAuth: false,

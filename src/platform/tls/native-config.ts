@@ -1,9 +1,9 @@
-/** What the addon is told of TLS. */
+/** Builds the TLS configurations that are passed to the addon. */
 import { systemRoots, type NativeTlsConfig } from "../native/index.js";
 import type { TlsSettings } from "./settings.js";
 import type { TlsMaterial } from "./tls-files.js";
 
-/** For listeners. */
+/** Returns the configuration for listeners. */
 export function listenConfig(settings: TlsSettings, material: TlsMaterial): NativeTlsConfig {
   return {
     ...commonConfig(settings),
@@ -15,7 +15,7 @@ export function listenConfig(settings: TlsSettings, material: TlsMaterial): Nati
   };
 }
 
-/** For connections with other members that this one makes. */
+/** Returns the configuration for outgoing peer connections. */
 export function peerDialConfig(settings: TlsSettings, material: TlsMaterial): NativeTlsConfig {
   return {
     ...commonConfig(settings),
@@ -27,7 +27,7 @@ export function peerDialConfig(settings: TlsSettings, material: TlsMaterial): Na
   };
 }
 
-/** The same for a member without a certificate. */
+/** Returns the configuration for outgoing peer connections of a member that has no certificate. */
 export function anonymousDialConfig(): NativeTlsConfig {
   return {
     certificate: new Uint8Array(),

@@ -1,4 +1,4 @@
-/** What becomes of the options for certificates that no test of whole members sets. */
+/** Tests of the TLS options that no end-to-end test sets. */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";

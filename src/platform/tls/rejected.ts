@@ -1,8 +1,8 @@
-/** The log line of a client that was not let in, as etcd has it. */
+/** Logs rejected TLS connections in etcd's format. */
 import type { Logger } from "../base/index.js";
 import type { TlsRejected } from "../native/index.js";
 
-/** One that has gone by itself is nobody's trouble. */
+/** Logs a warning, or only a debug line if the client simply disconnected. */
 export function logRejected(logger: Logger, side: "client" | "peer", rejected: TlsRejected): void {
   const { remote, serverName, ipAddresses, dnsNames, error } = rejected;
   logger[error === "EOF" ? "debug" : "warn"](`rejected connection on ${side} endpoint`, {

@@ -1,11 +1,14 @@
-/** When lists of revoked certificates run out. Whom they name is read in `native/core/src/tls/`. */
+/**
+ * Reads the expiry time of certificate revocation lists (CRLs). The revoked certificates are read in
+ * `native/core/src/tls/`.
+ */
 import { tag } from "./x509.js";
 
 const pemCrlPattern = /-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----/g;
 
 /**
- * When the first list of a file in DER or PEM runs out, in milliseconds: by then its authority wants to have made the next
- * one. Infinity if none says so, or if the file is malformed.
+ * Returns the earliest nextUpdate time of the CRLs in a DER or PEM file, in Unix milliseconds. That is when the CA
+ * intends to have issued a newer list. Returns Infinity if no list has that field or the file is malformed.
  */
 export function crlExpiryMs(file: Buffer): number {
   const isDer = file[0] === tag.sequence;
@@ -18,14 +21,15 @@ const bytesOf = (base64: string): Buffer => Buffer.from(base64, "base64");
 function nextUpdateMs(list: Buffer): number {
   const [whole] = parseDerValues(list);
   const [signed] = parseDerValues(whole?.content);
-  // After the version, if it has one: the signature's algorithm, the issuer, the time when it was made, and when it ends.
+  // TBSCertList starts with an optional version, followed by the signature algorithm, issuer, thisUpdate and
+  // nextUpdate.
   const values = parseDerValues(signed?.content);
   const end = values[values[0]?.tag === tag.integer ? 4 : 3];
   const isTime = end?.tag === tag.utcTime || end?.tag === tag.generalizedTime;
   return isTime ? timeMs(end.content.toString("latin1")) : Infinity;
 }
 
-/** The values of DER that stand one after the other, as far as they are whole. */
+/** Parses consecutive DER values, stopping at the first incomplete one. */
 function parseDerValues(bytes: Buffer | undefined): { readonly tag: number; readonly content: Buffer }[] {
   const values = [];
   for (let rest = bytes ?? Buffer.alloc(0); rest.length >= 2;) {
@@ -41,7 +45,7 @@ function parseDerValues(bytes: Buffer | undefined): { readonly tag: number; read
   return values;
 }
 
-/** "YYMMDDHHMMSSZ", of the years 1950 to 2049, or "YYYYMMDDHHMMSSZ". */
+/** Parses a UTCTime ("YYMMDDHHMMSSZ", years 1950 to 2049) or a GeneralizedTime ("YYYYMMDDHHMMSSZ"). */
 function timeMs(text: string): number {
   const digits = text.length > 13 ? text : `${Number(text.slice(0, 2)) < 50 ? "20" : "19"}${text}`;
   const [, date, time] = /^(\d{8})(\d{6})Z$/.exec(digits) ?? [];

@@ -1,4 +1,4 @@
-/** Certificates, keys or lists that cannot be used; worded as Go words it. */
+/** A certificate, key or revocation list cannot be used. The message matches Go's. */
 export class TlsError extends Error {
   override readonly name = "TlsError";
 }

@@ -1,7 +1,8 @@
 /**
- * The files that TLS is made of, read at the start and again whenever one of them changes: certificates, keys, CAs and
- * revocation lists. Whoever uses them is told, and may refuse what is new: then the former ones stay in use, and the log
- * says why.
+ * Loads the certificate, key, CA and revocation files at startup, and reloads them when any of them changes.
+ * Subscribers are notified of the new contents and may reject them. In that case the previous contents stay in use and
+ * the reason is logged.
+ *
  * Thread: main.
  */
 import { X509Certificate } from "node:crypto";
@@ -14,17 +15,17 @@ import { crlExpiryMs } from "./revocation-list.js";
 import type { TlsSettings } from "./settings.js";
 import { TlsError } from "./tls-error.js";
 
-/** Between two looks at the files. */
+/** Interval at which the files are checked for changes. */
 const pollIntervalMs = 1000;
 
 /** The contents of the files. */
 export interface TlsMaterial {
   readonly certificate: Buffer;
   readonly key: Buffer;
-  /** What is shown to those who are dialled. */
+  /** The certificate to present on outgoing connections. */
   readonly clientCertificate: Buffer;
   readonly clientKey: Buffer;
-  /** Who vouches for others; null: they are asked for no certificate. */
+  /** The CAs that verify the other side. If null, clients are not required to present a certificate. */
   readonly trustedCas: Buffer | null;
   readonly revocationList: Buffer | null;
 }
@@ -39,7 +40,7 @@ export class TlsFiles {
   #lastStamps = "";
   #material: TlsMaterial;
 
-  /** Reads them. Throws TlsError. */
+  /** Reads the files. Throws TlsError. */
   constructor(settings: TlsSettings, { logger, expiry }: { logger: Logger; expiry: CertificateExpiry }) {
     this.settings = settings;
     this.#logger = logger;
@@ -62,7 +63,7 @@ export class TlsFiles {
     return this.#material;
   }
 
-  /** `use` gets what the files hold from their next change on; it throws when that cannot be used. */
+  /** Calls `subscriber` with the new contents whenever the files change. It can throw to reject them. */
   onChange(subscriber: (material: TlsMaterial) => void): void {
     this.#subscribers.push(subscriber);
     this.#timer ??= setInterval(() => void this.#poll(), pollIntervalMs).unref();
@@ -92,7 +93,7 @@ export class TlsFiles {
     if (stamps === this.#lastStamps) return;
     const isFirst = this.#lastStamps === "";
     this.#lastStamps = stamps;
-    // They may have changed between the start's reading and the first look.
+    // The files may have changed between the initial read and the first poll.
     if (!isFirst || !isSame(this.#material, this.#tryRead())) this.#reload();
   }
 
@@ -141,7 +142,7 @@ export class TlsFiles {
   }
 }
 
-/** When the certificates and revocation lists of each file run out, as a metric. */
+/** Exports, as a metric, when the certificates or revocation lists in each file expire. */
 export class CertificateExpiry {
   readonly #gauge;
 
@@ -154,7 +155,7 @@ export class CertificateExpiry {
   }
 }
 
-/** When the first certificate of a file does, in milliseconds; Infinity if there is none. */
+/** Returns the earliest expiry of the certificates in a PEM file, in Unix milliseconds, or Infinity if it has none. */
 function earliestExpiryMs(pem: Buffer): number {
   const found = pem.toString("latin1").match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
   return Math.min(...found.map(certificateExpiryMs));
@@ -180,7 +181,7 @@ function readCaFile(path: string): Buffer {
   return content;
 }
 
-/** Changes with the file, also when another takes its name. */
+/** Returns a string that changes whenever the file is modified or replaced. */
 async function stampOf(path: string): Promise<string> {
   try {
     const { ino, size, mtimeMs, ctimeMs } = await stat(path);

@@ -1,4 +1,7 @@
-/** Makes certificates, which Node cannot: with keys of the curve P-256, as far as --auto-tls and tests need that. */
+/**
+ * A minimal X.509 certificate generator, because Node has none. It supports P-256 keys and only what --auto-tls and
+ * tests need.
+ */
 import { randomBytes, sign, type KeyObject } from "node:crypto";
 import { isIP, isIPv4 } from "node:net";
 
@@ -20,12 +23,12 @@ const derTrue = Buffer.from([0x01, 0x01, 0xff]);
 const ecdsaWithSha256 = "2a8648ce3d040302";
 
 export interface CertificateOptions {
-  /** Who it is for. */
+  /** The subject's public key. */
   readonly publicKey: KeyObject;
   readonly commonName?: string;
-  /** Names and addresses. */
+  /** DNS names and IP addresses for the subject alternative names. */
   readonly hosts?: readonly string[];
-  /** Who signs it: by what name, and with which key. */
+  /** The issuer's common name. Defaults to `commonName`, for a self-signed certificate. */
   readonly issuerName?: string;
   readonly issuerKey: KeyObject;
   readonly isCa?: boolean;
@@ -33,7 +36,7 @@ export interface CertificateOptions {
   readonly days: number;
 }
 
-/** One value of DER. */
+/** Encodes one DER value with the given tag and contents. */
 export function der(tagByte: number, ...parts: readonly Uint8Array[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;
@@ -50,7 +53,7 @@ export function time(at: Date): Buffer {
     : der(tag.generalizedTime, Buffer.from(digits));
 }
 
-/** Organization "etcd", and a common name if there is one. */
+/** Encodes a distinguished name with the organization "etcd" and, unless it is empty, the common name. */
 export function distinguishedName(commonName: string): Buffer {
   const attribute = (id: string, value: string): Buffer =>
     der(tag.set, der(tag.sequence, objectId(id), der(tag.utf8String, Buffer.from(value))));
@@ -66,7 +69,7 @@ export function pem(label: string, bytes: Buffer): string {
   return `-----BEGIN ${label}-----\n${lines}-----END ${label}-----\n`;
 }
 
-/** What is signed, how, and the signature. */
+/** Signs `content`, and encodes the sequence of content, signature algorithm and signature. */
 export function signed(content: Buffer, key: KeyObject): Buffer {
   const signature = der(tag.bitString, Buffer.from([0]), sign("sha256", content, key));
   return der(tag.sequence, content, signatureAlgorithm, signature);
@@ -80,7 +83,7 @@ function extension(id: string, isCritical: boolean, value: Buffer): Buffer {
 
 function addressBytes(ip: string): Buffer {
   if (isIPv4(ip)) return Buffer.from(ip.split(".").map(Number));
-  // A URL has it in its shortest form, in hex.
+  // URL parsing normalizes an IPv6 address to its shortest all-hexadecimal form.
   const [head = "", tail = ""] = new URL(`http://[${ip}]`).hostname.slice(1, -1).split("::");
   const groups = (text: string): number[] => (text === "" ? [] : text.split(":").map((group) => parseInt(group, 16)));
   const [before, after] = [groups(head), groups(tail)];
@@ -92,7 +95,7 @@ const generalName = (host: string): Buffer =>
   isIP(host) === 0 ? der(0x82, Buffer.from(host)) : der(0x87, addressBytes(host));
 
 function extensionsOf({ isCa = false, hosts = [] }: CertificateOptions): Buffer {
-  // Signatures; and of certificates and revocation lists, or to exchange keys.
+  // Key usage: digitalSignature, plus keyCertSign and cRLSign for a CA, or keyEncipherment otherwise.
   const usage = Buffer.from(isCa ? [1, 0x86] : [5, 0xa0]);
   const [serverAuth, clientAuth] = ["2b06010505070301", "2b06010505070302"].map(objectId);
   return der(
@@ -104,11 +107,11 @@ function extensionsOf({ isCa = false, hosts = [] }: CertificateOptions): Buffer 
   );
 }
 
-/** The certificate as PEM. */
+/** Creates a certificate and returns it as PEM. */
 export function makeCertificate(options: CertificateOptions): string {
   const { publicKey, commonName = "", issuerName = commonName, issuerKey, from = new Date(), days } = options;
   const serial = randomBytes(16);
-  // Positive, and of its full length.
+  // Keep the serial number positive and free of leading zero bytes.
   serial[0] = (serial[0]! & 0x7f) | 0x40;
   const content = der(
     tag.sequence,

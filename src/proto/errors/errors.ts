@@ -1,11 +1,12 @@
 /**
- * Every error that a client can see, one class each: gRPC code and etcd's exact text (reference/errors.md).
- * Texts that are put together from parts (unmarshalling, unknown methods, message sizes) have functions at the end.
+ * Defines one class for every error that clients can see, with its gRPC code and etcd's exact message
+ * (reference/errors.md). Errors whose message has variable parts (unmarshaling, unknown methods, message sizes) are
+ * built by the functions at the end.
  */
 import { defineError, errorClass, EtcdError, type EtcdErrorClass } from "./etcd-error.js";
 import { GrpcCode } from "./grpc-code.js";
 
-// Requests on keys
+// Key-value requests
 
 export const ErrEmptyKey = defineError("ErrEmptyKey", GrpcCode.InvalidArgument, "etcdserver: key is not provided");
 export const ErrKeyNotFound = defineError("ErrKeyNotFound", GrpcCode.InvalidArgument, "etcdserver: key not found");
@@ -263,7 +264,7 @@ export const ErrNoInflightDowngrade = defineError(
   "etcdserver: no inflight downgrade job",
 );
 
-// Etcd means other codes for these, but they reach clients as Unknown (reference/errors.md, section 3)
+// etcd defines other codes for these errors, but they reach clients as Unknown (reference/errors.md, section 3)
 
 export const ErrMemberNotEnoughStarted = defineError(
   "ErrMemberNotEnoughStarted",
@@ -278,7 +279,7 @@ export const ErrTimeoutLeaderTransfer = defineError(
 );
 export const ErrUnknownMethod = defineError("ErrUnknownMethod", GrpcCode.Unknown, "etcdserver: unknown method");
 
-// Without the prefix "etcdserver: "
+// Errors whose message lacks the prefix "etcdserver: "
 
 export const ErrContextCanceled = defineError("ErrContextCanceled", GrpcCode.Canceled, "context canceled");
 export const ErrContextDeadlineExceeded = defineError(
@@ -357,34 +358,40 @@ export const ErrMembersChanged = defineError(
   "etcdserver: a member was added concurrently and has not confirmed support for tenant settings; retry the request",
 );
 
-/** `member` is one of etcd, or cannot be asked now. */
+/**
+ * Returns the error for a member that has not confirmed support for tenant settings, because it runs etcd or is
+ * unreachable.
+ */
 export function tenantsUnsupportedError(member: string): EtcdError {
   const text = `etcdserver: all members must support tenant settings, but member ${member} has not confirmed support`;
   return new EtcdError(GrpcCode.FailedPrecondition, text);
 }
 
-/** Etcd's text for a full database, and what is full: "2 keys" or "10 bytes" are all that may live under the prefix. */
+/**
+ * Returns the error class for an exceeded prefix quota. Its message is that of `ErrNoSpace`, followed by the prefix and
+ * its `limit`, such as "2 keys" or "10 bytes".
+ */
 export function prefixQuotaExceeded(prefix: string, limit: string): EtcdErrorClass {
   const text = `${ErrNoSpace.message}: keys that begin with ${prefix} have a quota of ${limit}`;
   return errorClass("ErrPrefixQuotaExceeded", GrpcCode.ResourceExhausted, text);
 }
 
-/** A unary call's message that does not parse; `text` is the parser's. */
+/** Returns the error for an unparsable request of a unary call. `text` is the parser's message. */
 export function unmarshalRequestError(text: string): EtcdError {
   return new EtcdError(GrpcCode.Internal, `grpc: error unmarshalling request: ${text}`);
 }
 
-/** A message of a call with streams that does not parse. */
+/** Returns the error for an unparsable message of a streaming call. */
 export function unmarshalMessageError(text: string): EtcdError {
   return new EtcdError(GrpcCode.Internal, `grpc: failed to unmarshal the received message: ${text}`);
 }
 
-/** A message beyond the receive limit, both in bytes. */
+/** Returns the error for a message over the receive limit. Both sizes are in bytes. */
 export function messageTooLargeError(length: number, max: number): EtcdError {
   return new EtcdError(GrpcCode.ResourceExhausted, `grpc: received message larger than max (${length} vs. ${max})`);
 }
 
-/** A path of a service or method that does not exist: "/package.Service/Method". */
+/** Returns the error for a path ("/package.Service/Method") whose service or method does not exist. */
 export function unknownMethodError(path: string, services: ReadonlySet<string>): EtcdError {
   const slash = path.lastIndexOf("/");
   const service = path.slice(1, slash);

@@ -1,10 +1,10 @@
 /**
- * The class of all errors that a client can see. What is thrown reaches the client as gRPC code and text, unchanged:
- * clients match on the text.
+ * The base class of all errors that clients can see. Code and message reach the client unchanged, because clients match
+ * on the message.
  */
 import { GrpcCode } from "./grpc-code.js";
 
-/** An error with the gRPC code and message that a client gets. */
+/** An error with the gRPC code and message that the client receives. */
 export class EtcdError extends Error {
   override readonly name: string = "EtcdError";
   readonly code: GrpcCode;
@@ -15,13 +15,16 @@ export class EtcdError extends Error {
   }
 }
 
-/** What an error of any kind is to a client: what is not an EtcdError goes out as Unknown with its own text, as in etcd. */
+/**
+ * Converts any thrown value to a gRPC status. As in etcd, anything but an EtcdError becomes Unknown with its own
+ * message.
+ */
 export function toStatus(error: unknown): { code: GrpcCode; message: string } {
   if (error instanceof EtcdError) return { code: error.code, message: error.message };
   return { code: GrpcCode.Unknown, message: error instanceof Error ? error.message : String(error) };
 }
 
-/** A class of errors that are all alike: made without arguments. */
+/** An error class with a fixed code and message, whose constructor takes no arguments. */
 export interface EtcdErrorClass {
   new (): EtcdError;
   readonly code: GrpcCode;
@@ -30,18 +33,21 @@ export interface EtcdErrorClass {
 
 const classes = new Map<string, EtcdErrorClass>();
 
-/** The error that was told of by code and text, as threads do: of its own class, where it has one. */
+/**
+ * Rebuilds an error from its code and message, as passed between threads. The result has the specific class, if there
+ * is one.
+ */
 export function errorOf(code: GrpcCode, message: string): EtcdError {
   const known = classes.get(message);
   return known?.code === code ? new known() : new EtcdError(code, message);
 }
 
-/** Whether one of etcd's errors has this text, whatever code it came with. */
+/** Returns whether a defined error has this message, regardless of its code. */
 export function isErrorText(text: string): boolean {
   return classes.has(text);
 }
 
-/** Makes the class of one client-visible error. */
+/** Defines the class of a client-visible error, and registers it for lookup by message. */
 export function defineError(name: string, code: GrpcCode, message: string): EtcdErrorClass {
   const created = errorClass(name, code, message);
   classes.set(message, created);
@@ -49,8 +55,8 @@ export function defineError(name: string, code: GrpcCode, message: string): Etcd
 }
 
 /**
- * The same of an error whose text is not known before. The stack is not taken: these errors are answers, not accidents,
- * and a flood of refused requests must not pay for stacks.
+ * Creates an error class without registering it, for messages that are only known at run time. Instances capture no
+ * stack trace: these errors are ordinary responses, and a flood of rejected requests must stay cheap.
  */
 export function errorClass(name: string, code: GrpcCode, message: string): EtcdErrorClass {
   return class extends EtcdError {

@@ -1,4 +1,4 @@
-/** gRPC's status codes: their numbers on the wire, and their names in metrics (`grpc_code`). */
+/** gRPC status codes: their numbers on the wire, and their names in the `grpc_code` metric label. */
 export const GrpcCode = {
   OK: 0,
   Canceled: 1,
@@ -20,5 +20,5 @@ export const GrpcCode = {
 } as const;
 export type GrpcCode = (typeof GrpcCode)[keyof typeof GrpcCode];
 
-/** The names in order of their numbers, as Prometheus labels show them. */
+/** The names indexed by code, as they appear in Prometheus labels. */
 export const grpcCodeNames: readonly string[] = Object.keys(GrpcCode);

@@ -1,11 +1,15 @@
 /**
- * Errors that a client can see: one class each, with gRPC code and etcd's exact text.
- * Any thread. Invariant: what a client sees is made here; texts are never compared by our own code.
+ * The errors that clients can see. Each has its own class, with a gRPC code and etcd's exact message.
  *
- *   return new ErrCompacted();                                     // to be thrown or handed on
- *   replies.status(callId, ErrCompacted.code, ErrCompacted.message);  // the class has both, without an object
+ * Thread: any.
+ *
+ * Invariants: every client-visible error is defined here. Code outside this directory identifies errors by class, never
+ * by comparing messages.
+ *
+ *   return new ErrCompacted();                                     // to be thrown or passed on
+ *   replies.status(callId, ErrCompacted.code, ErrCompacted.message);  // static fields avoid an allocation
  *   if (error instanceof EtcdError) …;
- *   const { code, message } = toStatus(error);                     // of whatever was thrown, for trailers
+ *   const { code, message } = toStatus(error);                     // converts any thrown value, for the trailers
  */
 export { errorOf, EtcdError, isErrorText, toStatus, type EtcdErrorClass } from "./etcd-error.js";
 export { GrpcCode, grpcCodeNames } from "./grpc-code.js";

@@ -1,7 +1,8 @@
 /**
- * Builds a state of the cluster from its backup: log entries are applied to a snapshot by the code that a member runs.
+ * Rebuilds a state of the cluster from its backup, by applying log entries to a snapshot with the same code that a
+ * member runs.
  *
- * Thread: main, of a tool; nothing else uses the directory.
+ * Thread: the main thread of a command-line tool. Nothing else may use the directory.
  */
 import { createWriteStream, statSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -17,16 +18,19 @@ import { quotaFor } from "../disk/new-data-dir.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
 
 const mailboxBytes = 64 << 20;
-/** Maximum number of bytes sent to apply before waiting for it. */
+/** Maximum number of bytes sent to the apply loop before waiting for it to catch up. */
 const sentBytesMax = 8 << 20;
 
-/** Throws BackupError, SnapshotFileError or BoltError. */
+/**
+ * Builds a database from a backup's snapshot and entries. Its methods throw `BackupError`, `SnapshotFileError` or
+ * `BoltError`.
+ */
 export class BackupStateBuilder implements StateBuilder {
   readonly #directory: string;
   readonly #snapshotPath: string;
   readonly #dbPath: string;
   #snapshotRevision = 0;
-  /** null until an entry is applied: a snapshot that needs none is not converted. */
+  /** Null until the first entry is applied, so that a snapshot with no entries to replay is never converted. */
   #replay: Replay | null = null;
 
   /** Temporary files are created in `directory`, which must exist. */
@@ -55,7 +59,7 @@ export class BackupStateBuilder implements StateBuilder {
     return this.#replay === null ? this.#snapshotRevision : this.#replay.settle();
   }
 
-  /** Returns the path of a bbolt file with the state. */
+  /** Returns the path of a bbolt file that holds the resulting state. */
   async finish(): Promise<string> {
     if (this.#replay === null) return this.#snapshotPath;
     await this.#replay.close();
@@ -80,7 +84,7 @@ export class BackupStateBuilder implements StateBuilder {
   }
 }
 
-/** The apply loop, on the calling thread and with no client waiting for responses. */
+/** Runs the apply loop on the calling thread, with no client waiting for responses. */
 class Replay {
   readonly #thread: ApplyThread;
   readonly #toApply: Mailbox;
@@ -138,7 +142,10 @@ class Replay {
     return new Replay(thread, toApply, lastIndex, failed);
   }
 
-  /** See `StateBuilder`. */
+  /**
+   * Applies the entries of `batch` until the revision reaches `revisionMax`. Returns the index of the last entry sent
+   * to the apply loop.
+   */
   async apply(batch: EntryBatch, revisionMax: number): Promise<number> {
     if (batch.firstIndex !== this.#lastIndex + 1)
       throw new BackupError(

@@ -52,7 +52,7 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
       registry,
       logger,
     },
-    // Nothing else of what a start has found is read.
+    // `Backups` reads no other part of the opened storage.
     {
       dataDir: { paths: { backupLineage: join(directory, "lineage") } },
       wal: { metadata: new Uint8Array() },
@@ -64,7 +64,7 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
   const late = (): string => /^etcd_backup_late (\d)$/m.exec(registry.text())![1]!;
   const reportState = async (state: BackupState): Promise<void> => {
     started[0]!.postMessage({ type: "state", state });
-    // It is heard of before the answer to what comes behind it.
+    // Messages are handled in order, so the response to this request shows that the state has been received.
     started[0]!.postMessage({ type: "question", id: 1, question: { type: "entries", index: 1 } });
     await once(started[0]!, "message");
   };

@@ -1,6 +1,7 @@
 /**
- * The member's side of continuous backup (--backup-to). On the leader it runs the backup job, gives it entries and
- * snapshots, and reports its state in the log output and in metrics.
+ * The member's side of continuous backup (--backup-to). On the leader it runs the backup job, supplies it with entries
+ * and snapshots, and reports its state in the log output and in metrics.
+ *
  * Thread: main.
  */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
@@ -30,7 +31,7 @@ const tickMs = 1000;
 const lateMs = 60_000;
 /** The backup is late if a snapshot is overdue by this much. */
 const snapshotLateMs = 30 * 60_000;
-/** Bytes of WAL entries from before this start that are buffered, so that the backup can resume where it stopped. */
+/** Maximum bytes of WAL entries from before this start to buffer, so that the backup can resume where it stopped. */
 const previousBytesMax = 4 << 20;
 /** Maximum time that a shutdown waits for the last entries to be stored. */
 const stopMsMax = 2000;
@@ -70,13 +71,16 @@ export class Backups {
   #isLate = false;
   #raft: RaftLoop | null = null;
   #leaderCheck: LeaderCheck | null = null;
-  /** This process has verified or written the newest snapshot once. Later terms of leadership do not read it again. */
+  /**
+   * Whether this process has already verified or written the newest snapshot. If so, it does not read the snapshot
+   * again when it next becomes leader.
+   */
   #isSnapshotChecked = false;
   #timer: NodeJS.Timeout | undefined;
-  /** Called when apply has progressed. */
+  /** Called when the apply thread reports progress. */
   #onProgress: () => void = () => {};
 
-  /** Throws BackupError if the location is invalid. */
+  /** Throws `BackupError` if the backup location is invalid. */
   constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "dataDir" | "wal" | "log" | "ready">) {
     this.#options = options;
     openBackupStore(options.config.backupTo, options);
@@ -112,13 +116,13 @@ export class Backups {
     this.#entries.applied({ appliedIndex: consistentIndex, revision }, performance.now());
   }
 
-  /** Called with each batch that is sent to apply. */
+  /** Called with each batch that is sent to the apply thread. */
   committed(batch: EntryBatch): void {
     this.#entries.add(batch, Date.now());
     this.#lineage.add(batch);
   }
 
-  /** Called when apply reports progress. */
+  /** Called when the apply thread reports progress. */
   applied(): void {
     this.#entries.applied(this.#options.progress, performance.now());
     this.#onProgress();
@@ -295,7 +299,7 @@ export class Backups {
   }
 }
 
-/** Returns why a backup is late. */
+/** Returns the reason why a backup is late. */
 function lateReason({ failure, conflict, restorableMs }: BackupState): string {
   if (failure !== null) return failure;
   if (conflict?.isBlocked === true) return "the location belongs to another history";

@@ -13,7 +13,10 @@ const batchOf = (firstIndex: number, count: number, entryBytes = 10): EntryBatch
     bytes: new Uint8Array(count * entryBytes).fill(firstIndex),
   });
 
-/** Index, revision and time of its end, and the indexes of all entries. */
+/**
+ * Summarizes the part that starts at `index`: the index, revision and time at its end, and the index range of each
+ * batch.
+ */
 const read = (entries: CommittedEntries, index: number): unknown => {
   const part = entries.from(index);
   if (part === null) return null;

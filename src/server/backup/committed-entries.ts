@@ -1,9 +1,9 @@
 /**
- * The newest committed entries, by reference: those that the backup has yet to store, kept on every member so that a new
- * leader can resume it. Apply's progress reports cut them into stretches, at the end of which the revision is known. The
- * buffer is bounded, so a reader that falls too far behind finds a gap.
+ * Buffers references to the newest committed entries, which the backup may not have stored yet. Every member keeps this
+ * buffer, so that a new leader can resume the backup. The apply thread's progress reports divide the entries into
+ * spans, each ending at a known revision. The buffer is bounded, so a reader that falls too far behind finds a gap.
  *
- * Thread: main. Invariant: stretches are consecutive.
+ * Thread: main. Invariant: spans are consecutive.
  */
 import type { ApplyProgress } from "../../apply/index.js";
 import type { EntryBatch } from "../../platform/base/index.js";
@@ -15,7 +15,10 @@ const keptMs = 60_000;
 const keptBytes = 1 << 20;
 /** Approximate memory overhead of a batch. */
 const batchOverheadBytes = 300;
-/** Bytes copied per call, which blocks puts for about 0.1 ms. A reader that is far behind gets a share of its backlog. */
+/**
+ * Bytes to copy per call to `from`. Copying `min` bytes blocks puts for about 0.1 ms. A reader that is far behind gets
+ * `share` of its backlog, up to `max`.
+ */
 const partBytes = { min: 128 << 10, share: 1 / 16, max: 1 << 20 };
 
 /** The entries applied between two progress reports of the apply thread. */
@@ -23,19 +26,19 @@ interface Span extends Point {
   readonly firstIndex: number;
   readonly batches: readonly TimedBatch[];
   readonly bytes: number;
-  /** By the monotonic clock. */
+  /** When the span was applied, by the monotonic clock. */
   readonly appliedMs: number;
 }
 
 export class CommittedEntries {
   readonly #spans: Span[] = [];
   #bytes = 0;
-  /** Batches that apply has not yet reported as applied. */
+  /** Batches that the apply thread has not yet reported as applied. */
   #applying: TimedBatch[] = [];
   #lastIndex = 0;
 
   add(batch: EntryBatch, timeMs: number): void {
-    // A snapshot from a peer has replaced the missing entries.
+    // A gap in the indexes means that a peer's snapshot replaced the missing entries.
     if (batch.firstIndex !== this.#lastIndex + 1) this.#clear();
     this.#lastIndex = batch.lastIndex;
     this.#applying.push({ batch, timeMs });
@@ -94,7 +97,7 @@ export class CommittedEntries {
   }
 }
 
-/** The entries with `first <= index <= last`. */
+/** Returns the entries with `first <= index <= last`. */
 function between(batches: readonly TimedBatch[], first: number, last: number): TimedBatch[] {
   return batches
     .filter(({ batch }) => batch.lastIndex >= first && batch.firstIndex <= last)

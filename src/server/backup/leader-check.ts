@@ -1,12 +1,21 @@
-/** Lets a follower notice that its leader makes no backups: it is etcd, or runs without --backup-to. Thread: main. */
+/**
+ * Lets a follower detect that its leader makes no backups, because the leader is etcd or runs without --backup-to.
+ * Thread: main.
+ */
 import type { Logger } from "../../platform/base/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
-/** Ticks between two queries of the same leader, which may not have responded or may have restarted with other flags. */
+/**
+ * Number of ticks between queries to the same leader. The query is repeated because the leader may not have responded,
+ * or may have restarted with different flags.
+ */
 const queryTicks = 10;
 
-/** Queries whether a member backs up while it leads; undefined if it does not respond or does not say. */
+/**
+ * Asks a member whether it makes backups while it is the leader. The result is undefined if the member does not respond
+ * or its response does not say.
+ */
 export type BackupQuery = (id: bigint, done: (backsUp: boolean | undefined) => void) => void;
 
 export function backupQueryOf(
@@ -39,7 +48,7 @@ export class LeaderCheck {
     return this.#isUnprotected;
   }
 
-  /** `leader` is 0 if there is none, or if it is this member. */
+  /** Queries the leader when due. `leader` is 0 if there is no leader or if this member is the leader. */
   tick(leader: bigint): void {
     if (leader !== this.#leader) [this.#leader, this.#ticks, this.#isUnprotected] = [leader, 0, false];
     if (leader === 0n || this.#ticks++ % queryTicks !== 0) return;

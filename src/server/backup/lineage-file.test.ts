@@ -21,7 +21,7 @@ function lineageOf(last: number): Lineage {
   return lineage;
 }
 
-/** Saves the lineage of a member with WAL 1, which has applied ten entries. */
+/** Saves the lineage of a member that has WAL 1 and has applied ten entries. */
 async function save(): Promise<void> {
   const file = new LineageFile({ path, walMetadata: Uint8Array.of(1), logger: silentLogger });
   for (let index = 1; index <= 10; index++) file.add(entry(index));

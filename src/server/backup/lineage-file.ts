@@ -1,9 +1,12 @@
 /**
- * The member's lineage (backup/lineage.ts), kept in its data directory so that it outlives WAL truncation and restarts.
+ * Stores the member's lineage (backup/lineage.ts) in its data directory, so that the lineage survives WAL truncation
+ * and restarts.
  *
- * Thread: main. The file is a hint: it is written in the background, about once per term, and the WAL supplies whatever a
- * crash kept out of it. If it is lost, the member may be unable to prove that a backup is its own, but never proves a
- * wrong one.
+ * The file is only a hint. It is written in the background, about once per term, and the WAL supplies whatever was not
+ * saved before a crash. If the file is lost, the member may be unable to prove that a backup is its own, but it never
+ * claims another history's backup.
+ *
+ * Thread: main.
  */
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
@@ -13,7 +16,7 @@ import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 
 interface LineageFileOptions {
   readonly path: string;
-  /** Unique to one WAL. A file that was written for another WAL describes another log. */
+  /** Identifies the WAL. A file that was written for a different WAL describes a different Raft log and is ignored. */
   readonly walMetadata: Uint8Array;
   readonly logger: Logger;
 }
@@ -29,7 +32,7 @@ export class LineageFile {
   readonly #logger: Logger;
   #lineage = new Lineage();
   #isChanged = false;
-  /** Writes happen one after another. */
+  /** Resolves when the last queued write has finished. Serializes the writes. */
   #saved: Promise<void> = Promise.resolve();
 
   constructor({ path, walMetadata, logger }: LineageFileOptions) {
@@ -55,7 +58,7 @@ export class LineageFile {
 
   #read(): readonly Segment[] {
     try {
-      // The checksum shows that `#write` wrote it.
+      // The cast is safe: a valid checksum shows that `#write` wrote the file.
       const content = decodeCheckedJson(readFileSync(this.#path)) as Content | null;
       if (content === null) throw new Error("the file is corrupt");
       return content.wal === this.#wal ? content.segments : [];
@@ -76,7 +79,7 @@ export class LineageFile {
     if (this.#isChanged) await this.save();
   }
 
-  /** Never rejects. */
+  /** Saves the lineage. Never rejects; a failure is logged. */
   save(): Promise<void> {
     this.#isChanged = false;
     this.#saved = this.#saved

@@ -1,12 +1,14 @@
-/** The options with which a member opens its backup destination. Thread: main, at startup. */
+/** Builds the options with which a member opens its backup destination. Thread: main, at startup. */
 import { readKeyFile, type StoreOptions } from "../../backup/index.js";
 import type { Config } from "../../platform/config/index.js";
 
 export type DestinationOptions = Omit<StoreOptions, "environment" | "writer">;
 
 /**
- * The key file is read only here. Every backup job starts by reading the location, which proves that its keys fit; keys
- * that changed during a job would escape that check. Throws BackupKeyError.
+ * Returns the destination options for a configuration. Throws `BackupKeyError`.
+ *
+ * The key file is read only here. Every backup job starts by reading the location, which verifies that the keys match.
+ * Keys that were reloaded during a job would bypass that check.
  */
 export async function destinationOptionsOf(config: Config): Promise<DestinationOptions> {
   const keyFile = config.backupEncryptionKeyFile;

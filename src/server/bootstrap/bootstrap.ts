@@ -1,5 +1,6 @@
 /**
- * What a member starts from: the identity and first entries of a new one, or the log of an old one.
+ * The initial state of a member: the identity and first entries of a new member, or the replayed WAL of an existing
+ * one.
  */
 import { EntryBatch, EntryType, fail } from "../../platform/base/index.js";
 import { parseUrls, type Config } from "../../platform/config/index.js";
@@ -16,26 +17,29 @@ import { pairIdBytes } from "../disk/data-dir.js";
 import type { StartupResolver } from "./peer-url-match.js";
 import type { ReplayVisitor } from "../../storage/wal/index.js";
 
-/** Who this member is; kept in the WAL's metadata and never changed. */
+/** The IDs of a member and its cluster. They are stored in the WAL's metadata and never change. */
 export interface MemberIdentity {
   readonly memberId: bigint;
   readonly clusterId: bigint;
 }
 
-/** The cluster cannot be made from what the options say. */
+/** Thrown when a cluster cannot be created or joined with the given configuration. */
 export class BootstrapError extends Error {
   override readonly name = "BootstrapError";
 }
 
-/** A member that has no data yet, and the cluster that it is to belong to. */
+/** A member that has no data yet, and the cluster that it will belong to. */
 export interface NewMember extends MemberIdentity {
-  /** All of a new cluster, whose entries begin the log; empty when the cluster's own log will tell. */
+  /**
+   * All members of a new cluster; the log starts with one entry for each. Empty when joining an existing cluster, whose
+   * log supplies the membership.
+   */
   readonly founders: readonly Member[];
-  /** Of a cluster that is there already, until its log has told of them. */
+  /** The members of the existing cluster being joined. Used until this member learns the membership from the log. */
   readonly joined: readonly Member[];
 }
 
-/** Reads --initial-cluster: `name=url,name=url`, a name may repeat. Throws BootstrapError. */
+/** Parses --initial-cluster, which has the form `name=url,name=url`. A name may repeat. Throws `BootstrapError`. */
 function parseInitialCluster(text: string, token: string): readonly Member[] {
   const urlsByName = new Map<string, string[]>();
   for (const pair of text.split(",")) {
@@ -50,7 +54,7 @@ function parseInitialCluster(text: string, token: string): readonly Member[] {
   });
 }
 
-/** As members know it: --initial-advertise-peer-urls is read alike. */
+/** Normalizes a peer URL in the same way as --initial-advertise-peer-urls, so that the two can be compared. */
 function normalizePeerUrl(given: string): string {
   try {
     return parseUrls(given)[0]!.text;
@@ -59,15 +63,15 @@ function normalizePeerUrl(given: string): string {
   }
 }
 
-/** A new cluster as the options, DNS or a discovery service name it. */
+/** The members of a new cluster, as given by flags, DNS or a discovery service. */
 export interface ClusterSpec {
-  /** In the form of --initial-cluster. */
+  /** The member list, in the format of --initial-cluster. */
   readonly members: string;
-  /** Members' IDs are made with it. */
+  /** The cluster token, from which member IDs are derived. */
   readonly token: string;
 }
 
-/** The members that are named, and which of them this one is. Throws BootstrapError. */
+/** Returns the initial members, and which of them is this member. Throws `BootstrapError`. */
 export function initialMembers(
   config: Pick<Config, "name" | "initialCluster" | "initialClusterToken">,
   spec: ClusterSpec = { members: config.initialCluster, token: config.initialClusterToken },
@@ -83,8 +87,8 @@ export function initialMembers(
 }
 
 /**
- * A founding member must advertise the URLs by which its peers know it. A joining member has registered its URLs
- * before, and need not repeat them. Throws BootstrapError.
+ * Checks that a founding member advertises the URLs that --initial-cluster lists for it. A joining member is not
+ * checked, because its URLs are already registered with the cluster. Throws `BootstrapError`.
  */
 export async function checkAdvertised(
   { initialAdvertisePeerUrls }: Pick<Config, "initialAdvertisePeerUrls">,
@@ -98,7 +102,7 @@ export async function checkAdvertised(
   );
 }
 
-/** This member of a new cluster. */
+/** Returns the plan for bootstrapping `self` as a founding member of a new cluster. */
 export function planFoundingMember(members: readonly Member[], self: Member): NewMember {
   return {
     founders: members,
@@ -108,17 +112,20 @@ export function planFoundingMember(members: readonly Member[], self: Member): Ne
   };
 }
 
-/** The entries that every member of a new cluster writes first: one ConfChange AddNode a member, by ascending ID. */
+/**
+ * Returns the entries that every member of a new cluster writes first: one AddNode ConfChange per member, by ascending
+ * ID.
+ */
 export function firstEntries(members: readonly Member[]): EntryBatch {
   const sorted = [...members].sort((a, b) => (a.id < b.id ? -1 : 1));
   const changes = sorted.map((member) =>
-    // etcd's bootstrap entries have a type even though it is 0, and no id.
+    // etcd's bootstrap entries encode the type even though it is 0, and omit the id.
     encodeRaftConfChange({ type: 0, nodeId: member.id, context: Buffer.from(formatMember(member)) }),
   );
   return confChangeEntries({ term: 1, firstIndex: 1 }, changes);
 }
 
-/** Entries that each hold one of `data`, which are encoded ConfChanges. */
+/** Returns a batch with one entry for each encoded ConfChange in `data`. */
 export function confChangeEntries(
   at: { readonly term: number; readonly firstIndex: number },
   data: readonly Uint8Array[],
@@ -133,10 +140,10 @@ export function confChangeEntries(
   });
 }
 
-/** What the WAL's metadata holds: the pair ID, then etcd's Metadata. */
+/** The contents of the WAL's metadata: the pair ID, followed by etcd's Metadata message. */
 interface LogMetadata {
   readonly identity: MemberIdentity;
-  /** Names this log in the folder of the database that belongs to it. */
+  /** A random ID that ties this WAL to its database. The same ID is stored next to the database. */
   readonly pairId: Uint8Array;
 }
 
@@ -145,7 +152,7 @@ export function encodeLogMetadata({ identity, pairId }: LogMetadata): Uint8Array
   return Buffer.concat([pairId, encodeMetadata({ NodeID: identity.memberId, ClusterID: identity.clusterId })]);
 }
 
-/** The log has passed its checksums, so this is what `encodeLogMetadata` made. */
+/** Decodes the output of `encodeLogMetadata`. No validation is needed, because the WAL has passed its checksums. */
 export function decodeLogMetadata(bytes: Uint8Array): LogMetadata {
   const { NodeID, ClusterID } = decodeMetadata(bytes, pairIdBytes);
   return {
@@ -154,7 +161,7 @@ export function decodeLogMetadata(bytes: Uint8Array): LogMetadata {
   };
 }
 
-/** Gathers what a WAL replay tells: the log behind the newest snapshot mark and the last hard state. */
+/** Collects the result of a WAL replay: the entries after the newest snapshot mark, and the last hard state. */
 export class ReplayedLog implements ReplayVisitor {
   hardState: HardState | null = null;
   /** The newest snapshot mark. */
@@ -183,7 +190,7 @@ export class ReplayedLog implements ReplayVisitor {
       this.batches[0] = first.slice(mark.index + 1, first.lastIndex);
   }
 
-  /** Takes back all entries behind `index`. */
+  /** Discards all entries after `index`. */
   truncateAfter(index: number): void {
     this.#truncateFrom(index + 1);
   }
@@ -192,12 +199,15 @@ export class ReplayedLog implements ReplayVisitor {
     return this.batches[this.batches.length - 1]?.lastIndex ?? this.mark.index;
   }
 
-  /** The term of an entry behind the mark; 0 for others. */
+  /** Returns the term of an entry after the mark, and 0 for any other index. */
   termOf(index: number): number {
     return this.batches.find((batch) => index >= batch.firstIndex && index <= batch.lastIndex)?.term ?? 0;
   }
 
-  /** Entries written again replace those from there on, as Raft's log does (§5.3). */
+  /**
+   * Discards the entries from `index` on. As in Raft's log, a rewritten entry replaces the old one and all that follow
+   * it (§5.3).
+   */
   #truncateFrom(index: number): void {
     while (this.batches.length > 0 && this.batches[this.batches.length - 1]!.firstIndex >= index) this.batches.pop();
     const last = this.batches[this.batches.length - 1];

@@ -1,4 +1,4 @@
-/** How the discovery service is dialled; test/e2e/discovery.test.ts has the rest. */
+/** Tests the TLS options for dialing the discovery service. test/e2e/discovery.test.ts covers the rest of discovery. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,7 +1,7 @@
 /**
- * v3 discovery (etcd's api/v3discovery): members of a new cluster find each other by a token at a cluster that is there
- * already. Each puts its name and peer URLs below the token, and waits until as many are there as the size key says;
- * those who came first are the cluster.
+ * v3 discovery (etcd's api/v3discovery): the members of a new cluster find each other through a token at an existing
+ * cluster. Each member puts its name and peer URLs under the token, and waits until as many members have registered as
+ * the size key specifies. The earliest registrations form the cluster.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../platform/base/index.js";
@@ -20,12 +20,12 @@ import { discoveryClientOptions } from "../../platform/tls/index.js";
 import { BootstrapError } from "./bootstrap.js";
 
 const registry = "/_etcd/registry";
-/** Between two looks for members that are still to come. */
+/** Interval between polls for members that have not registered yet. */
 const pollIntervalMs = 500;
-/** Pauses after failures double up to here. */
+/** Maximum retry backoff. The backoff doubles after each failure. */
 const backoffMsMax = 256_000;
 
-/** Registers `self`, which is `name=url,…`, and returns the cluster in the form of --initial-cluster. */
+/** Registers `self`, which has the form `name=url,…`, and returns the cluster in the format of --initial-cluster. */
 export async function discoverCluster(
   config: Config,
   { memberId, self, logger }: { readonly memberId: bigint; readonly self: string; readonly logger: Logger },
@@ -74,7 +74,9 @@ async function clusterSize(service: DiscoveryService, key: string): Promise<numb
 
 type Warn = (message: string, fields: Readonly<Record<string, unknown>>) => void;
 
-/** The cluster that knows others by their token; whoever of it answers. It is asked until it does. */
+/**
+ * A client for the discovery cluster. It uses any endpoint that responds, and retries each request until it succeeds.
+ */
 class DiscoveryService {
   readonly #client: EtcdClient;
   readonly #config: Config;
@@ -93,11 +95,11 @@ class DiscoveryService {
     return this.#range({ key: Buffer.from(key) });
   }
 
-  /** All below `prefix`, in the order in which they came. */
+  /** Returns all keys under `prefix`, in order of creation. */
   list(prefix: string): Promise<readonly KeyValue[]> {
     return this.#range({
       key: Buffer.from(`${prefix}/`),
-      // "0" follows "/".
+      // "0" is the character after "/".
       rangeEnd: Buffer.from(`${prefix}0`),
       sortTarget: SortTarget.CREATE,
       sortOrder: SortOrder.ASCEND,
@@ -134,7 +136,10 @@ class DiscoveryService {
   }
 }
 
-/** Undefined where nothing asks for TLS; an endpoint with http:// has none in any case. */
+/**
+ * Returns the TLS options for the discovery service, or undefined if no setting requires TLS. An http:// endpoint never
+ * uses TLS.
+ */
 export function discoveryTls(config: Config): TlsOptions | undefined {
   const { discoveryCert, discoveryKey, discoveryCacert, discoveryEndpoints } = config;
   const isWanted =

@@ -1,6 +1,7 @@
 /**
- * Which member a process without data is to be. That of a new cluster follows from the options alone; one that joins is
- * told by the cluster, which must have been told of it before (`member add`).
+ * Determines the identity of a member that starts without data. In a new cluster the identity follows from the
+ * configuration alone. A member that joins an existing cluster gets it from that cluster, to which it must have been
+ * added first (`member add`).
  */
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
@@ -29,11 +30,14 @@ interface PlanMemberOptions {
   readonly config: Config;
   readonly network: PeerNetwork;
   readonly logger: Logger;
-  /** This member had data, and lost it. */
+  /** Whether this member previously had data and lost it. */
   readonly isRejoining?: boolean;
 }
 
-/** Throws BootstrapError when the options, or the cluster that is there, have no place for this member. */
+/**
+ * Decides which member of which cluster this process becomes. Throws `BootstrapError` if the configuration or the
+ * running cluster does not include this member.
+ */
 export async function planMember({
   config,
   network,
@@ -66,14 +70,20 @@ export async function planMember({
   return planFoundingMember(cluster.members, cluster.self);
 }
 
-/** Without its WAL the member could vote twice in one term. The message starts with etcd's. */
+/**
+ * Returns the error message for a member that has started before but has no data. Without its WAL, the member could
+ * vote twice in one term. The message begins with etcd's text.
+ */
 const alreadyBootstrapped = ({ id }: Member): string =>
   `member ${memberIdText(id)} has already been bootstrapped, but its data directory is empty. If --data-dir is wrong or ` +
   "its volume is not mounted, correct that. If the data is lost, start with --rejoin-after-loss, or run " +
   `"etcdctl member remove ${memberIdText(id)}" and "etcdctl member add", and start with ` +
   "--initial-cluster-state=existing (docs/recovery.md)";
 
-/** With a discovery service, this member alone is known at first. */
+/**
+ * Returns the initial cluster according to flags or DNS. With a discovery service, it contains only this member at
+ * first.
+ */
 async function resolveClusterSpec(config: Config, logger: Logger, names: StartupResolver): Promise<ClusterSpec> {
   const { discoverySrv, discoveryToken, initialAdvertisePeerUrls, initialCluster, initialClusterToken, name } = config;
   if (discoveryToken !== "") {
@@ -92,7 +102,7 @@ export const requestFromPeer = <T extends PeerTopic>(
   request: PeerRpcRequest<T>,
 ): Promise<PeerRpcResponse<T>> => new Promise((resolve) => network.sendRequest(peer, request, resolve));
 
-/** What the first of `others` that answers says of the cluster; null: nobody does. */
+/** Returns the cluster membership according to the first peer that responds, or null if none does. */
 export async function fetchClusterMembers(
   network: PeerNetwork,
   peers: readonly Member[],
@@ -121,7 +131,10 @@ async function fetchCompatibleCluster(network: PeerNetwork, peers: readonly Memb
   return cluster;
 }
 
-/** The options must name the members that the cluster has, by their peer URLs; the cluster knows their IDs. */
+/**
+ * Joins an existing cluster. The configuration must list exactly the cluster's members, matched by peer URLs. The IDs
+ * come from the cluster.
+ */
 async function joinCluster(
   configured: readonly Member[],
   self: Member,

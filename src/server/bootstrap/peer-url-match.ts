@@ -9,7 +9,7 @@ import { resolveHost } from "../../platform/native/index.js";
 const waitMsMax = 30_000;
 const retryMs = 1000;
 
-/** Resolves host names during one start. All of them share one deadline. */
+/** Resolves host names during one start. All lookups share one deadline. */
 export class StartupResolver {
   readonly #logger: Logger;
   readonly #resolve: typeof resolveHost;
@@ -41,7 +41,10 @@ export class StartupResolver {
     });
   }
 
-  /** Returns the candidate whose peer URLs lead to the same places as `urls`. Equal text needs no lookup. */
+  /**
+   * Returns the candidate whose peer URLs resolve to the same endpoints as `urls`. Identical URLs match without a
+   * lookup.
+   */
   async find<T extends { readonly peerURLs: readonly string[] }>(
     candidates: readonly T[],
     urls: readonly string[],
@@ -51,7 +54,7 @@ export class StartupResolver {
     return this.retry(async (failures) => {
       const verdicts = await Promise.all(candidates.map(({ peerURLs }) => this.#areEqual(peerURLs, urls, failures)));
       const found = candidates[verdicts.indexOf(true)];
-      // Names of other candidates no longer matter.
+      // Lookup failures for the other candidates no longer matter.
       if (found !== undefined) failures.length = 0;
       return found;
     });
@@ -63,7 +66,10 @@ export class StartupResolver {
     return pairs.every((row) => row.includes(true)) && b.every((_, i) => pairs.some((row) => row[i]));
   }
 
-  /** A name can have several addresses, in any order; one in common is enough. */
+  /**
+   * Returns whether two URLs name the same endpoint. A host name can have several addresses in any order, and one in
+   * common is enough.
+   */
   async #isSame(a: string, b: string, failures: Error[]): Promise<boolean> {
     if (a === b) return true;
     if (!/^https?:/.test(a) || !URL.canParse(a) || !URL.canParse(b)) return false;

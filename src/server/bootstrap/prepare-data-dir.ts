@@ -1,4 +1,4 @@
-/** The first step of a start: brings the data directory into a state that the member can open. Thread: main. */
+/** The first step of startup: brings the data directory into a state that the member can open. Thread: main. */
 import type { Logger } from "../../platform/base/index.js";
 import { adoptDataDir, type AdoptionConfig } from "../offline/adoption.js";
 import { checkAccess, holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
@@ -13,7 +13,7 @@ interface PreparedDataDir {
 
 /** Locks the directory, recovers from interrupted operations, and migrates or adopts it. Throws DataDirError. */
 export async function prepareDataDir(config: DataDirs & AdoptionConfig, logger: Logger): Promise<PreparedDataDir> {
-  // These come before the lock, which creates `member`.
+  // Run these checks before taking the lock, because locking creates the `member` directory.
   const paths = memberPaths(config.dataDir, config.walDir);
   checkAccess(paths);
   checkNotUnfinished(paths);

@@ -1,4 +1,4 @@
-/** Members named by DNS, asked of a small server on this machine. */
+/** Tests DNS SRV discovery against a small local DNS server. */
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { Resolver } from "node:dns/promises";
@@ -10,7 +10,7 @@ import { StartupResolver } from "./peer-url-match.js";
 import { clusterFromDns } from "./srv.js";
 
 const srvType = 33;
-/** By name: ports and targets of SRV records, and addresses. */
+/** The DNS zone: the ports and targets of SRV records by name, followed by the addresses by name. */
 const services: Readonly<Record<string, readonly (readonly [number, string])[]>> = {
   "_etcd-server._tcp.example.com": [
     [2380, "one.example.com"],
@@ -31,7 +31,7 @@ const labels = (name: string): Buffer =>
   ]);
 const uint16 = (...values: number[]): Buffer => Buffer.from(values.flatMap((value) => [value >> 8, value & 0xff]));
 
-/** The answer to a question of one name (RFC 1035, section 4). */
+/** Builds the DNS response to a query for one name (RFC 1035, section 4). */
 function dnsResponse(question: Buffer): Buffer {
   const names: string[] = [];
   let at = 12;
@@ -45,7 +45,7 @@ function dnsResponse(question: Buffer): Buffer {
       ? [Buffer.from(addresses[name]!)]
       : [];
   const answers = records.map((data) =>
-    // The name is that of the question; class IN, a minute to live.
+    // The name is a pointer to the one in the question. Class IN, TTL 60 seconds.
     Buffer.concat([uint16(0xc00c, isSrv ? srvType : 1, 1, 0, 60, data.length), data]),
   );
   const isKnown = records.length > 0;

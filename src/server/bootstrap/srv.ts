@@ -1,4 +1,4 @@
-/** --discovery-srv: the members of a new cluster, as DNS SRV records name them (etcd's client/pkg/srv). */
+/** Implements --discovery-srv: finds the members of a new cluster in DNS SRV records (etcd's client/pkg/srv). */
 import type { Logger } from "../../platform/base/index.js";
 import { isNoSuchRecord, lookupSrv } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
@@ -18,7 +18,9 @@ interface Service {
   readonly service: string;
 }
 
-/** Returns the members in the form of --initial-cluster. This member has its own name; the others are numbered. */
+/**
+ * Returns the members in the format of --initial-cluster. This member keeps its own name, and its peers are numbered.
+ */
 export async function clusterFromDns(discovery: SrvDiscovery): Promise<string> {
   const { config, logger, names } = discovery;
   const suffix = config.discoverySrvName === "" ? "" : `-${config.discoverySrvName}`;
@@ -44,7 +46,10 @@ export async function clusterFromDns(discovery: SrvDiscovery): Promise<string> {
   throw new BootstrapError(`cannot find local etcd member ${JSON.stringify(config.name)} in SRV records`);
 }
 
-/** Adds the errors that are worth a retry to `failures`. As in etcd, a target that never resolves is left out. */
+/**
+ * Returns the members that one SRV service lists, and adds retryable errors to `failures`. As in etcd, a target that
+ * never resolves is omitted.
+ */
 async function membersOf(
   { config, names, srv = lookupSrv }: SrvDiscovery,
   { scheme, service }: Service,

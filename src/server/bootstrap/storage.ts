@@ -1,6 +1,7 @@
 /**
- * Opens what a member keeps: data folder, WAL and apply's backend; makes them for a new member.
- * Thread: main, at start.
+ * Opens a member's storage (data directory, WAL and the apply thread's backend), or creates it for a new member.
+ *
+ * Thread: main, at startup.
  */
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -36,20 +37,23 @@ import {
 } from "../disk/data-dir.js";
 import type { ServerDependencies } from "../member/server-dependencies.js";
 
-/** What the opened parts tell the server. */
+/** Callbacks through which the WAL and the apply thread notify the server. */
 interface StorageHooks {
   durable(token: number): void;
   progress(): void;
   leases(view: DataView, start: number): void;
   event(event: ApplyEvent): void;
-  /** The disk has no room to prepare the log's next segment, or has again. */
+  /**
+   * Called with true when the disk has no space to preallocate the next WAL segment, and with false when it has space
+   * again.
+   */
   space(low: boolean): void;
 }
 
-/** What a member's data is opened with. */
+/** The dependencies needed to open a member's storage. */
 type Dependencies = ServerDependencies & { readonly jobs: JobPool };
 
-/** What `openStorage` gives. */
+/** The result of `openStorage`. */
 export interface OpenedStorage {
   readonly dataDir: HeldDataDir;
   /** Whether this start has bootstrapped the member. */
@@ -59,15 +63,18 @@ export interface OpenedStorage {
   readonly log: ReplayedLog;
   readonly apply: ApplyClient;
   readonly ready: ApplyReady;
-  /** Members of the cluster that this one has just joined. */
+  /** The members of the cluster that this member has just joined. Empty otherwise. */
   readonly joined: readonly Member[];
-  /** Bytes of entries at which the log is cut early. */
+  /** Size in bytes at which the Raft log is truncated early, regardless of its entry count. */
   readonly logBytesMax: number;
 }
 
 type OpenedFiles = Omit<OpenedStorage, "isNew">;
 
-/** Opens or makes everything. Throws DataDirError, WalCorruptError, BootstrapError, or what the backend says. */
+/**
+ * Opens or creates the member's storage. Throws `DataDirError`, `WalCorruptError`, `BootstrapError`, or an error from
+ * the backend.
+ */
 export async function openStorage(dependencies: Dependencies, hooks: StorageHooks): Promise<OpenedStorage> {
   const { config, logger } = dependencies;
   const { held: dataDir, isNew } = await prepareDataDir(config, logger);
@@ -92,7 +99,10 @@ function withAdvice(error: unknown): unknown {
   return new DataDirError(`${error.message}. ${advice}`, { cause: error });
 }
 
-/** A new member: its first entries are durable and its backend exists before anything else happens. Both are made at a time. */
+/**
+ * Creates a new member's WAL and backend concurrently. Returns once the first entries are durable and the backend
+ * exists.
+ */
 async function create(dependencies: Dependencies, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
   const isRejoining = existsSync(dataDir.paths.rejoinMark);
   const { founders, joined, memberId, clusterId } = await planMember({ ...dependencies, isRejoining });
@@ -143,7 +153,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
   logger.info("restarting local member from its data; --initial-cluster is ignored", { "data-dir": config.dataDir });
   checkNotMarkedLost(dataDir.paths);
   dependencies.dataDirHeld();
-  // Apply's thread asks for its result once the log has been read.
+  // Check the database file in the background. The apply thread collects the result once the WAL has been read.
   if (existsSync(dataDir.paths.dbPath)) beginCheck(dataDir.paths.dbPath);
   let written: () => void = () => {};
   const onDurable = (token: number): void => {
@@ -151,7 +161,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     hooks.durable(token);
   };
   const wal = await Wal.open(walOptions(dependencies, hooks, dataDir, onDurable));
-  /** Waits for the one thing that this start has to write before Raft runs. */
+  /** Runs one WAL append that startup needs before Raft runs, and waits until it is durable. */
   const write = (append: () => void): Promise<void> =>
     new Promise((resolve) => {
       written = resolve;
@@ -207,7 +217,10 @@ function recordPeerSnapshot(wal: Wal, { mark, resetTo }: RestoredState): void {
   else wal.appendInstall(mark, resetTo, 0);
 }
 
-/** The log's mark, if there is a snapshot of it, whose installation may have been cut short. */
+/**
+ * Returns the WAL's snapshot mark if its snapshot file still exists, because installing that snapshot may have been
+ * interrupted.
+ */
 function pendingInstallMark({ paths }: HeldDataDir, { mark }: ReplayedLog): InstallMark | undefined {
   return existsSync(snapshotPath(paths.snapDir, mark.index)) ? mark : undefined;
 }

@@ -1,4 +1,4 @@
-/** What version a leader decides on (etcd's version monitor), with stand-ins for the log and the other members. */
+/** Tests which cluster version a leader chooses (etcd's version monitor), with a fake Raft log and fake peers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -11,13 +11,13 @@ import { ClusterView } from "./cluster-view.js";
 
 interface Case {
   readonly cluster: string | null;
-  /** Of the others; null: not reached. The leader itself is 3.7.5. */
+  /** The peers' versions, with null for an unreachable peer. The leader itself runs 3.7.5. */
   readonly others: readonly (string | null)[];
-  /** Of a downgrade. */
+  /** The target version, if a downgrade is enabled. */
   readonly target?: string;
 }
 
-/** What is proposed at the first look: a cluster version, the end of a downgrade, or nothing. */
+/** Returns what the first check proposes: a cluster version, the end of a downgrade, or nothing. */
 function firstProposal({ cluster, others, target }: Case): string | null {
   const members = others.map((_, i): Member => {
     return { id: BigInt(i + 2), name: "m", peerURLs: [], clientURLs: [], isLearner: false };

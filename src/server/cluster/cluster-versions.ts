@@ -1,6 +1,7 @@
 /**
- * The cluster's version, which its leader decides: the lowest that all members speak, up as they are upgraded, down by
- * one minor version when a downgrade is enabled (etcd's version monitor).
+ * The leader's monitor of the cluster version (etcd's version monitor). The cluster version is the lowest version of
+ * any member. It rises as members are upgraded, and drops by one minor version when a downgrade is enabled.
+ *
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
@@ -19,9 +20,9 @@ import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
 
-/** Between two looks (etcd's monitorVersionInterval). */
+/** Interval between version checks (etcd's monitorVersionInterval). */
 const intervalMs = 4000;
-/** While somebody's version is not known and the cluster has none yet. */
+/** The version to use when the cluster has none yet and some member's version is unknown. */
 const lowest: Version = { major: 3, minor: 0, patch: 0 };
 
 interface ClusterVersionsOptions {
@@ -29,21 +30,21 @@ interface ClusterVersionsOptions {
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly barriers: Barriers;
-  /** Members are asked for so long. */
+  /** Time after which a version check is considered failed. */
   readonly timeoutMs: number;
-  /** Between two looks while the cluster has no version, and so serves nobody. */
+  /** Interval between checks while the cluster has no version, and therefore serves no clients. */
   readonly electionMs: number;
-  /** --downgrade-check-time; 0: downgrades never end by themselves. */
+  /** --downgrade-check-time. If 0, a downgrade never ends automatically. */
   readonly downgradeCheckMs: number;
   readonly logger: Logger;
   readonly raft: Pick<RaftLoop, "isLeader">;
   readonly requests: Pick<Requests, "proposeInternal">;
 }
 
-/** Members' versions; null: one of them is not known. */
+/** The versions of all members, or null if any of them is unknown. */
 type Versions = readonly Version[] | null;
 
-/** The version that a downgrade may lead to. */
+/** Returns the only valid downgrade target for a version: one minor version lower. */
 export function downgradeTargetOf({ major, minor }: Version): Version {
   return { major, minor: minor - 1, patch: 0 };
 }
@@ -52,7 +53,7 @@ export class ClusterVersions {
   readonly #options: ClusterVersionsOptions;
   #nextMs = 0;
   #nextDowngradeMs = 0;
-  /** The look under way, and when it is taken to have failed. */
+  /** The time at which the check in progress is considered failed. `#checkId` identifies that check. */
   #checkDeadlineMs = Number.NEGATIVE_INFINITY;
   #checkId = 0;
 
@@ -69,27 +70,27 @@ export class ClusterVersions {
     this.#fetchVersions((versions) => this.#endDowngrade(versions));
   }
 
-  /** This member leads from now on: what it looked for as a former leader is over. */
+  /** Called when this member becomes leader. Abandons any check from an earlier term and starts a new one. */
   becameLeader(nowMs: number): void {
     this.#endCheck(this.#checkId);
     this.check(nowMs);
   }
 
-  /** Looks now, when this member leads. */
+  /** Starts a version check if this member is the leader and no check is in progress. */
   check(nowMs: number): void {
     const { barriers, electionMs, raft, timeoutMs, view } = this.#options;
     if (!raft.isLeader || nowMs < this.#checkDeadlineMs) return;
     this.#nextMs = nowMs + (view.version === null ? electionMs : intervalMs);
     this.#checkDeadlineMs = nowMs + timeoutMs;
     const checkId = ++this.#checkId;
-    // What former leaders have decided must be known first.
+    // The decisions of previous leaders must be applied first.
     barriers.linearizable((error) => {
       if (error === null && raft.isLeader) this.#fetchVersions((versions) => this.#decide(checkId, versions));
       else this.#endCheck(checkId);
     });
   }
 
-  /** The cluster has a version, maybe the one that the look under way has proposed. */
+  /** Called when a cluster version has been applied, possibly the one that the current check proposed. */
   versionApplied(): void {
     this.#endCheck(this.#checkId);
   }
@@ -98,7 +99,7 @@ export class ClusterVersions {
     if (checkId === this.#checkId) this.#checkDeadlineMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Asks all members for their versions. One that never answers leaves the look without an end. */
+  /** Requests every member's version. If a request never completes, `done` is never called. */
   #fetchVersions(done: (versions: Versions) => void): void {
     const { view, network } = this.#options;
     const { others } = view;
@@ -116,7 +117,10 @@ export class ClusterVersions {
     if (others.length === 0) done(versions);
   }
 
-  /** A look that proposes a version lasts until that is applied, so that nothing is proposed twice. */
+  /**
+   * Proposes a new cluster version if one is needed. The check then stays in progress until that version is applied, so
+   * that it is not proposed twice.
+   */
   #decide(checkId: number, versions: Versions): void {
     if (checkId !== this.#checkId) return;
     const { raft, logger, requests, view } = this.#options;
@@ -137,7 +141,7 @@ export class ClusterVersions {
     }
   }
 
-  /** All members run the version that the downgrade was for. */
+  /** Ends the downgrade once all members run its target version. */
   #endDowngrade(versions: Versions): void {
     const { raft, localId, logger, requests, view } = this.#options;
     const target = parseVersion(view.downgrade.targetVersion);

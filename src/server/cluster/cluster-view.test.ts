@@ -1,4 +1,4 @@
-/** Whom a member speaks with while it learns of its cluster. */
+/** Tests which peers a joining member connects to while it catches up on the membership. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Member } from "../../state/membership/index.js";

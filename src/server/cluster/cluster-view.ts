@@ -1,17 +1,18 @@
 /**
- * The cluster as this member has applied it, for what main decides: who belongs to it, its version, a downgrade.
- * Apply owns the state and tells of each change in the order of the log.
+ * The main thread's view of the applied cluster state: membership, cluster version and downgrade status. The apply
+ * thread owns this state and reports each change in log order.
+ *
  * Thread: main.
  */
 import type { DowngradeInfo, Member, Membership } from "../../state/membership/index.js";
 
-/** What apply had at its start. */
+/** The cluster state that the apply thread reports at startup. */
 export interface ClusterState {
   readonly members: readonly Member[];
   readonly removedMembers: readonly bigint[];
   readonly clusterVersion: string | null;
   readonly downgrade: DowngradeInfo;
-  /** Members of the cluster that this one has just joined. */
+  /** The members of the cluster that this member has just joined. */
   readonly joined?: readonly Member[];
 }
 
@@ -19,7 +20,7 @@ export class ClusterView implements Membership {
   readonly #localId: bigint;
   #members: ReadonlyMap<bigint, Member> = new Map();
   readonly removed = new Set<bigint>();
-  /** "3.7.0"; null before the cluster has one. */
+  /** The cluster version, such as "3.7.0", or null until the cluster has one. */
   version: string | null;
   downgrade: DowngradeInfo;
   readonly #joined: readonly Member[];
@@ -33,7 +34,7 @@ export class ClusterView implements Membership {
     this.setMembers(members);
   }
 
-  /** The state is a snapshot's. */
+  /** Replaces the state with that of an installed snapshot. */
   installed({ members, removedMembers, clusterVersion, downgrade }: ClusterState): void {
     this.version = clusterVersion;
     this.downgrade = downgrade;
@@ -48,11 +49,14 @@ export class ClusterView implements Membership {
   get local(): Member | undefined {
     return this.#members.get(this.#localId);
   }
-  /** All but this one. */
+  /** All members except this one. */
   get others(): readonly Member[] {
     return [...this.#members.values()].filter(({ id }) => id !== this.#localId);
   }
-  /** Whom this member speaks with: the others, or those that it was told of, until it finds itself in what it applies. */
+  /**
+   * The peers that the transport should connect to. Until this member has applied its own addition, these include the
+   * members that it learned of when it joined.
+   */
   get transportPeers(): readonly Member[] {
     if (this.local !== undefined) return this.others;
     const known = new Map([...this.#joined, ...this.others].map((member) => [member.id, member]));
@@ -63,7 +67,7 @@ export class ClusterView implements Membership {
     return [...this.#members.values()].filter(({ isLearner }) => !isLearner);
   }
 
-  /** Those that are there no longer have been removed. */
+  /** Replaces the membership. Members that are no longer listed are recorded as removed. */
   setMembers(members: readonly Member[]): void {
     const next = new Map(members.map((member) => [member.id, member]));
     for (const id of this.#members.keys()) if (!next.has(id)) this.removed.add(id);

@@ -1,4 +1,7 @@
-/** Which of etcd's time-outs a late proposal gets (etcdserver's parseProposeCtxErr), and conf changes without a leader. */
+/**
+ * Tests which of etcd's timeout errors a late proposal gets (etcdserver's parseProposeCtxErr), and how configuration
+ * changes are queued.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -33,7 +36,7 @@ class Harness {
     const members = [1n, 2n, 3n].map((id): Member => {
       return { id, name: "m", peerURLs: [`http://m${id}:1`], clientURLs: [], isLearner: false };
     });
-    // Only what is asked of Raft here.
+    // Only the parts of `RaftLoop` that these tests use.
     const raft = Object.defineProperties({ node: this.node } as unknown as RaftLoop, {
       leader: { get: () => this.lead },
       isLeader: { get: () => this.lead === 1n },

@@ -1,6 +1,8 @@
 /**
- * A member's dealings with its cluster beside Raft: who belongs to it and how that changes, its version, who leads and
- * who should, and calls that only the leader can answer. Built of parts of one purpose each; `MemberCore` feeds it.
+ * The cluster-level duties of a member other than Raft itself: membership and its changes, the cluster version,
+ * leadership transfer, and calls that only the leader can serve. Composed of single-purpose parts; `MemberCore` feeds
+ * it events.
+ *
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
@@ -41,7 +43,7 @@ interface ClusterOptions {
   readonly ids: RequestIdGenerator;
   readonly nowMs: () => number;
   readonly wallMs: () => number;
-  /** This member was removed from the cluster. */
+  /** Called when this member has been removed from the cluster. */
   readonly removed: () => void;
 }
 
@@ -56,7 +58,7 @@ export class Cluster implements TimeoutErrorSource {
   readonly #options: ClusterOptions;
   readonly #confChanges: ConfChanges;
   #nextPromotionMs = 0;
-  /** When this member last heard of a leader that was new to it. */
+  /** When this member last learned of a new leader. */
   #leaderSinceMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: ClusterOptions, state: ClusterState) {
@@ -82,13 +84,16 @@ export class Cluster implements TimeoutErrorSource {
     this.downgrades = new Downgrades({ ...common, barriers });
   }
 
-  /** What there is to do at the start, and when the state has become a snapshot's. */
+  /**
+   * Updates the transport's peers and checks whether this member was removed. Called at startup and after a snapshot is
+   * installed.
+   */
   syncMembership(): void {
     this.#options.network.setMembers(this.view.transportPeers);
     if (this.view.removed.has(this.#options.identity.memberId)) this.#options.removed();
   }
 
-  /** Somebody leads now, or nobody does. */
+  /** Called when a leader is elected or lost. */
   leaderChanged(): void {
     const { raft } = this.#options;
     if (raft.leader !== none) {
@@ -100,12 +105,12 @@ export class Cluster implements TimeoutErrorSource {
     if (raft.isLeader) this.versions.becameLeader(this.#options.nowMs());
   }
 
-  /** Entries are applied: a change of membership may have waited for that. */
+  /** Called when entries have been applied, which may unblock a queued membership change. */
   entriesApplied(): void {
     if (this.#options.raft.leader !== none) this.#confChanges.submitQueued();
   }
 
-  /** `stalledMs`: how long the oldest write of the log has been under way. */
+  /** `stalledMs` is how long the oldest pending WAL write has been in flight. */
   tick(stalledMs: number): void {
     this.leaderCalls.tick();
     this.barriers.tick();
@@ -115,7 +120,10 @@ export class Cluster implements TimeoutErrorSource {
     if (this.#options.config.rejoinAfterLoss) this.#requestPromotion(this.#options.nowMs());
   }
 
-  /** A member that came back as a new one gets its vote as soon as it has caught up. */
+  /**
+   * Requests this member's promotion after it has rejoined as a learner. Retries until it has caught up and becomes a
+   * voter.
+   */
   #requestPromotion(nowMs: number): void {
     const { identity, logger, raft } = this.#options;
     if (this.view.local?.isLearner !== true || raft.leader === none || nowMs < this.#nextPromotionMs) return;
@@ -126,7 +134,10 @@ export class Cluster implements TimeoutErrorSource {
     });
   }
 
-  /** What apply has applied. Conf changes are in force in Raft before they come here. */
+  /**
+   * Handles an event from the apply thread. Raft has already applied any configuration change by the time it arrives
+   * here.
+   */
   applied(event: ApplyEvent): void {
     switch (event.type) {
       case "confChange":
@@ -159,7 +170,9 @@ export class Cluster implements TimeoutErrorSource {
     }
   }
 
-  /** Why a proposal of `startMs` was not applied in time (etcd's parseProposeCtxErr). */
+  /**
+   * Returns the error for a proposal that was made at `startMs` and not applied in time (etcd's parseProposeCtxErr).
+   */
   lateError(startMs: number): EtcdError {
     const { config, identity, network, raft } = this.#options;
     const lostMs = this.#leaderSinceMs - 2 * config.electionTimeout;

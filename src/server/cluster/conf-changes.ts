@@ -1,6 +1,7 @@
 /**
- * Configuration changes from their proposal to their outcome: who waits for which, by the change's own ID.
- * They have no limit of the server's own; a caller that gives up only stops waiting (etcd's configure).
+ * Tracks configuration changes from proposal to outcome, and matches each outcome to its caller by the change's ID. The
+ * server sets no timeout of its own, and a caller that cancels only stops waiting (etcd's configure).
+ *
  * Thread: main.
  */
 import { EntryType, type Logger } from "../../platform/base/index.js";
@@ -13,25 +14,28 @@ import type { RaftLoop } from "../raft/raft-loop.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
 import type { Requests } from "../requests/requests.js";
 
-/** What a change does; `context` is the JSON that membership makes of it, empty for a removal. */
+/** A configuration change to propose. `context` is the member's JSON encoding, or empty for a removal. */
 export interface ConfChangeProposal {
   readonly type: ConfChangeType;
   readonly nodeId: bigint;
   readonly context: Uint8Array;
-  /** What is against it now: asked when it has its turn, as others before it may have changed the members. */
+  /**
+   * Returns the reason to reject the change, or null. Called just before the change is proposed, because changes queued
+   * before it may have altered the membership.
+   */
   readonly validate?: () => EtcdError | null;
 }
 
-/** How a change ended: the members after it, or why not. */
+/** The outcome of a change: the resulting members, or an error. */
 export type ConfChangeOutcome =
   | { readonly members: readonly Member[]; readonly error: null }
   | { readonly members: null; readonly error: EtcdError };
 export type ConfChangeDone = (outcome: ConfChangeOutcome) => void;
 
-/** Ends the wait for an outcome; the change itself is not withdrawn. */
+/** Stops waiting for an outcome. A change that has already been proposed is not withdrawn. */
 export type CancelWait = () => void;
 
-/** raftpb.ConfChangeType's names, by number. */
+/** The names of raftpb.ConfChangeType, indexed by value. */
 const typeNames = ["ConfChangeAddNode", "ConfChangeRemoveNode", "ConfChangeUpdateNode", "ConfChangeAddLearnerNode"];
 
 interface ConfChangesOptions {
@@ -47,7 +51,7 @@ interface ConfChangesOptions {
 export class ConfChanges {
   readonly #options: ConfChangesOptions;
   readonly #waiting = new Map<bigint, ConfChangeDone>();
-  /** Changes that wait for a leader, or until another one is in force; each has a caller that waits. */
+  /** Changes that wait for a leader, or for the previous change to be applied. Each has a waiting caller. */
   readonly #queued = new Map<bigint, { readonly data: Uint8Array; readonly validate: () => EtcdError | null }>();
 
   constructor(options: ConfChangesOptions) {
@@ -55,12 +59,11 @@ export class ConfChanges {
   }
 
   /**
-   * Takes a change into the log; `done` hears of its outcome once it is applied. Returns what ends the wait for it when
-   * the caller gives up.
+   * Proposes a change, and calls `done` with its outcome once it is applied. Returns a function that cancels the wait.
    */
   propose(change: ConfChangeProposal, done: ConfChangeDone): CancelWait {
     const { requests } = this.#options;
-    // What was gathered before goes to Raft first, so that request IDs stay in order.
+    // Flush the requests batched so far to Raft first, so that request IDs stay in order.
     requests.flush();
     const cancel = this.#propose(change, done);
     requests.flush();
@@ -70,7 +73,7 @@ export class ConfChanges {
   #propose({ type, nodeId, context, validate = () => null }: ConfChangeProposal, done: ConfChangeDone): CancelWait {
     const { ids, raft } = this.#options;
     const id = ids.idOf(ids.next());
-    // etcd leaves zeros out here, unlike in bootstrap entries.
+    // etcd omits zero values here, unlike in bootstrap entries.
     const data = encodeRaftConfChange({
       id,
       type: type === 0 ? undefined : type,
@@ -86,11 +89,12 @@ export class ConfChanges {
     };
   }
 
-  /** There is a leader; goes on with what was held as far as Raft takes it. */
+  /** Proposes queued changes for as long as Raft accepts them. Call only while a leader is known. */
   submitQueued(): void {
     const { raft, requests } = this.#options;
     for (const [id, { data, validate }] of this.#queued) {
-      // While one is pending, Raft would put an empty entry in the place of another, of which nobody hears.
+      // While a change is pending, Raft would silently replace another one with an empty entry, and its caller would
+      // never get an outcome.
       if (raft.node.hasPendingConfChange) return;
       this.#queued.delete(id);
       const error = validate() ?? this.#submit(data);
@@ -107,7 +111,7 @@ export class ConfChanges {
     return outcome === "ok" ? null : new ErrProposalDropped();
   }
 
-  /** Apply has judged a change. */
+  /** Called when the apply thread has applied or rejected a change. */
   applied({ id, rejection, members, changeType, nodeId }: Extract<ApplyEvent, { type: "confChange" }>): void {
     const done = this.#waiting.get(id);
     if (!this.#waiting.delete(id)) return;

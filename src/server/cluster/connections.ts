@@ -1,16 +1,16 @@
-/** Who has been connected with this member for how long (etcd's etcdserver/util.go). */
+/** Helpers that check how long peers have been connected to this member (etcd's etcdserver/util.go). */
 import type { Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
 type Connections = Pick<PeerNetwork, "activeSince">;
 
-/** Whether the connection with `id` has lasted since `sinceMs`. */
+/** Returns whether member `id` has been connected continuously since `sinceMs`. */
 export function isConnectedSince(network: Connections, sinceMs: number, id: bigint): boolean {
   const active = network.activeSince(id);
   return active !== null && active < sinceMs;
 }
 
-/** How many of `members` have been connected since then; this member always is. */
+/** Returns how many of `members` have been connected since `sinceMs`. This member always counts. */
 export function countConnectedSince(
   network: Connections,
   sinceMs: number,
@@ -20,7 +20,7 @@ export function countConnectedSince(
   return members.filter(({ id }) => id === localId || isConnectedSince(network, sinceMs, id)).length;
 }
 
-/** Whether a quorum of `members` has been connected since then. */
+/** Returns whether a quorum of `members` has been connected since `sinceMs`. */
 export function isQuorumConnectedSince(
   network: Connections,
   sinceMs: number,
@@ -30,7 +30,7 @@ export function isQuorumConnectedSince(
   return countConnectedSince(network, sinceMs, localId, members) >= Math.floor(members.length / 2) + 1;
 }
 
-/** Of `candidates`, whoever has been connected for longest. */
+/** Returns the ID of the candidate that has been connected the longest, or null if none is connected. */
 export function longestConnected(network: Connections, candidates: readonly Member[]): bigint | null {
   let longest: bigint | null = null;
   let oldest = Number.POSITIVE_INFINITY;

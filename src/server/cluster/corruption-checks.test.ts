@@ -1,4 +1,4 @@
-/** Corruption checks: which difference between members leads to what; the other members are stand-ins. */
+/** Tests how the corruption checks react to each kind of difference between members, with fake peers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type Logger } from "../../platform/base/index.js";
@@ -26,9 +26,9 @@ const peer = (fields: Partial<PeerHash> = {}): PeerHash => {
   return { hash: 1, compactRevision: 5, revision: 10, currentRevision: 10, ...fields };
 };
 
-/** Member 1 and as many others as there are lists of answers; each asked answers by the revision. */
+/** Member 1, plus one peer for each function in `others`. The function gives that peer's response for a revision. */
 class Harness {
-  /** This member's hashes, one a question; the last one again and again. */
+  /** This member's hashes, one per call to `hashNow`. The last one repeats. */
   own: PeerHash[] = [own()];
   kept: KeyValueHash[] = [];
   isLeader = true;
@@ -148,7 +148,7 @@ test("periodic: raises no alarm if the linearizable read times out", async () =>
 
 const kept = (...revisions: number[]): KeyValueHash[] =>
   revisions.map((revision) => ({ hash: revision, compactRevision: revision - 2, revision }));
-/** Has what the leader has. */
+/** A peer whose hashes match the leader's. */
 const matching = (revision: number): HashResponse => peer({ hash: revision, compactRevision: revision - 2 });
 const differing =
   (hash: number) =>

@@ -1,15 +1,15 @@
 /**
- * Whether all members hold equal data (etcd's corruption checks). Hashes of what is stored are compared:
+ * etcd's corruption checks, which verify that all members hold the same data by comparing hashes of their stores.
+ * - Initial (--feature-gates=InitialCorruptCheck): runs once before a restarted member starts serving. A mismatch
+ *   aborts the start.
+ * - Periodic (--corrupt-check-time): the leader compares hashes of the whole store, and hashes its own store twice.
+ * - Compaction (--feature-gates=CompactHashCheck and --compact-hash-check-time): the leader compares the hashes
+ *   recorded by the newest compaction that every member has.
  *
- * initial      --feature-gates=InitialCorruptCheck, once before a restarted member takes part: a difference ends the start;
- * periodic     --corrupt-check-time, by the leader: of all there is, its own a second time;
- * compactions  --feature-gates=CompactHashCheck and --compact-hash-check-time, by the leader: of what compactions have
- *              left, the newest that every member has.
+ * A mismatch raises the CORRUPT alarm for the member that differs, or for member 0 if no majority agrees. Hashing the
+ * whole store reads all of it, in time slices, so it detects disk corruption even in a single-member cluster.
  *
- * A difference raises CORRUPT for whom it points at, and for member 0 where no majority agrees. A hash of all there is
- * reads it all, in slices; so even a member alone finds out by it what has rotted on its disk.
- *
- * Thread: main. No clock of its own: the time comes with each tick.
+ * Thread: main. Reads no clock; each tick supplies the time.
  */
 import type { Logger } from "../../platform/base/index.js";
 import { printDuration } from "../../platform/config/index.js";
@@ -30,17 +30,17 @@ interface CorruptionChecksOptions {
   readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly barriers: Pick<Barriers, "linearizable">;
   readonly hashes: MemberHashes;
-  /** Between two checks, in milliseconds; 0: never. */
+  /** Intervals of the periodic check and the compaction check, in milliseconds. 0 disables a check. */
   readonly periodicMs: number;
   readonly compactionsMs: number;
-  /** etcd's limit of a request, which others are given to answer. */
+  /** etcd's request timeout, which is how long peers have to respond. */
   readonly timeoutMs: number;
   readonly raft: Pick<RaftLoop, "isLeader">;
   readonly requests: Pick<Requests, "proposeInternal">;
   readonly logger: Logger;
 }
 
-/** What a refusal says of the other member at a start; others say nothing. */
+/** The warning that the initial check logs for each error from a peer. Other errors produce no such warning. */
 const startWarnings: ReadonlyMap<unknown, string> = new Map([
   [ErrFutureRevision, "cannot fetch hash from slow remote peer"],
   [ErrCompacted, "cannot fetch hash from remote peer; local member is behind"],
@@ -52,7 +52,7 @@ interface PeerHashResult {
   readonly response: PeerHash | EtcdError | null;
 }
 
-/** One of the checks that come again and again; the next is due so long after the last one's turn. */
+/** The schedule of a recurring check. The next run is due `everyMs` after the previous one became due. */
 interface Schedule {
   readonly everyMs: number;
   readonly check: () => Promise<void>;
@@ -63,7 +63,7 @@ interface Schedule {
 export class CorruptionChecks {
   readonly #options: CorruptionChecksOptions;
   readonly #schedules: readonly Schedule[];
-  /** All members had equal hashes of the compaction at this revision. */
+  /** Revision of the newest compaction whose hash matched on all members. */
   #checkedRevision = 0;
 
   constructor(options: CorruptionChecksOptions) {
@@ -91,7 +91,7 @@ export class CorruptionChecks {
     }
   }
 
-  /** Throws when another member has something else at the same revision, compacted to the same one. */
+  /** Runs the initial check. Throws if a peer has a different hash at the same revision and compact revision. */
   async initial(): Promise<void> {
     const { hashes, localId, logger } = this.#options;
     logger.info("starting initial corruption check", this.#startLogFields);
@@ -134,7 +134,7 @@ export class CorruptionChecks {
     if (error !== null) this.#options.logger.warn("failed to check hash KV", { error: error.message });
   }
 
-  /** One look at all there is; what it could not be finished for. */
+  /** Runs one periodic check of the whole store. Returns the error that prevented it from finishing, or null. */
   async periodic(): Promise<EtcdError | null> {
     const { barriers, hashes, localId, logger } = this.#options;
     const own = await hashes.hashNow();
@@ -154,13 +154,16 @@ export class CorruptionChecks {
       checked++;
       if (this.#differsFrom(member, response, own, ownAfter)) found.push(member.id);
     }
-    // As in etcd, one alarm a look.
+    // As in etcd, raise at most one alarm per check.
     if (found.length > 0) this.#raise(found[0]!);
     logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
     return null;
   }
 
-  /** Nobody is ahead of the leader once it knows what was committed, and equal compactions leave equal data. */
+  /**
+   * Returns whether a peer's hash indicates corruption. No peer can be ahead of the leader after the leader's
+   * linearizable read, and equal compact revisions must give equal hashes.
+   */
   #differsFrom(member: Member, response: PeerHash, own: KeyValueHash, ownAfter: PeerHash): boolean {
     const { logger } = this.#options;
     const peer = { "follower-peer-id": memberIdText(member.id) };
@@ -189,7 +192,10 @@ export class CorruptionChecks {
     return isAhead || isCompactedFurther || isDifferent;
   }
 
-  /** The newest compaction that every member tells the hash of, or at which they differ. */
+  /**
+   * Runs the compaction check. Goes back from the newest unchecked compaction until all members report a matching hash,
+   * or a mismatch is found.
+   */
   async compactions(): Promise<void> {
     const { hashes, logger } = this.#options;
     logger.info("starting compact hash check", this.#startLogFields);
@@ -206,7 +212,10 @@ export class CorruptionChecks {
     logger.info("finished compaction hash check", { "number-of-hashes-checked": count });
   }
 
-  /** False: an older compaction is to be looked at. */
+  /**
+   * Compares the members' hashes for one compaction. Returns false if the result is inconclusive and an older
+   * compaction should be checked.
+   */
   #compareCompactionHashes(own: KeyValueHash, results: readonly PeerHashResult[]): boolean {
     const { localId, logger } = this.#options;
     const byHash = new Map([[own.hash, [localId]]]);
@@ -244,7 +253,10 @@ export class CorruptionChecks {
     return allChecked;
   }
 
-  /** Those outside a quorum of equal hashes are corrupt; without one nobody can tell who is. */
+  /**
+   * Raises CORRUPT for the members outside a quorum of equal hashes. Without such a quorum the corrupt members cannot
+   * be identified, so it is raised for member 0.
+   */
   #reportMismatch(own: KeyValueHash, byHash: Map<number, bigint[]>, members: number): void {
     const { localId, logger } = this.#options;
     const quorum = Math.floor(members / 2) + 1;
@@ -273,13 +285,13 @@ export class CorruptionChecks {
     }
   }
 
-  /** Raises CORRUPT for a member; 0: nobody knows for which. */
+  /** Raises CORRUPT for a member. ID 0 means that the corrupt member is unknown. */
   #raise(memberID: bigint): void {
     const alarm = { action: AlarmAction.ACTIVATE, memberID, alarm: AlarmType.CORRUPT };
     this.#options.requests.proposeInternal(RequestField.Alarm, encodeAlarmRequest(alarm));
   }
 
-  /** Every other member's hash up to the revision. */
+  /** Requests every peer's hash up to `revision`. */
   #fetchPeerHashes(revision: number): Promise<readonly PeerHashResult[]> {
     const { localId, logger, network, view } = this.#options;
     const peers = view.others.filter(({ peerURLs }) => peerURLs.length > 0);
@@ -302,7 +314,7 @@ export class CorruptionChecks {
     );
   }
 
-  /** What lines tell at the beginning of a check. */
+  /** The log fields for the start of a check. */
   get #startLogFields(): Readonly<Record<string, string>> {
     const { localId, timeoutMs } = this.#options;
     return { "local-member-id": memberIdText(localId), timeout: printDuration(timeoutMs) };

@@ -1,4 +1,7 @@
-/** Downgrade calls: in which order they are judged, and what ends their wait; the log and apply are stand-ins. */
+/**
+ * Tests the order in which downgrade calls are validated and what completes them, with a fake Raft log and apply
+ * thread.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type Logger } from "../../platform/base/index.js";
@@ -13,7 +16,7 @@ const [validate, enable, cancel] = [0, 1, 2];
 class Harness {
   now = 0;
   readonly view: ClusterView;
-  /** What each call was answered with, in order. */
+  /** The response to each call, in order. */
   readonly responses: string[] = [];
   readonly proposed: string[] = [];
   readonly warnings: string[] = [];
@@ -46,12 +49,12 @@ class Harness {
     );
   }
 
-  /** This member knows all that was committed before the calls, or does not in time. */
+  /** Completes the pending linearizable barriers, successfully or with an error. */
   passBarriers(error: EtcdError | null = null): void {
     for (const done of this.#barriers.splice(0)) done(error);
   }
 
-  /** The answer to one call of a cluster that is up to date. */
+  /** Makes one call on a member that is up to date, and returns the response. */
   call(action: number, version = ""): string | undefined {
     this.sendRequest(action, version);
     this.passBarriers();
@@ -81,7 +84,7 @@ test("validates nothing until the linearizable read completes", () => {
   harness.sendRequest(enable, "3.6");
   harness.sendRequest(cancel);
   assert.deepEqual(harness.responses, []);
-  // The downgrade that another member's client has begun.
+  // A client of another member has enabled a downgrade in the meantime.
   harness.view.downgrade = { enabled: true, targetVersion: "3.6.0" };
   harness.passBarriers();
   assert.deepEqual(harness.responses, [inProcess, inProcess]);

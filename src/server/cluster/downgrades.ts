@@ -1,6 +1,7 @@
 /**
- * Maintenance.Downgrade: whether the cluster may go down by one minor version, and telling it to, or no longer to. What
- * follows of it, the cluster's new version and the end of the downgrade, is `ClusterVersions`' business.
+ * Implements Maintenance.Downgrade: validates, enables or cancels a downgrade of the cluster by one minor version.
+ * `ClusterVersions` then lowers the cluster version and ends the downgrade.
+ *
  * Thread: main.
  */
 import {
@@ -39,7 +40,7 @@ interface DowngradesOptions {
   readonly requests: Pick<Requests, "proposeInternal">;
 }
 
-/** The cluster's version as the response gives it ("3.7"), or why not. */
+/** Receives the cluster version in the response's format ("3.7"), or an error. */
 type DowngradeDone = (result: { readonly version: string } | { readonly error: EtcdError }) => void;
 
 /** A proposal that waits to be applied. */
@@ -57,7 +58,7 @@ export class Downgrades {
     this.#options = options;
   }
 
-  /** Does what a DowngradeRequest asks for. */
+  /** Handles a DowngradeRequest. */
   request(requested: number, versionText: string, done: DowngradeDone): void {
     switch (requested) {
       case action.validate:
@@ -98,7 +99,7 @@ export class Downgrades {
     });
   }
 
-  /** As in etcd, what goes wrong is logged, and the call succeeds. */
+  /** Cancels a downgrade. As in etcd, a failure is only logged, and the call still succeeds. */
   #cancel(done: DowngradeDone): void {
     const { view, barriers } = this.#options;
     const finish = this.#warnOnError("failed to cancel downgrade", () => done(this.#versionResult()));
@@ -116,7 +117,7 @@ export class Downgrades {
     requests.proposeInternal(RequestField.DowngradeInfoSet, message);
   }
 
-  /** The cluster has been told of a downgrade's beginning or end. */
+  /** Called when the start or end of a downgrade has been applied. */
   applied({ enabled }: DowngradeInfo): void {
     const completed = this.#proposed.filter((each) => each.enabled === enabled);
     this.#proposed = this.#proposed.filter((each) => each.enabled !== enabled);
@@ -130,7 +131,9 @@ export class Downgrades {
   }
 }
 
-/** "3.6" or "3.6.1"; undefined: neither. The patch does not matter. */
+/**
+ * Parses a target such as "3.6" or "3.6.1"; the patch version does not matter. Returns undefined for any other format.
+ */
 function parseTarget(text: string): Version | undefined {
   return parseVersion(text) ?? parseVersion(`${text}.0`);
 }

@@ -1,4 +1,4 @@
-/** Other members for tests: what they are asked is kept, and answered by the test. */
+/** Fake peers for tests. They record each peer RPC and let the test respond to it. */
 import type { Member } from "../../state/membership/index.js";
 import type { PeerRpcResponse, PeerRpcCallback, PeerNetwork, PeerRpcRequest, PeerTopic } from "../../peer/index.js";
 
@@ -9,19 +9,19 @@ interface RecordedRequest {
 }
 
 export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest"> {
-  /** Those that have no answer yet. */
+  /** Requests that the test has not responded to yet. */
   readonly pending: RecordedRequest[] = [];
-  /** Since when others are connected. */
+  /** The time since which each peer has been connected, by member ID. */
   readonly active = new Map<bigint, number>();
   readonly #onRequest: ((asked: RecordedRequest) => void) | undefined;
 
-  /** `asked` answers at once; without it questions stay in `open`. */
+  /** `onRequest` handles each request immediately. Without it, requests accumulate in `pending`. */
   constructor(onRequest?: (onRequest: RecordedRequest) => void) {
     this.#onRequest = onRequest;
   }
 
   sendRequest<T extends PeerTopic>(peer: Member, question: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
-    // The test answers what was asked.
+    // The casts are safe as long as the test's response matches the request's topic.
     const recorded = { peer, request: question as PeerRpcRequest, respond: done as (answer: PeerRpcResponse) => void };
     if (this.#onRequest === undefined) this.pending.push(recorded);
     else this.#onRequest(recorded);

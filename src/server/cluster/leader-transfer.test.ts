@@ -1,4 +1,4 @@
-/** Whom a leader hands leadership to, and when; Raft and the other members are stand-ins. */
+/** Tests when and to which member a leader transfers leadership, with a fake Raft node and fake peers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -7,7 +7,7 @@ import type { Status } from "../../raft/index.js";
 import { ClusterView } from "./cluster-view.js";
 import { LeaderTransfer } from "./leader-transfer.js";
 
-/** What a leader knows of a member. */
+/** The leader's view of one member's progress. */
 interface Follower {
   readonly id: bigint;
   readonly match: number;
@@ -24,7 +24,7 @@ class Harness {
   followers: Follower[] = [];
   readonly subject: LeaderTransfer;
 
-  /** Member 1 leads; `learners` are the highest IDs. */
+  /** Member 1 is the leader. The learners have the highest IDs. */
   constructor(voters: number, learners = 0) {
     const members = Array.from({ length: voters + learners }, (_, i): Member => {
       return { id: BigInt(i + 1), name: "m", peerURLs: [], clientURLs: [], isLearner: i >= voters };
@@ -49,7 +49,7 @@ class Harness {
     });
   }
 
-  /** Ticks with a disk that stands still. */
+  /** Advances time with a stalled disk. */
   stall(milliseconds: number): void {
     for (const end = this.now + milliseconds; this.now < end; this.now += 100) this.subject.tick(this.now);
   }

@@ -1,11 +1,12 @@
 /**
- * Leadership changes hands on purpose: a client asks for it, the leader stops, or the leader's disk stands still.
+ * Transfers leadership deliberately: at a client's request, when the leader shuts down, or when the leader's disk
+ * stalls.
  *
- * A leader whose log cannot be written goes on sending heartbeats, and commits by its followers' disks, but applies
- * nothing and so answers nobody; before its disk hangs for good its followers should have another leader. So once a
- * write has taken longer than two election timeouts, leadership goes to the voter with the most of the log, then to the
- * next; when none takes it, the leader steps down. It stays if no quorum could do without it: then nobody could write.
- * While its disk stands still a member does not stand for election either.
+ * A leader that cannot write its WAL keeps sending heartbeats and commits entries through its followers' disks. But it
+ * applies nothing, so it responds to no client. To replace it before the disk hangs for good, leadership is transferred
+ * once a write has taken longer than two election timeouts: first to the voter with the longest log, then to the next
+ * one. If none takes over, the leader steps down. It remains leader if the other voters cannot form a quorum without
+ * it, because then no member could write. A member also does not campaign while its disk is stalled.
  *
  * Thread: main.
  */
@@ -26,8 +27,9 @@ import type { ClusterView } from "./cluster-view.js";
 import { longestConnected } from "./connections.js";
 
 /**
- * Ticks for which a leader that stops stays once another leads. Members that have not heard of that yet go on sending it
- * what their clients ask, and it passes that on; and its last work does not fall together with the other's first.
+ * Number of ticks that a leader that is shutting down keeps running after its successor is elected. During this time it
+ * forwards requests from peers that do not know the new leader yet. The delay also keeps its shutdown work from
+ * coinciding with the new leader's first work.
  */
 const lingerTicks = 2;
 
@@ -36,7 +38,7 @@ interface LeaderTransferOptions {
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "activeSince">;
   readonly electionMs: number;
-  /** How long a stopping leader waits for another one. */
+  /** How long a leader that is shutting down waits for a successor. */
   readonly timeoutMs: number;
   readonly nowMs: () => number;
   readonly logger: Logger;
@@ -46,7 +48,7 @@ interface LeaderTransferOptions {
   readonly requests: Pick<Requests, "flush">;
 }
 
-/** Somebody who waits for `target` to lead. */
+/** A transfer whose caller waits for `target` to become leader. */
 interface PendingTransfer {
   readonly target: bigint;
   readonly startMs: number;
@@ -57,9 +59,12 @@ interface PendingTransfer {
 export class LeaderTransfer {
   readonly #options: LeaderTransferOptions;
   readonly #pendingTransfers = new Set<PendingTransfer>();
-  /** Of a leader that stops and has handed over. */
+  /** The countdown that delays the shutdown after a successful transfer. */
   #linger: { ticks: number; readonly done: () => void } | null = null;
-  /** Voters that were asked to take over from a leader whose disk stands still, and until when the last one may. */
+  /**
+   * The voters already asked to take over from this leader because its disk stalled. The last one has until
+   * `#attemptDeadlineMs` to do so.
+   */
   readonly #attemptedTargets = new Set<bigint>();
   #attemptDeadlineMs = Number.NEGATIVE_INFINITY;
 
@@ -67,7 +72,10 @@ export class LeaderTransfer {
     this.#options = options;
   }
 
-  /** Moves leadership from this member to another; returns what ends the wait. As in etcd, it has no limit of its own. */
+  /**
+   * Transfers leadership from this member to `target`, and returns a function that cancels the wait. As in etcd, there
+   * is no server-side timeout.
+   */
   moveLeader(target: bigint, done: (error: EtcdError | null) => void): () => void {
     const { raft, localId, view } = this.#options;
     const member = view.members.get(target);
@@ -77,15 +85,15 @@ export class LeaderTransfer {
     return () => {};
   }
 
-  /** How long `leave` may take. */
+  /** Maximum time that `transferBeforeShutdown` may take. */
   get shutdownTransferMsMax(): number {
     const { raft, localId, timeoutMs, view } = this.#options;
     return raft.leader === localId && view.voters.length > 1 ? timeoutMs : 0;
   }
 
   /**
-   * Before a stop: another voter should lead. `done` a little after one does, or when there is none to, or when time is
-   * up.
+   * Transfers leadership to another voter before a shutdown. Calls `done` shortly after that voter has become leader,
+   * immediately if no transfer is needed or possible, or at the timeout.
    */
   transferBeforeShutdown(done: (error: EtcdError | null) => void): void {
     const { raft, localId, logger, network, nowMs, timeoutMs, view } = this.#options;
@@ -124,19 +132,19 @@ export class LeaderTransfer {
     return () => void this.#pendingTransfers.delete(move);
   }
 
-  /** Raft gives up by itself after an election timeout. */
+  /** Starts the transfer in Raft, which aborts it by itself after an election timeout. */
   #transfer(to: bigint): void {
     this.#options.raft.node.transferLeader(to);
     this.#options.requests.flush();
   }
 
-  /** Somebody leads, or nobody does. */
+  /** Called when a leader is elected or lost. */
   leaderChanged(): void {
     const lead = this.#options.raft.leader;
     for (const move of this.#pendingTransfers) if (move.target === lead) this.#finish(move);
   }
 
-  /** `stalledMs`: how long the oldest write of the log has been under way; 0 when there is none. */
+  /** `stalledMs` is how long the oldest pending WAL write has been in flight, or 0 if there is none. */
   tick(stalledMs: number): void {
     const now = this.#options.nowMs();
     if (this.#linger !== null && --this.#linger.ticks === 0) this.#linger.done();
@@ -151,7 +159,7 @@ export class LeaderTransfer {
       this.#transferAfterStall(now, stalledMs);
   }
 
-  /** The disk stands still. */
+  /** Returns whether a WAL write that has taken `stalledMs` means that the disk is stalled. */
   isStalled(stalledMs: number): boolean {
     return stalledMs > 2 * this.#options.electionMs;
   }

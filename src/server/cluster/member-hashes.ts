@@ -3,12 +3,12 @@ import { EtcdError } from "../../proto/errors/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";
 
-/** What this member's store hashes to. */
+/** Provides the hashes of this member's store. */
 export interface MemberHashes {
-  /** Up to the present revision. */
+  /** Returns the hash up to the current revision. */
   hashNow(): Promise<PeerHash>;
-  /** Up to another one (0: the present one), unless that cannot be read. */
+  /** Returns the hash up to `revision` (0 means the current one), or an error if that revision cannot be read. */
   hashAt(revision: number): Promise<PeerHash | EtcdError>;
-  /** Those that compactions have left, in order of revision. */
+  /** Returns the hashes recorded by compactions, in revision order. */
   keptHashes(): Promise<readonly KeyValueHash[]>;
 }

@@ -1,8 +1,8 @@
 /**
- * What a member tells its cluster by itself, through the log: its name and client URLs after each start; alarms it
- * must raise.
+ * Makes the proposals that a member issues on its own behalf: its name and client URLs after each start, and its
+ * NOSPACE alarm. Each is proposed again until it has been applied.
  *
- * Thread: main. Each is proposed again until it has been applied.
+ * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
@@ -20,17 +20,20 @@ interface PublisherOptions {
   readonly config: Config;
   readonly identity: MemberIdentity;
   readonly logger: Logger;
-  /** How long to wait for an own proposal before it is made again. */
+  /** How long to wait for a proposal to be applied before repeating it. */
   readonly timeoutMs: number;
   readonly requests: Pick<Requests, "proposeInternal">;
-  /** Without it an alarm of the last run stays until an operator disarms it. */
+  /**
+   * Persists that NOSPACE was raised for lack of disk space. Without it, an alarm from the previous run stays until an
+   * operator disarms it.
+   */
   readonly shortage?: Pick<LowDiskMark, "isSet">;
 }
 
-/** What `diskSpace` judges by. */
+/** The inputs from which `updateDiskAlarm` decides whether to raise or clear the alarm. */
 export interface DiskState {
   readonly low: boolean;
-  /** NOSPACE is active for this member. */
+  /** Whether NOSPACE is active for this member. */
   readonly isRaised: boolean;
   readonly isOverQuota: boolean;
 }
@@ -38,7 +41,7 @@ export interface DiskState {
 export class Publisher {
   /** Resolves once this member's attributes have been applied. */
   readonly published: Promise<void>;
-  /** Resolves once the cluster has a version, without which no call of the API is answered. */
+  /** Resolves once the cluster has a version. No API call is served before that. */
   readonly capable: Promise<void>;
   readonly #options: PublisherOptions;
   #resolvePublished: () => void = () => {};
@@ -46,9 +49,12 @@ export class Publisher {
   #isPublished = false;
   #publishedMs = Number.NEGATIVE_INFINITY;
   #hasLeader = false;
-  /** Whether NOSPACE was raised for the disk. */
+  /** Whether NOSPACE was raised for lack of disk space, as opposed to the quota. */
   readonly #shortage: Pick<LowDiskMark, "isSet">;
-  /** The alarm was asked for at the last look, and may come yet: what is asked for next comes behind it. */
+  /**
+   * Whether the last poll proposed the alarm. That proposal may still be applied, and any later proposal is ordered
+   * after it.
+   */
   #isRaising = false;
 
   constructor(options: PublisherOptions, clusterVersion: string | null) {
@@ -63,7 +69,7 @@ export class Publisher {
     if (clusterVersion !== null) this.clusterVersionSet(clusterVersion);
   }
 
-  /** A leader is known, or none is. */
+  /** Called when a leader is elected or lost. */
   leaderChanged(isKnown: boolean): void {
     this.#hasLeader = isKnown;
   }
@@ -72,20 +78,25 @@ export class Publisher {
     return this.#isPublished;
   }
 
-  /** Proposes what is due; called at each tick and after each event that may make something due. */
+  /**
+   * Proposes the member's attributes if that is due. Called at each tick, and after each event that may make it due.
+   */
   tick(nowMs: number): void {
     if (!this.#hasLeader || this.#isPublished || nowMs - this.#publishedMs < this.#options.timeoutMs) return;
     this.#publishedMs = nowMs;
     this.#publishAttributes();
   }
 
-  /** This run's proposal has been applied, and so all that was acknowledged before it; or a snapshot. */
+  /**
+   * Called when this run's proposal has been applied, and with it everything acknowledged before it. Also called when a
+   * snapshot is installed.
+   */
   membersChanged(members: readonly Member[]): void {
     const { config, identity, logger, timeoutMs } = this.#options;
     const { memberId, clusterId } = identity;
     const self = members.find((member) => member.id === memberId);
     if (this.#isPublished || self === undefined || self.name !== config.name) return;
-    // Another member's attributes may come first, after a restart with other URLs.
+    // After a restart with different URLs, a peer's attributes may be applied first, while ours are still the old ones.
     if (self.clientURLs.join() !== this.#clientUrls.join()) return;
     this.#isPublished = true;
     logger.info("published local member to cluster through raft", {
@@ -97,20 +108,20 @@ export class Publisher {
     this.#resolvePublished();
   }
 
-  /** The cluster version has been applied. */
+  /** Called when the cluster version has been applied. */
   clusterVersionSet(version: string): void {
     this.#logCapabilities(version);
     this.#resolveCapable();
   }
 
-  /** Raises NOSPACE for this member: writes will be refused, reads go on, until an operator disarms it. */
+  /** Raises NOSPACE for this member. Until an operator disarms it, writes are rejected and reads continue. */
   raiseNoSpace(): void {
     this.#proposeNoSpaceAlarm(alarmActivate);
   }
 
   /**
-   * While the disk is nearly full NOSPACE is raised, again when an operator has taken it back or it was lost; once
-   * there is room it is taken back, unless it was raised for the quota.
+   * Raises NOSPACE while the disk is nearly full, and raises it again if an operator disarms it or the proposal is
+   * lost. Clears the alarm once there is space, unless it was raised for the quota.
    */
   updateDiskAlarm({ low, isRaised, isOverQuota }: DiskState): void {
     const { logger } = this.#options;
@@ -123,7 +134,7 @@ export class Publisher {
     } else if (this.#shortage.isSet) {
       if (isRaised) logger.info("disk space is available again; clearing alarm");
       if (mayBeRaised) this.#proposeNoSpaceAlarm(alarmDeactivate);
-      // Before that, the last run's alarm may be in a part of the log that is not applied yet.
+      // Until this member is published, the previous run's alarm may still be in the unapplied part of the log.
       if (!isRaised && this.#isPublished) this.#shortage.isSet = false;
     }
   }

@@ -1,4 +1,4 @@
-/** etcd's checks at the member that is asked, with a stand-in for Raft, apply and the other members. */
+/** Tests etcd's strict reconfiguration checks, with a fake Raft node, apply thread and peers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
@@ -50,7 +50,7 @@ class Harness {
       strict: this.strict,
       view,
       network: this.peers,
-      // The rig is never behind.
+      // The harness has always applied everything, so barriers pass immediately.
       barriers: { applied: (done) => done(null) } as Barriers,
       leaderCalls: new LeaderCalls({ nowMs, timeoutMs: 7000, raft, view }),
       nowMs,

@@ -1,6 +1,8 @@
 /**
- * Changes of membership as clients ask for them: etcd's checks at the member that is asked (strict reconfiguration),
- * then the log. What is only true when the change is applied is checked then, on every member alike.
+ * Handles clients' membership changes. The member that receives the request runs etcd's checks (strict reconfiguration)
+ * and then proposes the change. Conditions that can only be decided when the change is applied are checked then,
+ * identically on every member.
+ *
  * Thread: main.
  */
 import {
@@ -33,9 +35,9 @@ import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
 import { countConnectedSince } from "./connections.js";
 import { ConfChangeType } from "../../proto/index.js";
 
-/** Others count as healthy when they have been connected for so long (etcd's HealthInterval). */
+/** A peer counts as healthy once it has been connected for this long (etcd's HealthInterval). */
 const healthMs = 5000;
-/** A learner with so much of the leader's log may become a voter. */
+/** Fraction of the leader's log that a learner must have before it can be promoted. */
 const learnerReadyFraction = 0.9;
 
 const noopCancel: CancelWait = () => {};
@@ -49,7 +51,7 @@ interface ReconfigurationOptions {
   readonly barriers: Barriers;
   readonly leaderCalls: LeaderCalls;
   readonly nowMs: () => number;
-  /** Milliseconds since 1970. */
+  /** Returns the wall-clock time in milliseconds since the Unix epoch. */
   readonly wallMs: () => number;
   readonly logger: Logger;
   readonly confChanges: Pick<ConfChanges, "propose">;
@@ -61,14 +63,14 @@ const rejected = (error: EtcdError): ConfChangeOutcome => ({ members: null, erro
 export class Reconfiguration {
   readonly #options: ReconfigurationOptions;
 
-  /** Promotions decided here, as the leader; failed ones by their reason. */
+  /** Counts of the promotions that this member decided as leader. Failures are counted by reason. */
   readonly promotions = { succeeded: 0, failed: new Map<string, number>() };
 
   constructor(options: ReconfigurationOptions) {
     this.#options = options;
   }
 
-  /** Adds a member with the given peer URLs; `done` also gets what it is like. */
+  /** Adds a member with the given peer URLs. `done` also receives the new member. */
   add(
     peerURLs: readonly string[],
     isLearner: boolean,
@@ -99,8 +101,8 @@ export class Reconfiguration {
   }
 
   /**
-   * Gives a member other peer URLs, which are stored as they are. What is no URL is refused: etcd takes it, and then
-   * every member but the one it is about ends by a panic.
+   * Changes a member's peer URLs, which are stored as given. Invalid URLs are rejected. etcd accepts them, and then
+   * every member except the updated one panics.
    */
   update(id: bigint, peerURLs: readonly string[], done: ConfChangeDone): CancelWait {
     if (parsePeerUrls(peerURLs) === null) return this.#reject(done, new ErrMemberBadUrls());
@@ -109,8 +111,8 @@ export class Reconfiguration {
   }
 
   /**
-   * Makes a learner a voter. Only the leader knows whether it is ready, so it is the leader who decides; one of etcd's
-   * looks at the caller's rights once more.
+   * Promotes a learner to a voter. The leader decides, because only it knows whether the learner has caught up. `token`
+   * is forwarded because an etcd leader checks the caller's permissions again.
    */
   promote(id: bigint, done: ConfChangeDone, token?: string): CancelWait {
     const { leaderCalls, network } = this.#options;
@@ -132,7 +134,7 @@ export class Reconfiguration {
     };
   }
 
-  /** A promotion at the leader; `notLeader` when it turns out that this member does not lead. */
+  /** Performs a promotion on the leader. Calls `notLeader` if this member turns out not to be the leader. */
   promoteAsLeader(id: bigint, respond: ConfChangeDone, notLeader: () => void): CancelWait {
     const done: ConfChangeDone = (outcome) => {
       this.#countPromotion(outcome.error);
@@ -155,7 +157,7 @@ export class Reconfiguration {
     const { failed } = this.promotions;
     if (error === null) this.promotions.succeeded++;
     else {
-      // etcd counts by its own errors, not by those that clients get.
+      // etcd labels the count with its internal error text, not the one that clients get.
       const reason = (error as object) instanceof ErrMemberNotFound ? "membership: ID not found" : error.message;
       failed.set(reason, (failed.get(reason) ?? 0) + 1);
     }
@@ -183,7 +185,7 @@ export class Reconfiguration {
     const { view } = this.#options;
     if (!isLearner && !readyToAddVoter(view.members.values())) return new ErrMemberNotEnoughStarted();
     const { voters } = view;
-    // The new member counts as one that is not there yet. A sole member may always grow.
+    // The new member counts toward the quorum size but not as healthy. A single-member cluster may always grow.
     const isHealthy = voters.length === 1 || this.#countHealthy(voters) >= Math.floor((voters.length + 1) / 2) + 1;
     return isHealthy ? null : new ErrUnhealthy();
   }
@@ -192,18 +194,18 @@ export class Reconfiguration {
     const { view, strict, network, localId } = this.#options;
     const member = view.members.get(id);
     const { voters } = view;
-    // Nobody would be left to decide anything: every etcd member ends by a panic when it applies such a change.
+    // Removing the last voter would leave no quorum, and every etcd member panics when it applies such a change.
     if (voters.length === 1 && voters[0]!.id === id) return new ErrMemberNotEnoughStarted();
     if (!strict || member?.isLearner === true) return null;
     if (!readyToRemoveVoter(view.members.values(), id)) return new ErrMemberNotEnoughStarted();
-    // One that cannot be reached is no part of the quorum that works.
+    // An unreachable member is not part of the working quorum, so removing it is safe.
     if (id !== localId && network.activeSince(id) === null) return null;
     return this.#countHealthy(voters) - 1 < 1 + Math.trunc((voters.length - 1) / 2) ? new ErrUnhealthy() : null;
   }
 
   #validatePromote(id: bigint): EtcdError | null {
     const { localId, raft, strict, view } = this.#options;
-    // What the leader knows each member to have of its log.
+    // How much of the log the leader knows each member to have.
     const { progress } = raft.node.status();
     const learner = progress.find((member) => member.id === id);
     const leader = progress.find((member) => member.id === localId);

@@ -1,4 +1,4 @@
-/** From one member's store to another's: real databases, threads and files; only the network is missing. */
+/** Tests sending one member's store to another, with real databases, threads and files, but no network. */
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { open as openHandle, type FileHandle } from "node:fs/promises";
@@ -77,10 +77,10 @@ function contentsOf(backend: Backend): unknown {
   };
 }
 
-/** What goes to members of etcd, and to those of this server. */
+/** The file formats sent to etcd members and to etcd-ts members. */
 const kinds = ["bbolt", "lmdb"] as const;
 
-/** Two members' disks, and what went between them. */
+/** Creates a source store, a target store, and the `SnapshotFiles` that transfers between them. */
 async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbolt") {
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-peer-snap-"));
   const source = open(join(dir, "source"));
@@ -111,7 +111,7 @@ async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbo
     logger: silentLogger,
     space: async () => volume,
   });
-  /** The source's store, for a follower that needs what is before its last entries. */
+  /** Opens a snapshot of the source for a Raft message whose index is a few entries before the store's last one. */
   const openSnapshot = async (): Promise<OpenSnapshot> => {
     const result = await new Promise<OpenSnapshot | Error>((resolve) => files.open(snapMessage(entries - 5), resolve));
     if (result instanceof Error) throw result;
@@ -147,7 +147,7 @@ for (const kind of kinds)
     const { source, target, snapDir, files, openSnapshot } = await createHarness(t, kind);
     const { message, bytes } = await openSnapshot();
     const expected = contentsOf(source);
-    // The store is written meanwhile, and pages that the file has are free.
+    // Write to the store during the transfer, which frees pages that the snapshot still uses.
     for (let index = entries; index < entries + 1000; index += 100) {
       for (let main = index - entries + 2; main < index - entries + 102; main++)
         source.deleteRecord(main, 0, (main - 1) % 9 === 0);
@@ -210,7 +210,7 @@ for (const kind of kinds)
   test(`rejects a snapshot when there is no space to install it (${kind})`, async (t) => {
     const { files, openSnapshot, snapDir, volume } = await createHarness(t, kind);
     const overlayBytes = 64 << 20;
-    // A bbolt file is there beside the database that is made of it.
+    // A bbolt file needs additional space for the database that is built from it.
     volume.freeBytes = kind === "lmdb" ? overlayBytes - 1 : overlayBytes;
     const rejected = await openSnapshot();
     await assert.rejects(files.keep(rejected.message, rejected.bytes), /not enough disk space to install the snapshot/);
@@ -256,7 +256,7 @@ test("a broken connection leaves no file behind, and later transfers succeed", a
   const withConcurrentCleanup = async function* (bytes: SnapshotBytes): AsyncGenerator<Uint8Array, void> {
     for await (const chunk of bytes) {
       yield chunk;
-      // An older one has been installed meanwhile.
+      // An older snapshot is installed during the transfer.
       await files.dropUpTo(entries - 1);
     }
   };

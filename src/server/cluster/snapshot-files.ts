@@ -1,13 +1,18 @@
 /**
- * Snapshots between members as files. Out: the store as it is now, whose metadata become those of Raft's message, as etcd
- * merges them. It is a bbolt file; members of this server get LMDB's own file, which neither side has to convert. In: the
- * file is written and flushed, then read as a whole and checked, before Raft hears of it. What is damaged, cut short or not
- * what its message says is refused, and so is what there is no room to install; nothing is changed by it.
+ * Manages the snapshot files that members send to each other.
  *
- *   member/snap/<index>.snap.db.tmp-<n>   on its way
- *   member/snap/<index>.snap.db           whole, flushed and checked; needed until the store holds it
+ * Sending: the file holds the store's current state, and its metadata replaces that in Raft's message, as in etcd's
+ * merged snapshot message. etcd members get a bbolt file. etcd-ts members get LMDB's own file, which neither side has
+ * to convert.
  *
- * Thread: main; files are written on libuv's threads and checked by a job.
+ * Receiving: the file is written and synced, then read in full and verified, before Raft sees the message. It is
+ * rejected, with no other effect, if it is corrupt or truncated, does not match its message, or cannot be installed for
+ * lack of space.
+ *
+ *   member/snap/<index>.snap.db.tmp-<n>   being received
+ *   member/snap/<index>.snap.db           complete, synced and verified; kept until the store includes it
+ *
+ * Thread: main. Files are written on libuv's threads and verified by a job.
  */
 import { randomUUID } from "node:crypto";
 import { mkdir, open, readdir, rename } from "node:fs/promises";
@@ -30,11 +35,11 @@ import {
 } from "../../storage/snap/index.js";
 import type { MemberSnapshots, OpenSnapshot } from "../raft/snapshot-sender.js";
 
-/** Files on their way in at a time; each sender has one for this member. */
+/** Maximum number of snapshots being received at once. Each sender sends this member one at a time. */
 const receivingMax = 4;
 
 interface SnapshotFilesOptions {
-  /** member/snap. */
+  /** The path of member/snap. */
   readonly directory: string;
   readonly client: Pick<SnapshotClient, "openFile">;
   readonly jobs: Pick<JobPool, "checkSnapshot">;
@@ -42,7 +47,7 @@ interface SnapshotFilesOptions {
   readonly progress: Readonly<Pick<ApplyProgress, "dbSize" | "dbSizeInUse">>;
   readonly registry: Registry;
   readonly logger: Logger;
-  /** Asks the volume on which the directory and the database are. */
+  /** Returns the free and total space of the volume that holds the directory and the database. */
   readonly space?: typeof volumeSpaceAsync;
 }
 
@@ -50,7 +55,7 @@ export class SnapshotFiles implements MemberSnapshots {
   readonly #options: SnapshotFilesOptions;
   readonly #syncs: Histogram;
   readonly #saves: Histogram;
-  /** Names of the files on their way in. */
+  /** Names of the files being received. */
   readonly #receiving = new Set<string>();
 
   constructor(options: SnapshotFilesOptions) {
@@ -65,7 +70,10 @@ export class SnapshotFiles implements MemberSnapshots {
       .then((file) => opened(mergeSnapshot(message, file)), opened);
   }
 
-  /** LMDB's file has its free pages, too: where these are most of it, a bbolt file is sooner there. */
+  /**
+   * Returns whether to send LMDB's own file. That file includes its free pages, so if they make up most of it, a bbolt
+   * file arrives sooner.
+   */
   #sendsLmdb(to: bigint): boolean {
     const { network, progress } = this.#options;
     return network.acceptsLmdb(to) && 2 * progress.dbSizeInUse > progress.dbSize;
@@ -94,7 +102,9 @@ export class SnapshotFiles implements MemberSnapshots {
     return removeLargeFile(snapshotPath(this.#options.directory, index));
   }
 
-  /** Removes files that the store, which holds all up to `index`, does not need any more, and what was cut short. */
+  /**
+   * Removes the snapshots up to `index`, which the store already includes, and any files left by interrupted transfers.
+   */
   async dropUpTo(index: number): Promise<void> {
     const { directory } = this.#options;
     const names = await readdir(directory).catch(() => []);
@@ -106,7 +116,7 @@ export class SnapshotFiles implements MemberSnapshots {
     }
   }
 
-  /** Writes, checks and names the file; returns its size. */
+  /** Writes and verifies the file, then renames it into place. Returns its size. */
   async #write({ index, term }: SnapshotPosition, name: string, bytes: SnapshotBytes): Promise<number> {
     const { directory } = this.#options;
     await makeSnapDir(directory);
@@ -127,7 +137,10 @@ export class SnapshotFiles implements MemberSnapshots {
     }
   }
 
-  /** Once Raft has taken the snapshot, the member cannot go on without installing it. */
+  /**
+   * Throws unless there is space to install the snapshot. This must be checked now, because once Raft has accepted a
+   * snapshot, the member cannot continue without installing it.
+   */
   async #checkSpace(path: string, size: number): Promise<void> {
     const { directory, space = volumeSpaceAsync } = this.#options;
     const { freeBytes, volumeBytes } = await space(directory);
@@ -140,7 +153,7 @@ export class SnapshotFiles implements MemberSnapshots {
   }
 }
 
-/** Writes and flushes a file that must not be there yet; returns its size. */
+/** Writes and syncs a file that must not exist yet. Returns its size. */
 export async function writeFlushed(path: string, bytes: SnapshotBytes, syncs?: Histogram): Promise<number> {
   const file = await open(path, "wx", 0o600);
   try {
@@ -154,7 +167,7 @@ export async function writeFlushed(path: string, bytes: SnapshotBytes, syncs?: H
   }
 }
 
-/** Makes member/snap, if it is not there, so that it outlives a power cut. */
+/** Creates member/snap if it is missing, and syncs its parent so that it survives a power failure. */
 export async function makeSnapDir(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 });
   if (made !== undefined) await syncDirectory(dirname(path));
@@ -169,7 +182,7 @@ export async function syncDirectory(path: string): Promise<void> {
   }
 }
 
-/** The message takes on the file's metadata, which may be those of a later entry. */
+/** Pairs the file with Raft's message. The message takes on the file's metadata, which may be that of a later entry. */
 function mergeSnapshot(message: Message, file: OutgoingSnapshot): OpenSnapshot | Error {
   const { index, term, confState, fileBytes } = file.state;
   if (index < message.snapshot!.index) {
@@ -185,7 +198,7 @@ function mergeSnapshot(message: Message, file: OutgoingSnapshot): OpenSnapshot |
   };
 }
 
-/** The membership as etcd puts it into the message. */
+/** Returns the membership in the v2 store format, which etcd puts into a snapshot message. */
 export function v2StoreOf({ members, removedMembers, clusterVersion }: SnapshotState): Uint8Array {
   const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
   return formatV2Store({

@@ -1,4 +1,6 @@
-/** The first setting for tenants: all members are asked whether they know it, and one that does not is named. */
+/**
+ * Tests that the first tenant setting requires every member's support, and that the error names a member that lacks it.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { EtcdError } from "../../proto/errors/index.js";
@@ -10,7 +12,7 @@ import { TenantSettings } from "./tenant-settings.js";
 
 const request = encodeTenantChangeRequest({ setting: { quota: { prefix: Buffer.from("a"), keys: 1 } } });
 
-/** What comes of a change where the others know tenants' settings or not; null: they cannot be asked. */
+/** Returns the outcome of a change, given whether each peer supports tenant settings (null if it is unreachable). */
 function outcomeOf(others: readonly (boolean | null)[], isOn = false): string | readonly bigint[] {
   const members = [true, ...others].map((_, i): Member => {
     return { id: BigInt(i + 1), name: `m${i + 1}`, peerURLs: [], clientURLs: [], isLearner: false };

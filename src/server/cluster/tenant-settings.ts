@@ -1,7 +1,10 @@
 /**
- * What is set for tenants, as main knows it. A member of etcd knows nothing of it, and would come to other keys than the
- * others: so the first setting needs the word of all members that they know it, and while there are any, or entries of
- * that time in the log, the network deals with no member that does not.
+ * The main thread's view of the tenant settings.
+ *
+ * An etcd member does not know these settings and would end up with different keys than its peers. So the first setting
+ * requires every member to confirm that it supports them. While any setting exists, or the log still has entries from a
+ * time when one did, the transport rejects members without that support.
+ *
  * Thread: main.
  */
 import type { TenantState } from "../../apply/index.js";
@@ -30,7 +33,7 @@ export class TenantSettings {
   readonly #options: TenantSettingsOptions;
   readonly #listeners: ((all: readonly TenantSetting[]) => void)[] = [];
   #all: readonly TenantSetting[] = [];
-  /** There are none, and were some up to this entry; 0: the log has no entries of that time. */
+  /** Index of the entry that removed the last setting, while the log still has entries up to it. Otherwise 0. */
   #endedIndex = 0;
 
   constructor(options: TenantSettingsOptions, state: TenantState) {
@@ -38,7 +41,7 @@ export class TenantSettings {
     this.state = state;
   }
 
-  /** As it has been applied. */
+  /** Updates the settings to the applied state. */
   set state({ settings, changedIndex }: TenantState) {
     this.#all = settings;
     this.#endedIndex = settings.length === 0 ? changedIndex : 0;
@@ -48,25 +51,25 @@ export class TenantSettings {
     for (const listener of this.#listeners) listener(settings);
   }
 
-  /** Lets members of etcd in as soon as the log begins behind the last setting. */
+  /** Accepts etcd members again as soon as the log starts after the removal of the last setting. */
   tick(): void {
     if (this.#endedIndex === 0 || this.#options.raft.node.firstIndex <= this.#endedIndex) return;
     this.#endedIndex = 0;
     this.#options.network.requireTenants(false);
   }
 
-  /** Callers without credentials have a role. */
+  /** Whether a role is configured for callers without credentials. */
   get hasAnonymousRole(): boolean {
     return this.#all.some(({ anonymous }) => anonymous !== undefined);
   }
 
-  /** `listener` hears of those of now, and of each change. */
+  /** Calls `listener` with the current settings now, and again after each change. */
   subscribe(listener: (all: readonly TenantSetting[]) => void): void {
     this.#listeners.push(listener);
     listener(this.#all);
   }
 
-  /** Makes the change of a TenantChangeRequest, whose bytes are read at once; `callId` gets the outcome. */
+  /** Proposes a TenantChangeRequest. Its bytes are read before this returns. The outcome is sent to call `callId`. */
   change(callId: number, caller: number, bytes: Uint8Array, start: number, end: number): void {
     const { members } = this.#options.view;
     const { setting, remove } = decodeTenantChangeRequest(bytes, start, end);
@@ -79,7 +82,7 @@ export class TenantSettings {
     );
   }
 
-  /** null: all members know tenants' settings. */
+  /** Calls `done` with a peer that did not confirm support for tenant settings, or with null if all did. */
   #checkPeerSupport(done: (unsupported: Member | null) => void): void {
     const { network, view } = this.#options;
     const { others } = view;

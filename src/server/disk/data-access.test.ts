@@ -23,7 +23,7 @@ function errorMessage(dirs: readonly string[], files: readonly string[], access?
   return "";
 }
 
-/** The system as it answers a process that may not use `name`. */
+/** Returns an access(2) that fails with `code` for `name`. */
 const denying =
   (name: string, code: string): Access =>
   (path, mode) => {

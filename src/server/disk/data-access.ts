@@ -1,34 +1,37 @@
 /**
- * Whether this process may use what is in a data folder. Asked before anything is made or opened, so that a member
- * that could not go on is refused at its start, with the path at fault and what to do: a log whose folder takes no
- * new file would serve until its next segment is due, and end then.
+ * Checks that this process can use the files in a data directory. The check runs before anything is created or opened,
+ * so that a member fails at startup with the offending path and a remedy. Otherwise, a member whose WAL directory is
+ * not writable would serve until it needs a new segment, and exit only then.
  *
- * Thread: main, at start. Changes nothing.
+ * Thread: main, at startup. Changes nothing on disk.
  */
 import { accessSync, constants, lstatSync, readdirSync, statSync, type Stats } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 
-/** The data folder cannot be used; the message says why and what to do. */
+/** Thrown when the data directory cannot be used. The message gives the reason and a remedy. */
 export class DataDirError extends Error {
   override readonly name: string = "DataDirError";
 }
 
-/** The log has lost entries that this member may have acknowledged: it must not vote, nor acknowledge anything again. */
+/**
+ * Thrown when the WAL has lost entries that this member may have acknowledged. The member must never vote or
+ * acknowledge anything again.
+ */
 export class LogLossError extends DataDirError {
   override readonly name = "LogLossError";
 }
 
-/** What is to be used; any of it may be missing. */
+/** The paths to check. Any of them may not exist yet. */
 export interface PathsToCheck {
   readonly dirs: readonly string[];
-  /** Asked for once the folders are known to be readable. */
+  /** Returns the files to check. Called once the directories are known to be readable. */
   readonly files: () => readonly string[];
 }
 
-/** access(2): throws what the system says against reading, writing and, for folders, entering. */
+/** access(2): throws the system's error if the path cannot be read, written or, for a directory, entered. */
 export type Access = (path: string, mode: number) => void;
 
-/** Files of a folder, if it is one, whose names match; in the order of their names. */
+/** Returns the paths in `dir` whose names match, sorted by name. Returns none if `dir` is not a directory. */
 export function filesIn(dir: string, name: RegExp): string[] {
   if (!isDirectory(statOf(dir))) return [];
   return withDataDirError(dir, () => readdirSync(dir).toSorted())
@@ -36,7 +39,7 @@ export function filesIn(dir: string, name: RegExp): string[] {
     .map((each) => join(dir, each));
 }
 
-/** Refuses what this process may not read and write, and what is of another kind. Throws DataDirError. */
+/** Throws `DataDirError` if this process cannot read and write a path, or if the path has the wrong file type. */
 export function checkPathsUsable({ dirs, files }: PathsToCheck, access: Access = accessSync): void {
   for (const path of dirs) {
     if (statOf(path) === undefined) checkCreatable(path, access);
@@ -45,7 +48,7 @@ export function checkPathsUsable({ dirs, files }: PathsToCheck, access: Access =
   for (const path of files()) checkFile(path, access);
 }
 
-/** A folder that is to be made: the nearest one above it must take it. */
+/** Checks that a missing directory can be created: its nearest existing ancestor must be writable. */
 function checkCreatable(path: string, access: Access): void {
   let ancestor = resolve(path);
   for (; statOf(ancestor) === undefined && dirname(ancestor) !== ancestor; ancestor = dirname(ancestor)) {
@@ -77,12 +80,15 @@ function checkFile(path: string, access: Access): void {
 
 const isDirectory = (stat: Stats | undefined): boolean => stat?.isDirectory() ?? false;
 
-/** Undefined: nothing is there. */
+/** Returns the path's stats, or undefined if it does not exist. */
 function statOf(path: string): Stats | undefined {
   return withDataDirError(path, () => ignoringNotDir(() => statSync(path, { throwIfNoEntry: false })));
 }
 
-/** Undefined, too, where something above is a file, which is named when its turn comes. */
+/**
+ * Runs `operation`, and returns undefined if an ancestor of the path is a file (ENOTDIR). That ancestor is reported
+ * when it is checked itself.
+ */
 function ignoringNotDir<T>(operation: () => T): T | undefined {
   try {
     return operation();
@@ -99,7 +105,7 @@ function isDanglingLink(path: string): boolean {
 
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
-/** What the system answers about `path`; its refusals become DataDirErrors. */
+/** Runs a file system operation on `path`, and converts its errors to `DataDirError`. */
 function withDataDirError<T>(path: string, operation: () => T, stat?: Stats): T {
   try {
     return operation();

@@ -32,7 +32,7 @@ afterEach(() => rmSync(root, { recursive: true }));
 
 const dataDir = (): string => join(root, "default.etcd");
 
-/** Does what a start does, except for adoption. */
+/** Prepares the data directory as startup does, except for adoption. */
 function hold(walDir = "", directory = dataDir()): HeldDataDir & { readonly fresh: boolean } {
   const held = holdDataDir({ dataDir: directory, walDir }, silentLogger);
   try {
@@ -44,7 +44,7 @@ function hold(walDir = "", directory = dataDir()): HeldDataDir & { readonly fres
   }
 }
 
-/** What Wal.exists looks for. */
+/** Writes a segment file, so that `Wal.exists` finds a WAL. */
 function writeWal(dir = memberPaths(dataDir(), "").walDir): void {
   mkdirSync(dir, { recursive: true });
   writeFileSync(join(dir, "0000000000000001-00000001.seg"), "log");
@@ -263,7 +263,7 @@ test("setAside removes the member's external WAL last, and never another member'
   writeDb();
   setAside(paths);
   assert.ok(!existsSync(segment));
-  // A kill may come before the log is removed.
+  // Simulate a crash before the WAL was removed.
   writeWal(walDir);
   const other = join(root, "other-wal");
   writeWal(other);

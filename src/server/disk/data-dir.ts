@@ -27,16 +27,16 @@ import { finishSwitch } from "./file-switch.js";
 import { migrateLegacyLayout } from "./legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
 
-/** A data directory that this process has locked. The locks end with the process at the latest. */
+/** A data directory that this process has locked. The locks are released at the latest when the process exits. */
 export interface HeldDataDir {
   readonly paths: MemberPaths;
-  /** How much of the database's volume, and of the WAL's, the member may use. */
+  /** The space budgets for the database's volume and for the WAL's volume. */
   readonly shares: VolumeShares;
   readonly logShares: VolumeShares;
   release(): void;
 }
 
-/** Creates or checks the directories and locks them. Throws DataDirError. */
+/** Creates or checks the directories and locks them. Throws `DataDirError`. */
 export function holdDataDir({ dataDir, walDir }: DataDirs, logger: Logger): HeldDataDir {
   const paths = memberPaths(dataDir, walDir);
   checkAccess(paths);
@@ -69,7 +69,7 @@ export function checkAccess(paths: MemberPaths): void {
   checkPathsUsable(writablePaths(paths));
 }
 
-/** Everything that a member opens for writing, now or later. */
+/** Returns every path that a member opens for writing, now or later. */
 function writablePaths(paths: MemberPaths): PathsToCheck {
   const { dataDir, memberDir, snapDir, walDir, dbPath } = paths;
   return {
@@ -129,14 +129,14 @@ export function needsBootstrap(paths: MemberPaths): boolean {
 /** Length of a pair ID. */
 export const pairIdBytes = 16;
 
-/** Records next to the database which WAL it belongs to. */
+/** Records, next to the database, the pair ID of the WAL that it belongs to. */
 export function writePairId(paths: MemberPaths, id: Uint8Array): void {
   writeDurably(paths.pairFile, Buffer.from(id).toString("hex"));
 }
 
 /**
- * Throws DataDirError if the WAL and the database are from different members. Nothing else would show that: their
- * indexes may fit, and all members started with default flags have the same member ID.
+ * Throws `DataDirError` if the WAL and the database belong to different members. No other check would detect this:
+ * their indexes may be consistent, and all members started with default flags have the same member ID.
  */
 export function checkPairId(paths: MemberPaths, id: Uint8Array): void {
   const path = existsSync(paths.repairMark) ? paths.repairMark : paths.pairFile;
@@ -154,7 +154,7 @@ export function checkPairId(paths: MemberPaths, id: Uint8Array): void {
   );
 }
 
-/** Creates the WAL guard if it is missing. */
+/** Creates the WAL guard file (`MemberPaths.walGuard`) if it is missing. */
 export function guardWal({ walGuard }: MemberPaths): void {
   if (!existsSync(walGuard)) writeDurably(walGuard, "");
 }
@@ -197,8 +197,9 @@ export function checkNotMarkedLost(paths: MemberPaths): void {
 }
 
 /**
- * Moves the member's data out of the way of a new member, which must join the cluster and not found one. If this is
- * interrupted before the rename, the next start repeats it; after the rename, only an external WAL is left to remove.
+ * Moves the member's data aside to make way for a new member, which must join the existing cluster instead of founding
+ * one. If this is interrupted before the rename, the next start repeats it. After the rename, only an external WAL
+ * remains to be removed.
  */
 export function setAside(paths: MemberPaths): void {
   const { memberDir, asideDir } = paths;
@@ -209,7 +210,10 @@ export function setAside(paths: MemberPaths): void {
   removeWal(paths);
 }
 
-/** Replaces a corrupt database with an empty one, into which a peer's snapshot is then installed. `id` is the WAL's. */
+/**
+ * Starts a repair: replaces a corrupt database with an empty one, into which a peer's snapshot is then installed. `id`
+ * is the WAL's pair ID.
+ */
 export function beginRepair(paths: MemberPaths, id: Uint8Array): void {
   writeDurably(paths.repairMark, Buffer.from(id).toString("hex"));
   rmSync(paths.keyIndexFile, { force: true });
@@ -224,7 +228,7 @@ export function endRepair(paths: MemberPaths, id: Uint8Array): void {
   syncPath(paths.memberDir);
 }
 
-/** Removes the segments of etcd-ts, including prepared ones, and the guard. */
+/** Removes etcd-ts's WAL segments, including preallocated ones, and the guard file. */
 export function removeWal({ walDir, walGuard }: MemberPaths): void {
   Wal.removeAll(walDir);
   rmSync(walGuard, { force: true });
@@ -245,7 +249,10 @@ function lock(path: string, dir: string): DirLock {
   );
 }
 
-/** An interrupted bootstrap may be discarded only with its own WAL directory: another one may hold a member's WAL. */
+/**
+ * Throws `DataDirError` unless the WAL directory is the one that the interrupted bootstrap used. A different directory
+ * may hold another member's WAL, which must not be discarded.
+ */
 function checkBootstrapWalDir(paths: MemberPaths): void {
   const bootstrapWalDir = readFileSync(paths.bootstrapMark, "utf8");
   if (bootstrapWalDir === "" || bootstrapWalDir === resolve(paths.walDir)) return;

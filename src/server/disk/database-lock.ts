@@ -1,6 +1,7 @@
 /**
- * Keeps the database's file in memory (--memory-mlock), as it grows and when another takes its place.
- * Thread: main; what is to be read from the disk for it is read on a thread of libuv's pool.
+ * Keeps the database file locked in memory (--memory-mlock), including when it grows or is replaced.
+ *
+ * Thread: main. Pages are read from disk on a thread of libuv's pool.
  */
 import type { Logger } from "../../platform/base/index.js";
 import { memoryLockOf, type MemoryLock } from "../../platform/native/index.js";
@@ -14,7 +15,7 @@ export class DatabaseLock {
   #isExtending = false;
   #hasFailed = false;
 
-  /** Resolves once all that is there is in memory. Rejects where the system does not allow it. */
+  /** Resolves once the whole file is locked in memory. Rejects if the operating system does not allow that. */
   static async hold(dbPath: string, logger: Logger): Promise<DatabaseLock> {
     const lock = memoryLockOf(dbPath);
     try {
@@ -45,7 +46,7 @@ export class DatabaseLock {
       await this.#lock.extend();
       this.#hasFailed = false;
     } catch (error) {
-      // Writes go on: they do not depend on it.
+      // Only warn, because writes do not depend on the lock.
       if (!this.#hasFailed) this.#logger.warn(`failed to lock part of the database in memory. ${advice}`, { error });
       this.#hasFailed = true;
     }

@@ -12,9 +12,9 @@ import type { MemberPaths } from "./member-paths.js";
 interface DirectoryContents {
   /** Format of the database file; null if there is none. */
   readonly database: FileFormat | null;
-  /** Whether the WAL directory has segments of etcd-ts. */
+  /** Whether the WAL directory has etcd-ts segments. */
   readonly hasOwnWal: boolean;
-  /** Whether it has segments of etcd. */
+  /** Whether the WAL directory has etcd segments. */
   readonly hasEtcdWal: boolean;
 }
 
@@ -48,7 +48,7 @@ export function isUnfinished(paths: MemberPaths): boolean {
   return database === "placeholder" || (database === null && existsSync(paths.makingDir));
 }
 
-/** Throws DataDirError if so. */
+/** Throws `DataDirError` if a restore or conversion into this data directory is unfinished. */
 export function checkNotUnfinished(paths: MemberPaths): void {
   if (!isUnfinished(paths)) return;
   throw new DataDirError(
@@ -57,7 +57,10 @@ export function checkNotUnfinished(paths: MemberPaths): void {
   );
 }
 
-/** Throws DataDirError if --data-dir names the `member` directory of a member, where a new one would start empty. */
+/**
+ * Throws `DataDirError` if --data-dir points at an existing `member` directory instead of its parent. The server would
+ * otherwise start a new, empty member there.
+ */
 export function checkNotMemberDir({ dataDir, memberDir }: MemberPaths): void {
   if (existsSync(memberDir) || !existsSync(join(dataDir, "snap", "db"))) return;
   throw new DataDirError(

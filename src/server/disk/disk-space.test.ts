@@ -6,7 +6,7 @@ import { DiskSpace } from "./disk-space.js";
 
 const mib = 1 << 20;
 
-/** A volume on which the reserve is whole: 192 MiB. */
+/** A volume large enough for the full reserve of 192 MiB. */
 const volumeBytes = 4096 * mib;
 
 function createHarness(free: number | Error) {
@@ -96,7 +96,7 @@ test("on a small volume the reserve is a fraction of its size, and grows with th
   assert.deepEqual(changes, [true, false, true]);
 });
 
-/** An entry of so many bytes. */
+/** Returns a batch with one entry of the given size. */
 const entry = (index: number, bytes: number): EntryBatch =>
   new EntryBatch({
     term: 1,
@@ -115,10 +115,10 @@ test("in-flight bytes count twice, for the WAL and the database, until the datab
     space.appended(entry(index, mib));
   }
   assert.equal(queries.n, 2, "the disk is polled again before the next timed poll");
-  // 50 MiB less twice 21 are below the reserve of 9.4.
+  // 50 MiB minus twice 21 MiB is below the reserve of 9.4 MiB.
   assert.equal(space.admitWrite(mib), false);
   assert.deepEqual(changes, [true]);
-  // The look that is under way ends first.
+  // Let the in-flight poll finish first.
   await nextTurn();
   state.flushedIndex = 10;
   await space.poll();

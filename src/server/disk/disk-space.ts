@@ -1,27 +1,29 @@
 /**
- * Keeps a reserve for the database. LMDB's file grows while transactions are written, and one that finds the disk
- * full cannot be undone: the member would have to stop. So writes are refused, by the NOSPACE alarm, while there is
- * still room for all that is on its way; the alarm is taken back once there is more again.
+ * Keeps a reserve of free disk space for the database. LMDB's file grows as transactions are written, and a transaction
+ * that hits a full disk cannot be undone, so the member would have to stop. The NOSPACE alarm therefore rejects writes
+ * while there is still space for all in-flight data. The alarm is cleared once enough space is free again.
  *
- * The log has a reserve of its own, its prepared segment, and tells when it cannot prepare the next; either shortage
- * counts. Thread: main.
+ * The WAL has its own reserve, its preallocated segment, and reports when it cannot preallocate the next one. Either
+ * shortage raises the alarm.
+ *
+ * Thread: main.
  */
 import type { EntryBatch } from "../../platform/base/index.js";
 import { volumeShares, type VolumeSpace } from "../../storage/backend/index.js";
 
-/** What a client writes is written twice: to the log and to the database. */
+/** Client data is written twice: to the WAL and to the database. */
 const copies = 2;
-/** So many times in a reserve's worth of writes the disk is looked at. */
+/** Number of times that the disk is polled while one reserve's worth of data is written. */
 const pollsPerReserve = 12;
-/** Entries are counted together up to so many bytes. */
+/** Consecutive entries are tracked as one group until it reaches this many bytes. */
 const groupBytes = 64 << 10;
 
 interface DiskSpaceOptions {
-  /** Asks the volume on which the database is. */
+  /** Returns the free and total space of the database's volume. */
   readonly querySpace: () => Promise<VolumeSpace>;
-  /** The newest entry that the database has on the disk. */
+  /** Returns the index of the last entry that the database has flushed to disk. */
   readonly flushedIndex: () => number;
-  /** The space could not be read; nothing is concluded from that. */
+  /** Called when the free space could not be read. The state is left unchanged. */
   readonly failed: (error: unknown) => void;
 }
 
@@ -31,16 +33,17 @@ export class DiskSpace {
   #walLow = false;
   #databaseLow = false;
   #isPolling = false;
-  /** As of the last look; null before the first. */
+  /** The result of the last poll, or null before the first one. */
   #volume: VolumeSpace | null = null;
-  /** Entries that the database may not have on the disk yet, in order. */
+  /** Groups of entries that the database may not have flushed yet, in log order. */
   #unflushed: { lastIndex: number; bytes: number }[] = [];
-  /** Bytes of these when the disk was last looked at, and of those that came since. */
+  /** Bytes of unflushed entries at the last poll, and bytes appended since then. */
   #unflushedAtPoll = 0;
   #appendedSincePoll = 0;
   /**
-   * Bytes that were granted since the last look, and between the one before and that one, and have not come to the log
-   * yet. Older ones are forgotten: many a request is refused later, or only reads.
+   * Bytes of admitted requests that have not reached the WAL yet: those admitted since the last poll, and those
+   * admitted in the interval before it. Older ones are forgotten, because many requests are rejected later or only
+   * read.
    */
   #admitted = 0;
   #admittedBeforePoll = 0;
@@ -49,18 +52,20 @@ export class DiskSpace {
     this.#options = options;
   }
 
-  /** `listener` is called at each look, so that what came of a shortage is put right again. */
+  /**
+   * Calls `listener` after every poll, not only on changes, so that it can restore an alarm that was lost or disarmed.
+   */
   onPoll(listener: (isLow: boolean) => void): void {
     this.#listeners.push(listener);
   }
 
-  /** The log cannot prepare its next segment, or can again. */
+  /** Records whether the WAL is unable to preallocate its next segment. */
   setWalLow(low: boolean): void {
     this.#walLow = low;
     this.#notifyListeners();
   }
 
-  /** The log has got entries, which the database will get. */
+  /** Records entries that were appended to the WAL and will be written to the database. */
   appended({ lastIndex, bytes }: EntryBatch): void {
     this.#admitted = this.#admittedBeforePoll = 0;
     this.#appendedSincePoll += bytes.length;
@@ -72,7 +77,10 @@ export class DiskSpace {
     }
   }
 
-  /** Whether a client may write so many bytes more. A small disk can be filled between two looks of a clock. */
+  /**
+   * Returns whether a client may write `bytes` more, and counts them as admitted. Polls early under heavy writes,
+   * because a small disk can fill up between two timed polls.
+   */
   admitWrite(bytes: number): boolean {
     if (this.#volume === null) return !this.#walLow;
     this.#admitted += bytes;
@@ -85,7 +93,7 @@ export class DiskSpace {
     return !this.#walLow && !this.#databaseLow;
   }
 
-  /** Looks at the disk, unless the last look is still under way: a disk that hangs is asked once. */
+  /** Polls the free space, unless a poll is still in flight. A hung disk is therefore queried only once. */
   async poll(): Promise<void> {
     if (this.#isPolling) return;
     this.#isPolling = true;

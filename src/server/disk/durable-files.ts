@@ -1,4 +1,4 @@
-/** File operations that are on disk when they return. */
+/** File operations whose effects are durable when they return. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { keepOwner, syncPath } from "../../platform/base/index.js";

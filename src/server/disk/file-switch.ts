@@ -41,7 +41,7 @@ interface SwitchPlan {
   readonly staging: string;
   /** Name of the subdirectories that receive the old files; null if there are none. */
   readonly keepAs: string | null;
-  /** For error messages only: a container may mount it elsewhere. */
+  /** The WAL directory's path. Used only in error messages, because a container may mount it elsewhere. */
   readonly walDir: string;
   readonly added: FileNames;
   readonly retired: FileNames;
@@ -53,8 +53,8 @@ export function keepName(owner: string): string {
 }
 
 /**
- * Has `build` write a member's files into staging directories, then switches to them. With `keepAs` null, only a
- * placeholder is replaced. If this throws before the commit, the old files are as they were.
+ * Calls `build` to write a member's files into staging directories, then switches to them. If `keepAs` is null, only a
+ * placeholder is replaced. If this throws before the commit, the old files are unchanged.
  */
 export async function switchFiles<T>(
   paths: MemberPaths,
@@ -66,9 +66,9 @@ export async function switchFiles<T>(
   try {
     const result = await build(stagingDirs(paths, staging));
     const staged = stagedPaths(paths, staging);
-    // Recovery takes its absence to mean that the switch is committed.
+    // Recovery treats a missing staged database as proof that the switch was committed.
     assert(existsSync(staged.dbPath), "switch: no database was staged");
-    // The reader table belongs to the process that wrote the database.
+    // Remove LMDB's lock file. Its reader table belongs to the process that wrote the database.
     rmSync(environmentLockPath(staged.dbPath), { force: true });
     const plan = { staging, keepAs, walDir: resolve(paths.walDir), added: filesOf(staged), retired: filesOf(paths) };
     writePlan(paths, plan);
@@ -93,7 +93,10 @@ export function finishSwitch(paths: MemberPaths): void {
     for (const path of filesIn(paths[dirKey], /^\.staging-[0-9a-f]{8}$/)) rmSync(path, { recursive: true });
 }
 
-/** Moves a member's files, except the database, to the keep directories. Not atomic: for files that are obsolete. */
+/**
+ * Moves a member's files, except the database, to the keep directories. This is not atomic, so use it only for obsolete
+ * files.
+ */
 export function retireFiles(paths: MemberPaths, keepAs: string): void {
   moveToKeep(paths, filesOf(paths), keepAs);
 }
@@ -142,7 +145,10 @@ function commit(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): voi
   syncPath(staged.snapDir);
 }
 
-/** Changes the owner first, so that a crash cannot leave a file in place that the server may not open. */
+/**
+ * Renames a file into place. Changes its owner first, so that a crash cannot leave a file there that the server cannot
+ * open.
+ */
 function moveIn(from: string, to: string): void {
   keepOwner(dirname(to), from);
   renameSync(from, to);
@@ -150,7 +156,7 @@ function moveIn(from: string, to: string): void {
 
 function rollBack(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): void {
   for (const dirKey of dirKeys) {
-    // Without our staging directory this is another --wal-dir, whose files are not ours to remove.
+    // If the staging directory is missing, this is a different --wal-dir, and its files must not be removed.
     if (!existsSync(join(paths[dirKey], staging))) continue;
     for (const name of added[dirKey]) rmSync(join(paths[dirKey], name), { force: true });
     syncPath(paths[dirKey]);

@@ -8,7 +8,9 @@ import { DataDirError, filesIn } from "./data-access.js";
 import { makeSubdirectory } from "./durable-files.js";
 import { locateDatabase, type MemberPaths } from "./member-paths.js";
 
-/** The caller holds the directory's lock. Throws DataDirError. */
+/**
+ * Migrates the directory if it has the old layout. The caller must hold the directory's lock. Throws `DataDirError`.
+ */
 export function migrateLegacyLayout(paths: MemberPaths, logger: Logger): void {
   const legacy = locateDatabase(paths);
   if (legacy !== paths) {
@@ -19,7 +21,7 @@ export function migrateLegacyLayout(paths: MemberPaths, logger: Logger): void {
   for (const suffix of ["", ".making", ".rebuild", ".rebuild.making"]) removeLegacyDir(paths.legacyDbDir + suffix);
 }
 
-/** Leaves files that etcd-ts did not write. */
+/** Removes a directory of the old layout, but keeps any files that etcd-ts did not write. */
 function removeLegacyDir(directory: string): void {
   if (lstatSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) return;
   for (const path of filesIn(directory, /^((data|lock)\.mdb|pair|key-index(\.new)?)$/)) rmSync(path);
@@ -34,7 +36,7 @@ function moveDatabase(legacy: MemberPaths, paths: MemberPaths): void {
         `${legacy.dbPath} to ${paths.dbPath} and ${legacy.pairFile} to ${paths.pairFile} yourself. Nothing was changed.`,
     );
   }
-  // Links need no free space, and leave the old layout complete until the commit.
+  // Hard links need no free space, and leave the old layout complete until the commit.
   for (const file of ["pairFile", "keyIndexFile"] as const) {
     rmSync(paths[file], { force: true });
     if (existsSync(legacy[file])) linkSync(legacy[file], paths[file]);
@@ -46,8 +48,8 @@ function moveDatabase(legacy: MemberPaths, paths: MemberPaths): void {
 }
 
 /**
- * Throws DataDirError if etcd has run on a directory in the old layout. It found no database there, so it deleted the
- * WAL and created an empty store. That store must not be taken for the member's data.
+ * Throws `DataDirError` if etcd has run on a directory in the old layout. etcd found no database there, so it deleted
+ * the WAL and created an empty store. That store must not be mistaken for the member's data.
  */
 export function checkLegacyNotOverwritten(paths: MemberPaths): void {
   const legacy = locateDatabase(paths);

@@ -10,7 +10,7 @@ const confState = (...voters: bigint[]): ConfState => ({
   learnersNext: [],
   autoLeave: false,
 });
-/** A log whose entries have ten bytes each, up to `lastIndex`. */
+/** A fake log up to `lastIndex`, with ten bytes per entry. */
 const node = (firstIndex = 1, lastIndex = 0) => ({
   termOf: (index: number) => Math.floor(index / 100),
   firstIndex,

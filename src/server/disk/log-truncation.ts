@@ -1,9 +1,10 @@
 /**
- * When the Raft log may be cut: the state that LMDB has flushed stands for the log up to there, so a snapshot
- * mark is written to the WAL, older segments are released, and the log in memory keeps only what slow
- * followers may still ask for (--snapshot-count, --snapshot-catchup-entries).
+ * Decides when to truncate the Raft log. The state that LMDB has flushed replaces the log up to that index. So a
+ * snapshot mark is written to the WAL, older segments are released, and the in-memory log keeps only the entries that
+ * slow followers may still need (--snapshot-count, --snapshot-catchup-entries).
  *
- * Thread: main. Invariant: a mark lies neither above what LMDB has flushed nor above what Raft knows to be applied.
+ * Thread: main. Invariant: a mark is never above the index that LMDB has flushed, nor above the index that Raft knows
+ * to be applied.
  */
 import { EntryType, type EntryBatch } from "../../platform/base/index.js";
 import type { RawNode, Snapshot } from "../../raft/index.js";
@@ -11,33 +12,36 @@ import type { ConfState } from "../../proto/index.js";
 
 const noData = new Uint8Array(0);
 /**
- * A member without others keeps nothing for slow followers: its log in memory is cut each time that it has so many
- * entries or bytes that LMDB has flushed. A member that joins a young cluster can be sent its whole log all the same.
+ * A member without peers keeps no entries for slow followers. Its in-memory log is compacted whenever it holds this
+ * many entries or bytes that LMDB has flushed. The thresholds still let a member that joins a young cluster receive the
+ * whole log.
  */
 const singleMemberEntriesMax = 1000;
 const singleMemberBytesMax = 2 << 20;
 
-/** What to cut. */
+/** A truncation to perform. */
 interface Truncation {
-  /** null: only memory is cut. */
+  /** The snapshot mark to write to the WAL, or null to compact only the in-memory log. */
   readonly mark: { readonly index: number; readonly term: number; readonly confState: ConfState } | null;
-  /** Entries up to here leave memory. */
+  /** Entries up to this index are dropped from memory. */
   readonly compactIndex: number;
 }
 
-/** Who may ask this member for entries. */
+/** Describes the peers that may need entries from this member. */
 export interface Followers {
   readonly areNone: boolean;
-  /** Receivers of a snapshot go on behind this entry; Infinity: there are none. */
+  /**
+   * Peers that are receiving a snapshot will need the entries after this index. Infinity if there are no such peers.
+   */
   readonly neededIndex: number;
 }
 
 interface LogTruncationOptions {
   readonly snapshotCount: number;
   readonly catchupEntries: number;
-  /** The log in memory is cut before it grows beyond this, however few its entries. */
+  /** Maximum size of the in-memory log. It is truncated at this size regardless of its entry count. */
   readonly logBytesMax: number;
-  /** Likewise, while receivers of a snapshot need what is behind it. */
+  /** Replaces `logBytesMax` while peers that are receiving a snapshot need the entries after it. */
   readonly receiversBytesMax: number;
 }
 
@@ -45,12 +49,14 @@ type LogInMemory = Pick<RawNode, "termOf" | "firstIndex" | "indexBeforeNewest">;
 
 export class LogTruncation {
   readonly #options: LogTruncationOptions;
-  /** Configurations by the index that made them, ascending; the first is the one at the last mark. */
+  /**
+   * Configurations in ascending order of the index that created them. The first is the one in effect at the last mark.
+   */
   readonly #confStates: { readonly index: number; readonly confState: ConfState }[];
   #markIndex: number;
-  /** Entries up to here leave the log as soon as can be. */
+  /** Entries up to this index must be removed from the log as soon as possible. 0 if there are none. */
   #forcedIndex = 0;
-  /** Bytes of entries appended since the last mark that cut them, and since memory was cut last. */
+  /** Bytes of entries appended since the last mark, and since the in-memory log was last compacted. */
   #bytes = 0;
   #bytesInMemory = 0;
 
@@ -61,26 +67,29 @@ export class LogTruncation {
   }
 
   /**
-   * Members may join now to whom entries up to `index` are not to be sent: one of an older version would end at a version
-   * that is too new, one of etcd would make of them what tenants' settings had refused. Once the store holds them on disk,
-   * who lacks them gets a snapshot.
+   * Forces truncation up to `index`, because members may now join that must not be sent those entries. An older member
+   * would exit on seeing a newer cluster version, and an etcd member would apply writes that tenant settings had
+   * rejected. Once the store has flushed the entries, a member that lacks them gets a snapshot instead.
    */
   forceTruncationTo(index: number): void {
     this.#forcedIndex = index;
   }
 
-  /** Entries with this many bytes have been appended. */
+  /** Records that entries of this many bytes have been appended. */
   appended(bytes: number): void {
     this.#bytes += bytes;
     this.#bytesInMemory += bytes;
   }
 
-  /** The conf change at `index` has been applied; one that a snapshot holds has been overtaken by it. */
+  /**
+   * Records the configuration change applied at `index`. A change that an installed snapshot already includes is
+   * ignored.
+   */
   confChanged(index: number, confState: ConfState): void {
     if (index > this.#markIndex) this.#confStates.push({ index, confState });
   }
 
-  /** The log begins anew behind a snapshot from another member. */
+  /** Records that the log restarts after a snapshot from a peer. */
   installed(snapshot: { readonly index: number; readonly confState: ConfState }): void {
     this.#markIndex = snapshot.index;
     this.#confStates.splice(0, Infinity, snapshot);
@@ -88,8 +97,8 @@ export class LogTruncation {
   }
 
   /**
-   * The newest state on the disk, as a snapshot for a follower: what is sent is at least as new. null: there is none,
-   * or the log cannot go on from it.
+   * Returns the newest flushed state as a snapshot for a follower. The file that is eventually sent is at least as new.
+   * Returns null if there is no such state, or if the log cannot continue from it.
    */
   snapshotAt(flushedIndex: number, node: Pick<RawNode, "termOf">): Snapshot | null {
     const term = node.termOf(flushedIndex);
@@ -99,20 +108,24 @@ export class LogTruncation {
   }
 
   /**
-   * Whether who has the log up to `index` lacks no more than half of what each cut leaves in memory. Large entries are
-   * counted by their bytes: a few of them are as much as thousands of others.
+   * Returns whether a follower that has the log up to `index` lacks at most half of what a truncation keeps in memory.
+   * This is checked in bytes as well as entries, because a few large entries can weigh as much as thousands of small
+   * ones.
    */
   isNearEnd(index: number, node: Pick<RawNode, "lastIndex" | "indexBeforeNewest">): boolean {
     const { catchupEntries } = this.#options;
     return node.lastIndex - index <= catchupEntries / 2 && index >= node.indexBeforeNewest(this.#keptBytesMin / 2);
   }
 
-  /** Bytes that a log keeps which has grown large: it is not to be cut again at once. */
+  /**
+   * Bytes to keep when the log is truncated for its size. This is well below the limit, so that the next truncation
+   * does not follow immediately.
+   */
   get #keptBytesMin(): number {
     return this.#options.logBytesMax / 4;
   }
 
-  /** What to cut now that LMDB has flushed up to `flushedIndex`; null: nothing. */
+  /** Returns the truncation to perform now that LMDB has flushed up to `flushedIndex`, or null if none is due. */
   next(flushedIndex: number, node: LogInMemory, followers: Followers): Truncation | null {
     const { snapshotCount, logBytesMax } = this.#options;
     const entries = flushedIndex - this.#markIndex;
@@ -130,18 +143,19 @@ export class LogTruncation {
     return { mark, compactIndex: this.#unneededIndex(node, followers, keptBytes) };
   }
 
-  /** Between two marks: the next one may be far away. */
+  /** Returns an in-memory compaction to perform between marks, because the next mark may be far away. */
   #nextInMemory(flushedIndex: number, node: LogInMemory, followers: Followers): Truncation | null {
     if (followers.areNone) return this.#nextForSingleMember(flushedIndex, node);
-    // What was kept for receivers of a snapshot goes once they have caught up. Without them there are fewer bytes.
+    // Drop the entries kept for snapshot receivers once they have caught up. Without such entries, the log stays below
+    // this size.
     const compactIndex = this.#unneededIndex(node, followers, 2 * this.#options.logBytesMax);
     return compactIndex < node.firstIndex ? null : { mark: null, compactIndex };
   }
 
   /**
-   * The last entry that may leave memory, which keeps behind the mark what slow followers may still ask for, and what
-   * receivers of a snapshot will, as far as bytes allow. Were the latter cut, a receiver would need another snapshot, and
-   * under steady writes never catch up.
+   * Returns the last index that may be dropped from memory. Within the byte limit, this keeps the entries before the
+   * mark that slow followers may still need, and those that snapshot receivers will need. Dropping the latter would
+   * force a receiver to get another snapshot, and under steady writes it would never catch up.
    */
   #unneededIndex(node: LogInMemory, { neededIndex }: Followers, keptBytes: number): number {
     const { catchupEntries, receiversBytesMax } = this.#options;
@@ -158,7 +172,10 @@ export class LogTruncation {
   }
 }
 
-/** Whether entry `i` of the batch changes the configuration; an empty one is a change that was dropped. */
+/**
+ * Returns whether the entry at position `i` of the batch changes the configuration. A change that Raft dropped has
+ * become an empty normal entry, and does not count.
+ */
 export function isConfChange(batch: EntryBatch, i: number): boolean {
   return batch.types[i] !== EntryType.Normal;
 }

@@ -1,7 +1,7 @@
 /**
- * That NOSPACE was raised because the disk is nearly full, and so is to be taken back when there is room: also by the
- * next run, as a member whose disk is full may end. It is a file, and as good as the disk: without it the alarm stays
- * until an operator disarms it.
+ * A marker file that records that NOSPACE was raised because the disk is nearly full, and so should be cleared when
+ * space returns. It lets the next run clear the alarm too, because a member with a full disk may exit. Writing it is
+ * best effort: without the file, the alarm stays until an operator disarms it.
  */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 
@@ -25,7 +25,7 @@ export class LowDiskMark {
       if (isSet) writeFileSync(this.#path, "");
       else rmSync(this.#path, { force: true });
     } catch {
-      // The disk is full, or fails: whoever writes the member's data will tell.
+      // The disk is full or failing. The code that writes the member's data will report that.
     }
   }
 }

@@ -24,11 +24,11 @@ export interface MemberPaths {
   readonly dbPath: string;
   /** Holds a random ID that also appears in the metadata of the WAL that belongs to this database. */
   readonly pairFile: string;
-  /** Checkpoint of the key index. It only speeds up a start, and may be deleted. */
+  /** Checkpoint of the key index. It only speeds up startup, and may be deleted. */
   readonly keyIndexFile: string;
   /**
-   * An empty file that makes etcd believe that the WAL directory is in use. etcd deletes a WAL directory that has no
-   * `*.wal` file, which it would otherwise do when started with our --wal-dir and no database.
+   * An empty file that makes etcd treat the WAL directory as in use. etcd deletes a WAL directory that has no `*.wal`
+   * file, so without the guard it would delete ours when started with our --wal-dir and no database.
    */
   readonly walGuard: string;
   /** Records the last --wal-dir, so that an error can name it. Absent while the WAL is in `member/wal`. */

@@ -25,7 +25,7 @@ import { makeDirDurably, writeDurably } from "./durable-files.js";
 import { finishSwitch, switchFiles } from "./file-switch.js";
 import { memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
 
-/** A restore or conversion cannot be done as requested. Nothing was changed. */
+/** Thrown when a restore or conversion cannot be done as requested. Nothing was changed. */
 export class RestoreError extends Error {
   override readonly name = "RestoreError";
 }
@@ -36,8 +36,8 @@ const quotaBytesMin = 2 * 1024 ** 3;
 export const quotaFor = (fileBytes: number): number => Math.max(quotaBytesMin, fileBytes * 2);
 
 /**
- * Has `build` write a member's files into staging directories, and moves them to `folders`. Throws RestoreError if
- * these are in use. After any error the directories are as they were.
+ * Calls `build` to write a member's files into staging directories, then moves them to `dirs`. Throws `RestoreError` if
+ * `dirs` are in use. After any error, the directories are unchanged.
  */
 export async function createDataDir<T>(dirs: DataDirs, build: (staging: DataDirs) => Promise<T>): Promise<T> {
   const paths = memberPaths(dirs.dataDir, dirs.walDir);
@@ -67,8 +67,8 @@ export async function createDataDir<T>(dirs: DataDirs, build: (staging: DataDirs
 }
 
 /**
- * Stricter in etcd's tools, which reject a volume's `lost+found` and any existing --wal-dir, and so every mount point.
- * The remains of an interrupted run do not count either.
+ * Throws `RestoreError` if the directories are in use. The remains of an interrupted run do not count. etcd's tools are
+ * stricter: they reject a volume's `lost+found` and any existing --wal-dir, and therefore every mount point.
  */
 function checkUnused(paths: MemberPaths): void {
   const { dataDir } = paths;
@@ -91,7 +91,7 @@ function checkWalDirUnused(paths: MemberPaths): void {
     throw new RestoreError(`wal-dir "${paths.walDir}" exists and holds a WAL: move its files away first`);
 }
 
-/** `member` appears by a rename, so it never exists without the placeholder. */
+/** Creates the `member` directory by a rename, so that it never exists without the placeholder. */
 function writePlaceholder({ dataDir, makingDir, memberDir }: MemberPaths): void {
   const making = memberPaths(makingDir, "");
   // Earlier builds staged the whole member here.
@@ -102,14 +102,14 @@ function writePlaceholder({ dataDir, makingDir, memberDir }: MemberPaths): void 
   syncPath(dataDir);
 }
 
-/** `created` lists the directories that did not exist before. */
+/** Removes what an unfinished run created. `created` lists the directories that did not exist before the run. */
 function removeUnfinished({ memberDir, makingDir, walDir }: MemberPaths, created: readonly string[]): void {
   for (const path of [memberDir, makingDir]) if (existsSync(path)) rmSync(path, { recursive: true });
   if (created.includes(walDir)) rmSync(join(walDir, "lock"), { force: true });
   for (const path of created) if (existsSync(path) && readdirSync(path).length === 0) rmdirSync(path);
 }
 
-/** Has `write` create the database and the WAL of an etcd-ts member in staging directories. */
+/** Locks the staging directories and calls `write` to create an etcd-ts member's database and WAL in them. */
 export async function makeMember(staging: DataDirs, write: (held: HeldDataDir) => Promise<void>): Promise<void> {
   const held = holdDataDir(staging, silentLogger);
   try {
@@ -119,7 +119,10 @@ export async function makeMember(staging: DataDirs, write: (held: HeldDataDir) =
   }
 }
 
-/** Creates a member's WAL. Each of `steps` appends with the token that it is given, and is durable before the next. */
+/**
+ * Creates a member's WAL. Each of `steps` appends with the token that it is given, and its write is durable before the
+ * next step runs.
+ */
 export async function createMemberWal(
   { paths, logShares }: HeldDataDir,
   identity: MemberIdentity,

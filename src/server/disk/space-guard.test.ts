@@ -1,4 +1,4 @@
-/** NOSPACE from the quota's side: what raises it, for whom, how often, and what each request costs. */
+/** Tests the quota's NOSPACE alarm: what raises it, for which member, how often, and what each request costs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { emptyProgress, type ActiveAlarm } from "../../apply/index.js";
@@ -17,19 +17,19 @@ import { SpaceGuard } from "./space-guard.js";
 
 const noSpace = 1;
 const corrupt = 2;
-/** etcd's own overhead of a put. */
+/** The overhead in bytes that etcd adds to the cost of a put. */
 const overhead = 256;
 
-/** Of member 1, whose database has `used` bytes. */
+/** The `SpaceGuard` of member 1, whose database has `used` bytes. */
 class Harness {
   raised = 0;
   readonly diskStates: DiskState[] = [];
   readonly lines: unknown[] = [];
-  /** What apply has written on the board. */
+  /** The alarms that the apply thread has written to the alarm board. */
   active: number[] = [noSpace, corrupt];
   readonly disk = new DiskSpace({ querySpace: () => new Promise(() => {}), flushedIndex: () => 0, failed: () => {} });
   readonly guard: SpaceGuard;
-  /** Calls that were answered with an error. */
+  /** Calls that failed with an error. */
   readonly failed: MemberHarness["failed"];
 
   constructor(quota: string, used: number, alarms: readonly ActiveAlarm[] = []) {
@@ -137,12 +137,12 @@ test("does not raise this member's NOSPACE while it is active, but does despite 
   harness.guard.alarmsChanged([]);
   assert.equal(harness.exceeds(RequestField.Put, put(1)), true);
   assert.equal(harness.raised, 1);
-  // And so it does when apply has not told of the disarm yet, which its caller knows already.
+  // It also does so if the apply thread has not reported the disarm yet, although the client already has the response.
   const early = new Harness("10", 20, [{ memberId: 1n, alarm: noSpace }]);
   early.active = [corrupt];
   assert.equal(early.exceeds(RequestField.Put, put(1)), true);
   assert.equal(early.raised, 1);
-  // Who waits is answered by what was on, although it has been disarmed before apply's word of it came.
+  // A waiting call is rejected once the alarm is reported, even if it was disarmed before that report arrived.
   const late = new Harness("10", 20);
   late.active = [];
   late.guard.rejectWithNoSpace(7);

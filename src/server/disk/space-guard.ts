@@ -1,6 +1,7 @@
 /**
- * Room for what is written: --quota-backend-bytes as it is checked before a request is proposed (apply checks once
- * more), the disk, and this member's NOSPACE alarm, which either raises.
+ * Checks that there is space for a write before it is proposed: against --quota-backend-bytes (which the apply thread
+ * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm.
+ *
  * Thread: main.
  */
 import { Quota, requestCost, type ActiveAlarm } from "../../apply/index.js";
@@ -22,10 +23,10 @@ export class SpaceGuard {
   readonly #quota: Quota;
   readonly #disk: DiskSpace | undefined;
   #alarms: readonly ActiveAlarm[];
-  /** Calls that are refused as soon as the alarm is on. */
+  /** Calls that will be rejected as soon as the alarm is active, in order of deadline. */
   #pendingRejections: { readonly callId: number; readonly untilMs: number }[] = [];
 
-  /** `timeoutMs`: how long a refused call waits for the alarm at most. */
+  /** `timeoutMs` is the maximum time that a call waits for the alarm before it is rejected anyway. */
   constructor(
     dependencies: Dependencies,
     publisher: Pick<Publisher, "raiseNoSpace" | "updateDiskAlarm">,
@@ -46,31 +47,40 @@ export class SpaceGuard {
     return this.#alarms;
   }
 
-  /** A change of alarms has been applied. */
+  /** Called when a change to the alarms has been applied. */
   alarmsChanged(alarms: readonly ActiveAlarm[]): void {
     this.#alarms = alarms;
     if (this.#isReportedRaised) this.#rejectDueCalls(Infinity);
   }
 
-  /** Nobody waits for an alarm beyond a request's time: it may be that nobody leads. */
+  /**
+   * Rejects the calls that have waited a full request timeout for the alarm. Without a leader, it may never become
+   * active.
+   */
   tick(): void {
     if (this.#pendingRejections.length > 0) this.#rejectDueCalls(this.#dependencies.nowMs());
   }
 
-  /** Answers with ErrNoSpace a call that exceeds the quota; as in etcd whoever hears of it finds the alarm on. */
+  /**
+   * Fails a call that exceeds the quota with ErrNoSpace. The response waits for the alarm so that, as in etcd, a client
+   * that gets the error finds the alarm active.
+   */
   rejectWithNoSpace(callId: number): void {
     const { nowMs, replies } = this.#dependencies;
     if (this.#isRaised) replies.error(callId, new ErrNoSpace());
     else this.#pendingRejections.push({ callId, untilMs: nowMs() + this.#timeoutMs });
   }
 
-  /** Apply has found the quota exceeded by the request of call `callId` (0: nobody waits). */
+  /**
+   * Called when the apply thread finds that the request of call `callId` exceeds the quota. `callId` is 0 if no call is
+   * waiting.
+   */
   appliedBeyondQuota(callId: number): void {
     if (!this.#isRaised) this.#publisher.raiseNoSpace();
     if (callId !== 0) this.rejectWithNoSpace(callId);
   }
 
-  /** They were taken in order of time. */
+  /** Rejects the waiting calls whose deadline is at or before `timeMs`. */
   #rejectDueCalls(timeMs: number): void {
     const waiting = this.#pendingRejections.findIndex(({ untilMs }) => untilMs > timeMs);
     const due = this.#pendingRejections.splice(0, waiting === -1 ? Infinity : waiting);
@@ -78,15 +88,15 @@ export class SpaceGuard {
   }
 
   /**
-   * Whether there is no room for a request of InternalRaftRequest's `field`: it would take the database over its quota,
-   * or the disk is nearly full. If so, NOSPACE is raised for this member, and `refuse` is to answer. `bytes[start, end)`
-   * is the message, which parses.
+   * Returns whether a request would take the database over its quota, or needs space while the disk is nearly full. If
+   * so, NOSPACE is raised for this member, and the caller must respond with `rejectWithNoSpace`. `field` is the
+   * request's field in InternalRaftRequest, and `bytes[start, end)` is its message, which must be well formed.
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number): boolean {
     const isDiskLow = !(this.#disk?.admitWrite(end - start) ?? true);
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
-    // The alarm has been asked for as soon as that was known.
+    // The alarm was already proposed when the disk was found to be low.
     if (isDiskLow && cost > 0) return true;
     if (this.#quota.allows(cost)) return false;
     this.#dependencies.logger.warn("message exceeded backend quota; raising alarm", {
@@ -97,27 +107,31 @@ export class SpaceGuard {
     return true;
   }
 
-  /** Whether the disk is nearly full; said again and again. */
+  /** Called after every poll with whether the disk is nearly full. */
   #onDiskPoll(low: boolean): void {
     this.#publisher.updateDiskAlarm({ low, isRaised: this.#isRaised, isOverQuota: !this.#quota.allows(1) });
   }
 
-  /** Whether a CORRUPT alarm is on, for whichever member. */
+  /** Whether a CORRUPT alarm is active for any member. */
   get isCorrupt(): boolean {
     return this.#alarms.some((active) => active.alarm === AlarmType.CORRUPT);
   }
 
   /**
-   * A disarm is known to its caller before it is known here; only the board has it by then, so that a write that comes
-   * next raises the alarm anew. (The board does not say whose alarm it is: beside another member's NOSPACE, the
-   * write after it does.)
+   * Whether this member's NOSPACE alarm is active. A client can get the response to a disarm before the main thread
+   * receives the event. The shared alarm board is already updated by then, so checking it lets the very next write
+   * raise the alarm again. The board does not say which member an alarm is for, so if another member also has NOSPACE,
+   * only a later write raises it.
    */
   get #isRaised(): boolean {
     const { alarmBoard } = this.#dependencies;
     return this.#isReportedRaised && (alarmBoard === undefined || alarmBoard.read().includes(AlarmType.NOSPACE));
   }
 
-  /** As apply has told last. Who waits for the alarm goes by this: it was on, even if it has been disarmed since. */
+  /**
+   * Whether this member's NOSPACE alarm is active according to the apply thread's last event. Calls that wait for the
+   * alarm use this, because it shows that the alarm was active even if it has been disarmed since.
+   */
   get #isReportedRaised(): boolean {
     const { memberId } = this.#dependencies.identity;
     return this.#alarms.some((active) => active.memberId === memberId && active.alarm === AlarmType.NOSPACE);

@@ -8,13 +8,16 @@ import { entriesOf } from "../../storage/snap/index.js";
 import type { DataDirs } from "./member-paths.js";
 import { RestoreError } from "./new-data-dir.js";
 
-/** A new WAL starts with one segment in use and one prepared. */
+/** A new WAL starts with one segment in use and one preallocated. */
 const walSegments = 2;
-/** Room for LMDB's reader table and first pages. The table is mapped, so a write to it on a full disk raises SIGBUS. */
+/**
+ * Space for LMDB's reader table and first pages. The table is memory-mapped, so writing to it on a full disk raises
+ * SIGBUS.
+ */
 const emptyDatabaseBytes = 1 << 20;
-/** Upper estimate of how much LMDB's pages take for a byte of keys and values. */
+/** Upper estimate of the bytes of LMDB pages needed per byte of keys and values. */
 const pageOverhead = 2;
-/** With this much to spare, the file's size is a good enough estimate. */
+/** If this much space is free beyond the file's size, that size is a good enough estimate. */
 const ampleBytes = 2 ** 30;
 
 /** Estimates the size of the database built from a file. The file may be mostly free pages, which are not copied. */
@@ -31,7 +34,7 @@ export function requireSpaceToConvert(staging: DataDirs, databaseBytes: number):
   requireSpace(staging, freeBytesForRebuild(databaseBytes, volumeSpaceSync(dirname(staging.dataDir)).volumeBytes));
 }
 
-/** Throws RestoreError unless there is room for a database of this size and a new WAL. */
+/** Throws `RestoreError` unless there is space for a database of this size and a new WAL. */
 export function requireSpace(staging: DataDirs, databaseBytes: number): void {
   const [snapDir, walDir] = [dirname(staging.dataDir), dirname(staging.walDir)];
   const walBytes = walSegments * volumeShares(volumeSpaceSync(walDir).volumeBytes).segmentBytes;

@@ -1,4 +1,6 @@
-/** The leader's checkpoints, and what a new leader waits for: the keeper with a stand-in for apply. */
+/**
+ * Tests the leader's lease checkpoints and what a new leader waits for, using `LeaseKeeper` with a fake apply thread.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalOp } from "../../apply/index.js";
@@ -77,7 +79,7 @@ test("a new leader expires no lease and writes no checkpoint until it has applie
   harness.advance(310_000);
   assert.deepEqual([harness.proposed, harness.checkpoints], [[], []]);
   assert.equal(harness.barriers.length, 1, "only one barrier is in flight");
-  // Nobody has answered in time: it is asked again.
+  // The barrier times out, so it is retried.
   harness.barriers.pop()!(new ErrTimeout());
   harness.advance(100);
   assert.deepEqual([harness.proposed, harness.checkpoints], [[], []]);
@@ -113,7 +115,7 @@ test("a new leader reports a lease's remaining TTL only after applying previous 
   harness.barriers.pop()!(null);
   harness.flush();
   assert.deepEqual([harness.calls[0]!.callId, Math.round(harness.calls[0]!.number)], [5, 1_001_000]);
-  // Where it does not hear of it, the call fails; where another member leads by then, that one is asked.
+  // If the barrier times out, the call fails. If another member has become leader by then, the call is forwarded to it.
   harness.keeper.leadershipChanged(true);
   harness.timeToLive(6, 7, 0, false);
   harness.barriers.pop()!(new ErrTimeout());

@@ -1,4 +1,4 @@
-/** A lease keeper with a stand-in for apply, other members and the clock. */
+/** Test harness: a `LeaseKeeper` with a fake apply thread, fake peers and a manual clock. */
 import assert from "node:assert/strict";
 import { copyOf, SeededPrng } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
@@ -29,23 +29,23 @@ export class LeaseHarness {
   last = 7;
   applied = 7;
   readonly proposed: Uint8Array[] = [];
-  /** Leases of checkpoints, each with what is left of it. */
+  /** Proposed checkpoints as [lease ID, remaining TTL]. */
   readonly checkpoints: [number, number][] = [];
   readonly calls: Call[] = [];
-  /** Those that wait for a ReadIndex. */
+  /** Calls that were submitted as linearizable reads. */
   readonly linearizableCalls: Call[] = [];
   readonly failed: { callId: number; text: string }[] = [];
-  /** Comes with the next poll. */
+  /** Run once by the next poll, to simulate lease events that have been sent but not yet read. */
   onNextPoll: (() => void) | null = null;
-  /** Whom this member takes for the leader when it does not lead itself. */
+  /** The leader known to this member when it is not the leader itself. */
   leader: Member | undefined = undefined;
   readonly barriers: BarrierDone[] = [];
-  /** Questions to a quorum whether this member leads; false: it says yes at once. */
+  /** If true, leadership confirmations stay pending until the test completes them. Otherwise they succeed at once. */
   isPartitioned = false;
   readonly confirmations: ConfirmationDone[] = [];
-  /** Renewals and questions for a lease's time that are with the leader. */
+  /** Renewals and TTL requests that were forwarded to the leader. */
   readonly network = new FakePeers();
-  /** What the keeper's listener does. */
+  /** Called by the keeper's listener. */
   onLeasesChanged: () => void = () => {};
   readonly #raft = this.#createRaftView();
   readonly #applyCalls = new ApplyCalls({
@@ -115,7 +115,7 @@ export class LeaseHarness {
     });
   }
 
-  /** What this rig says of Raft at each moment. */
+  /** Returns a live view of this harness's fields as Raft state. */
   #createRaftView(): Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex" | "leader" | "term"> {
     return Object.defineProperties({} as RaftLoop, {
       commitIndex: { get: () => this.commit },
@@ -130,19 +130,19 @@ export class LeaseHarness {
     this.keeper.timeToLive({ callId, low, high, withKeys });
   }
 
-  /** The end of a wake-up. */
+  /** Simulates the end of a wake-up. */
   flush(): void {
     this.#applyCalls.flush();
   }
 
-  /** This member leads from now on, and has heard of what former leaders have written. */
+  /** Makes this member the leader and completes its catch-up barrier. */
   becomeLeader(): void {
     this.keeper.leadershipChanged(true);
     assert.equal(this.keeper.keepAlive(1, 0, 0), false);
     this.barriers.pop()!(null);
   }
 
-  /** A LEASES message of one event. */
+  /** Delivers a LEASES message with a single event. */
   event(id: number, ttl: number, remainingTtl = 0): void {
     const view = new DataView(new ArrayBuffer(16 + 24));
     view.setUint32(0, 4, true);
@@ -154,7 +154,7 @@ export class LeaseHarness {
     this.keeper.handleEvents(view, 0);
   }
 
-  /** Ticks as a member's clock does. */
+  /** Advances the clock, ticking every 100 ms. */
   advance(milliseconds: number): void {
     for (let i = 0; i < milliseconds; i += 100) {
       this.now += 100;
@@ -180,5 +180,5 @@ export class LeaseHarness {
   }
 }
 
-/** Another member, which may lead. */
+/** A peer that tests can use as the leader. */
 export const peer: Member = { id: 9n, name: "b", peerURLs: ["http://b:1"], clientURLs: [], isLearner: false };

@@ -1,4 +1,4 @@
-/** The keeper with a stand-in for apply: revokes on their way, held keepalives, leadership, pauses. */
+/** Tests `LeaseKeeper` with a fake apply thread: in-flight revokes, deferred keepalives, leadership and pauses. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalOp } from "../../apply/index.js";
@@ -88,7 +88,7 @@ test("extends a lease applied after promotion only if a previous leader granted 
   const harness = new LeaseHarness();
   const isExpired = (): boolean => harness.proposed.length > 0;
   harness.keeper.leadershipChanged(false);
-  // The log holds a grant of the former leader's, not known to be committed yet.
+  // The Raft log has a grant by the previous leader that is not yet known to be committed.
   harness.last = 9;
   harness.becomeLeader();
   harness.event(1, 2);
@@ -111,7 +111,7 @@ test("reports an unknown lease as missing only after a barrier that started afte
   let retry: () => boolean = () => harness.keeper.keepAlive(5, 1, 0);
   const responses: boolean[] = [];
   harness.onLeasesChanged = () => void responses.push(retry());
-  // A former leader has granted it, and this one has not committed an entry of its own term yet.
+  // A previous leader granted the lease, and this leader has not yet committed an entry in its own term.
   assert.equal(harness.keeper.keepAlive(5, 1, 0), false);
   assert.equal(harness.keeper.keepAlive(5, 1, 0), false);
   assert.equal(harness.keeper.keepAlive(6, 2, 0), false);
@@ -120,7 +120,7 @@ test("reports an unknown lease as missing only after a barrier that started afte
   harness.barriers[0]!(null);
   assert.deepEqual(responses, [true]);
   assert.deepEqual([harness.calls[0]!.id, harness.keeper.renewedCount], [1, 1]);
-  // Asked when the first ReadIndex was under way already.
+  // This request arrived while the first ReadIndex was already in flight.
   retry = () => harness.keeper.keepAlive(6, 2, 0);
   assert.equal(harness.barriers.length, 2);
   harness.barriers[1]!(new ErrTimeout());
@@ -240,7 +240,8 @@ test("a follower forwards renewals and TTL requests to the leader, and retries u
       [7, InternalOp.Head, 0],
     ],
   );
-  // Nobody answers: etcd's limit of a request. This member leads meanwhile: the call is its own.
+  // The first call gets no response and hits etcd's request timeout. The second becomes local when this member is
+  // elected.
   harness.keeper.renewAtLeader(5, 1, (response) =>
     record(typeof response === "object" && "error" in response ? "late" : response),
   );
@@ -275,7 +276,7 @@ test("a partitioned leader renews for half an election timeout after requesting 
   const renews = (): boolean => harness.keeper.keepAlive(5, 1, 0);
   assert.ok(renews());
   harness.isPartitioned = true;
-  // The question's answer comes late: what counts is when it was asked.
+  // The confirmation arrives late. Its validity is measured from when it was requested.
   harness.advance(300);
   assert.ok(renews());
   harness.advance(100);
@@ -285,7 +286,7 @@ test("a partitioned leader renews for half an election timeout after requesting 
   harness.advance(100);
   assert.equal(renews(), false);
   assert.equal(harness.confirmations.length, 3, "requested once, ahead of need");
-  // Nobody has answered in time: asked again, as the renewal still waits.
+  // The confirmation times out. It is requested again because the renewal is still waiting.
   let notifications = 0;
   harness.onLeasesChanged = () => {
     notifications++;
@@ -293,7 +294,8 @@ test("a partitioned leader renews for half an election timeout after requesting 
   };
   harness.confirmations[2]!(false);
   assert.deepEqual([notifications, harness.confirmations.length], [1, 4]);
-  // Another member was asked by then, which says what it knows, and not that this one leads.
+  // This member is now a follower, so a successful ReadIndex came from another leader and does not confirm its own
+  // leadership.
   harness.isLeader = false;
   harness.confirmations[3]!(true);
   harness.isLeader = true;

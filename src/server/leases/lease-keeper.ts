@@ -1,11 +1,13 @@
 /**
- * The leader's side of leases: the clock, fed by what apply has applied; revokes of leases whose time has come; and
- * the lease calls that need the clock. Apply answers them all, for it knows the revision and what is there at it:
- * main says what its clock says, or what the leader has said where another member leads, and hands the call on.
+ * The leader's side of leases. Feeds the lease clock with events from the apply thread, proposes revokes for expired
+ * leases, and handles the lease RPCs that need the clock. The apply thread writes every response, because it knows the
+ * revision and the state at that revision. The main thread forwards each call to it together with the local clock's
+ * reading or, on a follower, the leader's response.
  *
- * Thread: main. Invariants: a revoke is proposed only in the very turn in which this member is found leading, so that
- * none of a former leader is ever taken for a new leader's; at most `revokesMax` are on their way, so that leases that
- * end together do not push aside what clients ask for.
+ * Thread: main. Invariants:
+ * - A revoke is proposed in the same event loop turn that checks leadership, so a revoke decided by a previous leader
+ *   is never accepted as the new leader's.
+ * - At most `revokesMax` revokes are in flight, so that leases which expire together do not starve client requests.
  */
 import { appliedBefore, InternalCallWriter, InternalOp, readLeaseEvents } from "../../apply/index.js";
 import type { Prng } from "../../platform/base/index.js";
@@ -27,29 +29,34 @@ import type { ErrorSink } from "../requests/replies.js";
 import type { Requests } from "../requests/requests.js";
 
 /**
- * Revokes between their proposal and apply's word that they are done; a put that comes then waits for them. The first
- * ones of a process run before V8 has compiled their code, at 100 µs each: with 256 of them puts waited for 20 ms. On a
- * disk that syncs within 1 ms this many a time are 50,000 a second.
+ * Maximum number of revokes that are proposed but not yet reported as applied. A put that arrives in the meantime
+ * queues after them. The first revokes of a process run before V8 has compiled their code and take 100 µs each: a limit
+ * of 256 delays puts by 20 ms. On a disk that syncs within 1 ms, this limit allows 50,000 revokes per second.
  */
 const revokesMax = 64;
-/** After a pause of so many ticks, clients get one tick to have their renewals read before leases end. */
+/**
+ * After a pause longer than this many ticks, expiry is skipped for one tick so that pending renewals are read first.
+ */
 const lateTicks = 3;
 /**
- * In election timeouts: for so long after a question to which a quorum answers that this member leads it takes it that
- * it does. A next leader may be there right behind the answers (a transfer asks nobody to wait), and gives leases one
- * election timeout of its clock: half of one here is less even if this clock runs at half the other's rate.
+ * How long a leadership confirmation stays valid, in election timeouts, measured from when it was requested. A new
+ * leader may take over right after the quorum responds (a leadership transfer does not wait), and it extends leases by
+ * one election timeout on its own clock. Half a timeout here is within that even if this clock runs at half the other's
+ * rate.
  */
 const confirmationValidTimeouts = 0.5;
-/** Of that time: a renewal that comes later has the question asked anew, so that those behind it need not wait. */
+/**
+ * Fraction of a confirmation's validity after which a renewal requests a new one, so that later renewals need not wait.
+ */
 const confirmationRefreshRatio = 0.5;
-/** Checkpoints in one entry, of which a tick writes one at most (etcd: 1,000). */
+/** Maximum number of checkpoints per entry (etcd: 1,000). Each tick proposes at most one such entry. */
 const checkpointsMax = 1_000;
 
 interface LeaseKeeperOptions {
   readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout">;
-  /** Between two checkpoints of a lease; Infinity: none are written. */
+  /** Interval between checkpoints of a lease. Infinity disables checkpoints. */
   readonly checkpointIntervalMs: number;
-  /** The gate FastLeaseKeepAlive: a renewal is answered before all is applied that was committed when it came. */
+  /** The FastLeaseKeepAlive feature gate: respond to a renewal without waiting for committed entries to be applied. */
   readonly renewsFast: boolean;
   readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex">;
   readonly requests: Pick<
@@ -60,7 +67,7 @@ interface LeaseKeeperOptions {
   readonly leaderCalls: LeaderCalls;
   readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly apply: {
-    /** Takes what apply has told of leases up to now. */
+    /** Processes the lease events that the apply thread has sent so far. */
     poll?(): void;
   };
   readonly replies: Pick<ErrorSink, "error">;
@@ -68,16 +75,16 @@ interface LeaseKeeperOptions {
   readonly prng: Prng;
 }
 
-/** Has requests that wait for a lease. */
+/** Implemented by components that hold requests waiting for a change in lease state. */
 export interface LeaseListener {
   /**
-   * A lease has ended or is certain not to be there, a checkpoint is through, or this member leads or does no longer: who
-   * waits may go on.
+   * Called when waiting requests should be retried: a lease has expired or is confirmed not to exist, a checkpoint has
+   * been cleared, or leadership has changed or been confirmed.
    */
   leasesChanged(): void;
 }
 
-/** Of a lease: what is left, less than 0 when its end is due, and its whole time in seconds. */
+/** A lease's remaining time (negative once it is overdue) and its granted TTL in seconds. */
 export interface LeaseTimes {
   readonly remainingMs: number;
   readonly grantedTtl: number;
@@ -88,7 +95,7 @@ interface Checkpoint {
   readonly remainingTTL: number;
 }
 
-/** LeaseTimeToLive; the lease's ID as two halves. */
+/** A LeaseTimeToLive call. `low` and `high` are the 32-bit halves of the lease ID. */
 interface TimeToLiveCall {
   readonly callId: number;
   readonly low: number;
@@ -100,27 +107,31 @@ export class LeaseKeeper {
   readonly #options: LeaseKeeperOptions;
   readonly #clock: LeaseClock;
   readonly #listeners: LeaseListener[] = [];
-  /** One call that waits for a ReadIndex. */
+  /** Scratch buffer for encoding one call that has to wait for a ReadIndex. */
   readonly #readWriter = new InternalCallWriter();
   readonly #unconfirmedLookups: UnconfirmedLeaseLookups;
   readonly #message = new Uint8Array(11);
-  /** Counts the states of the clock that were sent for lists; the calls of one wake-up share one. */
+  /** Sequence number of the last clock snapshot sent for LeaseLeases. All calls of one wake-up share a snapshot. */
   #listSequence = 0;
-  /** The wake-up in which the last one was sent. */
+  /** Flush count of the wake-up in which the last clock snapshot was sent. */
   #listFlushCount = -1;
-  /** Former leaders' entries end at or before this one. */
+  /** Last Raft log index when this member became leader. All entries of previous leaders are at or before it. */
   #previousLeaderIndex = 0;
   #lastTickMs = -Infinity;
-  /** When the question was asked to which a quorum last said that this member leads. */
+  /** When the most recent successful leadership confirmation was requested. */
   #confirmedMs = -Infinity;
   #isConfirming = false;
-  /** A renewal waits for the question's answer. */
+  /** Whether a renewal is waiting for the leadership confirmation. */
   #isRenewalWaiting = false;
-  /** Apply has what former leaders have written of leases: what it tells from now on is of this leadership. */
+  /**
+   * Whether all lease entries of previous leaders have been applied, so that further events belong to this leadership.
+   */
   #isCaughtUp = false;
-  /** The question, of this leadership, that settles it. */
+  /**
+   * Identifies the in-flight barrier that will set `#isCaughtUp`. Reset on a leadership change to ignore a stale one.
+   */
   #catchUpToken: object | null = null;
-  /** Questions for a lease's time that wait for it; one for each open call at most. */
+  /** LeaseTimeToLive calls waiting for `#isCaughtUp`. Bounded by the number of open calls. */
   #deferredTtlCalls: TimeToLiveCall[] = [];
   #expiredCount = 0;
 
@@ -134,25 +145,25 @@ export class LeaseKeeper {
     this.#listeners.push(listener);
   }
 
-  /** Renewals so far (etcd_debugging_lease_renewed_total). */
+  /** Total number of renewals (etcd_debugging_lease_renewed_total). */
   get renewedCount(): number {
     return this.#clock.renewedCount;
   }
-  /** Leases that ended because their time had come (etcd_debugging_server_lease_expired_total). */
+  /** Total number of leases revoked because they expired (etcd_debugging_server_lease_expired_total). */
   get expiredCount(): number {
     return this.#expiredCount;
   }
-  /** Leases that main knows of. */
+  /** Number of leases known to the main thread. */
   get count(): number {
     return this.#clock.count;
   }
 
-  /** What apply had at its start: a LEASES message. */
+  /** Loads the leases that the apply thread found at startup, encoded as a LEASES message. */
   restore(message: Uint8Array): void {
     readLeaseEvents(new DataView(message.buffer, message.byteOffset, message.byteLength), 0, this.#clock);
   }
 
-  /** Takes the LEASES message that begins at `start`. */
+  /** Processes the LEASES message at offset `start`. */
   handleEvents(view: DataView, start: number): void {
     let anyExpired = false;
     let cleared = false;
@@ -174,7 +185,7 @@ export class LeaseKeeper {
     if (anyExpired || cleared) this.#notifyListeners();
   }
 
-  /** This member leads, or leads no longer. */
+  /** Called when this member gains or loses leadership. */
   leadershipChanged(isLeader: boolean): void {
     this.#isCaughtUp = false;
     this.#catchUpToken = null;
@@ -182,12 +193,12 @@ export class LeaseKeeper {
       this.#previousLeaderIndex = this.#options.raft.lastIndex;
       this.#clock.promote(this.#options.config.electionTimeout);
     } else this.#clock.demote();
-    // Wherever their leader is now.
+    // Route the deferred calls again, to whichever member is now the leader.
     for (const call of this.#deferredTtlCalls.splice(0)) this.timeToLive(call);
     this.#notifyListeners();
   }
 
-  /** One heartbeat interval has passed. */
+  /** Must be called once per heartbeat interval. */
   tick(): void {
     const { config, nowMs, raft } = this.#options;
     const now = nowMs();
@@ -200,8 +211,8 @@ export class LeaseKeeper {
   }
 
   /**
-   * Answers one request of a keepalive stream, after having renewed the lease. False: nothing was done, and the request
-   * is to come again after `leasesChanged`. Only for a member that leads.
+   * Renews the lease and queues the response to one request of a keepalive stream. Leader only. Returns false if the
+   * lease could not be renewed yet; the caller must retry after `leasesChanged`.
    */
   keepAlive(callId: number, low: number, high: number): boolean {
     if (this.renew(low, high) === null) return false;
@@ -209,15 +220,18 @@ export class LeaseKeeper {
     return true;
   }
 
-  /** What must be applied before apply answers anything on a keepalive stream, so that its answers keep their order. */
+  /**
+   * Index that must be applied before any response on a keepalive stream is sent. Using it for all keeps them in order.
+   */
   get #renewalIndex(): number {
     const { raft, renewsFast } = this.#options;
     return renewsFast ? 0 : raft.commitIndex;
   }
 
   /**
-   * The TTL in seconds of a lease that was renewed; 0: there is no such lease. null: it is about to end, or is not known
-   * and not certain to be gone, or the log has less than its whole time, or this member may lead no longer.
+   * Renews a lease and returns its TTL in seconds, or 0 if it does not exist. Returns null if the caller must retry:
+   * the lease is being revoked, it is unknown but not confirmed absent, it has a checkpoint that must be cleared first,
+   * or this member's leadership is unconfirmed.
    */
   renew(low: number, high: number): number | null {
     if (!this.#checkLeadership()) return null;
@@ -240,8 +254,8 @@ export class LeaseKeeper {
   }
 
   /**
-   * What this leader's clock says of a lease; "gone": there is none; null: nothing yet, and the question is to come again
-   * after `leasesChanged`.
+   * Returns a lease's times according to this leader's clock, or "gone" if it does not exist. Returns null if that is
+   * not known yet; the caller must retry after `leasesChanged`.
    */
   statusOf(low: number, high: number): LeaseTimes | "gone" | null {
     if (!this.#isCaughtUp) {
@@ -254,7 +268,10 @@ export class LeaseKeeper {
     return this.#unconfirmedLookups.confirmMissing(leaseIdOf(low, high)) ? "gone" : null;
   }
 
-  /** Passes one request of a keepalive stream on to the leader; `here`: this member leads. Returns what ends the wait. */
+  /**
+   * Forwards one keepalive request to the leader. `done` receives "here" if this member is the leader. Returns a
+   * function that cancels the wait.
+   */
   renewAtLeader(
     low: number,
     high: number,
@@ -274,13 +291,13 @@ export class LeaseKeeper {
     return () => void leaderCalls.end(call);
   }
 
-  /** Answers one request of a keepalive stream with what the leader has said. */
+  /** Responds to one request of a keepalive stream with the TTL that the leader returned. */
   sendRenewalResponse(callId: number, low: number, high: number, ttl: number): void {
     const message = encodeLeaseKeepAliveResponse({ ID: signedLeaseIdOf(low, high), TTL: ttl });
     this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.Head, 1, 0, 0, 0, message);
   }
 
-  /** Ends a keepalive stream after the answers that it still gets. */
+  /** Ends a keepalive stream after its pending responses have been sent. */
   endStream(callId: number, code: number, text: string): void {
     this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.End, code, 0, 0, 0, Buffer.from(text));
   }
@@ -313,7 +330,7 @@ export class LeaseKeeper {
     this.#options.requests.calls.respondWithHeader(callId, message);
   }
 
-  /** As `timeToLive`, for a member that leads. */
+  /** Handles a LeaseTimeToLive call on the leader. */
   #timeToLiveLocally(call: TimeToLiveCall): void {
     if (!this.#isCaughtUp) {
       this.#deferredTtlCalls.push(call);
@@ -329,7 +346,7 @@ export class LeaseKeeper {
       const { calls } = requests;
       return calls.add(raft.commitIndex, callId, InternalOp.TimeToLive, operand, low, high, remaining);
     }
-    // What this member knows to be committed may not be all.
+    // The lease is unknown here, but the local commit index may be stale, so use a linearizable read.
     const writer = this.#readWriter;
     writer.appendCall(callId, InternalOp.TimeToLive, operand, low, high, remaining);
     requests.readLinearizable(writer.bytes, 0, writer.length);
@@ -351,7 +368,10 @@ export class LeaseKeeper {
     this.#listFlushCount = calls.flushCount;
   }
 
-  /** A leader that is cut off, or stood still, does not hear that it was replaced (thesis §6.4.1). */
+  /**
+   * Returns whether a quorum has recently confirmed this member's leadership, and requests a new confirmation if
+   * needed. A partitioned or paused leader does not learn that it has been replaced (Raft thesis §6.4.1).
+   */
   #checkLeadership(): boolean {
     const { nowMs, config, raft } = this.#options;
     if (!raft.isLeader) return false;
@@ -367,8 +387,9 @@ export class LeaseKeeper {
   }
 
   /**
-   * A former leader may have written a checkpoint that this one has yet to hear of. It would count after a renewal, this
-   * leader's own checkpoint would pass over it, and a revoke would end a lease that has been renewed.
+   * Starts a linearizable barrier so that all lease entries of previous leaders are applied before this leader acts.
+   * Otherwise a checkpoint by a previous leader could take effect after a renewal, this leader's own checkpoint would
+   * skip over it, and a renewed lease would be revoked.
    */
   #catchUp(): void {
     if (this.#catchUpToken !== null) return;
@@ -376,7 +397,7 @@ export class LeaseKeeper {
     this.#catchUpToken = token;
     this.#options.barriers.linearizable((error) => {
       if (token !== this.#catchUpToken) return;
-      // What apply has told of leases before the barrier comes another way, and may still wait to be read.
+      // Lease events from before the barrier arrive on a different channel and may still be unread.
       this.#options.apply.poll?.();
       this.#catchUpToken = null;
       this.#isCaughtUp = error === null;
@@ -422,15 +443,15 @@ export class LeaseKeeper {
   }
 
   /**
-   * Tells all members through the log what is left of long leases, so that the next leader does not begin their whole
-   * time anew. Only with --feature-gates=LeaseCheckpoint=true.
+   * Replicates the remaining TTL of long leases through the Raft log, so that the next leader does not restart them
+   * with their full TTL. Checkpoints are only due with --feature-gates=LeaseCheckpoint=true.
    */
   #writeCheckpoints(): void {
     const checkpoints: Checkpoint[] = [];
     this.#clock.takeLateClears(checkpointsMax, (low, high) =>
       checkpoints.push({ ID: signedLeaseIdOf(low, high), remainingTTL: 0 }),
     );
-    // As long as many are on their way, the log has enough of them.
+    // Propose no more while a full batch is in flight, unless that batch may have been lost.
     if (this.#clock.checkpointsInFlight < checkpointsMax || this.#clock.areCheckpointsLate) {
       this.#clock.takeCheckpoints(checkpointsMax - checkpoints.length, (low, high, remainingTTL) =>
         checkpoints.push({ ID: signedLeaseIdOf(low, high), remainingTTL }),
@@ -440,10 +461,10 @@ export class LeaseKeeper {
   }
 
   /**
-   * The log has less than the whole time of a lease that is to be renewed: proposes a checkpoint of 0, which gives it
-   * back before the client hears of the renewal, unless that is under way. In any case, as another leader may have
-   * written one: a lease must not end early because this one writes none. (etcd renews such a lease only for what the
-   * checkpoint has left of it.)
+   * Proposes a checkpoint of 0, unless one is in flight. This restores a checkpointed lease's full TTL in the Raft log
+   * before the client is told of its renewal. It is done even with checkpoints disabled, because another leader may
+   * have written one and the lease must not expire early. (etcd renews such a lease only for its checkpointed remaining
+   * TTL.)
    */
   #clearCheckpoint(low: number, high: number): void {
     if (this.#clock.beginClear(low, high))

@@ -1,4 +1,4 @@
-/** Lease calls of other members at their leader, with a stand-in for apply. */
+/** Tests how the leader serves forwarded lease RPCs, with a fake apply thread. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalOp } from "../../apply/index.js";

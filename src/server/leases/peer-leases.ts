@@ -1,7 +1,8 @@
 /**
- * Lease calls that other members pass on to this one, their leader: answered as soon as its clock can, and with null once
- * it leads no longer.
- * Thread: main. Bound: `waitingMax` questions wait; one beyond is told that this member cannot answer.
+ * Serves the lease RPCs that followers forward to this member as their leader. Responds as soon as the lease clock can,
+ * or with null once this member is no longer the leader.
+ *
+ * Thread: main. At most `waitingMax` requests wait; further ones get a null response.
  */
 import { InternalOp } from "../../apply/index.js";
 import type { PeerRpcCallback, PeerRpcRequest } from "../../peer/index.js";
@@ -18,10 +19,10 @@ interface PeerLeasesOptions {
   readonly requests: Pick<Requests, "calls">;
 }
 
-/** Answers, if it can by now. */
+/** Tries to respond to a request. Returns false if it must be retried later. */
 type Attempt = () => boolean;
 
-/** The keys of a lease on their way from apply. */
+/** A LeaseTimeToLive request that is waiting for the lease's keys from the apply thread. */
 interface KeysRequest {
   readonly times: LeaseTimes;
   readonly keys: Uint8Array[];
@@ -66,7 +67,7 @@ export class PeerLeases implements LeaseListener {
     for (const attempt of waiting) if (!attempt()) this.#waiting.push(attempt);
   }
 
-  /** Apply has told keys that were asked for. */
+  /** Called with each chunk of requested lease keys from the apply thread. */
   handleLeaseKeys({ token, keys, isLast }: Extract<ApplyEvent, { type: "leaseKeys" }>): void {
     const request = this.#keysRequests.get(token)!;
     for (const key of keys) request.keys.push(key);
@@ -86,7 +87,7 @@ export class PeerLeases implements LeaseListener {
     else done(null);
   }
 
-  /** Those that the lease has once apply is where this leader knows the log to be committed. */
+  /** Requests the lease's keys from the apply thread, to be read once the current commit index has been applied. */
   #requestKeys(id: bigint, request: KeysRequest): void {
     const { raft, requests } = this.#options;
     const token = ++this.#token;

@@ -1,30 +1,35 @@
 /**
- * Leases that a leader does not know of although clients ask for them. It may not say at once that there is none: until
- * it has committed an entry of its own term it may not know all that was committed before, and one that was replaced
- * without noticing does not know what was granted since. A client that is told so gives its lease up.
+ * Confirms that a lease does not exist before the leader reports it as not found. A client that gets this error
+ * abandons its lease, so the leader must be sure. A new leader may not know all committed entries until it has
+ * committed one in its own term, and a deposed leader that has not noticed yet misses the leases granted since.
  *
- * So each waits for a barrier that begins after the question; all that are asked for meanwhile share the next one.
- * Thread: main. Bound: one for each stream that waits.
+ * Each failed lookup therefore waits for a linearizable barrier that starts after the lookup. Lookups that arrive while
+ * a barrier is in flight share the next one.
+ *
+ * Thread: main. Bound: one lease ID per waiting stream.
  */
 import type { Barriers } from "../requests/barriers.js";
 
 export class UnconfirmedLeaseLookups {
   readonly #barriers: Pick<Barriers, "linearizable">;
   readonly #onBarrierDone: () => void;
-  /** They wait for the next barrier. */
+  /** Lease IDs that wait for the next barrier. */
   #queued = new Set<bigint>();
-  /** Those of the barrier under way; null: there is none. */
+  /** Lease IDs covered by the barrier in flight, or null if there is none. */
   #inFlight: ReadonlySet<bigint> | null = null;
-  /** Those of the barrier that has just passed. */
+  /** Lease IDs covered by the barrier that has just passed. Non-empty only while `#onBarrierDone` runs. */
   #confirmed: ReadonlySet<bigint> = new Set();
 
-  /** `passed`: questions may come again. */
+  /** `onBarrierDone` is called when a barrier completes, so that the caller can retry its lookups. */
   constructor(barriers: Pick<Barriers, "linearizable">, onBarrierDone: () => void) {
     this.#barriers = barriers;
     this.#onBarrierDone = onBarrierDone;
   }
 
-  /** Whether a lease that is not known here is certainly not there; false: the question is to come again in `passed`. */
+  /**
+   * Returns true if a lease that was not found locally is confirmed not to exist. Otherwise queues it for confirmation
+   * and returns false, and the caller must retry the lookup in `onBarrierDone`.
+   */
   confirmMissing(id: bigint): boolean {
     if (this.#confirmed.has(id)) return true;
     this.#queued.add(id);

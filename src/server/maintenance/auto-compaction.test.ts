@@ -1,4 +1,4 @@
-/** Auto-compaction on a clock of the test's own, against the times that etcd's documentation and source give. */
+/** Tests auto-compaction on a manual clock against the schedule in etcd's documentation and source. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type Logger } from "../../platform/base/index.js";
@@ -10,11 +10,11 @@ import { AutoCompaction } from "./auto-compaction.js";
 const minute = 60_000;
 const hour = 60 * minute;
 
-/** One that is ticked each second, with a revision that grows by one a second. */
+/** An `AutoCompaction` that is ticked every second while the revision grows by one per second. */
 class Harness {
   readonly proposed: { atMs: number; revision: number }[] = [];
   readonly lines: string[] = [];
-  /** The same with their fields. */
+  /** Log messages together with their fields. */
   readonly linesWithFields: (readonly [message: string, fields: unknown])[] = [];
   now = 0;
   revision = 1;
@@ -61,7 +61,7 @@ class Harness {
   }
 }
 
-// Of eleven notes the oldest is taken before the newest is made: after the first time it is 11 tenths of an hour old.
+// The oldest of the 11 samples is used before the next is recorded, so after the first compaction it is 1.1 hours old.
 test("periodic, 1h retention: compacts hourly to the revision of an hour ago, starting after the first hour", () => {
   const harness = new Harness({ mode: "periodic", retention: hour });
   harness.advance(hour - 1000);
@@ -98,7 +98,7 @@ test("does not compact on a follower, or twice to the same revision", () => {
   harness.isLeader = true;
   harness.advance(30_000);
   assert.deepEqual(harness.times, [10 * minute + 30_000]);
-  // The notes of ten minutes with the same revision.
+  // The revision stays the same for several retention periods.
   const idle = new Harness({ mode: "periodic", retention: 5 * minute });
   for (let i = 0; i < 900; i++) {
     idle.revision = 0;
@@ -126,7 +126,7 @@ test("retries a failed compaction at the next sampling time", () => {
 test("revision mode: compacts every five minutes to the current revision minus the retention", () => {
   const harness = new Harness({ mode: "revision", retention: 500 });
   harness.advance(15 * minute);
-  // At five minutes there are fewer revisions than are kept.
+  // At five minutes, the revision is still below the retention.
   assert.deepEqual(harness.proposed, [
     { atMs: 10 * minute, revision: 101 },
     { atMs: 15 * minute, revision: 401 },

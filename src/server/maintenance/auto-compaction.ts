@@ -1,11 +1,14 @@
 /**
- * Compacts by itself as --auto-compaction-mode and --auto-compaction-retention say, on the leader alone.
+ * Automatic compaction, as configured by --auto-compaction-mode and --auto-compaction-retention. Only the leader
+ * compacts.
  *
- * periodic: the revision is noted ten times a period, or an hour if that is shorter; after the first whole period the
- * oldest note is compacted to, then each period or hour. revision: each five minutes, to so many below the present.
- * What fails is tried again at the next note.
+ * - periodic: samples the revision ten times per retention period, or per hour if that is shorter. Compacts to the
+ *   oldest sample after the first full period, and then once per period or hour.
+ * - revision: every five minutes, compacts to the current revision minus the retention.
  *
- * Thread: main. No clock of its own: the time comes with each tick.
+ * A failed compaction is retried at the next sampling time.
+ *
+ * Thread: main. Has no clock of its own; `tick` receives the time.
  */
 import type { Logger } from "../../platform/base/index.js";
 import { printDuration, type AutoCompactionRule } from "../../platform/config/index.js";
@@ -18,24 +21,24 @@ const hourMs = 3_600_000;
 const samplesPerInterval = 10;
 const revisionIntervalMs = 5 * 60_000;
 
-/** What it goes by. */
+/** The member state on which compaction decisions are based. */
 interface CompactionState {
   readonly revision: number;
   readonly compactRevision: number;
   readonly isLeader: boolean;
-  /** The cluster has a CORRUPT alarm: it would refuse to compact. */
+  /** Whether a CORRUPT alarm is active, in which case the cluster would reject a compaction. */
   readonly isCorrupt: boolean;
 }
 
 interface AutoCompactionOptions {
   readonly rule: AutoCompactionRule;
   readonly requests: Pick<Requests, "propose" | "flush">;
-  /** How long a proposal may take. */
+  /** Timeout for a proposed compaction to be applied. */
   readonly timeoutMs: number;
   readonly logger: Logger;
 }
 
-/** One that is proposed and not applied yet. */
+/** A compaction that has been proposed but not yet applied. */
 interface PendingCompaction {
   readonly revision: number;
   readonly startMs: number;
@@ -43,14 +46,14 @@ interface PendingCompaction {
 
 export class AutoCompaction {
   readonly #options: AutoCompactionOptions;
-  /** Between notes; in mode revision, between compactions. */
+  /** Interval between revision samples or, in revision mode, between compactions. */
   readonly #intervalMs: number;
   readonly #samplesMax: number;
   #samples: number[] = [];
   #dueMs = -1;
   #lastMs = 0;
   #lastRevision = 0;
-  /** Between compactions; the first one waits for the whole period. */
+  /** Minimum time between compactions. The first one waits for the full retention period. */
   #waitMs: number;
   #pending: PendingCompaction | null = null;
 
@@ -90,7 +93,7 @@ export class AutoCompaction {
     if (mode === "periodic") this.#waitMs = Math.min(retention, hourMs);
     this.#options.logger.info(`starting auto ${mode} compaction`, this.#fields(revision));
     this.#pending = { revision, startMs: nowMs };
-    // Another one has passed it, which is as good.
+    // If another compaction has already reached this revision, this one counts as complete.
     const isAlreadyCompacted = state.compactRevision >= revision;
     let error: EtcdError | null = null;
     if (state.isCorrupt) error = new ErrCorrupt();

@@ -1,9 +1,9 @@
-/** Who is told of a defragmentation, and in which order. */
+/** Tests the order of defragmentation notifications and responses. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Defragmentations, type DefragmentEvent } from "./defragmentations.js";
 
-/** All that is heard of the events, in order. */
+/** Feeds in the events and returns the resulting notifications and replies, in order. */
 function traceEvents(...events: readonly DefragmentEvent[]): string[] {
   const list: string[] = [];
   const defragmentations = new Defragmentations({

@@ -1,21 +1,22 @@
 /**
- * Defragmentations that calls have asked for: who is told of them, and the answers. They are given here and not by
- * apply, so that who has been answered finds everything as it is after a defragmentation.
+ * Notifies listeners of client-requested defragmentations and sends their responses. The main thread responds instead
+ * of the apply thread, so that all listeners have seen the end of a defragmentation before the client does.
+ *
  * Thread: main.
  */
 import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import type { Replies } from "../requests/replies.js";
 
-/** What apply tells of them. */
+/** Defragmentation events from the apply thread. */
 export type DefragmentEvent = Extract<ApplyEvent, { type: "defragmenting" | "defragmented" }>;
 
-/** Maintenance.DefragmentResponse, which has nothing to tell. */
+/** An empty Maintenance.DefragmentResponse. */
 const emptyResponse = new Uint8Array(0);
 
 type ReplySink = Pick<Replies, "answer" | "error" | "flush">;
 
-/** Hears when a defragmentation begins, and when it has ended. */
+/** Notified when a defragmentation starts and when it ends. */
 export interface DefragmentListener {
   defragmenting(isActive: boolean): void;
 }

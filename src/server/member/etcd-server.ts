@@ -1,5 +1,6 @@
 /**
- * One member on this machine: its data folder, WAL and apply thread, the clock, and the core that runs on them.
+ * A running member: ties its data directory, WAL, apply thread and timers to the `MemberCore` that runs on them.
+ *
  * Thread: main.
  */
 import { AlarmBoard, SeededPrng, type Logger, type ProfileRequest } from "../../platform/base/index.js";
@@ -32,12 +33,12 @@ import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
 import { advanceFirstElection } from "../raft/first-election.js";
 import type { ServerDependencies } from "./server-dependencies.js";
 
-/** Time between two looks at the free disk space. */
+/** Poll interval for free disk space. */
 const spaceIntervalMs = 1000;
-/** Time between two looks at whether memory should be given back. */
+/** Interval between checks of whether to return unused memory to the OS. */
 const memoryIntervalMs = 1000;
 
-/** What `start` has made. */
+/** The components that `start` creates and passes to the constructor. */
 interface ServerParts {
   readonly dependencies: ServerDependencies;
   readonly storage: OpenedStorage;
@@ -50,9 +51,9 @@ interface ServerParts {
   readonly backups: Backups | undefined;
   readonly space: DiskSpace;
   readonly tokens: Tokens;
-  /** null: the system may take the database's pages out of memory. */
+  /** Locks the database's pages in memory. Null without --memory-mlock. */
   readonly databaseLock: DatabaseLock | null;
-  /** From now on the core hears of nothing any more. */
+  /** Stops delivering WAL and apply thread events to the core. */
   readonly detach: () => void;
 }
 
@@ -61,14 +62,14 @@ export class EtcdServer {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly replies: Replies;
-  /** Those that clients ask for. */
+  /** Defragmentations requested by clients. */
   readonly defragmentations: Defragmentations;
-  /** Proposals, reads, and what Raft says. */
+  /** Proposals, reads and Raft state. */
   readonly core: MemberCore;
-  /** The store as a file, for Maintenance.Snapshot. */
+  /** Streams the store as a snapshot file, for Maintenance.Snapshot. */
   readonly snapshots: SnapshotClient;
   readonly passwords: Passwords;
-  /** By which callers prove who they are. */
+  /** Issues and verifies auth tokens. */
   readonly tokens: Tokens;
   readonly commitMonitor: CommitMonitor;
   readonly #network: PeerNetwork;
@@ -83,7 +84,10 @@ export class EtcdServer {
   readonly #cancelTickAdvance: () => void;
   readonly #detach: () => void;
 
-  /** Opens or makes the member's data and starts it; resolves when Raft runs (not yet: when it serves). */
+  /**
+   * Opens or creates the member's data and starts it. Resolves when Raft is running, which is before it can serve
+   * clients.
+   */
   static async start(dependencies: ServerDependencies): Promise<EtcdServer> {
     let core: MemberCore | null = null;
     let backups: Backups | undefined;
@@ -142,7 +146,7 @@ export class EtcdServer {
     }
     core = makeCore(dependencies, storage, { network, snapshots: files, replies, disk: space, backups });
     void files.dropUpTo(storage.ready.consistentIndex);
-    // A new member has nothing that could be wrong yet.
+    // A new member has no data to check yet.
     if (!storage.isNew && hasFeature(dependencies.config, "InitialCorruptCheck")) await core.corruption?.initial();
     const { apply: hashes, identity } = storage;
     const backsUp = backups !== undefined;
@@ -216,7 +220,7 @@ export class EtcdServer {
     this.#cancelTickAdvance = advanceFirstElection({ core, network, config, logger: dependencies.logger, memberId });
   }
 
-  /** What apply last told of its progress. */
+  /** The progress last reported by the apply thread. */
   get applied(): Readonly<ApplyClient["progress"]> {
     return this.#storage.apply.progress;
   }
@@ -224,27 +228,33 @@ export class EtcdServer {
     return this.#storage.wal.stats();
   }
 
-  /** Apply's metrics in text form. */
+  /** Returns the apply thread's metrics in text format. */
   applyMetrics(): Promise<string> {
     return this.#storage.apply.metrics();
   }
 
-  /** A `ThreadProfile` of apply's thread as JSON; null: one is being made already. */
+  /** Returns a `ThreadProfile` of the apply thread as JSON, or null if a profile is already being recorded. */
   applyProfile(request: ProfileRequest): Promise<string | null> {
     return this.#storage.apply.profile(request);
   }
 
-  /** `listener` hears which calls have their entries committed; 0: nobody here waits for one. */
+  /**
+   * Registers a listener for the call IDs of committed entries. An ID of 0 means that no local call waits for the
+   * entry.
+   */
   onCommitted(listener: (callIds: Uint32Array) => void): void {
     this.#storage.apply.onEntries = listener;
   }
 
-  /** Lines of apply's thread from this level on. */
+  /** Sets the apply thread's minimum log level. */
   set logLevel(level: string) {
     this.#storage.apply.setLogLevel(level);
   }
 
-  /** Stops in order: another member leads, others are heard no more, the log durable, apply flushed, all closed. */
+  /**
+   * Shuts down gracefully: transfers leadership, closes peer connections, flushes the backend and the WAL, and releases
+   * the data directory.
+   */
   async stop(): Promise<void> {
     await this.#transferLeadership();
     await this.#backups?.stop();
@@ -258,13 +268,13 @@ export class EtcdServer {
     await this.snapshots.stop();
     await this.#storage.apply.stop();
     await this.#jobs.close();
-    // What becomes durable now must not make Raft write more.
+    // WAL writes that complete from here on must not make Raft write more.
     this.#detach();
     await this.#storage.wal.close();
     this.#storage.dataDir.release();
   }
 
-  /** Hands leadership over, if this member has it and somebody can take it. */
+  /** Transfers leadership if this member is the leader and a peer can take over. */
   #transferLeadership(): Promise<void> {
     return new Promise((resolve) => {
       this.core.cluster.transfer.transferBeforeShutdown((error) => {
@@ -276,7 +286,7 @@ export class EtcdServer {
   }
 }
 
-/** Processor time that the process has used, in ms. */
+/** Returns the CPU time that the process has used, in milliseconds. */
 function cpuMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1000;
@@ -299,7 +309,8 @@ function makeCore(
       ...parts,
       logger,
       hashes: apply,
-      // Not by the member's ID and the time, which clients can learn: chance keeps them from choosing IDs that meet.
+      // Not seeded from the member ID or the time, which clients can learn. An unpredictable seed keeps them from
+      // choosing IDs whose hashes collide.
       prng: new SeededPrng(Math.floor(Math.random() * 2 ** 53)),
       nowMs: () => performance.now(),
       leaseCheckpointMs,

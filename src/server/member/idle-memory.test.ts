@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { IdleMemory } from "./idle-memory.js";
 
-/** What is done at the end of each interval, given how much of it was work: "collectrelease", "release" or "". */
+/** Returns the action taken after each interval, given its CPU share: "collectrelease", "release" or "". */
 function actionsFor(shares: readonly number[]): string[] {
   let cpuMs = 5000;
   let action = "";
@@ -24,7 +24,7 @@ function actionsFor(shares: readonly number[]): string[] {
   });
 }
 
-/** When it was done, of what `done` tells. */
+/** Returns the intervals in which the given action was taken. */
 function intervalsWith(action: string, all: readonly string[]): number[] {
   return all.flatMap((found, second) => (found === action ? [second] : []));
 }

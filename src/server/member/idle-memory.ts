@@ -1,29 +1,32 @@
 /**
- * When memory that the process holds and does not use is given back: once after each time of work, as soon as there is
- * less to do, and after a long one in its midst. A start is such a time.
+ * Decides when to return unused memory to the OS: once after each busy period, as soon as the load drops, and
+ * periodically during a long one. Startup counts as a busy period.
  *
- * After work the threads' heaps are collected, and an interval later what that has freed is given back too; once more
- * when V8's own last collections are over, some ten seconds later, if nothing was done meanwhile. A collection
- * holds its thread for 4 to 10 ms in small parts, to give back holds each thread that wants memory for a moment (about
- * 1 ms for 20 MiB), and what is needed again must be asked for again: so not while much is done, and not again and
- * again while nothing is.
- * Thread: main. No clock or timer of its own.
+ * After a busy period, the threads' heaps are garbage collected and memory is released. It is released again one
+ * interval later, to include what the collection freed. If the process stays idle, it is released a last time about ten
+ * seconds later, when V8's own collections have finished.
+ *
+ * None of this is free. A collection pauses its thread for 4 to 10 ms in small steps, a release briefly blocks every
+ * thread that allocates (about 1 ms per 20 MiB), and memory that is needed again must be requested again. So it is
+ * avoided under load and not repeated while idle.
+ *
+ * Thread: main. Has no clock or timer of its own.
  */
 
-/** Processor time of all threads in an interval, as a share of it, from which on the interval counts as work. */
+/** An interval counts as busy if the CPU time of all threads is at least this fraction of it. */
 const busyCpuShareMin = 0.1;
-/** Intervals of work on end after which memory is given back all the same. */
+/** Number of busy intervals after which memory is released despite the load. */
 const busyIntervalsMax = 60;
-/** Intervals between two collections: what works a little now and then is not held again and again. */
+/** Minimum number of intervals between collections, so that an intermittent load is not paused repeatedly. */
 const collectionIntervalsMin = 15;
-/** Intervals from the second release after work until memory is given back for the last time. */
+/** Number of idle intervals between the second release after a busy period and the final one. */
 const finalReleaseIntervals = 12;
 
 interface IdleMemoryOptions {
   readonly intervalMs: number;
-  /** Processor time that the process has used, in ms. */
+  /** Returns the CPU time that the process has used, in milliseconds. */
   readonly cpuMs: () => number;
-  /** Has garbage collected; it may go on after the call. */
+  /** Starts a garbage collection, which may continue after the call returns. */
   readonly collect: () => void;
   readonly release: () => void;
 }
@@ -31,13 +34,13 @@ interface IdleMemoryOptions {
 export class IdleMemory {
   readonly #options: IdleMemoryOptions;
   #cpuMs: number;
-  /** Intervals of work since memory was given back. */
+  /** Number of busy intervals since the last release. */
   #busyIntervals = 1;
-  /** The heaps were collected at the last look. */
+  /** Whether the previous tick started a collection. */
   #collected = false;
-  /** Looks since the last collection. */
+  /** Number of ticks since the last collection. */
   #sinceCollection = collectionIntervalsMin;
-  /** Intervals until memory is given back once more; 0: it is not. */
+  /** Number of intervals until the final release; 0 if none is scheduled. */
   #untilFinalRelease = 0;
 
   constructor(options: IdleMemoryOptions) {
@@ -45,14 +48,14 @@ export class IdleMemory {
     this.#cpuMs = options.cpuMs();
   }
 
-  /** To be called once an interval. */
+  /** Must be called once per interval. */
   tick(): void {
     const { intervalMs, cpuMs, collect } = this.#options;
     const now = cpuMs();
     const isBusy = now - this.#cpuMs >= busyCpuShareMin * intervalMs;
     this.#cpuMs = now;
     this.#sinceCollection++;
-    // A collection is no work that would ask for another one.
+    // The CPU time of a collection does not count as load, or it would trigger another collection.
     if (this.#collected) {
       this.#collected = false;
       this.#untilFinalRelease = finalReleaseIntervals;

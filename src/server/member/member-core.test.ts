@@ -1,4 +1,4 @@
-/** A member between its parts: what it refuses, what it holds while it can do nothing, and what ends it. */
+/** Tests `MemberCore` as a whole: backpressure, requests held while there is no leader, and fatal conditions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalCallWriter, InternalOp } from "../../apply/index.js";
@@ -22,7 +22,7 @@ import { anonymousCaller } from "../requests/callers.js";
 const putField = 4;
 const put = Uint8Array.of(0x0a, 1, 107);
 
-/** A member whose disk is quick unless the test says otherwise. */
+/** A member whose WAL writes complete immediately unless `isDiskFast` is false. */
 class Harness extends MemberHarness {
   isDiskFast = true;
   readonly core: MemberCore;
@@ -38,12 +38,12 @@ class Harness extends MemberHarness {
     if (this.isDiskFast) queueMicrotask(() => this.sync());
   }
 
-  /** The log has everything. */
+  /** Completes all pending WAL writes. */
   sync(): void {
     this.core.onDurable(this.appends.at(-1)!.token);
   }
 
-  /** Apply has done all it was given. */
+  /** Reports all committed entries as applied. */
   applied(): void {
     this.applyAll();
     this.core.onProgress();
@@ -60,10 +60,10 @@ class Harness extends MemberHarness {
   }
 }
 
-/** Microtasks have been done. */
+/** Resolves after pending microtasks have run. */
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** A member alone, which leads. */
+/** Starts a single-member cluster and waits until the member is the leader. */
 async function startSingleMember(flags: readonly string[] = []): Promise<Harness> {
   const harness = new Harness(1, flags);
   for (let i = 0; i < 3; i++) {
@@ -234,7 +234,7 @@ test("fails proposals lost with an exited leader once the next leader commits an
       harness.sentToApply.flatMap(({ callIds }) => callIds),
       [8, 0],
     );
-    // One that lives may still pass it on.
+    // A previous leader that is still running may yet forward the proposal.
     const expected = hasExited ? [[7, "etcdserver: request timed out, possibly due to previous leader failure"]] : [];
     assert.deepEqual(
       [...harness.failed].map(([callId, { message }]) => [callId, message]),
@@ -331,7 +331,7 @@ test("passes proposals received during a leadership transfer to the next leader"
   const { lastIndex } = stayed.core.raft;
   stayed.core.tick();
   assert.equal(stayed.core.raft.lastIndex, lastIndex);
-  // Others still answer this leader.
+  // The peers keep responding to this leader.
   for (let i = 0; i < 10; i++) {
     for (const from of [2n, 3n]) stayed.receive({ type: MessageType.HeartbeatResp, from });
     stayed.core.tick();
@@ -383,7 +383,7 @@ test("exits with etcd's message if acknowledged entries are missing from the WAL
   ]);
 });
 
-/** All requests that have been committed. */
+/** Returns all committed requests. */
 function committed(harness: Harness): InternalRaftRequest[] {
   return harness.sentToApply.flatMap(({ batch }) =>
     Array.from({ length: batch.count }, (_, i) => decodeInternalRaftRequest(batch.dataOf(batch.firstIndex + i))),

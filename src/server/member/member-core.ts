@@ -1,9 +1,9 @@
 /**
- * One member without its surroundings: its parts, fed with what comes from the clock, the log, apply and other members.
- * Disk, apply, network, clock and chance are handed in, so that the real server (`EtcdServer`) and a simulation
- * of a whole cluster run this same code. What clients ask goes through `requests`.
+ * The core of a member: wires its components together and feeds them ticks, WAL completions, apply thread events and
+ * peer messages. Disk, apply thread, network, clock and randomness are injected, so that the real server (`EtcdServer`)
+ * and the cluster simulation run the same code. Client requests go through `requests`.
  *
- * Thread: main. No I/O, timer or clock of its own.
+ * Thread: main. Has no I/O, timers or clock of its own.
  */
 import type { ActiveAlarm } from "../../apply/index.js";
 import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
@@ -28,13 +28,13 @@ import { Waiters } from "../requests/waiters.js";
 import { AutoCompaction } from "../maintenance/auto-compaction.js";
 import type { MemberCounters, MemberState, MemberDependencies } from "./member-dependencies.js";
 
-/** Between two checkpoints of a lease. */
+/** Default interval between checkpoints of a lease. */
 const leaseCheckpointMs = 5 * 60 * 1000;
 
-/** Entries that other members propose while leadership is handed over: more are lost, and their callers wait in vain. */
+/** Maximum bytes of forwarded proposals held during a leadership transfer. Further ones are dropped and time out. */
 const heldBytesMax = 64 << 20;
 
-/** Hears of users, roles and logins after the core has. */
+/** Notified of auth changes and logins after the core has processed them. */
 export interface AuthListener {
   authEvent(event: Extract<ApplyEvent, { type: "auth" | "credentials" }>): void;
 }
@@ -42,27 +42,27 @@ export interface AuthListener {
 export class MemberCore implements RaftListener {
   readonly #dependencies: MemberDependencies;
   readonly #waiters = new Waiters();
-  /** Raft, the log, and what is committed on its way to apply. */
+  /** Drives Raft, writes the WAL, and passes committed entries to the apply thread. */
   readonly raft: RaftLoop;
   readonly requests: Requests;
   /** Membership, versions, leadership. */
   readonly cluster: Cluster;
-  /** What is set for tenants. */
+  /** Per-tenant settings. */
   readonly tenants: TenantSettings;
-  /** The clock of leases, and the calls that need it. */
+  /** The lease clock and the RPCs that need it. */
   readonly leases: LeaseKeeper;
-  /** Calls of leases that other members pass on to their leader. */
+  /** Lease RPCs that followers forward to this member as their leader. */
   readonly peerLeases: PeerLeases;
   /** Quota, disk and the NOSPACE alarm. */
   readonly space: SpaceGuard;
-  /** null: nothing is to be compared. */
+  /** Corruption checks. Null if no hash source was provided. */
   readonly corruption: CorruptionChecks | null;
   readonly #publisher: Publisher;
   readonly #autoCompaction: AutoCompaction | null;
   readonly #authListeners: AuthListener[] = [];
   readonly #heartbeats: HeartbeatDelays;
   #leaderChanges = 0;
-  /** Proposals of other members that came while this one handed leadership over: whoever leads next gets them. */
+  /** Proposals forwarded by peers during a leadership transfer, held for the next leader. */
   #held: Message[] = [];
   #heldBytes = 0;
 
@@ -108,7 +108,7 @@ export class MemberCore implements RaftListener {
           });
   }
 
-  /** The leader's member ID; 0n: none known. */
+  /** The leader's member ID, or 0n if no leader is known. */
   get leader(): bigint {
     return this.raft.leader;
   }
@@ -121,7 +121,7 @@ export class MemberCore implements RaftListener {
   get commitIndex(): number {
     return this.raft.commitIndex;
   }
-  /** "3.7.0"; null before the cluster has one: the v3 API is not served until then. */
+  /** The cluster version, such as "3.7.0". Null until one is set; the v3 API is not served before then. */
   get clusterVersion(): string | null {
     return this.cluster.view.version;
   }
@@ -132,7 +132,7 @@ export class MemberCore implements RaftListener {
   get ready(): Promise<void> {
     return this.#publisher.published;
   }
-  /** Resolves once the cluster has a version: calls taken before are refused. */
+  /** Resolves once the cluster has a version. Calls received before then are rejected. */
   get capable(): Promise<void> {
     return this.#publisher.capable;
   }
@@ -154,7 +154,7 @@ export class MemberCore implements RaftListener {
     return [...voters, ...learners].filter((id) => id !== this.#dependencies.identity.memberId);
   }
 
-  /** Takes a message from another member. */
+  /** Handles a Raft message from a peer. */
   receive(message: Message): StepResult {
     const result = this.raft.node.step(message);
     if (result === "commitBeyondLog") this.#failOnLogLoss(message);
@@ -171,7 +171,7 @@ export class MemberCore implements RaftListener {
     this.#held.push(message);
   }
 
-  /** Somebody leads, or the transfer has been given up; else they are held again. */
+  /** Resubmits the held proposals once a leader is known. If the transfer is still in progress, they are held again. */
   #resubmitHeld(): void {
     if (this.#held.length === 0 || this.leader === none) return;
     const held = this.#held;
@@ -180,7 +180,10 @@ export class MemberCore implements RaftListener {
     for (const message of held) this.receive(message);
   }
 
-  /** Entries that this member has acknowledged are gone from its log. It must not vote, nor acknowledge anything again. */
+  /**
+   * Exits because the WAL has lost entries that this member acknowledged. It must not vote or acknowledge anything
+   * again.
+   */
   #failOnLogLoss({ commit, from }: Message): void {
     const { node } = this.raft;
     this.#dependencies.onLogLoss?.();
@@ -190,13 +193,13 @@ export class MemberCore implements RaftListener {
     );
   }
 
-  /** Messages to `id` were lost: it cannot be reached, or its queue is full. */
+  /** Called when messages to peer `id` were dropped because it is unreachable or its queue is full. */
   unreachable(id: bigint): void {
     this.raft.node.reportUnreachable(id);
     this.raft.pump();
   }
 
-  /** The process of member `id` has ended. */
+  /** Called when the process of peer `id` has exited. */
   peerExited(id: bigint): void {
     if (id !== this.leader) return;
     this.requests.proposals.leaderLost();
@@ -205,19 +208,19 @@ export class MemberCore implements RaftListener {
     this.#dependencies.replies.flush();
   }
 
-  /** Starts: what Raft wants done at once, and an election where nobody else could lead. */
+  /** Starts the member: performs Raft's pending work, and campaigns at once if it is the only voter. */
   start(): void {
     this.cluster.syncMembership();
     this.raft.pump();
     this.#campaignIfSoleVoter();
   }
 
-  /** Hands the log what no append has taken along; to be called before the log is closed. */
+  /** Writes any unwritten commit index to the WAL. Must be called before the WAL is closed. */
   stop(): void {
     this.raft.writeCommit();
   }
 
-  /** The sole voter need not wait for an election timeout: nobody else could lead. */
+  /** The sole voter need not wait for an election timeout, because no other member could be the leader. */
   #campaignIfSoleVoter(): void {
     const { node } = this.raft;
     if (node.lead !== none || node.role !== Role.Follower) return;
@@ -227,12 +230,12 @@ export class MemberCore implements RaftListener {
     this.raft.pump();
   }
 
-  /** One heartbeat interval has passed. */
+  /** Must be called once per heartbeat interval. */
   tick(): void {
     const now = this.#dependencies.nowMs();
     const { cluster, isLeader, raft, requests, space } = this;
     const stalledMs = raft.stalledMs(now);
-    // Whose disk stands still cannot lead, so it should not stand for election either.
+    // A member with a stalled disk cannot lead, so it should not campaign either.
     if (isLeader || !cluster.transfer.isStalled(stalledMs)) raft.node.tick();
     raft.pump();
     this.#heartbeats.sent(now, isLeader ? () => this.#peerIds() : null);
@@ -253,13 +256,13 @@ export class MemberCore implements RaftListener {
     requests.checkUnblocked();
   }
 
-  /** The WAL has made everything up to `token` durable. */
+  /** Called when the WAL has made everything up to `token` durable. */
   onDurable(token: number): void {
     this.raft.durable(token);
     this.#dependencies.replies.flush();
   }
 
-  /** Apply has progressed. */
+  /** Called when the apply thread reports progress. */
   onProgress(): void {
     this.raft.applied();
     this.cluster.entriesApplied();
@@ -280,7 +283,7 @@ export class MemberCore implements RaftListener {
       proposals.leaderElected();
       reads.resend(this.#dependencies.nowMs());
     }
-    // The Ready that told of it is still being worked off.
+    // Deferred because the Ready that reported the change is still being processed.
     queueMicrotask(() => this.#leaderChanged());
   }
 
@@ -299,7 +302,7 @@ export class MemberCore implements RaftListener {
     this.requests.reads.confirmed(contextNumber(context), index, this.#dependencies.nowMs());
   }
 
-  /** Apply tells of what it has applied. */
+  /** Handles an event from the apply thread. */
   onApplyEvent(event: ApplyEvent): void {
     switch (event.type) {
       case "confChange":
@@ -316,7 +319,8 @@ export class MemberCore implements RaftListener {
         this.#publisher.clusterVersionSet(event.version);
         break;
       case "members":
-        // One of a former run is read from the log while what came after it has yet to be applied.
+        // Only this run's own proposal counts. One from a previous run is replayed from the WAL while later entries are
+        // still unapplied.
         if (event.isOwn) this.#publisher.membersChanged(event.members);
         this.cluster.applied(event);
         if (this.#publisher.isPublished && this.clusterVersion === null)
@@ -359,12 +363,12 @@ export class MemberCore implements RaftListener {
     this.#dependencies.replies.flush();
   }
 
-  /** `listener` answers logins and whoever has changed users or roles. */
+  /** Registers a listener that responds to logins and to changes of users or roles. */
   subscribeToAuth(listener: AuthListener): void {
     this.#authListeners.push(listener);
   }
 
-  /** The state is a snapshot's, as if all that led to it had been applied at once. */
+  /** Adopts the state of an installed snapshot, as if all the entries that it covers had been applied at once. */
   #installed(event: Extract<ApplyEvent, { type: "installed" }>): void {
     this.space.alarmsChanged(event.alarms);
     this.requests.callers.state = event.auth;

@@ -1,6 +1,4 @@
-/**
- * What a member's core is handed: the parts it runs on, and what it finds on its disk.
- */
+/** The inputs of `MemberCore`: its injected dependencies and the state recovered from disk. */
 import type { ApplyProgress, CallsHeader } from "../../apply/index.js";
 import type { AlarmBoard, Logger, Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
@@ -18,27 +16,27 @@ import type { CallerTable } from "../requests/callers.js";
 import type { ErrorSink } from "../requests/replies.js";
 import type { FatalHandler } from "./server-dependencies.js";
 
-/** Apply, as a member uses it. */
+/** The interface to the apply thread that a member uses. */
 export interface MemberApply extends Applier, CallerTable {
   readonly progress: Readonly<ApplyProgress>;
-  /** Hands call-batch records over, to be answered when the header says. */
+  /** Sends call-batch records to the apply thread, which responds once the header's `minAppliedIndex` is applied. */
   calls(header: CallsHeader, records: Uint8Array, length: number): void;
-  /** Takes what apply has told of leases up to now. */
+  /** Processes the lease events that the apply thread has sent so far. */
   poll?(): void;
 }
 
-/** How much Raft puts into one message, leaves unacknowledged with one follower, and hands to apply at a time. */
+/** Limits on Raft's message size, in-flight messages per follower, and bytes passed to the apply thread at a time. */
 export interface RaftLimits {
-  /** The log keeps what a receiver of a snapshot needs next until it has been silent for so long. */
+  /** How long a snapshot receiver may be silent before the Raft log stops retaining the entries that it needs next. */
   readonly snapshotGraceMs?: number;
-  /** Bytes of the log in memory that are kept for them at most. */
+  /** Maximum bytes of in-memory Raft log retained for snapshot receivers. */
   readonly receiversBytesMax?: number;
   readonly maxSizePerMessage: number;
   readonly maxInflightMessages: number;
   readonly maxApplyingSize: number;
 }
 
-/** What a member runs on. */
+/** The injected dependencies of `MemberCore`. */
 export interface MemberDependencies {
   readonly config: Config;
   readonly identity: MemberIdentity;
@@ -46,57 +44,57 @@ export interface MemberDependencies {
   readonly apply: MemberApply;
   readonly network: PeerNetwork;
   readonly snapshots: MemberSnapshots;
-  /** For checks that members hold equal data; without it there are none. */
+  /** Source of hashes for corruption checks. If omitted, the checks are disabled. */
   readonly hashes?: MemberHashes;
   readonly replies: ErrorSink;
   readonly logger: Logger;
-  /** Alarms as apply has them, ahead of its word on the port. */
+  /** The apply thread's current alarms, readable before its event arrives on the message port. */
   readonly alarmBoard?: Pick<AlarmBoard, "read"> | undefined;
-  /** Without it the disk is never full. */
+  /** Free disk space. If omitted, the disk is never considered full. */
   readonly disk?: DiskSpace;
   readonly shortage?: LowDiskMark;
-  /** Without it no backup is made. */
+  /** If omitted, backups are disabled. */
   readonly backups?: Backups | undefined;
   readonly prng: Prng;
-  /** etcd's when not given; a simulation's are small, so that they are reached. */
+  /** Defaults to etcd's limits. The simulation uses small ones so that they are reached. */
   readonly limits?: RaftLimits;
-  /** Between two checkpoints of a lease; etcd's five minutes when not given. */
+  /** Interval between checkpoints of a lease. Defaults to five minutes, as in etcd. */
   readonly leaseCheckpointMs?: number | undefined;
-  /** Milliseconds that never go back. */
+  /** Monotonic clock, in milliseconds. */
   readonly nowMs: () => number;
-  /** Wall clock at the start, in ms since 1970: the middle part of request IDs. */
+  /** Wall-clock time at startup, in Unix milliseconds. Forms the middle part of request IDs. */
   readonly startMs: number;
-  /** Wall clock now, in ms since 1970. */
+  /** Returns the wall-clock time in Unix milliseconds. */
   readonly wallMs: () => number;
   readonly fatal: FatalHandler;
-  /** The log lacks entries that this member has acknowledged: to be remembered before it ends. */
+  /** Called before the member exits because its WAL lacks acknowledged entries, so that the loss can be recorded. */
   readonly onLogLoss?: () => void;
-  /** More calls may be taken again, after `blocked` was true. */
+  /** Called when calls can be accepted again after `blocked` was true. */
   readonly unblocked: () => void;
-  /** Leader, members, alarms or cluster version have changed. */
+  /** Called when the leader, members, alarms or cluster version have changed. */
   readonly stateChanged: () => void;
-  /** This member was removed from the cluster, and must stop. May be said more than once. */
+  /** Called when this member has been removed from the cluster and must stop. May be called more than once. */
   readonly removed: () => void;
 }
 
-/** What a member finds on its disk. */
+/** The state that a member recovers from disk at startup. */
 export interface MemberState {
   readonly log: ReplayedLog;
   readonly ready: ApplyReady;
-  /** Members of the cluster that this one has just joined. */
+  /** The cluster's members, if this member has just joined it. */
   readonly joined?: readonly Member[];
-  /** Entries that the log holds beyond the state that stands for the earlier ones; 256 MiB when not given. */
+  /** Maximum bytes of entries after the last snapshot mark before the Raft log is truncated early. Default: 256 MiB. */
   readonly logBytesMax?: number | undefined;
 }
 
-/** What a member counts, for metrics. */
+/** Counters that a member exposes for metrics. */
 export interface MemberCounters {
   readonly leaderChanges: number;
   readonly proposalsFailed: number;
   readonly proposalsPending: number;
-  /** Late or stale answers to a ReadIndex. */
+  /** Number of late or stale ReadIndex responses. */
   readonly slowReads: number;
   readonly failedReads: number;
-  /** A leader's, one a follower. */
+  /** Number of heartbeats sent late as leader, counted once per follower. */
   readonly lateHeartbeats: number;
 }

@@ -1,4 +1,4 @@
-/** A member's surroundings for tests: its disk, its apply, the network and the clock do what the test says. */
+/** Test harness with fake `MemberDependencies`: the test controls the disk, apply thread, network and clock. */
 import assert from "node:assert/strict";
 import { emptyProgress, type CallsHeader } from "../../apply/index.js";
 import { SeededPrng, silentLogger, type EntryBatch } from "../../platform/base/index.js";
@@ -19,7 +19,7 @@ function membersOf(count: number): Member[] {
   });
 }
 
-/** Of member 1 of some, whose bootstrap entries are applied. */
+/** Dependencies and state for member 1 of a cluster whose bootstrap entries have been applied. */
 export class MemberHarness {
   now = 1000;
   readonly progress = emptyProgress();
@@ -78,12 +78,12 @@ export class MemberHarness {
     };
   }
 
-  /** The log is given something to write. */
+  /** Called for each WAL append. */
   appended(work: WalAppend): void {
     this.appends.push(work);
   }
 
-  /** Everything that was handed over has been applied and flushed. */
+  /** Marks all entries sent to the apply thread as applied and flushed. */
   applyAll(): void {
     const index = Math.max(this.progress.appliedIndex, this.sentToApply.at(-1)?.batch.lastIndex ?? 0);
     Object.assign(this.progress, { appliedIndex: index, flushedIndex: index });

@@ -1,5 +1,6 @@
 /**
- * The server's metrics on main, filled in when they are read: what they count is counted where it happens.
+ * Registers the server's metrics on the main thread. Each component keeps its own counts, which are copied into the
+ * metrics at collection time.
  */
 import { featureGateStates } from "../../platform/config/index.js";
 import { registry, type Registry } from "../../platform/metrics/index.js";
@@ -7,7 +8,7 @@ import { memberIdText, serverVersionText } from "../../state/membership/index.js
 import { none } from "../../raft/index.js";
 import type { EtcdServer } from "./etcd-server.js";
 
-/** What etcd's server exports and never moves: of its v2 store, and of its proxy. */
+/** Metrics of etcd's v2 store and gRPC proxy, which etcd's server exports but never changes. */
 const alwaysZero = {
   counters: [
     "etcd_debugging_store_expires_total",
@@ -62,7 +63,7 @@ function addRaftMetrics(to: Registry, server: EtcdServer): void {
   const leaderChanges = to.counter("etcd_server_leader_changes_seen_total");
   const committed = to.gauge("etcd_server_proposals_committed_total");
   const applied = to.gauge("etcd_server_proposals_applied_total");
-  // Under the names that older dashboards and alerts ask for, too.
+  // Also exported under the names that older dashboards and alerts use.
   const commits = to.counter("etcd_server_commits_total");
   const leaderCommits = to.gauge("etcd_server_leader_commits_index");
   const applyCommits = to.gauge("etcd_server_apply_commits_index");

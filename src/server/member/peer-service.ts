@@ -1,5 +1,6 @@
 /**
- * What other members say to this one and ask of it, as its network hands it on.
+ * Handles the Raft messages, snapshots and RPCs that the peer network delivers to this member.
+ *
  * Thread: main.
  */
 import { Permission } from "../../apply/index.js";
@@ -16,20 +17,20 @@ import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import { anonymousCaller, invalidTokenCaller } from "../requests/callers.js";
 import type { MemberCore } from "./member-core.js";
 
-/** Answers one question each. */
+/** One handler per peer RPC. */
 type RpcHandlers = { readonly [T in PeerTopic]: (request: PeerRpcRequest<T>, done: PeerRpcCallback<T>) => void };
 
 export interface PeerServiceOptions {
   readonly core: MemberCore;
   readonly identity: MemberIdentity;
   readonly snapshots: MemberSnapshots;
-  /** Without it hashes are not compared. */
+  /** If omitted, HashKV requests from peers get a null response. */
   readonly hashes?: Pick<MemberHashes, "hashAt">;
   /** Identifies callers that are not members. Without it, they are all anonymous. */
   readonly tokens?: Pick<Tokens, "find">;
   /** Whether --backup-to is set. */
   readonly backsUp?: boolean;
-  /** This member was removed from its cluster. */
+  /** Called when this member has been removed from its cluster. */
   readonly removed: () => void;
 }
 
@@ -61,8 +62,8 @@ export class PeerService implements PeerHandler {
     try {
       return this.#options.core.receive(message);
     } catch (error) {
-      // The network gives up a connection whose bytes it cannot read. This is no such error: Raft's state is half changed,
-      // and the member must end.
+      // The network would treat the exception as a malformed message and only close the connection. But Raft's state
+      // may be partly modified, so rethrow it as an uncaught exception to make the member exit.
       process.nextTick(() => {
         throw error;
       });
@@ -75,7 +76,7 @@ export class PeerService implements PeerHandler {
     await snapshots.keep(message, bytes);
     this.receive(message);
     const { index } = message.snapshot!;
-    // One that comes twice has the name of the first, which may still be needed.
+    // A duplicate snapshot has the same file name as the first copy, which may still be needed.
     if (!core.raft.needsSnapshot(index)) await snapshots.drop(index);
   }
 
@@ -149,7 +150,10 @@ export class PeerService implements PeerHandler {
     });
   }
 
-  /** As a client's `member remove` and `member add`, with the same checks. */
+  /**
+   * Removes the member with these peer URLs and adds a learner in its place, with the same checks as `member remove`
+   * and `member add`.
+   */
   #replace(peerURLs: readonly string[], done: PeerRpcCallback<"replaceMember">): void {
     const { reconfiguration, view } = this.#options.core.cluster;
     const add = (): void => {
@@ -161,7 +165,7 @@ export class PeerService implements PeerHandler {
     const previous = [...view.members.values()].find((member) => member.peerURLs.toSorted().join() === urls);
     if (previous === undefined) return add();
     reconfiguration.remove(previous.id, ({ error }) => {
-      // Another attempt may have got so far.
+      // An earlier attempt may already have removed it.
       if (error === null || error instanceof ErrMemberNotFound) add();
       else done({ error });
     });
@@ -173,7 +177,7 @@ export class PeerService implements PeerHandler {
     void hashes.hashAt(revision).then((hash) => done(hash instanceof EtcdError ? { error: hash } : { value: hash }));
   }
 
-  /** Of what was committed anywhere before the question. */
+  /** Responds with the downgrade state, read linearizably. */
   #handleDowngradeEnabled(done: PeerRpcCallback<"downgradeEnabled">): void {
     const { barriers, view } = this.#options.core.cluster;
     barriers.linearizable((error) => done(error === null ? { value: view.downgrade.enabled } : null));

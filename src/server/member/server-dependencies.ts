@@ -3,33 +3,36 @@ import type { Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
-/** What the server needs of its surroundings. */
+/** The injected dependencies of `EtcdServer`. */
 export interface ServerDependencies {
   readonly config: Config;
   /** Paths of the edge's methods, by method index. */
   readonly methods: readonly string[];
   readonly logger: Logger;
-  /** The data folder is this process's own from now on; what needs it may start beside the member. */
+  /**
+   * Called once this process has locked the data directory. Work that needs it may then start concurrently with the
+   * member.
+   */
   readonly dataDirHeld: () => void;
-  /** The member cannot go on: log and end the process. */
+  /** Logs an unrecoverable error and exits the process. */
   readonly fatal: FatalHandler;
-  /** Variables, of which AWS's say how a backup's store is reached. */
+  /** Environment variables. The AWS ones configure access to the backup destination. */
   readonly environment?: Environment;
-  /** The way to other members. The member closes it. */
+  /** The peer transport. The member closes it when it stops. */
   readonly network: PeerNetwork;
-  /** Memory of an `AlarmBoard`, if somebody reads one. */
+  /** Shared memory for an `AlarmBoard`, if one is in use. */
   readonly alarmBoard?: SharedArrayBuffer;
-  /** ETCD_VERIFY=all: costly checks of what must always hold are made. */
+  /** Enables expensive invariant checks (ETCD_VERIFY=all). */
   readonly verifies?: boolean;
-  /** As in `MemberSurroundings`. */
+  /** See `MemberDependencies.leaseCheckpointMs`. */
   readonly leaseCheckpointMs?: number;
-  /** More calls may be taken again, after `blocked` was true. */
+  /** Called when calls can be accepted again after `blocked` was true. */
   readonly unblocked: () => void;
-  /** Leader, members, alarms or cluster version have changed. */
+  /** Called when the leader, members, alarms or cluster version have changed. */
   readonly stateChanged: () => void;
-  /** The member was removed from its cluster, and should stop. */
+  /** Called when the member has been removed from its cluster and should stop. */
   readonly removed: () => void;
 }
 
-/** The member cannot go on; the process ends with 1. */
+/** Handles an unrecoverable error. The process exits with code 1. */
 export type FatalHandler = (message: string, fields: Readonly<Record<string, unknown>>) => void;

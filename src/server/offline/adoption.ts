@@ -37,7 +37,10 @@ const yieldIntervalMs = 50;
 /** Errors that describe the files, not a bug. */
 const inputErrors = [RestoreError, EtcdLogError, SnapshotFileError, BoltError, ProtoError];
 
-/** Does nothing to a directory of etcd-ts. Throws DataDirError, and then etcd can still start on the directory. */
+/**
+ * Adopts the directory if needed; one that etcd-ts wrote is left alone. If it throws DataDirError, etcd can still start
+ * on the directory.
+ */
 export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, logger: Logger): Promise<void> {
   const { paths } = held;
   const isMember = isEtcdMember(paths);

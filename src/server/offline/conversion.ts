@@ -32,7 +32,10 @@ interface ConvertedInPlace extends Converted {
   readonly keptAs: string;
 }
 
-/** Leaves the source as it is. Throws RestoreError, DataDirError or the error of a corrupt file, and then leaves nothing. */
+/**
+ * Converts into a new directory and leaves the source unchanged. Throws RestoreError, DataDirError or the error of a
+ * corrupt file, in which case no output remains.
+ */
 export async function convertInto(to: DataDirs, { from, format, onProgress }: Conversion): Promise<Converted> {
   if (format === "etcd-ts") {
     const paths = memberPaths(from.dataDir, from.walDir);
@@ -47,7 +50,10 @@ export async function convertInto(to: DataDirs, { from, format, onProgress }: Co
   }
 }
 
-/** Returns null if the directory already has that format. Throws as `convertInto` does, and then has changed nothing. */
+/**
+ * Converts in place. Returns null if the directory already has that format. Throws like `convertInto`, in which case
+ * nothing has changed.
+ */
 export async function convertInPlace({ from, format, onProgress }: Conversion): Promise<ConvertedInPlace | null> {
   const paths = memberPaths(from.dataDir, from.walDir);
   checkNotUnfinished(paths);
@@ -85,7 +91,10 @@ export async function switchFromEtcd({ paths }: HeldDataDir, copying: CopyProgre
   }
 }
 
-/** Markers left by an earlier run of etcd-ts describe files that are gone, and would harm those that replace them. */
+/**
+ * Removes the marker files of an earlier etcd-ts run. They describe files that are gone, and would be misapplied to the
+ * new ones.
+ */
 export function removeOwnMarkers({ bootstrapMark, repairMark, lostMark, rejoinMark }: MemberPaths): void {
   for (const path of [bootstrapMark, repairMark, lostMark, rejoinMark]) rmSync(path, { force: true });
 }

@@ -1,4 +1,4 @@
-/** What the conversions in both directions share: their result, and how they report progress. */
+/** Types shared by the conversions to and from etcd's format: their result and their progress reporting. */
 import type { HardState } from "../../proto/index.js";
 import type { TornEnd } from "../../storage/etcd-log/index.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";

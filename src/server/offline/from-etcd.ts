@@ -40,7 +40,10 @@ interface Source {
   readonly head: EtcdLogHead;
 }
 
-/** Throws RestoreError, EtcdLogError, SnapshotFileError or BoltError. */
+/**
+ * Builds an etcd-ts member in `staging` from etcd's files. Throws RestoreError, EtcdLogError, SnapshotFileError or
+ * BoltError.
+ */
 export async function stageFromEtcd(from: MemberPaths, staging: DataDirs, progress: CopyProgress): Promise<Converted> {
   const { walDir } = from;
   const head = readEtcdLog(walDir);
@@ -102,7 +105,7 @@ function hasTenantSettings(file: BoltFile): boolean {
   return tenants !== undefined && decodeTenantSettings(tenants).settings.length > 0;
 }
 
-/** A directory that etcd's `snapshot restore` wrote becomes what ours writes, with the same IDs. */
+/** Converts a directory written by etcd's `snapshot restore` into what our own restore writes, keeping the IDs. */
 function copyRestored(
   source: Source,
   held: HeldDataDir,
@@ -150,7 +153,10 @@ function stateOf(source: Source): SnapshotMark {
   return { index, term, confState: { ...emptyConfState, voters: idsOf(false), learners: idsOf(true) } };
 }
 
-/** For databases of etcd 3.5. A wrong member list would give this member another quorum than its peers. */
+/**
+ * Verifies an etcd 3.5 database's member list against the WAL. A wrong list would give this member a different quorum
+ * than its peers.
+ */
 function checkMembers({ file, walDir, head }: Source, members: readonly Member[], index: number): void {
   const snapshot = head.snapshots.at(-1);
   // Snapshot records of etcd 3.4 have no configuration.
@@ -200,7 +206,9 @@ const storageVersionMin = { major: 3, minor: 6, patch: 0 };
 
 type LogStep = (wal: Wal, token: number) => void;
 
-/** The commit index is written last, because it must never be ahead of the entries. */
+/**
+ * Yields the writes that build the new WAL. The commit index comes last, because it must never be ahead of the entries.
+ */
 function* logSteps(walDir: string, mark: SnapshotMark, hardState: HardState): Generator<LogStep> {
   const first = { ...hardState, commit: mark.index };
   if (mark.index > 0) yield (wal, token) => wal.appendInstall(mark, first, token);

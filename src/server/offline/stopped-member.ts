@@ -1,4 +1,7 @@
-/** Opens the data of a stopped etcd-ts member for a tool. A directory in the old layout stays in it. Thread: main. */
+/**
+ * Opens the data of a stopped etcd-ts member for offline tools. Does not migrate a directory in the legacy layout.
+ * Thread: main.
+ */
 import { existsSync } from "node:fs";
 import { silentLogger } from "../../platform/base/index.js";
 import { Wal, type WalTruncation } from "../../storage/wal/index.js";
@@ -49,7 +52,9 @@ interface MemberLog {
   readonly cut: WalTruncation | null;
 }
 
-/** Reads the whole WAL, as a start does. Throws WalError, or DataDirError if the database is another member's. */
+/**
+ * Replays the whole WAL, as startup does. Throws WalError, or DataDirError if the database belongs to another member.
+ */
 export async function readMemberLog({ paths, logShares }: HeldDataDir): Promise<MemberLog> {
   const log = new ReplayedLog();
   const wal = await Wal.open({

@@ -23,7 +23,10 @@ import { RestoreError } from "../disk/new-data-dir.js";
 import { requireSpaceToConvert } from "../disk/staging-space.js";
 import { readMemberLog } from "./stopped-member.js";
 
-/** Throws RestoreError, DataDirError, WalError or StoreDamagedError. */
+/**
+ * Builds etcd's database and WAL in `staging`. Throws RestoreError, DataDirError, WalError, or an error for a corrupt
+ * store.
+ */
 export async function stageForEtcd(
   from: HeldDataDir,
   staging: DataDirs,
@@ -57,12 +60,18 @@ export async function stageForEtcd(
   };
 }
 
-/** etcd would apply writes that a quota has rejected. */
+/**
+ * Error message for a WAL whose unapplied entries may include writes that a tenant quota rejects. etcd would apply
+ * them.
+ */
 const unappliedTenantEntries =
   "the WAL has entries that the database has not applied, and tenant settings decide their outcome: start the member " +
   "and stop it with SIGTERM, or delete the settings first";
 
-/** A change of the commit index alone is not written at once, so the database may be ahead of it. */
+/**
+ * Returns the HardState for etcd's WAL. A commit index change alone is written lazily, so the database may be ahead of
+ * it.
+ */
 function hardStateOf({ hardState, mark }: ReplayedLog): Converted["hardState"] {
   const { term, vote, commit } = hardState ?? { term: mark.term, vote: 0n, commit: 0 };
   return { term, vote, commit: Math.max(commit, mark.index) };

@@ -1,6 +1,6 @@
 /**
- * Shortens the wait for an election of a member that has just started (--initial-election-tick-advance): once it is
- * connected to others, it would hear of a leader within two heartbeats, and need not give one a whole election timeout.
+ * Shortens the first election timeout after startup (--initial-election-tick-advance). Once the member is connected to
+ * its peers, an existing leader would reach it within two heartbeats, so it need not wait a full election timeout.
  */
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
@@ -9,10 +9,10 @@ import type { PeerNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { MemberCore } from "../member/member-core.js";
 
-/** As in etcd, which looks for 5 s. */
+/** Poll interval for peer connections. As in etcd, polling stops after 5 s. */
 const pollIntervalMs = 50;
 const pollsMax = 100;
-/** What is left of the timeout. */
+/** Number of ticks of the election timeout that remain after fast-forwarding. */
 const ticksLeft = 2;
 
 interface FirstElectionOptions {
@@ -23,7 +23,7 @@ interface FirstElectionOptions {
   readonly memberId: bigint;
 }
 
-/** Returns what ends it. */
+/** Fast-forwards the election timer once peers are connected. Returns a function that cancels the polling. */
 export function advanceFirstElection({ core, network, config, logger, memberId }: FirstElectionOptions): () => void {
   const electionTicks = Math.floor(config.electionTimeout / config.heartbeatInterval);
   const fields = { "election-ticks": electionTicks };

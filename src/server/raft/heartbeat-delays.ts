@@ -1,5 +1,6 @@
 /**
- * Notices heartbeats that a leader sends late, as etcd does: a disk or a processor cannot follow.
+ * Detects and logs late heartbeats on the leader, as etcd does. They indicate an overloaded disk or CPU.
+ *
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
@@ -9,9 +10,9 @@ import { memberIdText } from "../../state/membership/index.js";
 export class HeartbeatDelays {
   readonly #intervalMs: number;
   readonly #logger: Logger;
-  /** null: this member did not lead then. */
+  /** Time of the previous heartbeat, or null if this member was not the leader at the previous tick. */
   #lastMs: number | null = null;
-  /** Heartbeats that were late. */
+  /** Number of late heartbeats, counted once per follower. */
   count = 0;
 
   constructor(intervalMs: number, logger: Logger) {
@@ -19,7 +20,7 @@ export class HeartbeatDelays {
     this.#logger = logger;
   }
 
-  /** A leader sends its heartbeats to `followers` now; null: this member does not lead. */
+  /** Records that heartbeats are being sent to `followers`, which is null if this member is not the leader. */
   sent(nowMs: number, followers: (() => Iterable<bigint>) | null): void {
     const lastMs = this.#lastMs;
     this.#lastMs = followers === null ? null : nowMs;

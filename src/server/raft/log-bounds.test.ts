@@ -1,6 +1,6 @@
 /**
- * The log stays within its bounds however long a leader runs, in memory and in real files: with followers that keep
- * up, with one that lags, and with one that is gone for good.
+ * Tests that the in-memory Raft log and the WAL files stay bounded however long a leader runs: with followers that keep
+ * up, with one that lags, and with one that is permanently down.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
@@ -23,7 +23,7 @@ const batchEntries = 20;
 const rounds = 500;
 const segmentBytes = 64 << 10;
 
-/** A leader of three on a real log; the others answer as the test says. */
+/** The leader of a three-member cluster, on a real WAL. The test controls the followers' responses. */
 class Leader extends MemberHarness {
   readonly #dir: string;
   readonly loop: RaftLoop;
@@ -79,7 +79,7 @@ class Leader extends MemberHarness {
     this.#wake();
   }
 
-  /** The log has all that it was given. */
+  /** Resolves when all WAL writes are durable. */
   async waitUntilDurable(): Promise<void> {
     while (!this.loop.allDurable) {
       await new Promise<void>((resolve) => (this.#wake = resolve));
@@ -111,7 +111,7 @@ class Leader extends MemberHarness {
     this.loop.pump();
   }
 
-  /** Apply has done and flushed all it has got. */
+  /** Reports all committed entries as applied and flushed. */
   applied(): void {
     this.applyAll();
     this.loop.applied();
@@ -122,12 +122,12 @@ class Leader extends MemberHarness {
   }
 
   get bytesOnDisk(): number {
-    // Another thread removes and renames segments meanwhile.
+    // Another thread removes and renames segments concurrently.
     const sizeOf = (name: string): number => statSync(join(this.#dir, name), { throwIfNoEntry: false })?.size ?? 0;
     return readdirSync(this.#dir).reduce((sum, name) => sum + sizeOf(name), 0);
   }
 
-  /** Waits until the log's other thread has removed what it may. */
+  /** Waits until the WAL's background thread has removed enough segments. */
   async shrinksTo(bytes: number): Promise<void> {
     const deadline = performance.now() + 300_000;
     while (this.bytesOnDisk > bytes) {
@@ -138,11 +138,14 @@ class Leader extends MemberHarness {
 }
 
 /**
- * Up to a cut, and what is kept behind it; what one round adds. A cut while a snapshot is under way keeps what its
- * receiver needs next: the cut after it makes up for that.
+ * Upper bound on entries in memory: those until the next truncation, the catch-up entries retained, and what one round
+ * adds. A truncation during a snapshot transfer retains what the receiver needs, and only the next one drops it.
  */
 const entriesMax = 2 * snapshotCount + catchupEntries + 2 * batchEntries;
-/** Segments that hold as many entries, the one in use, spare ones, and one that a mark comes too late for. */
+/**
+ * Upper bound on WAL size: segments for that many entries, plus the active one, spares, and one that the last snapshot
+ * mark just missed.
+ */
 const bytesMax = entriesMax * (entryBytes + 100) + 5 * segmentBytes;
 
 const followers: readonly [string, (leader: Leader, round: number) => void][] = [

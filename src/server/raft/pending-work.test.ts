@@ -17,7 +17,7 @@ test("delivers each response once, in order, when its work completes", () => {
   assert.deepEqual([delivered, work.oldestMs], [[], 5]);
   work.complete(3, ({ index }) => {
     delivered.push(index);
-    // Whoever is told may have more to do at once.
+    // The callback may add more work.
     if (index === 10) work.holdUntil(3, [acknowledgement(14)], 8);
   });
   assert.deepEqual([delivered, work.oldestMs], [[10, 11, 12], 7]);

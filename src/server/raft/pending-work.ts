@@ -1,13 +1,15 @@
 /**
- * Storage work that Raft has handed out, and the responses to deliver when it is done.
- * Invariant: work is done, and its responses are delivered, in the order in which Raft gave it.
- * Bound: what Raft hands out. A disk that hangs gathers nothing more: what a response has said already and nobody has
- * heard yet is not kept again (a leader sends an empty append with each heartbeat to a follower that is behind).
+ * Tracks in-flight storage work requested by Raft, and the responses to deliver when it completes.
+ *
+ * Invariant: work completes, and its responses are delivered, in the order in which Raft issued it.
+ *
+ * Memory is bounded by what Raft issues. It does not grow while a disk hangs, because a response equal to one that is
+ * still pending is dropped (a leader sends a lagging follower an empty append with every heartbeat).
  */
 import type { Message } from "../../raft/index.js";
 
 interface Work {
-  /** Append: the WAL's token. Apply: the last index. */
+  /** Position at which the work is complete: the WAL token for an append, or the last index for an apply. */
   readonly until: number;
   readonly responses: Message[];
   readonly startMs: number;
@@ -16,22 +18,22 @@ interface Work {
 export class PendingWork {
   readonly #work: Work[] = [];
 
-  /** Pieces of work under way. */
+  /** Number of work items in flight. */
   get count(): number {
     return this.#work.length;
   }
 
-  /** Responses that wait. */
+  /** Number of responses waiting for delivery. */
   get responses(): number {
     return this.#work.reduce((sum, { responses }) => sum + responses.length, 0);
   }
 
-  /** When the oldest work began; null when none is under way. */
+  /** Start time of the oldest work item, or null if none is in flight. */
   get oldestMs(): number | null {
     return this.#work[0]?.startMs ?? null;
   }
 
-  /** `responses` wait for all work up to `until`. */
+  /** Holds `responses` until all work up to `until` has completed. */
   holdUntil(until: number, responses: readonly Message[], startMs: number): void {
     const last = this.#work.at(-1);
     if (last === undefined || last.until !== until) {
@@ -43,12 +45,12 @@ export class PendingWork {
     }
   }
 
-  /** Everything up to `until` is done: gives each response to `deliver`. */
+  /** Completes all work up to `until` and passes each held response to `deliver`. */
   complete(until: number, deliver: (response: Message) => void): void {
     let count = 0;
     while (count < this.#work.length && this.#work[count]!.until <= until) count++;
     if (count === 0) return;
-    // What is added meanwhile is none of these.
+    // Remove the items first, because `deliver` may add new ones.
     for (const { responses } of this.#work.splice(0, count)) for (const response of responses) deliver(response);
   }
 }

@@ -14,11 +14,14 @@ import { Waiters } from "../requests/waiters.js";
 import { type ConfState, emptyConfState, encodeRaftConfChange } from "../../proto/index.js";
 
 const self = 0x77n;
-/** Of whom only a snapshot tells. */
+/** A peer that appears only in a snapshot's configuration. */
 const peer = 0x99n;
 const proposedMs = 5;
 
-/** A member alone whose WAL and apply do their work only when the test says so, or whose quick disk does it at once. */
+/**
+ * Creates a single member whose WAL and apply thread progress only when the test says so. With `isDiskFast`, the WAL
+ * also supports synchronous writes.
+ */
 function createHarness(isDiskFast = false) {
   const entries = firstEntries([{ id: self, name: "a", peerURLs: ["http://a:1"], clientURLs: [], isLearner: false }]);
   const hardState = { term: 1, vote: none, commit: 1 };
@@ -111,9 +114,9 @@ function createHarness(isDiskFast = false) {
     progress,
     lines,
     advance: (ms: number) => void (now += ms),
-    /** The WAL has written and synced all it was given. */
+    /** Completes all pending WAL writes. */
     sync: () => loop.durable(appends[appends.length - 1]!.token),
-    /** Apply has done all it was given. */
+    /** Reports all committed entries as applied. */
     apply: () => {
       progress.appliedIndex = applied[applied.length - 1]!.batch.lastIndex;
       loop.applied();
@@ -190,7 +193,7 @@ test("writes a single request synchronously, and batches of several on the WAL t
   member.propose(8, 9);
   assert.equal(member.here.length, written + 1);
   assert.equal(member.applied.length, before + 1, "not yet synced");
-  // One that is written at once while others wait comes after them, so they are durable as well.
+  // A synchronous write is ordered after the pending ones, so it makes them durable as well.
   member.propose(10);
   assert.deepEqual(
     member.applied.slice(before + 1).flatMap(({ callIds }) => callIds),
@@ -311,7 +314,7 @@ test("installs and acknowledges a snapshot only once its mark is durable", () =>
   assert.equal(index, 50);
   const acknowledged = (): number[] =>
     member.sent.filter(({ type }) => type === MessageType.AppResp).map((response) => response.index);
-  // The write before the mark has come back.
+  // Only the write before the mark has completed.
   member.loop.durable(token! - 1);
   assert.deepEqual([member.installed, acknowledged()], [[], []]);
   member.loop.durable(token!);

@@ -1,10 +1,11 @@
 /**
- * The Ready loop: what Raft asks for is written, sent and applied, and what came of it is stepped back in.
- * Append, fsync and apply overlap: Raft runs with asynchronous storage writes, so only entries that are
- * durable here go to apply, and an answer leaves only after that.
+ * The Raft Ready loop: writes, sends and applies what Raft requests, and steps the results back into Raft. Appends,
+ * fsync and apply overlap because Raft runs with asynchronous storage writes. An entry goes to the apply thread only
+ * once it is durable locally, so no client response is sent before that.
  *
- * Thread: main. Owns the RawNode; nobody else touches it.
- * Invariants: storage work is done in the order Raft gave it; its responses are delivered in that order.
+ * Thread: main. Owns the RawNode.
+ *
+ * Invariant: storage work completes, and its responses are delivered, in the order in which Raft issued it.
  */
 import { type EntryBatch, EntryType, fail, type Logger } from "../../platform/base/index.js";
 import { printDuration } from "../../platform/config/index.js";
@@ -33,43 +34,49 @@ import { UnappliedBytes } from "./unapplied-bytes.js";
 import { PendingWork } from "./pending-work.js";
 import type { SnapshotSender } from "./snapshot-sender.js";
 
-/** Entries of a leader's log that have not come to apply yet, in bytes; above it no more calls are taken. */
+/** Maximum bytes of a leader's entries not yet passed to the apply thread. Above it, no more calls are accepted. */
 const pendingBytesMax = 64 << 20;
 
-/** What goes to the log as one. */
+/** One WAL append. */
 interface LogWork {
   readonly batches: readonly EntryBatch[];
   readonly hardState: HardState | null;
   readonly token: number;
 }
 
-/** The log on disk, as this loop uses it (storage/wal's Wal). */
+/** The part of the WAL (`Wal` in storage/wal) that this loop uses. */
 export interface LogWriter {
   append(work: LogWork): void;
-  /** May write at once, on this thread; true: all is durable up to the token, and nothing else tells of it. */
+  /**
+   * Appends, possibly synchronously on this thread. Returns true if everything up to the token is already durable, in
+   * which case no completion callback follows.
+   */
   appendInline?(work: LogWork): boolean;
   appendSnapshotMark(mark: SnapshotMark, token: number): void;
-  /** Notes that a snapshot is to be installed: all earlier entries are void. */
+  /** Records that a snapshot is to be installed, which invalidates all earlier entries. */
   appendInstall(mark: SnapshotMark, hardState: HardState, token: number): void;
   release(index: number): void;
 }
 
-/** Apply, as this loop uses it (ApplyClient). */
+/** The part of `ApplyClient` that this loop uses. */
 export interface Applier {
   readonly blocked: boolean;
   readonly progress: { readonly appliedIndex: number; readonly flushedIndex: number };
   /** See `ApplyMessageWriter.entries`. */
   entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number): void;
-  /** The snapshot of that entry, whose file is here, is to take the place of the state. Entries behind it may follow. */
+  /**
+   * Replaces the state with the snapshot at `index` and `term`, whose file is already on disk. Later entries may follow
+   * at once.
+   */
   install(index: number, term: number): void;
 }
 
-/** Hears what comes of Raft's work while the loop is at it. */
+/** Receives Raft events synchronously while the loop is processing a Ready. */
 export interface RaftListener {
-  /** Leader or role have changed. */
+  /** Called when the leader or this member's role has changed. */
   softStateChanged(state: SoftState, before: SoftState): void;
   readIndexConfirmed(state: ReadState): void;
-  /** The first entry of `term` to be committed, and all before it, have gone to apply. */
+  /** Called when the first committed entry of `term`, and all before it, have been passed to the apply thread. */
   committedIn(term: number): void;
 }
 
@@ -79,21 +86,21 @@ export interface RaftLoopOptions {
   readonly wal: LogWriter;
   readonly apply: Applier;
   readonly network: Pick<PeerNetwork, "send">;
-  /** Takes the messages that carry a snapshot. */
+  /** Sends the messages that carry a snapshot. */
   readonly snapshots: Pick<SnapshotSender, "send" | "neededIndex" | "logCut">;
   readonly waiters: Waiters;
   readonly ids: RequestIdGenerator;
   readonly truncation: LogTruncation;
-  /** Hears of what the log gets. */
+  /** Notified of each batch appended to the WAL. */
   readonly disk?: Pick<DiskSpace, "appended"> | undefined;
-  /** Hears of what goes to apply. */
+  /** Notified of each batch passed to the apply thread. */
   readonly backups?: { committed(batch: EntryBatch): void } | undefined;
   readonly listener: RaftListener;
   readonly logger: Logger;
   readonly nowMs: () => number;
 }
 
-/** A write of the log that takes longer is told of. */
+/** WAL writes that take longer than this are logged as slow. */
 const slowSyncMs = 1000;
 
 export class RaftLoop {
@@ -104,9 +111,15 @@ export class RaftLoop {
   readonly #unapplied = new UnappliedBytes();
   /** Snapshots to install once their mark is durable. */
   readonly #installs: { readonly until: number; readonly index: number; readonly term: number }[] = [];
-  /** Indexes of conf changes that are with apply, whose outcome Raft must hear of first. */
+  /**
+   * Indexes of conf changes sent to the apply thread. Raft must learn each outcome before it counts the entry as
+   * applied.
+   */
   readonly #confChanges: number[] = [];
-  /** Everything up to the conf change that came back last has been applied, whether apply has said so yet or not. */
+  /**
+   * Index of the last applied conf change. Everything up to it is applied, even if the progress report has not arrived
+   * yet.
+   */
   #confChangedIndex = 0;
   #token = 0;
   #durableToken = 0;
@@ -114,11 +127,11 @@ export class RaftLoop {
   #vote = none;
   #term = 0;
   #commitIndex = 0;
-  /** Commit index that the WAL does not have yet; it goes with the next append. */
+  /** Whether the commit index has advanced since it was last written to the WAL. The next append includes it. */
   #commitUnwritten = false;
   /** Index of the last snapshot that was, or is to be, installed. */
   #installIndex = 0;
-  /** Of the last entry that has gone to apply. */
+  /** Term of the last entry passed to the apply thread. */
   #committedTerm = 0;
   #pumping = false;
 
@@ -130,14 +143,14 @@ export class RaftLoop {
     this.#commitIndex = hardState.commit;
   }
 
-  /** The leader's member ID; `none`: none is known. */
+  /** The leader's member ID, or `none` if no leader is known. */
   get leader(): bigint {
     return this.#softState.lead;
   }
   get isLeader(): boolean {
     return this.#softState.role === Role.Leader;
   }
-  /** The last entry known to be committed, and the last of the log. */
+  /** Index of the last entry known to be committed. */
   get commitIndex(): number {
     return this.#commitIndex;
   }
@@ -150,15 +163,18 @@ export class RaftLoop {
   get node(): RawNode {
     return this.#node;
   }
-  /** For /debug/vars, to be written as JSON. */
+  /** Returns Raft's status for /debug/vars, ready to be serialized as JSON. */
   status(): object {
     return raftStatusOf(this.#node.status());
   }
-  /** No more calls should be taken for now. What a follower's log gets is not its own clients' doing alone. */
+  /**
+   * Whether calls should be held back for now. Unapplied bytes count only on the leader, because a follower's entries
+   * mostly do not come from its own clients.
+   */
   get full(): boolean {
     return (this.isLeader && this.#unapplied.bytes > pendingBytesMax) || this.#options.apply.blocked;
   }
-  /** The snapshot of entry `index` is to be installed: the store does not hold it yet. */
+  /** Returns whether the snapshot at `index` has been accepted but is not yet durable in the store. */
   needsSnapshot(index: number): boolean {
     return index === this.#installIndex && index > this.#options.apply.progress.flushedIndex;
   }
@@ -170,18 +186,18 @@ export class RaftLoop {
   get durableToken(): number {
     return this.#durableToken;
   }
-  /** Everything handed to the WAL is durable. */
+  /** Whether all WAL writes so far are durable. */
   get allDurable(): boolean {
     return this.#durableToken === this.#token;
   }
 
-  /** How long the oldest write of the log has been under way; 0: none is. */
+  /** Returns how long the oldest pending WAL write has been in flight, or 0 if there is none. */
   stalledMs(nowMs: number): number {
     const { oldestMs } = this.#appends;
     return oldestMs === null ? 0 : Math.max(0, nowMs - oldestMs);
   }
 
-  /** Does all that Raft wants done, until it wants nothing more. */
+  /** Processes Readys until Raft has no more work. */
   pump(): void {
     if (this.#pumping) return;
     this.#pumping = true;
@@ -204,7 +220,7 @@ export class RaftLoop {
     this.#options.listener.softStateChanged(state, before);
   }
 
-  /** In the words of etcd's Raft. */
+  /** Returns the log message for a leader change, worded as in etcd's Raft. */
   #leadText(before: bigint, now: bigint): string {
     const [own, old, next] = [this.#options.id, before, now].map((id) => id.toString(16));
     const { term } = this.#node;
@@ -213,7 +229,7 @@ export class RaftLoop {
     return `raft.node: ${own} changed leader from ${old} to ${next} at term ${term}`;
   }
 
-  /** The WAL has made everything up to `token` durable. */
+  /** Called when the WAL has made everything up to `token` durable. */
   durable(token: number): void {
     this.#durableToken = token;
     const tookMs = this.stalledMs(this.#options.nowMs());
@@ -221,7 +237,8 @@ export class RaftLoop {
       const fields = { took: printDuration(tookMs), "expected-duration": printDuration(slowSyncMs) };
       this.#options.logger.warn("slow fdatasync", fields);
     }
-    // The log no longer has what the snapshot holds: the installation is repeated, should it be cut short.
+    // The install record is durable and has invalidated the earlier entries, so an interrupted installation is repeated
+    // at the next startup.
     while (this.#installs.length > 0 && this.#installs[0]!.until <= token) {
       const { index, term } = this.#installs.shift()!;
       this.#options.apply.install(index, term);
@@ -230,7 +247,7 @@ export class RaftLoop {
     this.pump();
   }
 
-  /** Apply has progressed. */
+  /** Called when the apply thread reports progress. */
   applied(): void {
     const known = Math.max(this.#options.apply.progress.appliedIndex, this.#confChangedIndex);
     const until = Math.min(known, (this.#confChanges[0] ?? Infinity) - 1);
@@ -240,7 +257,10 @@ export class RaftLoop {
     this.truncateLog();
   }
 
-  /** Apply has judged the conf change at `index`; `apply` puts its outcome in force. */
+  /**
+   * Called when the apply thread has accepted or rejected the conf change at `index`. `apply` passes the outcome to
+   * Raft.
+   */
   confChangeApplied(index: number, apply: (node: RawNode) => ConfState): void {
     const expected = this.#confChanges[0];
     if (index !== expected) fail("conf changes come back out of order", { index, expected });
@@ -251,17 +271,23 @@ export class RaftLoop {
     this.applied();
   }
 
-  /** Members may join to whom entries up to `index` are not to be sent: of an older version, or of etcd. */
+  /**
+   * Requests truncation of the Raft log up to `index`, so that those entries are never sent to a joining member that
+   * runs etcd or an older version.
+   */
   cutUpTo(index: number): void {
     this.#options.truncation.forceTruncationTo(index);
   }
 
-  /** Writes the commit index that no append has taken along; before a stop. */
+  /** Writes the commit index if no append has included it yet. Called before shutdown. */
   writeCommit(): void {
     if (this.#commitUnwritten) this.#write([]);
   }
 
-  /** The same now and then, but not behind writes that are under way: a disk that hangs gathers no work. */
+  /**
+   * Like `writeCommit`, but only if no write is in flight, so that work does not pile up on a hung disk. Called
+   * periodically.
+   */
   writeCommitWhenIdle(): void {
     if (this.allDurable) this.writeCommit();
   }
@@ -272,7 +298,10 @@ export class RaftLoop {
     this.#commitUnwritten = true;
   }
 
-  /** Commit alone need not be durable (figure 2), so it waits for the next append and costs no fsync of its own. */
+  /**
+   * Writes entries, term and vote to the WAL. The commit index need not be durable (Raft paper, figure 2), so a change
+   * to it alone waits for the next append and costs no fsync.
+   */
   #append(message: Message): void {
     const voteChanged = message.term !== 0 && (message.term !== this.#term || message.vote !== this.#vote);
     if (voteChanged) {
@@ -299,27 +328,30 @@ export class RaftLoop {
     else if (wal.appendInline(work)) this.#durableToken = work.token;
   }
 
-  /** The hard state, to be written now. */
+  /** Returns the current HardState and marks the commit index as written. The caller must write it. */
   #hardState(): HardState {
     this.#commitUnwritten = false;
     return { term: this.#term, vote: this.#vote, commit: this.#commitIndex };
   }
 
   /**
-   * Whether this thread may wait for the disk: for a request that is alone, where there is no other member to whom a
-   * heartbeat could come late. Then nothing else has to be done meanwhile, and two changes of threads are saved.
+   * Returns whether this thread may block on the WAL write. That is so for a single request in a single-member cluster,
+   * where no heartbeat can be delayed and there is no other work to do. It saves two thread switches.
    */
   #mayWriteSynchronously(batches: readonly EntryBatch[]): boolean {
     return this.#isOnlyMember && batches.length === 1 && batches[0]!.count === 1;
   }
 
-  /** Whether there is no other member. */
+  /** Whether this is the cluster's only member. */
   get #isOnlyMember(): boolean {
     const { voters, learners, votersOutgoing } = this.#node.confState;
     return voters.length === 1 && learners.length === 0 && votersOutgoing.length === 0;
   }
 
-  /** Its file is durable. Raft counts on the snapshot, and tells the leader, as soon as its mark is durable too. */
+  /**
+   * Records a snapshot whose file is already durable. Raft relies on it, and acknowledges it to the leader, once this
+   * record is durable too.
+   */
   #install(snapshot: Snapshot): void {
     const { index, term, confState } = snapshot;
     this.#commit(index);
@@ -350,7 +382,8 @@ export class RaftLoop {
         if (batch.types[i] === EntryType.Normal) {
           const sequence = ownSequenceOf(batch.bytes, start, end, ids);
           if (sequence !== -1) callIds[i] = waiters.resolve(sequence);
-          // A batch is what one wake-up has proposed; where another leader has cut it anew, its first one's counts.
+          // A batch normally comes from one wake-up. If another leader has regrouped the entries, use the first one's
+          // start time.
           if (callIds[i] !== 0 && startMs === 0) startMs = waiters.startMs;
         } else if (isConfChange(batch, i)) {
           this.#confChanges.push(batch.firstIndex + i);
@@ -376,13 +409,13 @@ export class RaftLoop {
   }
 
   /**
-   * Drops what LMDB holds durably from the log in memory and on disk. To be called now and then, too: followers may catch
-   * up while there is nothing to apply.
+   * Truncates the in-memory Raft log and the WAL up to what is durable in LMDB. Must also be called periodically,
+   * because followers can catch up while there is nothing to apply.
    */
   truncateLog(): void {
     const { apply, truncation, snapshots, wal, logger } = this.#options;
     const node = this.#node;
-    // Apply may be in the midst of a batch, or ahead of a conf change whose outcome is not known here yet.
+    // The apply thread may be in the middle of a batch, or past a conf change whose outcome has not arrived yet.
     const flushedIndex = Math.min(apply.progress.flushedIndex, node.appliedIndex);
     const followers = { areNone: this.#isOnlyMember, neededIndex: snapshots.neededIndex(node) };
     const cut = truncation.next(flushedIndex, node, followers);
@@ -398,7 +431,7 @@ export class RaftLoop {
   }
 }
 
-/** Raft's status as go.etcd.io/raft writes it in JSON; `progress` is empty but on a leader. */
+/** Returns Raft's status in the JSON form of go.etcd.io/raft. `progress` is empty except on the leader. */
 export function raftStatusOf({ id, hardState, softState, applied, progress, leadTransferee }: Status): object {
   const members = progress.map(
     ({ id: member, match, next, state }) =>

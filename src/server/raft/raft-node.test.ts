@@ -1,4 +1,4 @@
-/** How a member sets Raft up: etcd's settings are in force. */
+/** Tests that a member configures Raft with etcd's settings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { PeerNetwork } from "../../peer/index.js";
@@ -11,7 +11,7 @@ import type { MemberSnapshots } from "./snapshot-sender.js";
 
 const putField = 4;
 
-/** One of three members, with a disk that is quick. */
+/** One member of three, whose WAL writes complete immediately. */
 class Harness extends MemberHarness {
   readonly core: MemberCore;
 
@@ -30,14 +30,14 @@ class Harness extends MemberHarness {
     assert.equal(this.core.receive(message({ to: 1n, from: 2n, term: this.core.term, ...fields })), "ok");
   }
 
-  /** Ticks until it asks for votes. */
+  /** Ticks until the member campaigns, and returns the type of its vote request. */
   tickUntilCampaign(): MessageType {
     const isVoteRequest = ({ type }: Message): boolean => type === MessageType.PreVote || type === MessageType.Vote;
     for (let i = 0; i < 20 && !this.sent.some(isVoteRequest); i++) this.core.tick();
     return this.sent.find(isVoteRequest)!.type;
   }
 
-  /** Member 2 votes for it and has all of its log. */
+  /** Wins an election with member 2's vote, and replicates the whole Raft log to member 2. */
   async becomeLeader(): Promise<void> {
     this.tickUntilCampaign();
     await settled();
@@ -49,7 +49,7 @@ class Harness extends MemberHarness {
     await this.acknowledgeAll();
   }
 
-  /** Member 2 takes what it is sent, until it has all; returns the appends with entries. */
+  /** Acknowledges appends as member 2 until it has caught up. Returns the appends that had entries. */
   async acknowledgeAll(): Promise<Message[]> {
     const acknowledged: Message[] = [];
     for (let n = 0; ; n++) {
@@ -67,7 +67,7 @@ class Harness extends MemberHarness {
     assert.equal(this.core.requests.propose(putField, request, 0, request.length, 0, anonymousCaller), null);
   }
 
-  /** The appends that member 2 was sent since. */
+  /** Returns the appends sent to member 2 since the last call, and clears `sent`. */
   takeAppends(): Message[] {
     const appends = this.sent.filter(({ type, to }) => type === MessageType.App && to === 2n);
     this.sent.length = 0;
@@ -77,7 +77,7 @@ class Harness extends MemberHarness {
 
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
-/** A leader whose log is cut at each write. Member 3 was sent a snapshot. */
+/** A leader that truncates its Raft log after every write and has sent a snapshot to member 3. */
 class Sender extends Harness {
   sentIndex = 0;
 
@@ -100,7 +100,7 @@ class Sender extends Harness {
     return this.core.raft.node;
   }
 
-  /** Twenty entries, which member 2 takes at once; meanwhile member 3 says what it has. */
+  /** Writes 20 entries, which member 2 acknowledges at once. Member 3 acknowledges up to `acknowledged`, if given. */
   async write(acknowledged?: number): Promise<void> {
     for (let i = 0; i < 20; i++) this.propose(1000);
     this.core.requests.flush();
@@ -111,7 +111,7 @@ class Sender extends Harness {
   }
 }
 
-/** Microtasks have been done. */
+/** Resolves after pending microtasks have run. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("--pre-vote: a campaign starts with a pre-vote unless disabled (thesis §9.6)", async () => {

@@ -1,6 +1,4 @@
-/**
- * How a member sets Raft up: etcd's settings, and the state that its disk holds.
- */
+/** Sets up Raft for a member, with etcd's settings and the state recovered from disk. */
 import { totalmem } from "node:os";
 import { fail } from "../../platform/base/index.js";
 import { ConfChangeTransition, none, RawNode, type ConfChangeV2, type Snapshot } from "../../raft/index.js";
@@ -11,21 +9,27 @@ import { RaftLoop, type RaftLoopOptions } from "./raft-loop.js";
 import type { ConfChangeType, ConfState } from "../../proto/index.js";
 import { SnapshotSender } from "./snapshot-sender.js";
 
-/** etcd's limits, save one: a round trip to apply takes milliseconds, and etcd's own would throttle what is under way. */
+/**
+ * etcd's limits, except for `maxApplyingSize`: a round trip to the apply thread takes milliseconds, so etcd's value
+ * would limit throughput.
+ */
 const raftLimits: RaftLimits = { maxSizePerMessage: 1 << 20, maxInflightMessages: 512, maxApplyingSize: 64 << 20 };
 
-/** The log, in bytes, at which it is cut early. */
+/** Default size of the Raft log, in bytes, at which it is truncated early. */
 const defaultLogBytesMax = 256 << 20;
-/** The log in memory, for those who receive a snapshot while writes go on: up to a quarter of what the process may have. */
+/**
+ * Memory available to the process. Up to a quarter of it may hold the Raft log for snapshot receivers while writes
+ * continue.
+ */
 const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
 const receiversBytesMax = Math.max(defaultLogBytesMax, Math.min(2 ** 31, memoryBytes / 4));
 /**
- * Bytes of entries that a leader has not applied; proposals beyond are dropped. etcd has no such limit: what other
- * members pass on to a leader whose apply stands still would fill its memory.
+ * Maximum bytes of unapplied entries on a leader; further proposals are dropped. etcd has no such limit. Without it,
+ * proposals forwarded to a leader whose apply thread has stalled would exhaust its memory.
  */
 const maxUncommittedSize = 256 << 20;
 
-/** The Ready loop with all that it needs. */
+/** Creates the Ready loop together with its RawNode, log truncation and snapshot sender. */
 export function makeRaftLoop(
   dependencies: MemberDependencies,
   state: MemberState,
@@ -38,7 +42,7 @@ export function makeRaftLoop(
     { snapshotCount, catchupEntries, logBytesMax, receiversBytesMax: limits?.receiversBytesMax ?? receiversBytesMax },
     log.mark,
   );
-  // The store may have applied changes behind the mark.
+  // The store may have applied conf changes after the snapshot mark.
   if (ready.confState !== null) truncation.confChanged(ready.consistentIndex, ready.confState);
   const node: RawNode = makeRawNode(dependencies, state, () =>
     truncation.snapshotAt(Math.min(apply.progress.flushedIndex, node.appliedIndex), node),
@@ -86,9 +90,12 @@ function makeRawNode(
   });
 }
 
-/** Puts in force what apply has decided about a change. Raft's configuration and the stored one are the same then. */
+/**
+ * Applies the apply thread's outcome of a conf change to Raft, and verifies that Raft's configuration then equals the
+ * stored one.
+ */
 export function applyConfChange(node: RawNode, event: Extract<ApplyEvent, { type: "confChange" }>): ConfState {
-  // Raft may have taken a snapshot meanwhile, whose configuration is newer.
+  // Raft may have restored a snapshot with a newer configuration in the meantime.
   const isOld = event.index <= node.confIndex;
   const confState = node.applyConfChange(confChangeOf(event), event.index);
   const inForce = confStateText(confState);
@@ -102,7 +109,7 @@ function confStateText({ voters, learners, votersOutgoing, learnersNext }: ConfS
   return lists.map((ids) => ids.map((id) => id.toString(16)).join()).join(";");
 }
 
-/** A change that apply has refused reaches Raft without a node, so that it does nothing. */
+/** Converts the event to a conf change. A rejected change gets no node ID, which makes it a no-op in Raft. */
 function confChangeOf({ accepted, nodeId, changeType }: Extract<ApplyEvent, { type: "confChange" }>): ConfChangeV2 {
   const type = changeType as ConfChangeType;
   return { transition: ConfChangeTransition.Auto, changes: [{ type, nodeId: accepted ? nodeId : none }] };

@@ -1,6 +1,6 @@
 /**
- * Sends snapshots to followers that need entries which the log no longer has: a bounded number at a time, each outcome
- * told to Raft. Thread: main. No I/O of its own.
+ * Sends snapshots to followers that need entries which the Raft log no longer has. Limits the number of concurrent
+ * transfers and reports each outcome to Raft. Thread: main. Performs no I/O of its own.
  */
 import type { Logger } from "../../platform/base/index.js";
 import { memberIdText } from "../../state/membership/index.js";
@@ -8,50 +8,50 @@ import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
 import type { Message, RawNode } from "../../raft/index.js";
 import type { LogTruncation } from "../disk/log-truncation.js";
 
-/** Snapshots on their way at a time (etcd's maxInFlightMsgSnap). */
+/** Maximum number of concurrent snapshot transfers (etcd's maxInFlightMsgSnap). */
 const inFlightMax = 16;
-/** Likewise its releaseDelayAfterSnapshot. */
+/** Default for `graceMs` (etcd's releaseDelayAfterSnapshot). */
 const defaultGraceMs = 30_000;
 
 /** The store as a file that is ready to be sent. */
 export interface OpenSnapshot {
-  /** Raft's message, about the very entry at which the file stands. */
+  /** Raft's snapshot message, describing exactly the last entry that the file contains. */
   readonly message: Message;
   readonly bytes: SnapshotBytes;
   readonly size: number;
-  /** Nobody reads any more of it. */
+  /** Releases the file. Called when no more of it will be read. */
   drop(): void;
 }
 
-/** A member's snapshots as files: `SnapshotFiles`, or a simulated disk's. */
+/** Storage for a member's snapshot files: `SnapshotFiles`, or the simulation's equivalent. */
 export interface MemberSnapshots {
-  /** Opens the store as it is now, for the member to whom Raft's message goes. */
+  /** Opens a snapshot of the current store for the recipient of `message`. */
   open(message: Message, opened: (snapshot: OpenSnapshot | Error) => void): void;
-  /** Resolves once the file that came with the message is whole on the disk, where apply finds it. */
+  /** Stores a received snapshot. Resolves once the complete file is on disk, where the apply thread can find it. */
   keep(message: Message, bytes: SnapshotBytes): Promise<void>;
-  /** Raft does not want the snapshot that was kept. */
+  /** Deletes a stored snapshot that Raft does not need. */
   drop(index: number): Promise<void>;
 }
 
 interface SnapshotSenderOptions {
   readonly snapshots: Pick<MemberSnapshots, "open">;
   readonly network: Pick<PeerNetwork, "sendSnapshot">;
-  /** Tells Raft whether the member has its snapshot. */
+  /** Reports to Raft whether the snapshot was delivered to member `id`. */
   readonly report: (id: bigint, delivered: boolean) => void;
-  /** The log keeps what a receiver needs next until it has been silent for so long. */
+  /** How long a receiver may be silent before the Raft log stops retaining the entries that it needs next. */
   readonly graceMs?: number | undefined;
-  /** Says who has caught up. */
+  /** Decides whether a receiver has caught up. */
   readonly truncation: Pick<LogTruncation, "isNearEnd">;
   readonly nowMs: () => number;
   readonly logger: Logger;
 }
 
-/** A follower that is sent a snapshot, or was and has not caught up yet. */
+/** A follower that is receiving a snapshot, or has received one and not yet caught up. */
 interface Receiver {
-  /** It goes on behind this entry. */
+  /** The follower needs the entries after this index. */
   index: number;
   isSending: boolean;
-  /** When it was last heard from, or sent some of the snapshot. */
+  /** When the follower last responded or its transfer was last seen in progress. */
   lastActiveMs: number;
 }
 
@@ -65,8 +65,8 @@ export class SnapshotSender {
   }
 
   /**
-   * The entry behind which receivers go on, by what a leader knows of them; Infinity: there are none. To be called at each
-   * tick: Raft knows for a moment only whom it has heard from.
+   * Returns the lowest index after which a receiver still needs entries, or Infinity if there are no receivers. Must be
+   * called on every tick, because Raft's `recentActive` flag is reset frequently.
    */
   neededIndex(node: Pick<RawNode, "status" | "lastIndex" | "indexBeforeNewest">): number {
     const { nowMs, graceMs = defaultGraceMs, truncation } = this.#options;
@@ -78,7 +78,7 @@ export class SnapshotSender {
       if (receiver.isSending || member?.recentActive === true) receiver.lastActiveMs = nowMs();
       const match = member?.match ?? 0;
       const hasCaughtUp = match >= receiver.index && truncation.isNearEnd(match, node);
-      // Who does not lead knows of nobody's progress, and may lead again.
+      // A non-leader has no progress for any member and may become leader again, so it keeps its receivers.
       const isRemoved = member === undefined && progress.length > 0;
       const isGone = isRemoved || nowMs() - receiver.lastActiveMs > graceMs;
       receiver.index = Math.max(receiver.index, match);
@@ -88,7 +88,10 @@ export class SnapshotSender {
     return needed;
   }
 
-  /** The log begins behind entry `index` now: who needs what was before it gets another snapshot. */
+  /**
+   * Called when the Raft log has been truncated up to `index`. Receivers that needed earlier entries will get another
+   * snapshot.
+   */
   logCut(index: number): void {
     for (const [id, receiver] of this.#receivers) {
       if (receiver.index >= index) continue;
@@ -100,12 +103,12 @@ export class SnapshotSender {
     }
   }
 
-  /** Sends what Raft has made a MsgSnap of. */
+  /** Sends the snapshot for a MsgSnap from Raft. */
   send(message: Message): void {
     const { snapshots, network, report, logger } = this.#options;
     if (this.#inFlight >= inFlightMax) {
       logger.warn("dropped a snapshot: too many transfers in flight", { to: memberIdText(message.to) });
-      // Raft is in the midst of its Ready.
+      // Deferred because Raft's Ready is still being processed.
       queueMicrotask(() => report(message.to, false));
       return;
     }

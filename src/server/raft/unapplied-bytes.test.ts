@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { EntryBatch, SeededPrng } from "../../platform/base/index.js";
 import { UnappliedBytes } from "./unapplied-bytes.js";
 
-/** Entries with the given bytes each. */
+/** Returns a batch of entries with the given sizes in bytes. */
 function batchOf(firstIndex: number, sizes: readonly number[]): EntryBatch {
   let end = 0;
   const ends = Uint32Array.from(sizes, (size) => (end += size));
@@ -13,7 +13,7 @@ function batchOf(firstIndex: number, sizes: readonly number[]): EntryBatch {
 test("counts the bytes of entries that are in the Raft log but not yet passed to the apply thread", () => {
   const prng = new SeededPrng(11);
   const unapplied = new UnappliedBytes();
-  /** Bytes of each entry, by index; those up to `handed` are with apply. */
+  /** Size of each entry, by index. Entries up to `released` have been passed to the apply thread. */
   const log: number[] = [0];
   let released = 0;
   for (let step = 0; step < 20_000; step++) {
@@ -29,7 +29,7 @@ test("counts the bytes of entries that are in the Raft log but not yet passed to
       released += prng.below(log.length - released);
       unapplied.releaseUpTo(released);
     } else if (prng.below(50) === 0) {
-      // The log goes on behind a snapshot.
+      // Install a snapshot; the Raft log continues after it.
       log.push(0);
       released = log.length - 1;
       unapplied.clear();

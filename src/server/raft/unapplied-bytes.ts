@@ -1,12 +1,13 @@
 /**
- * How many bytes of the Raft log have not come to apply yet. Entries that a new leader replaces, or a snapshot takes
- * the place of, never come to apply and count no longer.
- * Thread: main. Holds the log's own batches, nothing of its own.
+ * Counts the bytes of Raft log entries that have not yet been passed to the apply thread. Entries that are overwritten
+ * by a new leader or replaced by a snapshot will never be applied, and stop counting.
+ *
+ * Thread: main. Holds references to the Raft log's batches, not copies.
  */
 import type { EntryBatch } from "../../platform/base/index.js";
 
 export class UnappliedBytes {
-  /** Consecutive; those before `#first` are with apply. */
+  /** Consecutive batches. Those before `#first` have already been passed to the apply thread. */
   readonly #batches: EntryBatch[] = [];
   #first = 0;
   #bytes = 0;
@@ -15,7 +16,7 @@ export class UnappliedBytes {
     return this.#bytes;
   }
 
-  /** `batch` is in the log; what was there from its first entry on is not any more. */
+  /** Records an appended batch, which overwrites any entries at or after its first index. */
   appended(batch: EntryBatch): void {
     while (this.#batches.length > this.#first && this.#batches.at(-1)!.lastIndex >= batch.firstIndex) {
       const replaced = this.#batches.pop()!;
@@ -25,7 +26,7 @@ export class UnappliedBytes {
     this.#push(batch);
   }
 
-  /** Apply has got everything up to `index`. */
+  /** Records that all entries up to `index` have been passed to the apply thread. */
   releaseUpTo(index: number): void {
     for (; this.#first < this.#batches.length; this.#first++) {
       const batch = this.#batches[this.#first]!;
@@ -37,13 +38,13 @@ export class UnappliedBytes {
       this.#bytes += rest.bytes.length;
       break;
     }
-    // Moving the rest costs no more than what has gone.
+    // Compact the array only once half of it is consumed, which keeps the amortized cost constant.
     if (this.#first * 2 < this.#batches.length) return;
     this.#batches.splice(0, this.#first);
     this.#first = 0;
   }
 
-  /** A snapshot takes the place of the whole log. */
+  /** Resets the count when a snapshot replaces the whole Raft log. */
   clear(): void {
     this.#batches.length = 0;
     this.#first = 0;

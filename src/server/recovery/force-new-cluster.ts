@@ -1,7 +1,7 @@
 /**
- * --force-new-cluster: a member's data becomes a cluster of one (etcd's bootstrap.go and storage/util.go). What is known
- * to be committed stays, later entries are cut off, and changes that take the other members out are committed without
- * anybody being asked. Thread: main, at start.
+ * Implements --force-new-cluster, which turns a member's data into a single-member cluster (etcd's bootstrap.go and
+ * storage/util.go). Entries known to be committed are kept and later ones are discarded. Conf changes that remove the
+ * other members are then appended and marked committed without a quorum. Thread: main, at startup.
  */
 import { EntryType, type EntryBatch } from "../../platform/base/index.js";
 import { applyConfChange, formatPromoteContext } from "../../state/membership/index.js";
@@ -11,8 +11,8 @@ import { confChangeEntries, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { DataDirError } from "../disk/data-access.js";
 
 /**
- * Makes `log` that of a cluster of `localId` alone; returns what is to be written for it, null: nothing. Throws
- * DataDirError, and then nothing is changed.
+ * Rewrites `log` for a cluster whose only member is `localId`. Returns the entries to append to the WAL, or null if
+ * there are none. Throws DataDirError without changing anything.
  */
 export function forceNewCluster(
   log: ReplayedLog,
@@ -20,7 +20,7 @@ export function forceNewCluster(
   localId: bigint,
 ): EntryBatch | null {
   const { term, vote, commit } = log.hardState ?? { term: 0, vote: 0n, commit: 0 };
-  // The commit index alone is not written at once, so the store may be ahead of it.
+  // A commit index change alone is written lazily, so the store may be ahead of it.
   const committed = Math.max(commit, consistentIndex);
   if (committed > log.lastIndex) {
     throw new DataDirError(
@@ -36,7 +36,7 @@ export function forceNewCluster(
   return entries;
 }
 
-/** Who belongs to the cluster once all up to `committed` is applied to a state that stands at `from`. */
+/** Returns the configuration that results from applying the conf changes after `from.index`, up to `committed`. */
 function confStateAt(
   log: ReplayedLog,
   committed: number,
@@ -68,7 +68,7 @@ function changesForSingleMember({ voters, learners }: ConfState, localId: bigint
   const peers = [...voters, ...learners].filter((id) => id !== localId).toSorted((a, b) => (a < b ? -1 : 1));
   const removals = peers.map((nodeId) => encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId }));
   if (voters.includes(localId)) return removals;
-  // A real etcd ends by a panic here: the last voter would be gone.
+  // This member is a learner, so promote it first. etcd panics in this case, because it removes the last voter.
   const context = formatPromoteContext(localId);
   return [encodeRaftConfChange({ type: ConfChangeType.AddNode, nodeId: localId, context }), ...removals];
 }

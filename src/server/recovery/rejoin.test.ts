@@ -1,4 +1,4 @@
-/** Who a member without data is to be, where nothing has to be changed in the cluster for it. */
+/** Tests the identity chosen for a member without data, in the cases that make no membership change. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";

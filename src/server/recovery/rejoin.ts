@@ -1,7 +1,7 @@
 /**
- * --rejoin-after-loss: a member that has lost its log, or entries of it, may have acknowledged what it does not know any
- * more. It must not vote again, so it comes back as another one: the old one is removed from the cluster, and a learner
- * is added with the same URLs, which asks for its vote once it has caught up. Thread: main, at start.
+ * Implements --rejoin-after-loss. A member that has lost all or part of its WAL may have acknowledged entries that it
+ * no longer has, so it must not vote again. It rejoins under a new ID: the old member is removed and a learner with the
+ * same URLs is added, which requests its promotion once it has caught up. Thread: main, at startup.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../../platform/base/index.js";
@@ -14,14 +14,14 @@ import { decodeMemberAddResponse, encodeMemberAddRequest, encodeMemberRemoveRequ
 import { memberClientOptions } from "../../platform/tls/index.js";
 import { BootstrapError, type NewMember } from "../bootstrap/bootstrap.js";
 
-/** How long another member may take for a change of membership. */
+/** Timeout for a membership change requested from a peer. */
 const changeTimeoutMs = 10_000;
-/** Members refuse changes until they have been connected with each other for five seconds. */
+/** How long to retry on "unhealthy cluster". Members reject changes until they have been connected for five seconds. */
 const unhealthyMsMax = 30_000;
 const retryMs = 1000;
 
 const urlsOf = ({ peerURLs }: Member): string => peerURLs.toSorted().join();
-/** It has told the cluster of itself, and so may have voted. */
+/** Returns whether the member has published its attributes, and so may have voted. */
 export const hasStarted = ({ name, clientURLs }: Member): boolean => name !== "" && clientURLs.length > 0;
 
 interface Dependencies {
@@ -30,7 +30,10 @@ interface Dependencies {
   readonly network: Pick<PeerNetwork, "sendRequest">;
 }
 
-/** Who `self`, which has no data, is to be in a cluster that is there; null: that is only being founded. */
+/**
+ * Determines the identity under which `self`, which has no data, joins an existing cluster. Returns null if it should
+ * instead take part in the cluster's initial bootstrap.
+ */
 export async function rejoin(
   { clusterId, members }: ClusterMembers,
   self: Member,
@@ -39,7 +42,7 @@ export async function rejoin(
   const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
   if (peers.length === 0) return null;
   const previous = members.find((member) => urlsOf(member) === urlsOf(self));
-  // A founder that starts late, or one that was added and waits to be started.
+  // An initial member that starts late, or a member that was added but has never started.
   if (previous !== undefined && !hasStarted(previous))
     return previous.id === self.id ? null : { founders: [], joined: peers, memberId: previous.id, clusterId };
   const failures: string[] = [];
@@ -65,7 +68,9 @@ export async function rejoin(
   throw new BootstrapError(`cannot rejoin as a new member: ${failures.join("; ")}`);
 }
 
-/** Tries again while the cluster says that it is not healthy, which it does for a while after a member has ended. */
+/**
+ * Retries `change` while the cluster reports that it is unhealthy, as it does for a while after a member has exited.
+ */
 async function retryWhileUnhealthy<T>(change: () => Promise<T>): Promise<T> {
   const untilMs = performance.now() + unhealthyMsMax;
   for (;;) {
@@ -78,7 +83,10 @@ async function retryWhileUnhealthy<T>(change: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Returns the new member's ID; null: `other` is of etcd, and takes such wishes from clients alone. */
+/**
+ * Requests the replacement over the peer protocol and returns the new member ID. Returns null if `peer` runs etcd,
+ * which accepts membership changes only from clients.
+ */
 async function replaceAsMember(
   network: Pick<PeerNetwork, "sendRequest">,
   peer: Member,
@@ -92,7 +100,10 @@ async function replaceAsMember(
   return response.value;
 }
 
-/** Returns the new member's ID. While users are on, this is refused, unless the certificate names an administrator. */
+/**
+ * Replaces the member through the client API and returns the new ID. With authentication enabled, this is rejected
+ * unless the client certificate names an administrator.
+ */
 async function replaceAsClient(
   client: GrpcClient,
   previous: Member | undefined,
@@ -101,7 +112,7 @@ async function replaceAsClient(
   if (previous !== undefined) {
     const removal = encodeMemberRemoveRequest({ ID: previous.id });
     await client.unary("/etcdserverpb.Cluster/MemberRemove", removal).catch((error: unknown) => {
-      // Another attempt may have got so far.
+      // An earlier attempt may already have removed it.
       if (!(error instanceof ErrMemberNotFound)) throw error;
     });
   }

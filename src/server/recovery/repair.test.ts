@@ -1,4 +1,4 @@
-/** How a log goes on from the state that another member gave. */
+/** Tests fetching a peer's snapshot and reconciling the WAL with it. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ import { emptyConfState } from "../../proto/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { reconcileWal, restoreFromPeer } from "./repair.js";
 
-/** Entries 11 to 20 of term 3 behind a mark at 10; the member has voted in term 4. */
+/** Returns a WAL with a snapshot mark at 10, entries 11 to 20 of term 3, and a vote in term 4. */
 function log(): ReplayedLog {
   const replayed = new ReplayedLog();
   replayed.snapshotMark({ index: 10, term: 2, confState: emptyConfState });
@@ -42,7 +42,7 @@ test("resets a WAL that lacks the snapshot's last entry, and keeps the vote unle
   assert.deepEqual([lagging.mark.index, lagging.lastIndex], [30, 30]);
   const later = log();
   assert.deepEqual(reconcileWal(later, mark(30, 6)).resetTo, { term: 6, vote: 0n, commit: 30 });
-  // Entry 15 was another one here, never committed, and with it all that came later.
+  // The local entry 15 has a different term, so it and all later entries were never committed.
   const diverged = log();
   assert.deepEqual(reconcileWal(diverged, mark(15, 4)).resetTo, { term: 4, vote: 7n, commit: 15 });
   assert.equal(diverged.lastIndex, 15);

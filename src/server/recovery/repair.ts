@@ -1,9 +1,9 @@
 /**
- * A member whose database is damaged, and whose log is whole, takes the state of another member and goes on under its
- * own ID: the log has all that it has acknowledged and its votes, so that Raft notices nothing.
+ * Repairs a member whose database is corrupt but whose WAL is intact, by fetching a snapshot from a peer. The member
+ * keeps its ID. That is safe for Raft because the WAL still has its votes and every entry that it acknowledged.
  *
- * Order on the disk: the other's state is flushed and checked, then the log's mark says so, then the damaged database
- * goes. Whatever is cut short is taken up by the next start. Thread: main, at start.
+ * Order on disk: the peer's snapshot is flushed and verified, then the WAL records its snapshot mark, then the corrupt
+ * database is removed. The next startup resumes an interrupted repair. Thread: main, at startup.
  */
 import { existsSync } from "node:fs";
 import { readdir, rename, rm } from "node:fs/promises";
@@ -21,9 +21,12 @@ import { makeSnapDir, syncDirectory, writeFlushed } from "../cluster/snapshot-fi
 import { BootstrapError, initialMembers, type MemberIdentity, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { requestFromPeer, fetchClusterMembers } from "../bootstrap/join.js";
 
-/** How long a member of etcd may send nothing of its state. */
+/** Idle timeout while downloading a snapshot from a member that runs etcd. */
 const idleTimeoutMs = 30_000;
-/** Of a state's file on its way. It is named like a snapshot that was cut short, so that any later start removes it. */
+/**
+ * File name prefix of a download in progress. It matches that of incomplete snapshots, so any later startup removes the
+ * file.
+ */
 const downloadPrefix = "mending.snap.db.tmp-";
 
 interface RepairOptions {
@@ -35,14 +38,16 @@ interface RepairOptions {
   readonly snapDir: string;
 }
 
-/** What the log is to say of the state that was taken. */
+/** What to record in the WAL for a snapshot fetched from a peer. */
 export interface RestoredState {
   readonly mark: SnapshotMark;
-  /** null: the log goes on behind the mark. Else it has not what led there, and begins anew, in this state. */
+  /**
+   * Null if the WAL contains the snapshot's last entry and can be kept. Otherwise the HardState to reset the WAL to.
+   */
   readonly resetTo: HardState | null;
 }
 
-/** The other members that the options name; none for a member that is alone. */
+/** Returns the peers listed in --initial-cluster, or none for a single-member cluster. */
 export function configuredPeers(config: Config): readonly Member[] {
   try {
     const { members, self } = initialMembers(config);
@@ -54,8 +59,8 @@ export function configuredPeers(config: Config): readonly Member[] {
 }
 
 /**
- * Puts the state of another member into `snapDir`, and `log` behind it. null: what the log's mark stands for is there
- * already. Throws BootstrapError when nobody has a state that the log can go on from.
+ * Downloads a peer's snapshot into `snapDir` and updates `log` to continue after it. Returns null if the snapshot for
+ * the WAL's current mark is already there. Throws BootstrapError if no peer provides a usable snapshot.
  */
 export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog): Promise<RestoredState | null> {
   const { identity, logger, snapDir } = options;
@@ -89,18 +94,21 @@ async function snapshotSources({ config, identity, network }: RepairOptions): Pr
   if (cluster.members.every(({ id }) => id !== identity.memberId))
     throw new BootstrapError("the database is corrupt, and the member has been permanently removed from the cluster");
   const peers = cluster.members.filter(({ id, isLearner }) => id !== identity.memberId && !isLearner);
-  // One that is gone, or is being mended itself, would keep this member waiting for minutes: it is asked last.
+  // Try unresponsive peers last. One that is down or being repaired itself could keep this member waiting for minutes.
   const responses = await Promise.all(peers.map((member) => requestFromPeer(network, member, { topic: "version" })));
   const unresponsive = new Set(peers.filter((_, i) => responses[i] === null));
   return [...peers.filter((member) => !unresponsive.has(member)), ...unresponsive];
 }
 
-/** Removes what attempts that were killed have left: each may be as large as the store. */
+/** Removes downloads left by interrupted attempts. Each can be as large as the store. */
 async function removeDownloads(snapDir: string): Promise<void> {
   for (const name of await readdir(snapDir)) if (name.startsWith(downloadPrefix)) await rm(join(snapDir, name));
 }
 
-/** By the peer port, where members trust each other; a member of etcd gives it to its clients alone, at `url`. */
+/**
+ * Downloads and verifies a snapshot. Uses the peer port, where members trust each other. A member that runs etcd serves
+ * snapshots only to clients, so it is contacted at the client `url`.
+ */
 async function fetchSnapshot(
   { config, identity, jobs, network, snapDir }: RepairOptions,
   { member, url }: { readonly member: Member; readonly url: string },
@@ -128,8 +136,9 @@ async function fetchSnapshot(
 }
 
 /**
- * Entries behind the mark stay, acknowledged as they may be. Where the log has another entry at the mark, or none, what
- * it has from there on was never committed.
+ * Updates `log` to continue from the snapshot at `mark`. Entries after the mark are kept, because they may have been
+ * acknowledged. If the WAL has a different entry at the mark, or none, its later entries were never committed and it is
+ * reset.
  */
 export function reconcileWal(log: ReplayedLog, mark: SnapshotMark): RestoredState {
   const { term, vote, commit } = log.hardState ?? { term: 0, vote: 0n, commit: 0 };

@@ -1,6 +1,6 @@
 /**
- * Makes a member's data folder from the file of a snapshot, as `etcdutl snapshot restore` does. Keys, leases, users and
- * alarms are those of the file; the members are new ones, of a new cluster.
+ * Builds a member's data directory from a snapshot file, as `etcdutl snapshot restore` does. Keys, leases, users and
+ * alarms come from the file. The members and the cluster ID are new.
  */
 import { join } from "node:path";
 import { silentLogger } from "../../platform/base/index.js";
@@ -30,20 +30,23 @@ import { createDataDir, createMemberWal, makeMember, quotaFor, RestoreError } fr
 import { StartupResolver } from "../bootstrap/peer-url-match.js";
 import { estimatedBytes, requireSpace } from "../disk/staging-space.js";
 
-/** The file of a snapshot, open, and the token of the cluster that is made of it. */
+/** An open snapshot file, and the token of the cluster to create from it. */
 interface OpenSnapshotFile {
   readonly file: BoltFile;
   readonly fileBytes: number;
   readonly token: string;
 }
 
-/** Gives `use` a snapshot for as long as that takes. What it makes for it may be in `folder`, which is removed. */
+/**
+ * Provides a snapshot that stays open until `use` resolves. It may create temporary files in `scratchDir`, which is
+ * removed afterwards.
+ */
 export type SnapshotSource = (scratchDir: string, use: (snapshot: OpenSnapshotFile) => Promise<void>) => Promise<void>;
 
 interface RestoreOptions extends DataDirs, CopyOptions {
   readonly name: string;
   readonly initialCluster: string;
-  /** Peer URLs of this member: those that the cluster knows it by. */
+  /** This member's advertised peer URLs. */
   readonly advertisedUrls: string;
 }
 
@@ -56,16 +59,19 @@ interface CopyOptions {
   readonly turn?: (() => Promise<void> | undefined) | undefined;
 }
 
-/** The members of the new cluster, and which of them this one is. */
+/** The members of the new cluster, and this member's identity in it. */
 interface NewCluster {
   readonly identity: MemberIdentity;
   readonly members: readonly Member[];
 }
 
-/** Of the log that a new cluster begins with. */
+/** Term of a new cluster's first entries. */
 const firstTerm = 1;
 
-/** Checks the options before the snapshot is asked for. Throws RestoreError, BootstrapError, or what the disk says. */
+/**
+ * Restores a member. Validates the options before it opens the snapshot. Throws RestoreError, BootstrapError or an I/O
+ * error.
+ */
 export async function restoreMember(snapshot: SnapshotSource, options: RestoreOptions): Promise<void> {
   const clusterOf = (initialClusterToken: string): ReturnType<typeof initialMembers> =>
     initialMembers({ ...options, initialClusterToken });
@@ -110,7 +116,7 @@ const confStateOf = (members: readonly Member[]): ConfState => ({
   voters: members.map(({ id }) => id).toSorted((a, b) => (a < b ? -1 : 1)),
 });
 
-/** Entries of `meta` that belong to the new log. */
+/** Returns the `meta` bucket entries that describe the new WAL. */
 function newMeta(members: readonly Member[]): ReadonlyMap<string, Uint8Array> {
   return new Map([
     [textOf(metaKey.confState), formatConfState(confStateOf(members))],
@@ -154,20 +160,23 @@ async function writeDatabase(
   }
 }
 
-/** Settings for tenants stay in force: all members of the new cluster are to know them. */
+/** Re-encodes the tenant settings for the new cluster. They stay in force, so all of its members must support them. */
 function tenantsOf(stored: Uint8Array, members: readonly Member[]): Uint8Array {
   const { settings } = decodeTenantSettings(stored);
   return encodeTenantSettings({ settings, members: members.map(({ id }) => id), changedIndex: members.length });
 }
 
-/** An empty record at the new revision, up to which all is to be compacted: so etcd does it. */
+/** Bumps the revision as etcd does: writes an empty record at the new revision and schedules a compaction up to it. */
 function bump({ into, lastMain }: CopiedFile, by: number): void {
   const bumped = revisionKey(lastMain + by, 0);
   into.put(Bucket.Key, bumped, new Uint8Array(), true);
   into.put(Bucket.Meta, metaKey.scheduledCompactRevision, bumped, false);
 }
 
-/** The log begins with the members, and a mark behind them: nobody may take it for all that led to this state. */
+/**
+ * Writes a WAL with one conf change per member, followed by a snapshot mark. The mark prevents these entries from being
+ * mistaken for the full history of the state.
+ */
 function writeLog(held: HeldDataDir, { identity, members }: NewCluster): Promise<void> {
   const index = members.length;
   const hardState = { term: firstTerm, vote: 0n, commit: index };

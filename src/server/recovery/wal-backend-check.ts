@@ -1,10 +1,13 @@
-/** Whether a member's log and its database belong together. */
+/** Verifies that a member's WAL and database belong together. */
 import { snapshotPath } from "../../storage/snap/index.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { DataDirError, LogLossError } from "../disk/data-access.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 
-/** The backend never runs ahead of the durable log, nor behind what the log still holds. */
+/**
+ * Throws unless the backend's consistent index lies between the WAL's snapshot mark and its last entry, with a matching
+ * term.
+ */
 export function verifyWalMatchesBackend(
   { paths }: HeldDataDir,
   log: ReplayedLog,

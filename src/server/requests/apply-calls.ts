@@ -1,6 +1,7 @@
 /**
- * Calls that apply answers without the log, on their way there: each batch goes with what its answers need to know of
- * Raft.
+ * Batches the calls that the apply thread serves without a Raft proposal. Each batch carries the Raft state that its
+ * responses need.
+ *
  * Thread: main.
  */
 import { InternalCallWriter, InternalOp, type CallsHeader } from "../../apply/index.js";
@@ -10,7 +11,7 @@ import { anonymousCaller } from "./callers.js";
 export interface ApplyCallsOptions {
   readonly raft: Pick<RaftLoop, "term" | "commitIndex" | "leader">;
   readonly apply: {
-    /** Hands call-batch records over, to be answered when the header says. */
+    /** Sends call-batch records to the apply thread, which responds once the header's `minAppliedIndex` is applied. */
     calls(header: CallsHeader, records: Uint8Array, length: number): void;
   };
   readonly nowMs: () => number;
@@ -18,24 +19,30 @@ export interface ApplyCallsOptions {
 
 export class ApplyCalls {
   readonly #options: ApplyCallsOptions;
-  /** What main has judged; `add` gathers it. */
+  /** Buffer for the calls queued by `add`, which the main thread has already validated. */
   readonly #queued = new InternalCallWriter();
   #queuedMinAppliedIndex = 0;
-  /** Wake-ups so far. */
+  /** Number of `flush` calls so far. Identifies the current wake-up. */
   flushCount = 0;
 
   constructor(options: ApplyCallsOptions) {
     this.#options = options;
   }
 
-  /** Hands over call-batch records that came at `startMs`. Apply takes them once it has applied `minAppliedIndex`. */
+  /**
+   * Sends call-batch records that arrived at `startMs`. The apply thread handles them once it has applied
+   * `minAppliedIndex`.
+   */
   send(minAppliedIndex: number, records: Uint8Array, length: number, startMs = this.#options.nowMs()): void {
     const { raft, apply } = this.#options;
     const { term: raftTerm, commitIndex, leader: leaderId } = raft;
     apply.calls({ raftTerm, minAppliedIndex, commitIndex, leaderId, startMs }, records, length);
   }
 
-  /** Gathers a call that main has judged: see apply's `judged-calls.ts`. */
+  /**
+   * Queues a call that the main thread has already validated. The meaning of the operands depends on `op`; see its
+   * type.
+   */
   add(
     minAppliedIndex: number,
     callId: number,
@@ -52,13 +59,13 @@ export class ApplyCalls {
     this.#queued.appendCall(callId, op, operand, idLow, idHigh, number, tail, caller);
   }
 
-  /** Ends a call with a response that begins with a header; `fields` are its others. */
+  /** Ends a call with a response whose header the apply thread fills in. `fields` holds the other fields, encoded. */
   respondWithHeader(callId: number, fields: Uint8Array): void {
     this.add(0, callId, InternalOp.Head, 0, 0, 0, 0, fields);
     this.flush();
   }
 
-  /** Sends what was gathered. */
+  /** Sends the queued calls. */
   flush(): void {
     this.flushCount++;
     if (this.#queued.length === 0) return;

@@ -1,9 +1,10 @@
 /**
- * Main's side of the apply worker: hands over committed entries and calls through a mailbox, and hears of
- * progress and of rare events. The worker answers clients itself.
+ * The main thread's handle to the apply thread. Sends committed entries and calls through a mailbox, and receives
+ * progress reports and infrequent events. The apply thread responds to clients directly.
  *
- * Invariant: messages reach apply in the order they were given. When its mailbox is full, further messages
- * are held here and `blocked` is true; whoever feeds this client stops feeding it then.
+ * Invariant: messages reach the apply thread in the order in which they were submitted. While its mailbox is full,
+ * further messages are held here and `blocked` is true; producers must then pause.
+ *
  * Thread: main.
  */
 import type { Worker } from "node:worker_threads";
@@ -29,13 +30,13 @@ import { StoreCorruptError } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 
-/** Bytes on their way to apply; with them full, main holds back. */
+/** Capacity of the mailbox to the apply thread. When it is full, the main thread applies backpressure. */
 const toApplyBytesMax = 64 << 20;
 const toMainBytesMax = 1 << 20;
 
-/** What the worker says of its state when it is ready. */
+/** The state that the apply thread reports once it is ready. */
 export type ApplyReady = Extract<FromApply, { type: "ready" }>;
-/** What the worker tells of what it has applied. */
+/** An event that the apply thread reports as it applies entries. */
 export type ApplyEvent = Exclude<
   FromApply,
   { type: "ready" | "metrics" | "hashes" | "flushed" | "stopped" | "log" | "fatal" }
@@ -43,20 +44,20 @@ export type ApplyEvent = Exclude<
 
 type HashesMessage = Extract<FromApply, { type: "hashes" }>;
 
-/** Called on main. */
+/** Callbacks, invoked on the main thread. */
 interface ApplyHooks {
-  /** `client.progress` has moved. */
+  /** Called when `ApplyClient.progress` has changed. */
   progress(): void;
-  /** The LEASES message that begins at `start`. */
+  /** Called with the LEASES message at offset `start`. */
   leases(view: DataView, start: number): void;
   event(event: ApplyEvent): void;
-  /** The worker cannot go on, or has died: the process must end. */
+  /** Called when the apply thread has failed or died. The process must exit. */
   fatal(message: string, stack: string, isCorruption?: boolean): void;
 }
 
 export class ApplyClient implements MemberHashes {
   readonly progress: ApplyProgress = emptyProgress();
-  /** Hears who waits for the entries that are handed over. */
+  /** Called with the call IDs of each batch of entries sent to the apply thread. */
   onEntries: ((callIds: Uint32Array) => void) | null = null;
   readonly #worker: Worker;
   readonly #toApply: Mailbox;
@@ -131,31 +132,31 @@ export class ApplyClient implements MemberHashes {
     });
   }
 
-  /** Messages are held here because the mailbox is full. */
+  /** Whether messages are being held because the mailbox is full. */
   get blocked(): boolean {
     return this.#held.length > 0;
   }
 
-  /** Hands over a committed batch: see `ApplyMessageWriter.entries`. */
+  /** Sends a batch of committed entries. See `ApplyMessageWriter.entries`. */
   entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number): void {
     this.onEntries?.(callIds);
     this.#writer.entries(batch, callIds, 0, raftTerm, startMs);
     this.#send();
   }
 
-  /** The snapshot of that entry is to be installed. */
+  /** Requests installation of the snapshot at `index` and `term`. */
   install(index: number, term: number): void {
     this.#writer.install(index, term);
     this.#send();
   }
 
-  /** Tells who is behind a number: see `ApplyMessageWriter.caller`. */
+  /** Registers the user that a caller number stands for. See `ApplyMessageWriter.caller`. */
   caller(number: number, user: Uint8Array, revision: number): void {
     this.#writer.caller(number, user, revision);
     this.#send();
   }
 
-  /** Hands over calls that apply answers: `records[0, length)` are call-batch records. */
+  /** Sends calls for the apply thread to serve. `records[0, length)` holds call-batch records. */
   calls(header: CallsHeader, records: Uint8Array, length: number): void {
     this.#writer.beginCalls(header);
     this.#writer.appendCall(records, 0, length);
@@ -163,7 +164,7 @@ export class ApplyClient implements MemberHashes {
     this.#send();
   }
 
-  /** The worker's metrics as text. */
+  /** Returns the apply thread's metrics in text format. */
   metrics(): Promise<string> {
     const id = ++this.#metricsId;
     return new Promise((resolve) => {
@@ -172,7 +173,7 @@ export class ApplyClient implements MemberHashes {
     });
   }
 
-  /** A `ThreadProfile` of the worker as JSON; null: one is being made already. */
+  /** Returns a `ThreadProfile` of the apply thread as JSON, or null if a profile is already being recorded. */
   profile(request: ProfileRequest): Promise<string | null> {
     const id = ++this.#profileId;
     return new Promise((resolve) => {
@@ -181,7 +182,7 @@ export class ApplyClient implements MemberHashes {
     });
   }
 
-  /** The worker's lines of this level and graver ones are wanted. */
+  /** Sets the apply thread's minimum log level. */
   setLogLevel(level: string): void {
     this.#worker.postMessage({ type: "logLevel", level } satisfies ToApplyWorker);
   }
@@ -211,7 +212,9 @@ export class ApplyClient implements MemberHashes {
     });
   }
 
-  /** Resolves when what has been applied until now is in the backend's file; never once the worker has failed. */
+  /**
+   * Resolves when everything applied so far is in the backend's file. Never resolves if the apply thread has failed.
+   */
   flush(): Promise<void> {
     const id = ++this.#flushId;
     return new Promise((resolve) => {
@@ -220,7 +223,7 @@ export class ApplyClient implements MemberHashes {
     });
   }
 
-  /** Lets the worker apply what it has, flush and end. */
+  /** Lets the apply thread apply what it has received, flush and exit. */
   async stop(): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#stopped = resolve;
@@ -244,7 +247,7 @@ export class ApplyClient implements MemberHashes {
     if (sent > 0) this.#held.splice(0, sent);
   }
 
-  /** Takes what the worker has told of leases up to now; what it tells of its progress is heard of a little later. */
+  /** Synchronously processes the lease events sent so far. The `progress` hook is deferred to a microtask. */
   poll(): void {
     if (this.#receive()) queueMicrotask(() => this.#progressed());
   }
@@ -258,9 +261,9 @@ export class ApplyClient implements MemberHashes {
     this.#hooks.progress();
   }
 
-  /** Drains the mailbox; of PROGRESS only the newest counts. True: there was one. */
+  /** Drains the mailbox and returns whether it had a PROGRESS message. Only the newest of those takes effect. */
   #receive(): boolean {
-    // Whoever hears of leases may ask for more: it is on its way.
+    // The `leases` hook may call `poll`. Do not re-enter: the outer loop delivers the remaining messages.
     if (this.#receiving) return false;
     this.#receiving = true;
     const inbox = this.#inbox;

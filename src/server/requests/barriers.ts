@@ -1,6 +1,7 @@
 /**
- * Waits until main knows all that apply has done up to some index: a mark travels through apply like a read, and comes
- * back by the same way as apply's events, behind those of every entry before it.
+ * Barriers let the main thread wait until it has seen all of the apply thread's events up to some index. A marker goes
+ * through the apply thread like a read, and returns on the event channel after the events of all earlier entries.
+ *
  * Thread: main.
  */
 import { InternalCallWriter, InternalOp } from "../../apply/index.js";
@@ -8,14 +9,14 @@ import { ErrTimeout, ErrTimeoutWaitAppliedIndex, type EtcdError } from "../../pr
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "./requests.js";
 
-/** What waits: null once it may go on, or why not. */
+/** Receives null when the barrier has passed, or the error if it failed. */
 export type BarrierDone = (error: EtcdError | null) => void;
 
 interface BarriersOptions {
   readonly raft: Pick<RaftLoop, "commitIndex">;
   readonly requests: Requests;
   readonly nowMs: () => number;
-  /** How long a barrier may take. */
+  /** Timeout for a barrier. */
   readonly timeoutMs: number;
 }
 
@@ -35,7 +36,7 @@ export class Barriers {
     this.#options = options;
   }
 
-  /** Until this member knows what was committed anywhere before now. */
+  /** Waits until this member has applied everything that was committed in the cluster before this call. */
   linearizable(done: BarrierDone): void {
     this.#add(done, new ErrTimeout());
     const { requests } = this.#options;
@@ -44,7 +45,7 @@ export class Barriers {
     requests.flush();
   }
 
-  /** Until what is known here to be committed, or the entry at `index`, is applied. */
+  /** Waits until the entry at `index` is applied. Defaults to the local commit index. */
   applied(done: BarrierDone, index = this.#options.raft.commitIndex): void {
     this.#add(done, new ErrTimeoutWaitAppliedIndex());
     const { requests } = this.#options;
@@ -52,14 +53,14 @@ export class Barriers {
     this.#writer.clear();
   }
 
-  /** Apply has passed the mark. */
+  /** Called when the barrier's marker returns from the apply thread. */
   passed(token: number): void {
     const waiting = this.#waiting.get(token);
     this.#waiting.delete(token);
     waiting?.done(null);
   }
 
-  /** Gives up what has waited too long. */
+  /** Fails the barriers that have timed out. */
   tick(): void {
     const now = this.#options.nowMs();
     for (const [token, { done, deadlineMs, timeoutError }] of this.#waiting) {

@@ -1,21 +1,22 @@
 /**
- * Who makes a call: a small number that travels with it, in the record from main to apply, which judges reads by it, and
- * as a name in the entry of a write, which every member judges alike.
- * Thread: main. Bound: `callersMax` are known at a time; one that was not used for long gets another number.
+ * Maps authenticated users to small caller numbers. A call carries its number to the apply thread, which authorizes
+ * reads by it. A write carries the user name in its entry instead, so that every member authorizes it identically.
+ *
+ * Thread: main. At most `callersMax` numbers are remembered; a user whose number has become old is assigned a new one.
  */
 import { anonymousCaller, type AuthState, callersMax, invalidTokenCaller } from "../../apply/index.js";
 
 export { anonymousCaller, invalidTokenCaller };
 
-/** Whom an entry names. */
+/** The user identity recorded in an entry's header. */
 export interface Identity {
-  /** Name in UTF-8. */
+  /** User name in UTF-8. */
   readonly user: Uint8Array;
-  /** Of the permissions that were in force when the caller proved to be this user; 0: those of now. */
+  /** Auth revision at which the caller authenticated, or 0 to use the current one. */
   readonly authRevision: number;
 }
 
-/** Takes the word of a new number to apply, before any call that carries it. */
+/** Registers a new caller number with the apply thread, before any call that carries it. */
 export interface CallerTable {
   caller(number: number, user: Uint8Array, revision: number): void;
 }
@@ -26,7 +27,9 @@ const rootName = "root";
 
 export class Callers {
   readonly #apply: CallerTable;
-  /** By name, of those known by the permissions of now; others by revision and name. */
+  /**
+   * Caller numbers by user name, for auth revision 0. `#numbersByRevision` has the others, keyed by revision and name.
+   */
   readonly #numbers = new Map<string, number>();
   readonly #numbersByRevision = new Map<string, number>();
   readonly #identities = new Map<number, Identity>();
@@ -38,11 +41,11 @@ export class Callers {
     this.#state = state;
   }
 
-  /** False: auth is off, and every caller is `anonymous`. */
+  /** Whether authentication is enabled. If not, every caller is `anonymous`. */
   get isAuthOn(): boolean {
     return this.#state.isEnabled;
   }
-  /** Of the auth store, as this member has applied it. */
+  /** The auth store's revision, as applied on this member. */
   get authRevision(): number {
     return this.#state.revision;
   }
@@ -50,12 +53,12 @@ export class Callers {
     this.#state = state;
   }
 
-  /** Of the member itself. */
+  /** The caller number for the member's own requests. */
   get own(): number {
     return this.isAuthOn ? this.ofUser(rootName) : anonymousCaller;
   }
 
-  /** The number of the user `name`, known by a token of that auth revision; 0: by the permissions of now. */
+  /** Returns the caller number for user `name` with a token of `authRevision`, where 0 means the current revision. */
   ofUser(name: string, authRevision = 0): number {
     const numbers = authRevision === 0 ? this.#numbers : this.#numbersByRevision;
     const key = authRevision === 0 ? name : `${authRevision}:${name}`;
@@ -63,7 +66,7 @@ export class Callers {
     if (known !== undefined && this.isFresh(known)) return known;
     const number = ++this.#newest;
     const identity = { user: encoder.encode(name), authRevision };
-    // The oldest come first.
+    // Reinsert the key so that the map stays ordered from oldest to newest.
     numbers.delete(key);
     numbers.set(key, number);
     this.#identities.set(number, identity);
@@ -72,7 +75,7 @@ export class Callers {
     return number;
   }
 
-  /** Whether a caller's number may be given to further calls: an old one may be forgotten before they are done. */
+  /** Returns whether a caller number may be used for new calls. An old one could be evicted before they complete. */
   isFresh(number: number): boolean {
     return number > this.#newest - callersMax / 2;
   }

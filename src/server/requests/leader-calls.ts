@@ -1,26 +1,27 @@
 /**
- * Calls that only the leader can answer: made here when this member leads, passed on to the leader when another does,
- * held while nobody is known to, and given up after etcd's limit of a request.
- * Thread: main. Bound: one for each open call of a client.
+ * Routes calls that only the leader can serve. A call runs locally on the leader, is forwarded by a follower, waits
+ * while no leader is known, and fails after etcd's request timeout.
+ *
+ * Thread: main. Holds at most one entry per open client call.
  */
 import { ErrNoLeader, ErrTimeout, type EtcdError } from "../../proto/errors/index.js";
 import type { Member, Membership } from "../../state/membership/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 
-/** Between two attempts with the same leader, as etcd's. */
+/** Delay between forwarding attempts, as in etcd. */
 const retryDelayMs = 50;
 
 export interface LeaderCall {
-  /** This member leads: the call ends here, or goes its own way. */
+  /** Called if this member is the leader. `LeaderCalls` no longer tracks the call afterwards. */
   runLocally(): void;
-  /** Asks the leader; then calls `again` if no answer came. True answers end the call by `LeaderCalls.end`. */
+  /** Forwards the call to `leader`. Must call `retry` if no response arrives, or `LeaderCalls.end` if one does. */
   forward(leader: Member, retry: () => void): void;
   fail(error: EtcdError): void;
 }
 
 interface LeaderCallsOptions {
   readonly nowMs: () => number;
-  /** How long a call may take. */
+  /** Timeout for a call. */
   readonly timeoutMs: number;
   readonly raft: Pick<RaftLoop, "isLeader" | "leader">;
   readonly view: Pick<Membership, "members">;
@@ -29,7 +30,7 @@ interface LeaderCallsOptions {
 interface Waiting {
   readonly call: LeaderCall;
   readonly deadlineMs: number;
-  /** Not before; Infinity while it is asked. */
+  /** Earliest time of the next attempt; Infinity while an attempt is in flight. */
   nextMs: number;
 }
 
@@ -41,7 +42,7 @@ export class LeaderCalls {
     this.#options = options;
   }
 
-  /** Begins a call, which ends by its own `here`, by `end`, or by `fail`. */
+  /** Starts a call. It finishes through `runLocally`, `end` or `fail`. */
   begin(call: LeaderCall): void {
     const now = this.#options.nowMs();
     const waiting = { call, deadlineMs: now + this.#options.timeoutMs, nextMs: now };
@@ -49,12 +50,12 @@ export class LeaderCalls {
     this.#try(waiting, now);
   }
 
-  /** The call has been answered, or nobody waits for it any more. False: it had ended before. */
+  /** Stops tracking a call that was answered or canceled. Returns false if it had already finished. */
   end(call: LeaderCall): boolean {
     return this.#waiting.delete(call);
   }
 
-  /** Goes on with what waits; called at each tick and when the leader has changed. */
+  /** Retries or times out the waiting calls. Called on every tick and when the leader changes. */
   tick(): void {
     const now = this.#options.nowMs();
     const waitingNow = [...this.#waiting.values()];
@@ -64,7 +65,7 @@ export class LeaderCalls {
     }
   }
 
-  /** The leader, when it is known and a member. */
+  /** The leader, if it is known and in the member list. */
   get #leader(): Member | undefined {
     const { raft, view } = this.#options;
     return view.members.get(raft.leader);

@@ -1,6 +1,8 @@
 /**
- * Asks apply, which knows users and leases, whether a caller may do what main does itself: administration, and what
- * touches the clock of leases. With auth off nothing is asked, and the answer is there at once.
+ * Permission checks for operations that the main thread performs itself: administration, and anything that uses the
+ * lease clock. The checks run on the apply thread, which has the users and leases. With authentication disabled they
+ * succeed synchronously.
+ *
  * Thread: main.
  */
 import { InternalOp, type Permission } from "../../apply/index.js";
@@ -9,7 +11,7 @@ import type { ApplyCalls } from "./apply-calls.js";
 import type { Callers } from "./callers.js";
 import type { ApplyEvent } from "./apply-client.js";
 
-/** Hears why not, or null. */
+/** Receives null if the operation is permitted, or the error to reject it with. */
 type PermissionDone = (error: EtcdError | null) => void;
 
 export class Permissions {
@@ -23,7 +25,10 @@ export class Permissions {
     this.#callers = callers;
   }
 
-  /** Asks in the caller's name; the lease, if it is about one, in two halves. */
+  /**
+   * Checks whether `caller` has `permission`. `low` and `high` are the halves of the lease ID, if the check concerns a
+   * lease.
+   */
   check(caller: number, permission: Permission, low: number, high: number, done: PermissionDone): void {
     if (!this.#callers.isAuthOn) return done(null);
     const token = ++this.#token;
@@ -32,7 +37,7 @@ export class Permissions {
     this.#calls.flush();
   }
 
-  /** Apply has answered. */
+  /** Called with the apply thread's result of a check. */
   handleResult({ token, rejection }: Extract<ApplyEvent, { type: "permission" }>): void {
     const done = this.#waiting.get(token);
     this.#waiting.delete(token);

@@ -1,36 +1,39 @@
 /**
- * Gathers the proposals of one wake-up into one EntryBatch. A client's request bytes are placed as they
- * came into `InternalRaftRequest`, beside the header with the request ID, in the order Go writes fields.
+ * Collects the proposals of one wake-up into a single EntryBatch. A client's request bytes are copied verbatim into an
+ * `InternalRaftRequest`, next to a header with the request ID, in the field order that Go uses.
  *
- * Thread: main. The buffer is reused; `take` copies the batch out of it once.
+ * Thread: main. The buffer is reused; `takeBatch` copies the batch out of it once.
  */
 import { ByteSlab, EntryBatch, EntryType, fail } from "../../platform/base/index.js";
 import { RequestField, RequestHeaderTag, sizeVarint } from "../../proto/index.js";
 import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";
 
-/** The most that a request of nobody in particular grows by: tags, lengths, the header's ID field; another request. */
+/**
+ * Maximum overhead of an anonymous request: tags, lengths, the header's ID field, and the no-op added to a tenant
+ * change.
+ */
 const overheadBytesMax = 3 + 5 + 2 + 5 + 1 + requestIdVarintBytesMax + 2;
-/** What a user adds to that beside the name. */
+/** Maximum additional overhead of an authenticated request, not counting the user name. */
 const identityBytesMax = 1 + 5 + 1 + 10;
 const bytesMin = 1 << 14;
 const bytesKept = 1 << 20;
 const countMin = 64;
 
-/** Batches of few entries share their types, which are all the same. */
+/** Shared `types` arrays for small batches, indexed by entry count. All entries are of type Normal. */
 const sharedNormalTypes = Array.from({ length: countMin }, (_, count) => new Uint8Array(count).fill(EntryType.Normal));
 
 function normalTypes(count: number): Uint8Array {
   return sharedNormalTypes[count] ?? new Uint8Array(count).fill(EntryType.Normal);
 }
 
-/** What `take` hands over. */
+/** A batch of proposals, as returned by `takeBatch`. */
 export interface ProposalBatch {
-  /** Term 0 and index 0: it has no place in the log yet. */
+  /** The entries. Term and index are 0 because they have no position in the Raft log yet. */
   readonly batch: EntryBatch;
-  /** Sequence of the first entry's request ID; the others follow one by one. */
+  /** Sequence of the first entry's request ID. The others follow consecutively. */
   readonly firstSequence: number;
-  /** Who waits for each entry; 0: nobody. */
+  /** ID of the call waiting for each entry, or 0 if there is none. */
   readonly callIds: Uint32Array;
 }
 
@@ -38,7 +41,9 @@ export class ProposalBuilder {
   readonly #ids: RequestIdGenerator;
   readonly #callers: Callers;
   readonly #requestBytesMax: number;
-  /** The log keeps thousands of batches; at a moderate load each is one short request. */
+  /**
+   * Backing memory for batches. The Raft log keeps thousands of them, and at moderate load each is one short request.
+   */
   readonly #slab = new ByteSlab();
   #bytes = new Uint8Array(bytesMin);
   #ends = new Uint32Array(countMin);
@@ -88,7 +93,7 @@ export class ProposalBuilder {
     return true;
   }
 
-  /** The batch so far, or null when it is empty. The builder starts over. */
+  /** Returns the collected batch, or null if it is empty, and resets the builder. */
   takeBatch(): ProposalBatch | null {
     if (this.#count === 0) return null;
     const proposals = {
@@ -108,7 +113,7 @@ export class ProposalBuilder {
     return proposals;
   }
 
-  /** A batch's IDs are consecutive, so a refused request must not use one up. */
+  /** Rolls back a rejected request, including its ID, because the IDs in a batch must be consecutive. */
   #undo(from: number): false {
     this.#length = from;
     this.#ids.rollBack();
@@ -139,7 +144,9 @@ export class ProposalBuilder {
     this.#length += end - start;
   }
 
-  /** A request that changes nothing. Members of etcd would end at an entry that has none that they know. */
+  /**
+   * Writes an empty LeaseCheckpoint as a no-op. etcd members panic on an entry without a request type that they know.
+   */
   #writeNoOp(): void {
     this.#writeTag(RequestField.LeaseCheckpoint);
     this.#writeVarint(0);
@@ -164,7 +171,7 @@ export class ProposalBuilder {
     this.#writeVarint(authRevision || this.#callers.authRevision);
   }
 
-  /** A long user name: the header's length takes more than the one byte left for it. */
+  /** Shifts the header to make space for a length varint of more than one byte, as a long user name needs. */
   #widenHeaderLength(at: number, length: number): void {
     const end = this.#length;
     const shift = sizeVarint(length) - 1;

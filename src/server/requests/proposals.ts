@@ -1,8 +1,8 @@
 /**
- * Proposals of whole wake-ups, from Raft to their end: held while there is no leader, proposed, and awaited until apply
- * has them or their time is up.
+ * Tracks batches of proposals to completion: holds them while there is no leader, proposes them to Raft, and waits
+ * until they reach the apply thread or time out.
  *
- * Thread: main. Bound: once `isFull`, the caller refuses further ones.
+ * Thread: main. The caller must reject further proposals while `isFull` is true.
  */
 import { noWaiterCallId } from "../../apply/index.js";
 import {
@@ -17,7 +17,7 @@ import type { ProposalBatch } from "./proposal-builder.js";
 import type { ErrorSink } from "./replies.js";
 import type { Waiters } from "./waiters.js";
 
-/** What waits for a leader, before it is full. */
+/** Maximum bytes of proposals held while there is no leader. */
 const leaderlessBytesMax = 64 << 20;
 
 interface ProposalsOptions {
@@ -27,12 +27,12 @@ interface ProposalsOptions {
   readonly timeoutMs: number;
 }
 
-/** Says why a proposal was not applied in time: ClusterSide. */
+/** Chooses the error for a proposal that was not applied in time. Implemented by `Cluster`. */
 export interface TimeoutErrorSource {
   lateError(startMs: number): EtcdError;
 }
 
-/** Proposals that no leader could take yet. */
+/** A batch of proposals that is waiting for a leader. */
 interface PendingBatch {
   readonly proposals: ProposalBatch;
   readonly startMs: number;
@@ -45,7 +45,7 @@ export class Proposals {
   #failedCount = 0;
   /** The term in which the last proposal was made. */
   #term = 0;
-  /** Proposals before this sequence, of this term or earlier ones, were with a leader that is gone; 0: none were. */
+  /** Proposals before this sequence went to a leader that was lost in `#lostTerm` or earlier. 0 if there are none. */
   #lostBefore = 0;
   #lostTerm = 0;
 
@@ -53,24 +53,24 @@ export class Proposals {
     this.#options = options;
   }
 
-  /** So much waits for a leader that nothing more is to be taken. */
+  /** Whether so many bytes are waiting for a leader that new proposals must be rejected. */
   get isFull(): boolean {
     return this.#leaderlessBytes > leaderlessBytesMax;
   }
 
-  /** Proposals that were dropped or given up (etcd_server_proposals_failed_total). */
+  /** Number of proposals that were dropped or timed out (etcd_server_proposals_failed_total). */
   get failedCount(): number {
     return this.#failedCount;
   }
 
-  /** Proposes what a wake-up has gathered, or holds it until there is a leader. */
+  /** Proposes the batch of one wake-up, or holds it until there is a leader. */
   propose(proposals: ProposalBatch, startMs: number): void {
     if (this.#options.node.lead !== none) return this.#propose({ proposals, startMs });
     this.#leaderless.push({ proposals, startMs });
     this.#leaderlessBytes += proposals.batch.bytes.length;
   }
 
-  /** There is a leader to take what was held. */
+  /** Proposes the held batches, now that there is a leader. */
   leaderElected(): void {
     const held = this.#leaderless;
     this.#leaderless = [];
@@ -78,15 +78,16 @@ export class Proposals {
     for (const each of held) this.#propose(each);
   }
 
-  /** The leader to which all proposals of now have gone leads no more, and will not pass them on. */
+  /** Called when the leader that received all pending proposals is gone and will not forward them. */
   leaderLost(): void {
     this.#lostBefore = this.#options.waiters.endSequence;
     this.#lostTerm = this.#term;
   }
 
   /**
-   * An entry of `term` is committed, and whoever waited for an earlier one has been told. What a lost leader had been
-   * given is in the log before this entry or nowhere, so that nobody need wait for it until its time is up.
+   * Called when an entry of `term` has been committed and the waiters of all earlier entries have been resolved. A
+   * proposal sent to a lost leader is either before that entry or lost, so the remaining ones fail now instead of
+   * timing out.
    */
   committedIn(term: number): void {
     if (this.#lostBefore === 0 || term <= this.#lostTerm) return;
@@ -95,14 +96,14 @@ export class Proposals {
     this.#options.waiters.failBefore(before, (callId) => this.#failCall(callId, new ErrTimeoutDueToLeaderFail()));
   }
 
-  /** Gives up what has waited too long. What was proposed may be applied all the same. */
+  /** Fails the calls that have timed out. Their proposals may still be applied. */
   expire(nowMs: number, cluster: TimeoutErrorSource): void {
     const { waiters, timeoutMs } = this.#options;
     waiters.expire(nowMs, (callId, startMs) => this.#failCall(callId, cluster.lateError(startMs)));
     while (this.#leaderless.length > 0 && this.#leaderless[0]!.startMs + timeoutMs <= nowMs) {
       const { proposals } = this.#leaderless.shift()!;
       this.#leaderlessBytes -= proposals.batch.bytes.length;
-      // Without a leader the server's own limit ends a proposal with the bare context error, as in etcd.
+      // As in etcd, a proposal that times out without a leader fails with the plain context deadline error.
       for (const callId of proposals.callIds)
         if (callId !== 0) this.#failCall(callId, new ErrContextDeadlineExceeded());
     }

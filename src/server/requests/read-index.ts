@@ -1,9 +1,9 @@
 /**
- * Linearizable reads: all that wait share one ReadIndex, as etcd's read loop does (etcd server/etcdserver/read).
- * A group is the reads of one or more wake-ups; the next group's ReadIndex starts when the former's is answered.
- * Who only wants to know that a quorum has answered waits in a group, too, and for nothing that apply has to do.
+ * Linearizable reads. All waiting reads share one ReadIndex, as in etcd's read loop (etcd server/etcdserver/read). A
+ * group holds the reads of one or more wake-ups, and the next group's ReadIndex starts when the previous one completes.
+ * Leadership confirmations join a group too, but do not wait for the apply thread.
  *
- * Thread: main. Bound: so many bytes wait; a read beyond is refused.
+ * Thread: main. Reads are rejected while more than `waitingBytesMax` bytes are waiting.
  */
 import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { CallBatchReader, RecordBuffer } from "../../platform/native/index.js";
@@ -11,22 +11,22 @@ import type { RawNode } from "../../raft/index.js";
 import type { ApplyCalls } from "./apply-calls.js";
 import type { ErrorSink } from "./replies.js";
 
-/** Ask again when no answer came (etcd's readIndexRetryTime). */
+/** Time after which an unanswered ReadIndex is resent (etcd's readIndexRetryTime). */
 const retryMs = 500;
 
-/** Of reads that wait. */
+/** Maximum total size of waiting reads. */
 const waitingBytesMax = 64 << 20;
 
-/** False: no answer came in time. */
+/** Receives true if a quorum confirmed the ReadIndex, or false on timeout. */
 export type ConfirmationDone = (isConfirmed: boolean) => void;
 
 /** Reads that share a ReadIndex. */
 class Group extends RecordBuffer {
-  /** When the first of them came; 0: not known yet. */
+  /** Arrival time of the first read, or 0 if not yet set. */
   arrivalMs = 0;
-  /** When their ReadIndex was asked for. */
+  /** When the group's ReadIndex was first requested. */
   startMs = 0;
-  /** Who waits for the ReadIndex alone; few. */
+  /** Callbacks that wait only for the ReadIndex itself. There are few of them. */
   readonly confirmations: ConfirmationDone[] = [];
 
   get isEmpty(): boolean {
@@ -40,16 +40,16 @@ class Group extends RecordBuffer {
 }
 
 interface ReadIndexQueueOptions {
-  /** Its answer to `readIndex` comes back through `confirmed`, with the same context. */
+  /** The result of `readIndex` arrives through `confirmed`, with the same context. */
   readonly node: Pick<RawNode, "readIndex">;
-  /** Takes confirmed reads. */
+  /** Receives the confirmed reads. */
   readonly calls: Pick<ApplyCalls, "send">;
   readonly replies: Pick<ErrorSink, "error">;
   /** How long a read may wait for its index. */
   readonly timeoutMs: number;
   /**
-   * Where contexts begin, another number in each run of a member. An answer to a former run's request may still be on
-   * its way, and must not be taken for one to this run's: it names an older index.
+   * Initial ReadIndex context, which must differ in each run of a member. A response to a previous run's request may
+   * still be in flight. It carries an older index and must not be mistaken for a response to this run's request.
    */
   readonly firstContext: number;
 }
@@ -59,15 +59,15 @@ export class ReadIndexQueue {
   readonly #reader = new CallBatchReader();
   /** Reads for the next ReadIndex. */
   #nextGroup = new Group();
-  /** Reads whose ReadIndex is under way. */
+  /** Reads whose ReadIndex is in flight. */
   #inFlightGroup = new Group();
-  /** Of the ReadIndex under way; counts up. */
+  /** Context of the in-flight ReadIndex. Incremented for each group. */
   #context: number;
   #isInFlight = false;
   #lastSentMs = 0;
-  /** Late or stale answers seen (etcd_server_slow_read_indexes_total). */
+  /** Number of late or stale responses (etcd_server_slow_read_indexes_total). */
   slowCount = 0;
-  /** Groups given up (etcd_server_read_indexes_failed_total). */
+  /** Number of groups that timed out (etcd_server_read_indexes_failed_total). */
   failedCount = 0;
 
   constructor(options: ReadIndexQueueOptions) {
@@ -75,25 +75,25 @@ export class ReadIndexQueue {
     this.#context = options.firstContext;
   }
 
-  /** Adds the call-batch record `source[start, end)`, which must stay as it is until `flush`. */
+  /** Adds the call-batch record `source[start, end)`, which must not be modified until `flush`. */
   enqueue(source: Uint8Array, start: number, end: number): void {
     const waiting = this.#nextGroup.length + this.#inFlightGroup.length;
     if (waiting <= waitingBytesMax || this.#isBarrier(source, start, end)) this.#nextGroup.append(source, start, end);
     else this.#reject(source, start, end, ErrTooManyRequests);
   }
 
-  /** There are few, and nobody would hear of a refusal. */
+  /** Barriers are exempt from the size limit: there are few, and they have no call to receive a rejection. */
   #isBarrier(source: Uint8Array, start: number, end: number): boolean {
     this.#reader.reset(source, end, start);
     return this.#reader.next() && this.#reader.callId === 0;
   }
 
-  /** Waits for a ReadIndex that is asked for after this. */
+  /** Calls `done` when a ReadIndex requested after this call completes. */
   confirm(done: ConfirmationDone): void {
     this.#nextGroup.confirmations.push(done);
   }
 
-  /** Starts a ReadIndex for what has gathered, unless one is under way. */
+  /** Starts a ReadIndex for the queued reads, unless one is in flight. */
   flush(nowMs: number): void {
     if (this.#nextGroup.isEmpty) return;
     this.#nextGroup.copy();
@@ -108,7 +108,7 @@ export class ReadIndexQueue {
     this.#sendReadIndex(nowMs);
   }
 
-  /** Raft has confirmed that this member may read at `index`. */
+  /** Called when Raft has confirmed that reads may be served at `index`. */
   confirmed(context: number, index: number, nowMs: number): void {
     if (!this.#isInFlight || context !== this.#context) {
       this.slowCount++;
@@ -119,12 +119,12 @@ export class ReadIndexQueue {
     this.#finish(nowMs, true);
   }
 
-  /** A new leader, or its first commit: what is under way may have been dropped, so ask again. */
+  /** Resends the in-flight ReadIndex, which may have been dropped before a new leader's election or first commit. */
   resend(nowMs: number): void {
     if (this.#isInFlight) this.#sendReadIndex(nowMs);
   }
 
-  /** Retries and gives up by the clock; call it about each tick. */
+  /** Resends or times out the in-flight ReadIndex. Should be called on every tick. */
   tick(nowMs: number): void {
     if (!this.#isInFlight) return;
     if (nowMs - this.#inFlightGroup.startMs >= this.#options.timeoutMs) this.#timeOut(nowMs);
@@ -146,7 +146,7 @@ export class ReadIndexQueue {
   #reject(records: Uint8Array, start: number, end: number, reason: EtcdErrorClass): void {
     this.#reader.reset(records, end, start);
     while (this.#reader.next()) {
-      // Barriers are nobody's call, and have a time of their own.
+      // Barriers belong to no call and have their own timeout.
       if (this.#reader.callId !== 0) this.#options.replies.error(this.#reader.callId, new reason());
     }
   }
@@ -160,14 +160,14 @@ export class ReadIndexQueue {
   }
 }
 
-/** ReadIndex contexts are 8 bytes; ours count up. */
+/** Encodes a context number as an 8-byte ReadIndex context. */
 function contextBytes(context: number): Uint8Array {
   const bytes = new Uint8Array(8);
   new DataView(bytes.buffer).setFloat64(0, context);
   return bytes;
 }
 
-/** What `contextBytes` was given. */
+/** Decodes a context encoded by `contextBytes`. */
 export function contextNumber(bytes: Uint8Array): number {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getFloat64(0);
 }

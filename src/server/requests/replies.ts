@@ -1,11 +1,12 @@
 /**
- * Main's replies to calls, gathered and sent as one batch at the end of each wake-up.
- * Thread: main. (Apply has its own.)
+ * Collects the main thread's replies to calls and sends them as one batch at the end of each wake-up.
+ *
+ * Thread: main. The apply thread has its own reply batch.
  */
 import type { EtcdError } from "../../proto/errors/index.js";
 import { ReplyBatchWriter, ReplyKind, replyBatch } from "../../platform/native/index.js";
 
-/** Where errors of calls go; apply answers the rest. */
+/** Receives the errors of calls. Successful responses come from the apply thread. */
 export interface ErrorSink {
   /** Ends the call with an error. */
   error(callId: number, error: EtcdError): void;
@@ -24,17 +25,19 @@ export class Replies implements ErrorSink {
     this.#writer.status(callId, code, text);
   }
 
-  /** Answers a unary call. */
+  /** Sends the response to a unary call. */
   answer(callId: number, message: Uint8Array): void {
     this.#writer.message(callId, ReplyKind.MessageAndEnd, message);
   }
 
-  /** Sends one message of a stream; with `askWritable` a Writable record comes once the client has taken it. */
+  /**
+   * Sends one message of a stream. With `notifyWritable`, a Writable record arrives once the client has consumed it.
+   */
   message(callId: number, message: Uint8Array, notifyWritable = false): void {
     this.#writer.message(callId, ReplyKind.Message, message, notifyWritable);
   }
 
-  /** Sends what has gathered. */
+  /** Sends the collected replies. */
   flush(): void {
     if (this.#writer.length === 0) return;
     replyBatch(this.#writer.bytes, this.#writer.length);

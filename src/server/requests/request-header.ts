@@ -1,17 +1,17 @@
 /**
- * Finds the request ID in a committed entry: the key by which its proposer waits for it.
- * Runs once for every committed entry, so it reads in place and makes nothing.
+ * Extracts the request ID from a committed entry, so that the call waiting for it can be found. Runs once per committed
+ * entry, so it reads in place and does not allocate.
  */
 import { EntryType, type EntryBatch } from "../../platform/base/index.js";
 import type { RequestIdGenerator } from "./request-id.js";
 import { RequestField, RequestHeaderTag } from "../../proto/index.js";
 
-/** Length-delimited. */
+/** Protobuf tag of the header field (wire type 2, length-delimited). */
 const headerTag = RequestField.Header * 8 + 2;
 
 let cursor = 0;
 
-/** Reads a varint of at most 32 bits that matter; moves `cursor` behind it. */
+/** Reads a varint of up to 32 significant bits and advances `cursor` past it. */
 function readVarint(bytes: Uint8Array, end: number): number {
   let value = 0;
   let shift = 1;
@@ -25,8 +25,8 @@ function readVarint(bytes: Uint8Array, end: number): number {
 }
 
 /**
- * The sequence of the request ID in the InternalRaftRequest `bytes[start, end)`, if `ids` made it; else -1.
- * Anything that is not such a request gives -1 too.
+ * Returns the sequence of the request ID in the InternalRaftRequest `bytes[start, end)`. Returns -1 if the ID does not
+ * have this member's prefix or the bytes are not such a request.
  */
 export function ownSequenceOf(bytes: Uint8Array, start: number, end: number, ids: RequestIdGenerator): number {
   cursor = start;
@@ -45,7 +45,7 @@ export function ownSequenceOf(bytes: Uint8Array, start: number, end: number, ids
   return -1;
 }
 
-/** Takes a 64-bit varint apart into its 16 high and 48 low bits. */
+/** Reads a 64-bit varint. Returns its low 48 bits if the high 16 equal `prefix`, and otherwise -1. */
 function readId(bytes: Uint8Array, at: number, end: number, prefix: number): number {
   let low = 0;
   let high = 0;
@@ -69,7 +69,7 @@ function readId(bytes: Uint8Array, at: number, end: number, prefix: number): num
   return (high % highOfSequence) * 2 ** 28 + low;
 }
 
-/** The highest sequence of this member's own requests in its log; -1: there is none. */
+/** Returns the highest sequence of this member's own requests in `batches`, or -1 if there are none. */
 export function highestOwnSequence(batches: readonly EntryBatch[], ids: RequestIdGenerator): number {
   let highest = -1;
   for (const batch of batches) {

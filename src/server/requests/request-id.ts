@@ -1,59 +1,62 @@
 /**
- * Request IDs as etcd makes them: 16 low bits of the member ID ‖ 40 bits of start time in ms ‖ an 8-bit
- * counter, the lower 48 bits counted up as one number (etcd pkg/idutil). IDs of a restarted member do
- * not meet those of its former run, and two members never make the same ID.
+ * Generates request IDs as etcd does (etcd pkg/idutil): the low 16 bits of the member ID, 40 bits of start time in
+ * milliseconds, and an 8-bit counter. The low 48 bits are incremented as one number. The time keeps a restarted
+ * member's IDs apart from those of its previous run, and the prefix keeps members apart.
  *
- * The 48-bit part, here called the sequence, is a safe integer, so that the hot path needs no bigint.
+ * The 48-bit part, called the sequence, is a safe integer, so the hot path needs no bigint.
  */
 import { fail, type Prng } from "../../platform/base/index.js";
 
 const counterBits = 8;
 const timestampBits = 40;
 const sequenceEnd = 2 ** (counterBits + timestampBits);
-/** A run leaves no more requests than this that it does not know of any more: they fit into its memory. */
+/** Upper bound on the requests of a previous run that are missing from its WAL. They all had to fit in its memory. */
 const unloggedRequestsMax = 2 ** 22;
 /** Bytes of the longest ID as a protobuf varint. */
 export const requestIdVarintBytesMax = 10;
 
-/** Makes the request IDs of one run of one member. */
+/** Generates the request IDs for one run of one member. */
 export class RequestIdGenerator {
   /** The 16 highest bits of every ID. */
   readonly prefix: number;
   #sequence: number;
 
-  /** `startMs`: wall clock at the start of the process, in ms since 1970. */
+  /** `startMs` is the wall-clock time at process start, in Unix milliseconds. */
   constructor(memberId: bigint, startMs: number) {
     this.prefix = Number(memberId & 0xffffn);
     this.#sequence = (startMs % 2 ** timestampBits) * 2 ** counterBits;
   }
 
-  /** The next ID's sequence; the whole ID is `prefix << 48 | sequence`. */
+  /** Returns the next ID's sequence. The full ID is `prefix << 48 | sequence`. */
   next(): number {
     this.#sequence = (this.#sequence + 1) % sequenceEnd;
     return this.#sequence;
   }
 
   /**
-   * `known` is the highest sequence of former runs that this member still knows. Below it, the clock was set back, and
-   * IDs must not be made twice: a former run's entry, committed late, would answer this run's caller. Others may hold
-   * entries of former runs that this member does not (passed on to a leader, or not yet on its disk when it ended), of
-   * more than one run that began here; so this run begins at some far place above.
+   * Moves the sequence above `known`, the highest sequence of previous runs in this member's WAL. If it is not already
+   * higher, the clock was set back. IDs must not be reused, or a previous run's entry that commits late would complete
+   * a call of this run.
+   *
+   * Peers may have entries that this member lacks (forwarded to a leader, or not yet on its disk when it exited),
+   * possibly from several runs that started with the same `known`. So the sequence skips ahead by a large, random
+   * amount.
    */
   startAbove(known: number, prng: Prng): void {
     if (this.#sequence <= known) this.#sequence = (known + unloggedRequestsMax + prng.uint32()) % sequenceEnd;
   }
 
-  /** The sequence that `next` will give. */
+  /** Returns the sequence that `next` will return. */
   peek(): number {
     return (this.#sequence + 1) % sequenceEnd;
   }
 
-  /** Takes the last ID back: its request was refused before anyone saw the ID. */
+  /** Undoes the last `next`. Only for a request that was rejected before its ID was used. */
   rollBack(): void {
     this.#sequence = (this.#sequence + sequenceEnd - 1) % sequenceEnd;
   }
 
-  /** The whole ID, for logs and rare requests. */
+  /** Returns the full 64-bit ID. Not for the hot path. */
   idOf(sequence: number): bigint {
     return (BigInt(this.prefix) << 48n) | BigInt(sequence);
   }
@@ -84,7 +87,7 @@ export class RequestIdGenerator {
   }
 }
 
-/** Drops the empty groups at a varint's end, and ends it there. */
+/** Drops a varint's trailing zero groups, terminates it, and returns its new end. */
 function trimVarint(into: Uint8Array, end: number): number {
   while ((into[end - 1]! & 0x7f) === 0 && (into[end - 2]! & 0x80) !== 0) end--;
   into[end - 1]! &= 0x7f;

@@ -1,12 +1,14 @@
 /**
- * What a member is asked, on its way into the log and to apply.
+ * The entry point for a member's requests. Routes them to the Raft log or the apply thread.
  *
- * Write path: `propose` puts a request into the batch that its wake-up gathers; `flush` gives the batch to Raft; the
- * Ready loop writes it to the WAL and, once durable and committed, hands it to apply, which answers the callers.
- * Linearizable reads: `readLinearizable` adds a read to those that wait for a ReadIndex; `flush` asks for one; apply
- * answers once it has applied that index. Whatever else apply answers goes through `calls`.
+ * Writes: `propose` adds a request to the current wake-up's batch, and `flush` proposes the batch to Raft. The Ready
+ * loop writes it to the WAL and, once it is durable and committed, passes it to the apply thread, which responds to the
+ * callers.
  *
- * Thread: main. Bounds: `blocked` says when no more calls are to be taken.
+ * Linearizable reads: `readLinearizable` queues a read, and `flush` requests a ReadIndex. The apply thread responds
+ * once it has applied that index. All other calls served by the apply thread go through `calls`.
+ *
+ * Thread: main. Backpressure: no more calls may be accepted while `blocked` is true.
  */
 import type { ApplyProgress, AuthState } from "../../apply/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
@@ -28,16 +30,19 @@ import type { ErrorSink } from "./replies.js";
 import type { RequestIdGenerator } from "./request-id.js";
 import type { Waiters } from "./waiters.js";
 
-/** Entries committed and not applied at which further requests are refused (etcd's maxGapBetweenApplyAndCommitIndex). */
+/**
+ * Maximum number of committed but unapplied entries before requests are rejected (etcd's
+ * maxGapBetweenApplyAndCommitIndex).
+ */
 const applyGapMax = 5000;
-/** Likewise for what makes room, with --feature-gates=PriorityRequest=true. */
+/** The same limit for lease revokes, which free space, with --feature-gates=PriorityRequest=true. */
 const priorityGapMax = 2 * applyGapMax;
 
 interface RequestsOptions {
   readonly config: Config;
   readonly raft: RaftLoop;
   readonly apply: ApplyCallsOptions["apply"] & CallerTable & { readonly progress: Readonly<ApplyProgress> };
-  /** As apply found it. */
+  /** The auth state that the apply thread loaded at startup. */
   readonly auth: AuthState;
   readonly replies: ErrorSink;
   readonly ids: RequestIdGenerator;
@@ -45,11 +50,11 @@ interface RequestsOptions {
   /** See `ReadIndexQueueOptions`. */
   readonly firstContext: number;
   readonly nowMs: () => number;
-  /** More calls may be taken again, after `blocked` was true. */
+  /** Called when calls can be accepted again after `blocked` was true. */
   readonly unblocked: () => void;
 }
 
-/** How long a request may take: 5 s and two election timeouts (etcd's ReqTimeout). */
+/** Returns the request timeout: 5 s plus two election timeouts (etcd's ReqTimeout). */
 export function requestTimeoutMs({ electionTimeout }: Pick<Config, "electionTimeout">): number {
   return 5000 + 2 * electionTimeout;
 }
@@ -57,7 +62,7 @@ export function requestTimeoutMs({ electionTimeout }: Pick<Config, "electionTime
 export class Requests {
   readonly callers: Callers;
   readonly permissions: Permissions;
-  /** What apply answers without the log. */
+  /** Calls that the apply thread serves without a Raft proposal. */
   readonly calls: ApplyCalls;
   readonly proposals: Proposals;
   readonly reads: ReadIndexQueue;
@@ -80,8 +85,8 @@ export class Requests {
   }
 
   /**
-   * Takes a request into the log: `bytes[start, end)` is the message of InternalRaftRequest's `field`.
-   * Returns the error that the caller gets at once, or null: apply will answer `callId`.
+   * Queues a proposal. `bytes[start, end)` is the message for InternalRaftRequest's `field`. Returns an error if the
+   * request is rejected immediately. Otherwise returns null, and the apply thread will respond to `callId`.
    */
   propose(
     field: number,
@@ -99,41 +104,43 @@ export class Requests {
     return this.#builder.addRequest(field, bytes, start, end, callId, caller) ? null : new ErrRequestTooLarge();
   }
 
-  /** Gathers a request of the member's own, for which nobody waits, however much apply has to do. */
+  /** Queues an internal request, for which no call waits. The limit on unapplied entries does not apply. */
   enqueueInternal(field: number, message: Uint8Array): void {
     this.#builder.addRequest(field, message, 0, message.length, 0, this.callers.own);
   }
 
-  /** The same, which goes on its way at once. */
+  /** Like `enqueueInternal`, but proposes the request immediately. */
   proposeInternal(field: number, message: Uint8Array): void {
     this.enqueueInternal(field, message);
     this.flush();
   }
 
   /**
-   * Takes a read, the whole call-batch record `bytes[start, end)`, which is answered after a ReadIndex. The bytes must
-   * stay as they are until `flush`.
+   * Queues a read to be served after a ReadIndex. `bytes[start, end)` is the whole call-batch record, and must not be
+   * modified until `flush`.
    */
   readLinearizable(bytes: Uint8Array, start: number, end: number): void {
     this.reads.enqueue(bytes, start, end);
   }
 
-  /** Asks a quorum, after this call, whether this member still leads; it may be done at once. */
+  /**
+   * Confirms with a quorum, after this call, that this member is still the leader. `done` may be called synchronously.
+   */
   confirmLeadership(done: ConfirmationDone): void {
     this.reads.confirm(done);
     this.flush();
   }
 
   /**
-   * An ID that no lease has: a positive one, made of the request ID that the next proposal gets.
-   * So it is to be used by that very one.
+   * Returns a unique, positive lease ID. It is derived from the next proposal's request ID, so that proposal must be
+   * the one that uses it.
    */
   newLeaseId(): bigint {
     const { ids } = this.#options;
     return BigInt.asUintN(63, ids.idOf(ids.peek()));
   }
 
-  /** The end of a wake-up: everything gathered goes on its way. */
+  /** Sends everything that has been queued. Called at the end of each wake-up. */
   flush(): void {
     const now = this.#options.nowMs();
     this.calls.flush();
@@ -144,13 +151,13 @@ export class Requests {
     this.#options.replies.flush();
   }
 
-  /** No more calls should be taken until `unblocked` is called. */
+  /** If true, no more calls should be accepted until `unblocked` is called. */
   get blocked(): boolean {
     this.#wasBlocked = this.#options.raft.full;
     return this.#wasBlocked;
   }
 
-  /** Says so if calls may be taken again. */
+  /** Calls `unblocked` if calls were blocked and can now be accepted again. */
   checkUnblocked(): void {
     if (this.#wasBlocked && !this.blocked) this.#options.unblocked();
   }

@@ -1,8 +1,9 @@
 /**
- * Who waits for which proposal: request-ID sequence → call ID.
+ * Maps each pending proposal's request ID sequence to the ID of the call that waits for it.
  *
- * A wake-up's proposals form one group with consecutive sequences, so that registering and resolving
- * cost no object a request. Groups are in the order of their sequences and of their deadlines.
+ * The proposals of one wake-up form a group with consecutive sequences, so registering and resolving allocate no object
+ * per request. Groups are ordered by sequence, and thereby also by deadline.
+ *
  * Thread: main.
  */
 import { noWaiterCallId } from "../../apply/index.js";
@@ -10,7 +11,7 @@ import { fail } from "../../platform/base/index.js";
 
 interface WaiterGroup {
   readonly firstSequence: number;
-  /** Call IDs; 0 once resolved, or where nobody waits. */
+  /** Call ID for each proposal: `noCallMark` if no call waits for it, `resolvedMark` once it is resolved. */
   readonly callIds: Uint32Array;
   readonly startMs: number;
   readonly deadlineMs: number;
@@ -19,10 +20,10 @@ interface WaiterGroup {
 
 export class Waiters {
   readonly #groups: WaiterGroup[] = [];
-  /** Groups before this place are resolved. */
+  /** Index of the first unresolved group. */
   #first = 0;
   #open = 0;
-  /** When the proposal that was resolved last was made. */
+  /** Start time of the most recently resolved proposal. */
   startMs = 0;
 
   /** Proposals that have neither been applied nor timed out (etcd_server_proposals_pending). */
@@ -30,7 +31,7 @@ export class Waiters {
     return this.#open;
   }
 
-  /** Adds a group; `firstSequence` is above all former ones. */
+  /** Adds a group. `firstSequence` must be above all earlier sequences. */
   registerGroup(firstSequence: number, callIds: Uint32Array, startMs: number, deadlineMs: number): void {
     const last = this.#groups[this.#groups.length - 1];
     if (last !== undefined && firstSequence < last.firstSequence + last.callIds.length) {
@@ -40,7 +41,10 @@ export class Waiters {
     this.#open += callIds.length;
   }
 
-  /** The call that waits for `sequence`, which waits no longer, or `nobodysCall`; 0: none of ours, or given up. */
+  /**
+   * Resolves `sequence` and returns the ID of the call that waited for it, or the placeholder ID for an internal
+   * proposal. Returns 0 if the sequence is unknown, already resolved or timed out.
+   */
   resolve(sequence: number): number {
     const group = this.#find(sequence);
     if (group === undefined) return 0;
@@ -53,18 +57,18 @@ export class Waiters {
     return callId === noCallMark ? noWaiterCallId : callId;
   }
 
-  /** Above the sequences of all that wait; 0: nobody does. */
+  /** A sequence above those of all pending proposals, or 0 if there are none. */
   get endSequence(): number {
     const last = this.#groups[this.#groups.length - 1];
     return last === undefined ? 0 : last.firstSequence + last.callIds.length;
   }
 
-  /** Gives up all groups whose deadline is before `nowMs`; `give` gets each call and when it was proposed. */
+  /** Fails all groups whose deadline has passed. `onFailed` receives each call ID and its start time. */
   expire(nowMs: number, onFailed: (callId: number, startMs: number) => void): void {
     this.#failWhile((group) => group.deadlineMs <= nowMs, onFailed);
   }
 
-  /** Likewise all groups before `sequence`. */
+  /** Like `expire`, but fails all groups before `sequence`. */
   failBefore(sequence: number, onFailed: (callId: number, startMs: number) => void): void {
     this.#failWhile((group) => group.firstSequence < sequence, onFailed);
   }
@@ -115,7 +119,9 @@ export class Waiters {
   }
 }
 
-/** Call ID of an entry that nobody waits for. */
+/** Call ID of an entry that no call waits for. */
 const noCallMark = 0;
-/** No call has this ID: the edge's are below 2^31, the gateway's never reach the top. */
+/**
+ * Marks a resolved proposal. No call has this ID: the edge's are below 2^31, and the gateway's never reach the maximum.
+ */
 const resolvedMark = 0xffff_ffff;

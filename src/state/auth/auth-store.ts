@@ -1,9 +1,9 @@
 /**
- * Users, roles and whether auth is on, as the log's entries make them: the state that every member shares, in etcd's
- * buckets byte for byte. Every change raises the auth revision, by which old tokens are known.
+ * The replicated auth state: users, roles, and whether authentication is enabled. It is stored in etcd's buckets, byte
+ * for byte as etcd does. Changes increment the auth revision, by which outdated tokens are recognized.
  *
- * Thread: apply. Invariant: what a method writes and answers follows from the store and the request alone. Each answers
- * why it has refused, or null.
+ * Thread: apply. Invariant: a method's writes and result depend only on the store and the request. Each mutating method
+ * returns the error class if it rejects the request, or null.
  */
 import type { Logger } from "../../platform/base/index.js";
 import {
@@ -47,18 +47,18 @@ const rootName = "root";
 const encoder = new TextEncoder();
 const enabledKey = encoder.encode("authEnabled");
 const revisionKey = encoder.encode("authRevision");
-/** Of a store without users and roles. */
+/** Auth revision of a new store. */
 const firstRevision = 1;
 
-/** What etcd's roles lack; it is stored elsewhere. */
+/** etcd-ts extensions to roles. They are stored outside the auth buckets. */
 export interface RoleExtensions {
-  /** By role: others whose permissions its users have, too. */
+  /** For each role, the other roles whose permissions it includes. */
   readonly included: ReadonlyMap<string, readonly string[]>;
   /** Roles of callers without credentials. */
   readonly anonymous: readonly string[];
 }
 
-/** What role root stands for: every key. */
+/** The root role's implicit permission: read and write access to every key. */
 const rootPermission: Permission = {
   permType: PermissionType.READWRITE,
   key: new Uint8Array(0),
@@ -69,7 +69,7 @@ function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
 }
 
-/** In order of their bytes, as Go sorts strings. */
+/** Sorts by UTF-8 bytes, as Go sorts strings. */
 function sorted(names: readonly string[]): string[] {
   return names.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
 }
@@ -89,11 +89,11 @@ export class AuthStore {
   #roles: Map<string, Role>;
   #isEnabled: boolean;
   #revision: number;
-  /** By user, made when first asked for; "" is whoever has no credentials. */
+  /** Cache of merged permissions by user name, filled on demand. "" stands for callers without credentials. */
   readonly #rights = new Map<string, Rights>();
   #extensions: RoleExtensions = { included: new Map(), anonymous: [] };
 
-  /** Loads what the backend holds. */
+  /** Loads the auth state from the backend. */
   constructor(backend: Backend, logger: Logger) {
     this.#backend = backend;
     this.#logger = logger;
@@ -104,7 +104,7 @@ export class AuthStore {
     this.#revision = revision === undefined ? firstRevision : Number(Buffer.from(revision).readBigUInt64BE());
   }
 
-  /** Becomes what `other` is, as a snapshot has it. */
+  /** Replaces this store's state with that of `other`, which was loaded from a snapshot. */
   adopt(other: AuthStore): void {
     this.#users = other.#users;
     this.#roles = other.#roles;
@@ -113,7 +113,7 @@ export class AuthStore {
     this.extensions = other.#extensions;
   }
 
-  /** Stores the revision of a new store, as etcd does before the first entry. */
+  /** Writes the initial auth revision to a new store, as etcd does before the first entry. */
   initialize(): void {
     if (this.#backend.get(Bucket.Auth, revisionKey) === undefined)
       this.#backend.putOutsideEntry(Bucket.Auth, revisionKey, this.#revisionBytes);
@@ -125,12 +125,12 @@ export class AuthStore {
   get revision(): number {
     return this.#revision;
   }
-  /** Both, for main. */
+  /** The part of the auth state that the main thread needs. */
   get state(): { readonly isEnabled: boolean; readonly revision: number } {
     return { isEnabled: this.#isEnabled, revision: this.#revision };
   }
 
-  /** In order of name. */
+  /** User names, sorted. */
   get userNames(): string[] {
     return sorted([...this.#users.keys()]);
   }
@@ -142,7 +142,7 @@ export class AuthStore {
     return this.#users.get(name);
   }
 
-  /** Undefined: there is no such role. */
+  /** Returns a role's permissions, or undefined if the role does not exist. */
   permissionsOf(role: string): readonly Permission[] | undefined {
     return role === rootName && this.#roles.has(role) ? [rootPermission] : this.#roles.get(role)?.keyPermission;
   }
@@ -152,7 +152,10 @@ export class AuthStore {
     this.#rights.clear();
   }
 
-  /** Undefined: there is no such user, or (name "") callers without credentials may do nothing. */
+  /**
+   * Returns a user's merged permissions, or undefined if the user does not exist. The name "" stands for callers
+   * without credentials, and gives undefined if they have no roles.
+   */
   rightsOf(name: string): Rights | undefined {
     const known = this.#rights.get(name);
     if (known !== undefined) return known;
@@ -160,7 +163,7 @@ export class AuthStore {
     const directRoles = name === "" ? anonymous : (this.#users.get(name)?.roles ?? []);
     if (directRoles.length === 0 && !this.#users.has(name)) return undefined;
     const roles = new Set(directRoles);
-    // Those that are added are walked as well.
+    // A Set iterator also visits the roles added here, which makes inclusion transitive.
     for (const role of roles) for (const other of included.get(role) ?? []) roles.add(other);
     const permissions = [...roles].flatMap((role) => this.#roles.get(role)?.keyPermission ?? []);
     const rights = new Rights(roles.has(rootName), permissions);
@@ -316,7 +319,7 @@ export class AuthStore {
     return null;
   }
 
-  /** Somebody's rights have become others by a change of what this store does not hold. */
+  /** Increments the auth revision after permissions were changed by state outside this store. */
   rightsChanged(): void {
     this.#bumpRevision();
   }
@@ -349,7 +352,10 @@ export class AuthStore {
   }
 }
 
-/** A range needs a key, and an end behind it if it has one. */
+/**
+ * Returns whether a permission's range is valid: the key is not empty, and the range end, if any, is open or after the
+ * key.
+ */
 function isGrantable({ key, rangeEnd }: Permission): boolean {
   if (key.length === 0) return false;
   return rangeEnd.length === 0 || isOpenEnd(rangeEnd, 0, rangeEnd.length) || Buffer.compare(key, rangeEnd) < 0;
@@ -359,14 +365,14 @@ function hasRange(permission: Permission, key: Uint8Array, rangeEnd: Uint8Array)
   return Buffer.compare(permission.key, key) === 0 && Buffer.compare(permission.rangeEnd, rangeEnd) === 0;
 }
 
-/** A decoded request's bytes are views of its entry. */
+/** Copies a permission, because the bytes of a decoded request are views into its entry. */
 function copyOfPermission({ permType, key, rangeEnd }: Permission): Permission {
   return { permType, key: Uint8Array.from(key), rangeEnd: Uint8Array.from(rangeEnd) };
 }
 
 /**
- * As in etcd only the first permission on the key is looked at: if it is on another range, a further one is added, even
- * when there is one on this range.
+ * Adds or updates a permission. As in etcd, only the first permission with the same key is checked. If its range end
+ * differs, a new permission is added even if a later one has exactly this range.
  */
 function withPermission(permissions: readonly Permission[], added: Permission): Permission[] {
   const at = permissions.findIndex(({ key }) => Buffer.compare(key, added.key) >= 0);

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { BackwardRanges } from "./backward-ranges.js";
 
 test("allows the same backward ranges as etcd's interval tree", () => {
-  // The answers of etcd's package adt to the same questions have this hash.
+  // Hash of the results of etcd's adt package for the same queries.
   const expected = "0b09cd717ce65631469b087f81d11d276e6b479452150b6f87a364993af9b0ab";
   let state = 7;
   const below = (end: number): number => {

@@ -1,8 +1,9 @@
 /**
- * What etcd says of a range that ends before it begins. It holds no key, but a transaction that names one is allowed or
- * refused by it, and that must be alike on all members. etcd looks for a granted range around its begin in a red-black
- * tree (pkg/adt/interval_tree.go) with bounds that are right for other ranges: whether it finds one depends on the
- * tree's shape, and so on the order of the grants. Hence the same tree here.
+ * Reproduces etcd's permission check for a range that ends before it starts. Such a range contains no keys, but a
+ * transaction that names one is still allowed or rejected because of it, and all members must agree. etcd searches a
+ * red-black interval tree (pkg/adt/interval_tree.go) for a granted range around the start key, with pruning that is
+ * correct only for forward ranges. The result therefore depends on the tree's shape, and so on the order of the grants.
+ * This file builds the same tree.
  */
 import type { KeyRange } from "./range-set.js";
 
@@ -12,11 +13,11 @@ interface Node {
   parent: Node | null;
   left: Node | null;
   right: Node | null;
-  /** The furthest end below this node; null: none. */
+  /** The greatest range end in this subtree; null if it is unbounded. */
   end: Uint8Array | null;
 }
 
-/** As `Buffer.compare`; null is behind everything. */
+/** Like `Buffer.compare`, but null (unbounded) sorts after everything. */
 function compareEnds(a: Uint8Array | null, b: Uint8Array | null): number {
   if (a === null || b === null) return Number(a === null) - Number(b === null);
   return Buffer.compare(a, b);
@@ -29,13 +30,13 @@ function isBefore(a: KeyRange, b: KeyRange): boolean {
 export class BackwardRanges {
   #root: Node | null = null;
 
-  /** `ranges` in the order in which etcd takes them. */
+  /** `ranges` must be in the order in which etcd inserts them. */
   constructor(ranges: readonly KeyRange[]) {
     for (const range of ranges) this.#insert(range);
     computeMaxEnds(this.#root);
   }
 
-  /** Whether the range from `start` back to `end` is allowed. */
+  /** Returns whether etcd would allow the backward range from `start` to `end`. */
   allow(start: Uint8Array, end: Uint8Array): boolean {
     return searchTree(this.#root, start, end);
   }
@@ -74,7 +75,7 @@ export class BackwardRanges {
     this.#root!.isRed = false;
   }
 
-  /** The child on the other side takes the node's place, and the node goes down to the left or right. */
+  /** Rotates `node` down to the left or right. Its child on the opposite side takes its place. */
   #rotate(node: Node, toLeft: boolean): void {
     const child = (toLeft ? node.right : node.left)!;
     const moved = toLeft ? child.left : child.right;

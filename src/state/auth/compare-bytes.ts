@@ -1,4 +1,7 @@
-/** Less than 0, 0 or more, as `a` lies before `bytes[start, end)`, is equal or lies behind. */
+/**
+ * Compares `a` with `bytes[start, end)` lexicographically. Returns a negative number if `a` sorts first, 0 if equal,
+ * and otherwise a positive number.
+ */
 export function compareBytes(a: Uint8Array, bytes: Uint8Array, start: number, end: number): number {
   const length = Math.min(a.length, end - start);
   for (let i = 0; i < length; i++) {

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { sortAsGo } from "./go-sort.js";
 
 test("leaves equal items in the same order as Go's sort.Sort", () => {
-  // The same lists, sorted by a program in Go 1.26, have this hash.
+  // Hash of the same lists sorted by a Go 1.26 program.
   const expected = "15d5c227483282ace962974b8caa8fedbe72659edbca5ab494d61742e31a1882";
   let state = 7;
   const below = (end: number): number => {

@@ -1,7 +1,7 @@
 /**
- * Sorts as Go's sort.Sort does, equal ones included: it is not stable, and what etcd stores shows in which order it has
- * left them. Members of both kinds must leave them alike. (The algorithm is Go's pattern-defeating quicksort,
- * src/sort/zsortinterface.go of Go 1.19 and later.)
+ * A port of Go's sort.Sort (pattern-defeating quicksort, src/sort/zsortinterface.go in Go 1.19 and later). The sort is
+ * unstable, and the order in which it leaves equal items ends up in etcd's stored data. etcd and etcd-ts members must
+ * produce the same order.
  */
 const insertionMax = 12;
 const ninetherMin = 50;
@@ -9,7 +9,7 @@ const shiftMin = 50;
 const shiftsMax = 5;
 const swapsOfDecreasing = 12;
 
-/** Returns `items`, sorted. */
+/** Sorts `items` in place and returns it. */
 export function sortAsGo<T>(items: T[], isLess: (a: T, b: T) => boolean): T[] {
   new Sorter(items, isLess).sort(0, items.length, 32 - Math.clz32(items.length));
   return items;
@@ -25,7 +25,7 @@ class Sorter<T> {
     this.#isLess = isLess;
   }
 
-  /** Sorts places `a` to `b`; after `limit` bad pivots by a heap. */
+  /** Sorts the range `[a, b)`. Falls back to heapsort after `limit` bad pivots. */
   sort(a: number, b: number, limit: number): void {
     let isBalanced = true;
     let wasPartitioned = true;
@@ -95,7 +95,7 @@ class Sorter<T> {
     }
   }
 
-  /** Moves some items by Go's xorshift, which begins with the length. */
+  /** Swaps a few items pseudo-randomly, using Go's xorshift seeded with the length. */
   #breakPatterns(a: number, b: number): void {
     const length = b - a;
     let random = BigInt(length);
@@ -110,7 +110,7 @@ class Sorter<T> {
     }
   }
 
-  /** `#swaps` then tells how sorted the places seem. */
+  /** Returns the pivot's index. Afterwards, `#swaps` indicates how sorted the range appears to be. */
   #choosePivot(a: number, b: number): number {
     const length = b - a;
     const quarter = Math.floor(length / 4);
@@ -142,7 +142,10 @@ class Sorter<T> {
     for (let [i, j] = [a, b - 1]; i < j; i++, j--) this.#swap(i, j);
   }
 
-  /** Sorts what is all but sorted; false: it is not, or too short to try. */
+  /**
+   * Tries to finish a nearly sorted range. Returns false if it is too unsorted, or unsorted and too short to be worth
+   * trying.
+   */
   #partialInsertionSort(a: number, b: number): boolean {
     let i = a + 1;
     for (let shift = 0; shift < shiftsMax; shift++) {
@@ -156,7 +159,9 @@ class Sorter<T> {
     return false;
   }
 
-  /** Items equal to the pivot go first; returns where the greater ones begin. No item is less. */
+  /**
+   * Moves items equal to the pivot to the front and returns where the greater ones start. Assumes that no item is less.
+   */
   #partitionEqual(a: number, b: number, pivot: number): number {
     this.#swap(a, pivot);
     let [i, j] = [a + 1, b - 1];
@@ -168,7 +173,7 @@ class Sorter<T> {
     }
   }
 
-  /** Items less than the pivot go before it. */
+  /** Moves items less than the pivot before it, and returns the pivot's new index. */
   #partition(a: number, b: number, pivot: number): { readonly middle: number; readonly isPartitioned: boolean } {
     this.#swap(a, pivot);
     let [i, j] = [a + 1, b - 1];

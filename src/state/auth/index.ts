@@ -1,11 +1,11 @@
 /**
- * Users, roles, what they allow, and tokens by which callers prove who they are.
+ * Authentication and authorization: users, roles, their permissions, and auth tokens.
  *
- * Threads: apply has the store (`AuthStore`), which follows from the log alone; main has the tokens, which each member
- * keeps for itself.
+ * Threads: the apply thread owns `AuthStore`, whose state is determined by the Raft log alone. The main thread owns the
+ * tokens, which are local to each member.
  *
  *   const auth = new AuthStore(backend, logger);
- *   auth.addUser({ name: "root", ... });                           // why it is refused, or null
+ *   auth.addUser({ name: "root", ... });                           // an error class, or null on success
  *   auth.rightsOf("alice")?.allows(Access.Read, bytes, start, end, endStart, endEnd);
  */
 export { AuthStore, type RoleExtensions } from "./auth-store.js";

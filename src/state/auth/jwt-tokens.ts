@@ -1,6 +1,7 @@
 /**
- * JSON web tokens (RFC 7519), signed by the member that was asked and read by all that have the key: user, auth revision
- * and end stand in them. With a public key alone a member reads them and makes none.
+ * JSON Web Tokens (RFC 7519). The member that handles a login signs the token, and any member with the key can verify
+ * it. A token contains the user name, auth revision and expiry time. A member with only a public key verifies tokens
+ * but cannot issue them.
  */
 import {
   constants,
@@ -16,7 +17,7 @@ import type { Logger } from "../../platform/base/index.js";
 import { ErrVerifyOnlyKey, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import type { TokenOwner, Tokens } from "./tokens.js";
 
-/** Tokens that were found good, and need not be verified again. */
+/** Maximum number of verified tokens that are cached to avoid verifying them again. */
 const cachedTokensMax = 10_000;
 
 interface Claims extends TokenOwner {
@@ -25,13 +26,13 @@ interface Claims extends TokenOwner {
 
 interface Method {
   readonly family: "hmac" | "rsa" | "pss" | "ecdsa" | "eddsa";
-  /** null: the key says it. */
+  /** Hash algorithm, or null if the key type implies it. */
   readonly hash: string | null;
-  /** Of ECDSA. */
+  /** Curve name, for ECDSA only. */
   readonly curve?: string;
 }
 
-/** By their names in tokens (RFC 7518, RFC 8037). */
+/** Signing methods by their `alg` name (RFC 7518, RFC 8037). */
 const methods: Readonly<Record<string, Method>> = {
   HS256: { family: "hmac", hash: "sha256" },
   HS384: { family: "hmac", hash: "sha384" },
@@ -48,7 +49,7 @@ const methods: Readonly<Record<string, Method>> = {
   EdDSA: { family: "eddsa", hash: null },
 };
 
-/** What --auth-token says of them; keys as the files hold them, empty where none was named. */
+/** The JWT options of --auth-token. Keys are the raw file contents, and are empty if no file was given. */
 interface JwtOptions {
   readonly signMethod: string;
   readonly publicKey: Uint8Array;
@@ -56,12 +57,12 @@ interface JwtOptions {
   readonly ttlMs: number;
 }
 
-/** Whether there is such a method. */
+/** Returns whether `name` is a supported signing method. */
 export function isSignMethod(name: string): boolean {
   return Object.hasOwn(methods, name);
 }
 
-/** The keys do not fit the method or each other. */
+/** Thrown when the keys do not match the signing method or each other. */
 export class JwtKeyError extends Error {
   override readonly name = "JwtKeyError";
 }
@@ -100,13 +101,13 @@ export class JwtTokens implements Tokens {
   readonly #ttlMs: number;
   readonly #wallMs: () => number;
   readonly #logger: Logger;
-  /** Of HMAC. */
+  /** The secret, for HMAC methods. */
   readonly #secret: Uint8Array;
   readonly #private: KeyObject | null = null;
   readonly #public: KeyObject | null = null;
   readonly #cache = new Map<string, Claims>();
 
-  /** Throws JwtKeyError. */
+  /** Loads the keys. Throws JwtKeyError if they are unusable. */
   constructor({ signMethod, publicKey, privateKey, ttlMs }: JwtOptions, wallMs: () => number, logger: Logger) {
     const method = methods[signMethod]!;
     this.#name = signMethod;
@@ -135,7 +136,7 @@ export class JwtTokens implements Tokens {
   }
 
   isValid(owner: TokenOwner): boolean {
-    // Only this class makes them.
+    // The cast is safe because every owner passed here came from `find`.
     return (owner as Claims).expiresAtMs > this.#wallMs();
   }
 

@@ -1,4 +1,7 @@
-/** Makes the tokens that --auth-token asks for: "simple", or "jwt" with its options, "jwt,sign-method=RS256,…". */
+/**
+ * Creates the token provider selected by --auth-token: "simple", or "jwt" with options, as in
+ * "jwt,sign-method=RS256,…".
+ */
 import { readFileSync } from "node:fs";
 import type { Logger } from "../../platform/base/index.js";
 import { parseDurationMs } from "../../platform/config/index.js";
@@ -10,7 +13,7 @@ import type { Tokens } from "./tokens.js";
 const jwtTtl = "5m";
 const jwtOptions = new Set(["sign-method", "pub-key", "priv-key", "ttl"]);
 
-/** Nobody gets a token, and none is good: --auth-token="". */
+/** The provider for --auth-token="": issues no tokens and accepts none. */
 const noTokens: Tokens = {
   find: () => null,
   isValid: () => false,
@@ -31,7 +34,7 @@ interface TokenDependencies {
   readonly logger: Logger;
 }
 
-/** Throws ErrInvalidAuthOptions, or JwtKeyError. */
+/** Parses the value of --auth-token and returns its provider. Throws ErrInvalidAuthOptions or JwtKeyError. */
 export function openTokens(text: string, { ttlSeconds, logger }: TokenDependencies): Tokens {
   const [kind = "", ...pairs] = text.split(",");
   const options = new Map<string, string>();

@@ -7,7 +7,7 @@ import { Access, Rights } from "./rights.js";
 const bytesOf = (text: string): Uint8Array => Buffer.from(text);
 const noKeys = new Uint8Array(0);
 
-/** Every name of up to three letters of "ab", in order. */
+/** All keys of up to three letters from "ab", sorted. */
 const names = ["a", "b"]
   .flatMap((x) => [x, ...["a", "b"].flatMap((y) => [x + y, x + y + "a", x + y + "b"])])
   .toSorted();
@@ -36,7 +36,7 @@ test("allows a range if the granted ranges together cover all of its keys", () =
     assert.equal(isAllowed(rights, Access.Read, key, ""), holds(key));
     assert.equal(isAllowed(rights, Access.Write, key, ""), false);
     const end = pick(names);
-    // Between two names lie others, which a point does not hold.
+    // Include keys that lie between two names, which a single-key permission does not cover.
     const between = [...names, ...names.map((name) => `${name}\0`), ...names.map((name) => `${name}\0x`)];
     if (key < end) {
       const isHeld = between.filter((name) => name >= key && name < end).every(holds);

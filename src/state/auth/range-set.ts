@@ -1,41 +1,44 @@
 /**
- * Ranges of keys, and whether together they hold a key or a whole range: what a user's roles allow, merged.
- * Any number of granted ranges is looked through in O(log n), in place, without an object a question.
+ * A set of merged key ranges, such as those that a user's roles grant. Checks whether the set contains a key or a whole
+ * range in O(log n), in place and without allocating.
  */
 import { compareBytes } from "./compare-bytes.js";
 
-/** Keys from `start` up to `end`, which is not among them; null: there is no end. */
+/** The half-open range of keys `[start, end)`. A null `end` means unbounded. */
 export interface KeyRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array | null;
 }
 
 export class RangeSet {
-  /** In order; between two of them there is a gap. */
+  /** Sorted ranges that neither overlap nor touch. */
   readonly #ranges: readonly KeyRange[];
 
   constructor(ranges: readonly KeyRange[]) {
     this.#ranges = merged(ranges);
   }
 
-  /** Whether it holds the key `bytes[start, end)`. */
+  /** Returns whether the set contains the key `bytes[start, end)`. */
   hasKey(bytes: Uint8Array, start: number, end: number): boolean {
     const range = this.#floorRange(bytes, start, end);
     return range !== undefined && (range.end === null || compareBytes(range.end, bytes, start, end) > 0);
   }
 
-  /** Whether it holds all keys from `bytes[start, end)` up to `bytes[endStart, endEnd)`, which must lie behind. */
+  /**
+   * Returns whether the set contains all keys from `bytes[start, end)` up to `bytes[endStart, endEnd)`, which must be
+   * greater.
+   */
   hasRange(bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
     const range = this.#floorRange(bytes, start, end);
     return range !== undefined && (range.end === null || compareBytes(range.end, bytes, endStart, endEnd) >= 0);
   }
 
-  /** The same of all keys from `bytes[start, end)` on. */
+  /** Returns whether the set contains all keys at or after `bytes[start, end)`. */
   hasAllFrom(bytes: Uint8Array, start: number, end: number): boolean {
     return this.#floorRange(bytes, start, end)?.end === null;
   }
 
-  /** The last range that begins at or before the key. */
+  /** Returns the last range that starts at or before the key. */
   #floorRange(bytes: Uint8Array, start: number, end: number): KeyRange | undefined {
     let lo = 0;
     let hi = this.#ranges.length;

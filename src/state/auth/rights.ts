@@ -1,10 +1,10 @@
-/** What one user may do with keys: all ranges of all roles, merged. */
+/** A user's effective key permissions: the merged ranges of all of the user's roles. */
 import { type Permission, PermissionType } from "../../proto/index.js";
 import { BackwardRanges } from "./backward-ranges.js";
 import { compareBytes } from "./compare-bytes.js";
 import { type KeyRange, RangeSet } from "./range-set.js";
 
-/** What is asked of a key or range. */
+/** The kind of access requested for a key or range. */
 export const Access = { Read: 0, Write: 1 } as const;
 export type Access = (typeof Access)[keyof typeof Access];
 
@@ -17,16 +17,16 @@ function rangeOf({ key, rangeEnd }: Permission): KeyRange {
   return { start: key, end: isOpenEnd(rangeEnd, 0, rangeEnd.length) ? null : rangeEnd };
 }
 
-/** The byte 0 as a range's end stands for no end. */
+/** Returns whether `bytes[start, end)` is a single zero byte, which as a range end means unbounded. */
 export function isOpenEnd(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start === 1 && bytes[start] === 0;
 }
 
-/** The ranges that one kind of access is granted on. */
+/** The ranges on which one kind of access is granted. */
 class GrantedRanges {
   readonly #ranges: readonly KeyRange[];
   readonly #merged: RangeSet;
-  /** Made when first asked for, which is hardly ever. */
+  /** Built on first use, because backward ranges are very rare. */
   #backward: BackwardRanges | null = null;
 
   constructor(ranges: readonly KeyRange[]) {
@@ -51,7 +51,7 @@ export class Rights {
   readonly #read: GrantedRanges;
   readonly #write: GrantedRanges;
 
-  /** `permissions` in the order of the user's roles. */
+  /** `permissions` must be in the order of the user's roles. */
   constructor(isRoot: boolean, permissions: readonly Permission[]) {
     const allowing = (type: number): KeyRange[] =>
       permissions.filter(({ permType }) => permType === type || permType === PermissionType.READWRITE).map(rangeOf);
@@ -60,7 +60,10 @@ export class Rights {
     this.#write = new GrantedRanges(allowing(PermissionType.WRITE));
   }
 
-  /** Whether the key `bytes[start, end)`, or with a range_end in `bytes[endStart, endEnd)` that range, may be accessed. */
+  /**
+   * Returns whether access is allowed to the key `bytes[start, end)` or, if `bytes[endStart, endEnd)` is not empty, to
+   * the range up to that range_end.
+   */
   allows(access: Access, bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
     if (this.isRoot) return true;
     return (access === Access.Read ? this.#read : this.#write).covers(bytes, start, end, endStart, endEnd);

@@ -1,6 +1,6 @@
 /**
- * Tokens of the simple kind: text that the log gives out, so that every member knows it, kept in memory alone. Each
- * member ends those that it has not seen used for a while.
+ * etcd's "simple" tokens: random strings distributed through the Raft log, so that every member knows them. They are
+ * kept only in memory. Each member expires the tokens that it has not seen used within the TTL.
  */
 import { randomInt } from "node:crypto";
 import type { TokenOwner, Tokens } from "./tokens.js";
@@ -8,11 +8,11 @@ import type { TokenOwner, Tokens } from "./tokens.js";
 const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const prefixLength = 16;
 const defaultTtlMs = 300_000;
-/** How often tokens are looked through. */
+/** Interval between sweeps for expired tokens. */
 const sweepMs = 1000;
 
 interface Entry extends TokenOwner {
-  /** −Infinity: it has ended. */
+  /** Time of last use, or −Infinity once the token is invalidated. */
   usedMs: number;
 }
 
@@ -20,10 +20,10 @@ export class SimpleTokens implements Tokens {
   readonly #nowMs: () => number;
   readonly #ttlMs: number;
   readonly #tokens = new Map<string, Entry>();
-  /** Since the last sweep: a use is noted with this time. */
+  /** Time of the last sweep. Uses are stamped with it instead of reading the clock. */
   #sweptMs = 0;
 
-  /** `ttlMs`: --auth-token-ttl; 0 or less: etcd's usual one. */
+  /** `ttlMs` is --auth-token-ttl. If it is 0 or less, etcd's default applies. */
   constructor(ttlMs: number, nowMs: () => number) {
     this.#ttlMs = ttlMs > 0 ? ttlMs : defaultTtlMs;
     this.#nowMs = nowMs;
@@ -35,14 +35,14 @@ export class SimpleTokens implements Tokens {
   }
 
   isValid(owner: TokenOwner): boolean {
-    // Only this class makes them.
+    // The cast is safe because every owner passed here came from `find`.
     const entry = owner as Entry;
     if (entry.usedMs === -Infinity) return false;
     entry.usedMs = this.#sweptMs;
     return true;
   }
 
-  /** A token ends with a dot and the index that was applied before its entry. */
+  /** A token ends with a dot and the applied index from before its login entry. */
   indexOf(token: string): number | null {
     const match = /^[^.]*\.([0-9]{1,20})$/.exec(token);
     return match && Number(match[1]);

@@ -1,29 +1,35 @@
-/** What proves who a caller is, of either kind (--auth-token). Thread: main. */
+/** The interface shared by the simple and JWT token providers (--auth-token). Thread: main. */
 
-/** Whom a token stands for. */
+/** The user that a token authenticates. */
 export interface TokenOwner {
   readonly user: string;
-  /** Of the auth store when the token was made; 0: it is worth as much as one that is made now. */
+  /** Auth revision at which the token was issued, or 0 if it always counts as issued at the current revision. */
   readonly revision: number;
 }
 
 export interface Tokens {
-  /** null: the token is worth nothing, as far as this member knows. */
+  /** Returns the token's owner, or null if the token is invalid or unknown to this member. */
   find(token: string): TokenOwner | null;
-  /** Whether the token by which `find` gave this very owner is still good; it is used now. */
+  /**
+   * Returns whether the token for which `find` returned this `owner` object is still valid. Counts as a use of the
+   * token.
+   */
   isValid(owner: TokenOwner): boolean;
-  /** The entry that this member must have applied before it can know the token; null: it knows by the token alone. */
+  /**
+   * Returns the index that this member must have applied before it can know the token, or null if the token is
+   * self-contained.
+   */
   indexOf(token: string): number | null;
-  /** Goes into the log with a login, so that all members can form the same token of the simple kind. */
+  /** Returns a random prefix for a login's Raft entry, from which all members derive the same simple token. */
   newPrefix(): string;
-  /** A user has logged in, at any member; `simple` is that token. */
+  /** Called when a user has logged in on any member. `simple` is the resulting simple token. */
   loggedIn(user: string, simple: string): void;
-  /** The token that the user gets for it, at the member that was asked. Throws EtcdError. */
+  /** Returns the token to send to the client, on the member that received the login. Throws EtcdError. */
   tokenFor(user: string, simple: string, authRevision: number): string;
-  /** The user's password has changed, or it is gone. */
+  /** Invalidates a user's tokens after a password change or the user's deletion. */
   invalidateUser(user: string): void;
-  /** Auth is off. */
+  /** Invalidates all tokens when authentication is disabled. */
   clear(): void;
-  /** To be called now and then. */
+  /** Expires unused tokens. Must be called periodically. */
   tick(): void;
 }

@@ -1,16 +1,19 @@
 /**
- * Which key is attached to which lease, both ways: a hash table from the key's name, and a list for each lease.
- * On typed arrays throughout: some 60 bytes a key beside its name, and nothing for the garbage collector to walk.
+ * A two-way index between keys and leases: a hash table from key to lease, and a linked list of keys for each lease. It
+ * uses only typed arrays, so it needs about 60 bytes per key in addition to the key itself and gives the garbage
+ * collector nothing to trace.
  */
 import { ascending, hashOfBytes, KeyBytes, sortInSlices } from "../../platform/base/index.js";
 import { grown, type IdTable } from "./id-table.js";
 
 const sizeMin = 16;
 const none = -1;
-/** Of a sort, and of names copied: about 1 ms. */
+/** Number of sort steps or key copies per time slice (about 1 ms). */
 const stepsPerSlice = 2_000;
 
-/** Where a walk over the keys of a lease stands, and in what: a table that is restored has other keys. */
+/**
+ * A cursor over a lease's keys. It records its index because installing a snapshot replaces the table's `AttachedKeys`.
+ */
 export interface KeyWalk {
   readonly keys: AttachedKeys;
   item: number;
@@ -20,10 +23,10 @@ export class AttachedKeys {
   readonly #ids: IdTable;
   readonly #hashSeed: number;
   readonly #names = new KeyBytes();
-  /** By lease slot: the first key of its list, and how many there are. */
+  /** Indexed by lease slot: the first item of the lease's list, and the list's length. */
   #first = new Int32Array(0);
   #counts = new Uint32Array(0);
-  // By item, a key that is attached.
+  // Indexed by item. Each item is one attached key.
   #address = new Uint32Array(sizeMin);
   #length = new Uint32Array(sizeMin);
   #hash = new Uint32Array(sizeMin);
@@ -35,16 +38,18 @@ export class AttachedKeys {
   #end = 0;
   #count = 0;
   readonly #walks = new Set<KeyWalk>();
-  /** By lease slot: of whom all keys were good that are attached from this item of the list on. */
+  /**
+   * Cache for `every`, by lease slot: all keys from list item `from` onward have passed the check identified by `by`.
+   */
   readonly #approved = new Map<number, { readonly by: object; from: number }>();
 
-  /** `ids` gives the leases' slots; `hashBasis` is as there. */
+  /** `ids` provides the lease slots. For `hashSeed`, see `IdTable`. */
   constructor(ids: IdTable, hashSeed: number) {
     this.#ids = ids;
     this.#hashSeed = hashSeed;
   }
 
-  /** Keys attached to any lease. */
+  /** Number of keys attached to any lease. */
   get count(): number {
     return this.#count;
   }
@@ -53,7 +58,7 @@ export class AttachedKeys {
     return this.#counts[slot]!;
   }
 
-  /** A new lease has this slot. */
+  /** Initializes the empty key list of a new lease at `slot`. */
   addLease(slot: number): void {
     if (slot >= this.#first.length) {
       this.#first = grown(this.#first, this.#ids.capacity);
@@ -63,13 +68,13 @@ export class AttachedKeys {
     this.#counts[slot] = 0;
   }
 
-  /** The lease at `slot` is gone, and with it what was attached. */
+  /** Detaches all keys of the removed lease at `slot`. */
   removeLease(slot: number): void {
     this.#approved.delete(slot);
     while (this.#first[slot] !== none) this.#remove(this.#first[slot]!);
   }
 
-  /** The key belongs to the lease at `slot` from now on; −1: to none. */
+  /** Attaches the key `bytes[start, end)` to the lease at `slot`, or detaches it if `slot` is −1. */
   attach(bytes: Uint8Array, start: number, end: number, slot: number): void {
     if (slot === none && this.#count === 0) return;
     const hash = hashOfBytes(bytes, start, end, this.#hashSeed);
@@ -84,7 +89,7 @@ export class AttachedKeys {
     }
   }
 
-  /** Copies of the keys of the lease at `slot`; the one attached last comes first. */
+  /** Returns copies of the keys of the lease at `slot`, most recently attached first. */
   keysOf(slot: number): Uint8Array[] {
     const keys: Uint8Array[] = [];
     for (let item = this.#first[slot]!; item !== none; item = this.#next[item]!) {
@@ -94,8 +99,8 @@ export class AttachedKeys {
   }
 
   /**
-   * Whether each key of the lease at `slot` is good, which does not change as long as the same asks: then only keys are
-   * looked at that have been attached since.
+   * Returns whether every key of the lease at `slot` satisfies `predicate`, whose results must be stable for a given
+   * `by`. Success is cached, so a repeated call with the same `by` checks only the keys attached since.
    */
   every(slot: number, by: object, predicate: (key: Uint8Array) => boolean): boolean {
     const approved = this.#approved.get(slot);
@@ -108,8 +113,8 @@ export class AttachedKeys {
   }
 
   /**
-   * Begins a walk over the keys of the lease at `slot`, which may change meanwhile: who is attached before its end and
-   * from its begin on is met once. It is to be ended by `endWalk`.
+   * Starts iterating over the keys of the lease at `slot`, which may change during the walk. Each key that stays
+   * attached from the start to the end of the walk is visited exactly once. The caller must call `endWalk`.
    */
   walk(slot: number): KeyWalk {
     const walk = { keys: this, item: this.#first[slot]! };
@@ -117,7 +122,7 @@ export class AttachedKeys {
     return walk;
   }
 
-  /** A copy of the next key; null: there is none. */
+  /** Returns a copy of the next key, or null at the end. */
   nextOf(walk: KeyWalk): Uint8Array | null {
     const { item } = walk;
     if (item === none) return null;
@@ -129,19 +134,24 @@ export class AttachedKeys {
     this.#walks.delete(walk);
   }
 
-  /** A copy of the key at `place`, if there is one; places are numbered from 0 to `places`, and keep their keys. */
+  /**
+   * Returns a copy of the key at `position`, or null if it is unused. Positions range from 0 to `positionCount`, and
+   * keys never move.
+   */
   keyAt(position: number): Uint8Array | null {
     return this.#slot[position] === none ? null : this.#names.copy(this.#address[position]!, this.#length[position]!);
   }
   get positionCount(): number {
     return this.#end;
   }
-  /** The slot of the lease that the key at `place` has; −1: there is no key. */
+  /** Returns the lease slot of the key at `position`, or −1 if it is unused. */
   slotAt(position: number): number {
     return this.#slot[position]!;
   }
 
-  /** As `keysOf`, in order of name, with pauses. Nothing may be attached or detached before it is done. */
+  /**
+   * Like `keysOf`, but sorted, and yields between time slices. No key may be attached or detached until it finishes.
+   */
   *sortedKeysOf(slot: number): Generator<undefined, Uint8Array[]> {
     const keys: Uint8Array[] = [];
     for (let item = this.#first[slot]!; item !== none; item = this.#next[item]!) {
@@ -221,7 +231,7 @@ export class AttachedKeys {
     return this.#end++;
   }
 
-  /** No item is free when this is called: all are in the table. */
+  /** Doubles the capacity. Only called when the free list is empty, so every item is in the table. */
   #grow(): void {
     const size = 2 * this.#address.length;
     this.#address = grown(this.#address, size);
@@ -241,7 +251,7 @@ export class AttachedKeys {
     this.#buckets[at] = item;
   }
 
-  /** Closes the gap, as in `IdTable`. */
+  /** Removes the item from the hash table by backward-shift deletion, as in `IdTable`. */
   #unlinkFromTable(item: number): void {
     const buckets = this.#buckets;
     const mask = buckets.length - 1;

@@ -1,29 +1,29 @@
 /**
- * When the log is told how much of their time long leases have left, so that the next leader does not begin their whole
- * time anew; and which renewals the log has to hear of, because it holds less than a lease's whole time.
+ * Schedules lease checkpoints, which record a long lease's remaining TTL in the Raft log so that the next leader does
+ * not restart it with its full TTL. Also tracks the checkpoints that must be cleared before a lease can be renewed.
  *
- * As in etcd: a lease with more than the interval before it is due an interval after its grant, the leader's promotion
- * or its last checkpoint. Otherwise than in etcd there is one date a lease, whatever has passed, and it stands until
- * the log has told of the checkpoint: what was proposed and lost is proposed again.
+ * As in etcd, a lease with more than one interval left is due for a checkpoint one interval after its grant, the
+ * leader's promotion, or its last checkpoint. Unlike in etcd, each lease has exactly one due time, and it stays
+ * scheduled until the checkpoint is applied, so a lost proposal is retried.
  *
- * Thread: main; slots are those of the clock. Invariant: empty as long as this member does not lead.
+ * Thread: main. Slots are those of `LeaseClock`. Invariant: empty while this member is not the leader.
  */
 import { ExpiryHeap } from "./expiry-heap.js";
 
-/** What the log has not told of after so long may have been lost on its way there. */
+/** A proposal that has not been applied after this long may have been lost. */
 const retryMs = 3_000;
 
 export class CheckpointSchedule {
   readonly #intervalMs: number;
   readonly #due = new ExpiryHeap();
-  /** Those whose checkpoint may be in the log already, behind what is applied. */
+  /** Slots with a checkpoint that is proposed but not yet applied. It may already be in the Raft log. */
   readonly #inFlight = new Set<number>();
-  /** When the last of them was proposed. */
+  /** When the most recent checkpoint was proposed. */
   #proposedMs = -Infinity;
-  /** Those whose whole time the log is to hold again, by the time to propose that anew. */
+  /** Slots with a pending clear (a checkpoint of 0, which restores the full TTL), ordered by retry time. */
   readonly #clears = new ExpiryHeap();
 
-  /** `intervalMs`: Infinity when this member writes no checkpoints. */
+  /** `intervalMs` is Infinity if checkpoints are disabled. */
   constructor(intervalMs: number) {
     this.#intervalMs = intervalMs;
   }
@@ -32,18 +32,18 @@ export class CheckpointSchedule {
     return this.#inFlight.size;
   }
 
-  /** Whether those that are on their way may have been lost. */
+  /** Returns whether the in-flight checkpoints are so old that they may have been lost. */
   areLate(now: number): boolean {
     return now >= this.#proposedMs + retryMs;
   }
 
-  /** The time that the log holds for the lease, `loggedMs`, begins now. */
+  /** Schedules the lease's next checkpoint if its remaining time in the Raft log, `loggedMs`, exceeds the interval. */
   schedule(slot: number, loggedMs: number, now: number): void {
     if (loggedMs > this.#intervalMs) this.#due.set(slot, now + this.#intervalMs);
     else this.#due.remove(slot);
   }
 
-  /** A slot whose checkpoint is due, and is due again an interval later; −1: none is. */
+  /** Returns a slot whose checkpoint is due and reschedules it one interval later. Returns −1 if none is due. */
   takeDue(now: number): number {
     return this.#due.takeDue(now, now + this.#intervalMs);
   }
@@ -57,20 +57,26 @@ export class CheckpointSchedule {
     return this.#inFlight.has(slot);
   }
 
-  /** The log has told of a checkpoint: of `remainingTtl`, 0 for the whole time. */
+  /** Called when a checkpoint has been applied. A `remainingTtl` of 0 restores the full TTL. */
   applied(slot: number, remainingTtl: number): void {
     this.#inFlight.delete(slot);
     if (remainingTtl <= 0) this.#clears.remove(slot);
   }
 
-  /** The log is to hold the lease's whole time again. True: it is to be proposed now. */
+  /**
+   * Records that the lease's checkpoint must be cleared. Returns true if the caller must propose that, or false if it
+   * is already pending.
+   */
   beginClear(slot: number, now: number): boolean {
     if (this.#clears.has(slot)) return false;
     this.#clears.set(slot, now + retryMs);
     return true;
   }
 
-  /** A slot whose clear was proposed long ago, and takes it that it is proposed anew; −1: there is none. */
+  /**
+   * Returns a slot whose clear is overdue and restarts its retry timer, or −1 if there is none. The caller must propose
+   * it again.
+   */
   takeLateClear(now: number): number {
     return this.#clears.takeDue(now, now + retryMs);
   }

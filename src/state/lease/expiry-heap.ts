@@ -1,20 +1,20 @@
-/** Slots in the order of a time that belongs to each: a binary heap on typed arrays, in which a time can be changed. */
+/** A binary min-heap of slots keyed by due time. It is built on typed arrays and supports changing a slot's time. */
 import { grown } from "./id-table.js";
 
 const absent = -1;
 
 export class ExpiryHeap {
-  /** By slot. */
+  /** Indexed by slot: its due time, and its position in the heap. */
   #due = new Float64Array(0);
   #position = new Int32Array(0);
-  /** By place. */
+  /** Indexed by heap position. */
   #slots = new Int32Array(0);
   #count = 0;
 
   get count(): number {
     return this.#count;
   }
-  /** The slot whose time comes first; −1: there is none. */
+  /** The slot with the earliest due time, or −1 if the heap is empty. */
   get first(): number {
     return this.#count === 0 ? absent : this.#slots[0]!;
   }
@@ -27,7 +27,7 @@ export class ExpiryHeap {
     return this.#due[slot]!;
   }
 
-  /** The first slot, if its time has come, which is `again` from now on; −1: there is none. */
+  /** If the earliest slot is due, reschedules it for `nextDue` and returns it. Otherwise returns −1. */
   takeDue(now: number, nextDue: number): number {
     const slot = this.first;
     if (slot === absent || this.#due[slot]! > now) return absent;
@@ -75,7 +75,7 @@ export class ExpiryHeap {
     this.#position.fill(absent, length);
   }
 
-  /** Puts `slot` at `place` or above. */
+  /** Sifts `slot` up from `position`. */
   #siftUp(position: number, slot: number): void {
     const due = this.#due[slot]!;
     while (position > 0) {
@@ -88,7 +88,7 @@ export class ExpiryHeap {
     this.#move(slot, position);
   }
 
-  /** Puts `slot` at `place` or below. */
+  /** Sifts `slot` down from `position`. */
   #siftDown(position: number, slot: number): void {
     const due = this.#due[slot]!;
     for (;;) {

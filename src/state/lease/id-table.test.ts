@@ -10,7 +10,7 @@ test("IDs that collide under one seed are spread out under another", () => {
     (i) => [i, 0],
     (i) => [0, i],
     (i) => [(i << 12) >>> 0, (i << 8) >>> 0],
-    // Each second one is the first with two bits flipped.
+    // Every second ID is the previous one with a few bits flipped.
     (i) => (i % 2 === 0 ? [i, i] : [((i - 1) ^ 0x80000000) >>> 0, ((i - 1) ^ 0x80010000) >>> 0]),
     () => [prng.uint32(), prng.uint32()],
   ];

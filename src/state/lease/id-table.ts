@@ -1,14 +1,15 @@
 /**
- * Lease IDs and the slot of each: a hash table on typed arrays. A slot is a small number under which owners keep
- * what they know of a lease in arrays of their own; a freed slot is given out again.
- * Invariant: at most half of the buckets are taken, so that a search is short.
+ * Maps lease IDs to slots, using an open-addressing hash table on typed arrays. A slot is a small integer with which
+ * users of the table index their own per-lease arrays. Freed slots are reused.
+ *
+ * Invariant: at most half of the buckets are in use, which keeps probe sequences short.
  */
 import { fail } from "../../platform/base/index.js";
 
 const slotsMin = 16;
 const noSlot = -1;
 
-/** A typed array of the same kind, longer, with the same beginning. */
+/** Returns a longer copy of a typed array. */
 export function grown<T extends Uint8Array | Uint32Array | Int32Array | Float64Array>(array: T, length: number): T {
   const longer = new (array.constructor as new (length: number) => T)(length);
   longer.set(array);
@@ -16,8 +17,8 @@ export function grown<T extends Uint8Array | Uint32Array | Int32Array | Float64A
 }
 
 /**
- * Spreads a lease's ID over 32 bits. The basis comes between its halves as well: else there would be IDs that meet
- * whatever it is.
+ * Hashes a lease ID to 32 bits. The seed is also mixed in between the two halves; otherwise some IDs would collide
+ * under every seed.
  */
 export function hashOf(low: number, high: number, seed: number): number {
   let hash = Math.imul(low ^ seed, 0x85ebca6b);
@@ -31,18 +32,21 @@ export class IdTable {
   /** The int64 IDs by slot, in two unsigned halves. */
   low = new Uint32Array(slotsMin);
   high = new Uint32Array(slotsMin);
-  /** By slot: 1 when it is taken. */
+  /** Indexed by slot: 1 if it is in use. */
   #used = new Uint8Array(slotsMin);
   #buckets = new Int32Array(2 * slotsMin).fill(noSlot);
-  /** Freed slots, each naming the next. */
+  /** The free list: for each freed slot, the next free one. */
   #nextFree = new Int32Array(slotsMin);
   #firstFree = noSlot;
-  /** Slots below this have been given out before. */
+  /** High-water mark: slots below this have been allocated at least once. */
   #end = 0;
   #count = 0;
   readonly #hashSeed: number;
 
-  /** `hashBasis`: by chance, so that no client knows which IDs meet in a bucket. No slot depends on it. */
+  /**
+   * `hashSeed` should be random, so that clients cannot predict which IDs collide. Slot assignment does not depend on
+   * it.
+   */
   constructor(hashSeed: number) {
     this.#hashSeed = hashSeed;
   }
@@ -50,11 +54,11 @@ export class IdTable {
   get count(): number {
     return this.#count;
   }
-  /** Owners' arrays must be as long as this. */
+  /** The length that arrays indexed by slot must have. */
   get capacity(): number {
     return this.low.length;
   }
-  /** Every taken slot is below. */
+  /** All slots in use are below this. */
   get end(): number {
     return this.#end;
   }
@@ -63,7 +67,7 @@ export class IdTable {
     return this.#used[slot] === 1;
   }
 
-  /** The slot of an ID, or −1. */
+  /** Returns the slot of an ID, or −1 if it is not in the table. */
   find(low: number, high: number): number {
     const mask = this.#buckets.length - 1;
     for (let at = hashOf(low, high, this.#hashSeed) & mask; ; at = (at + 1) & mask) {
@@ -72,7 +76,7 @@ export class IdTable {
     }
   }
 
-  /** Gives a slot to an ID that has none. */
+  /** Allocates a slot for an ID that is not yet in the table. */
   add(low: number, high: number): number {
     const slot = this.#allocateSlot();
     this.low[slot] = low;
@@ -123,7 +127,7 @@ export class IdTable {
     this.#buckets[at] = slot;
   }
 
-  /** Closes the gap, so that no search ends before what it looks for. */
+  /** Removes the slot by backward-shift deletion, so that no probe stops early at the emptied bucket. */
   #unlink(slot: number): void {
     const buckets = this.#buckets;
     const mask = buckets.length - 1;
@@ -131,7 +135,7 @@ export class IdTable {
     while (buckets[gap] !== slot) gap = (gap + 1) & mask;
     for (let at = (gap + 1) & mask; buckets[at] !== noSlot; at = (at + 1) & mask) {
       const home = this.#hashAt(buckets[at]!) & mask;
-      // Only what may not stand after the gap moves into it.
+      // An entry whose home bucket is after the gap must stay where it is.
       if (((at - home) & mask) < ((at - gap) & mask)) continue;
       buckets[gap] = buckets[at]!;
       gap = at;

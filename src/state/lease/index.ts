@@ -1,22 +1,23 @@
 /**
- * Leases: which there are and which keys are theirs (`LeaseTable`, on apply, from the log), and when they end
- * (`LeaseClock`, on main, at the leader). Neither knows the other: apply tells main of what it has applied, and main
- * proposes the revokes.
- * Invariants: the table follows from the log alone; no lease ends before its time but by a client's revoke.
- * An ID is two halves of 32 bits, so that none is an object.
+ * Lease state. `LeaseTable`, on the apply thread, holds the leases and their attached keys. `LeaseClock`, on the main
+ * thread, tracks their expiry while this member is the leader. They do not reference each other: the apply thread
+ * reports applied changes to the main thread, which proposes the revokes.
  *
- * On apply:
+ * Invariants: the table is determined by the Raft log alone, and no lease ends before its TTL unless a client revokes
+ * it. A lease ID is passed as two 32-bit halves to avoid allocating a bigint.
  *
- *   const leases = new LeaseTable(backend, ttlMin, prng.uint32()); // MvccStore tells it which keys are put and deleted
- *   const refusal = leases.grant(low, high, ttl);                  // null, or the class of etcd's error
+ * On the apply thread:
+ *
+ *   const leases = new LeaseTable(backend, ttlMin, prng.uint32()); // MvccStore reports puts and deletes to it
+ *   const error = leases.grant(low, high, ttl);                    // an etcd error class, or null on success
  *   for (const key of leases.keysOf(low, high)) …; leases.remove(low, high);
  *
- * On main:
+ * On the main thread:
  *
  *   const clock = new LeaseClock(nowMs, prng.uint32());
- *   clock.granted(low, high, ttl, remainingTtl);                   // as apply tells it
- *   clock.promote(extendMs);                                       // this member leads: leases count down
- *   clock.takeExpired(endingMax, (low, high) => propose a revoke);
+ *   clock.granted(low, high, ttl, remainingTtl);                   // as reported by the apply thread
+ *   clock.promote(extendMs);                                       // on becoming leader: leases start to count down
+ *   clock.takeExpired(revokesMax, (low, high) => proposeRevoke(low, high));
  */
 export type { KeyWalk } from "./attached-keys.js";
 export { LeaseClock, Renewal } from "./lease-clock.js";

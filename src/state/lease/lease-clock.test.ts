@@ -1,4 +1,4 @@
-/** The clock on a time that the tests move: ends in order, renewals, leadership, the spread at a promotion. */
+/** Tests `LeaseClock` on a manual clock: expiry order, renewals, leadership changes, and spreading at promotion. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
@@ -17,7 +17,7 @@ class ClockHarness {
     this.clock.takeExpired(max, (low) => void ids.push(low));
     return ids;
   }
-  /** In whole milliseconds; the clock tells times apart by microseconds. */
+  /** Returns the remaining time rounded to milliseconds, because the clock offsets timestamps by microseconds. */
   remaining(low: number, high = 0): number {
     return Math.round(this.clock.remainingMs(low, high));
   }
@@ -158,7 +158,7 @@ test("does not spread the expiry of fewer than 1,000 leases", () => {
   assert.equal(time.expired().length, 999);
 });
 
-/** The checkpoints that are due, as they are proposed. */
+/** Takes the due checkpoints and returns them as [lease ID, remaining TTL]. */
 const checkpoints = (clock: LeaseClock, countMax = 1000): [number, number][] => {
   const due: [number, number][] = [];
   clock.takeCheckpoints(countMax, (low, _high, remainingTtl) => void due.push([low, remainingTtl]));
@@ -268,7 +268,7 @@ test("a new leader uses the checkpointed TTL, even if the checkpoint is applied 
   assert.equal(time.remaining(2, 0), 100_500, "a previous leader renewed it");
   time.clock.checkpointed(3, 0, 20, true);
   assert.equal(time.remaining(3, 0), 20_500);
-  // Without the feature, too: a renewal is for the whole time, and so is what the log holds.
+  // Even with checkpoints disabled, a renewal restores the full TTL, both on the clock and in the Raft log.
   assert.equal(time.clock.renew(1, 0), Renewal.Checkpointed);
   assert.equal(time.clock.beginClear(1, 0), true);
   time.clock.checkpointed(1, 0, 0);

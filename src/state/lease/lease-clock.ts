@@ -1,12 +1,12 @@
 /**
- * When leases end: the leader's business alone. The clock hears from apply which leases there are, renews them,
- * and names those whose time has come; they end when their revoke has gone through the log and apply tells of it.
+ * Tracks lease expiry on the leader. The clock learns of leases from the apply thread, renews them, and reports those
+ * that have expired. A lease is removed only when its revoke has gone through the Raft log and been applied.
  *
- * Time is handed in, in milliseconds that never go back, so that a jump of the wall clock moves nothing. Without
- * leadership no lease ends; a new leader gives each its full time again (what a checkpoint has left of it, if there
- * was one) and an election timeout on top, for its clients may have lost that much.
+ * Time comes from an injected monotonic clock, so wall-clock jumps have no effect. No lease expires while this member
+ * is not the leader. A new leader restarts each lease with its full TTL (or its checkpointed remaining TTL) plus an
+ * election timeout, because clients may have lost that much time.
  *
- * Thread: main. Invariant: each lease has one slot; `#expiry` is Infinity as long as this member does not lead.
+ * Thread: main. Invariants: each lease has one slot, and `#expiry` is Infinity while this member is not the leader.
  */
 import { CheckpointSchedule } from "./checkpoint-schedule.js";
 import { ExpiryHeap } from "./expiry-heap.js";
@@ -14,21 +14,24 @@ import { grown, IdTable } from "./id-table.js";
 import type { LeaseObserver } from "./lease-table.js";
 import { sortByTime } from "./sort-times.js";
 
-/** A revoke that has not come back after so long is asked for again (etcd's expired lease retry interval). */
+/** Time after which a revoke that has not been applied is proposed again (etcd's expired lease retry interval). */
 const retryMs = 3_000;
-/** From so many leases on a new leader spreads their ends, to three quarters of it a second (etcd's revoke rate). */
+/**
+ * With at least this many leases, a new leader spreads out their expiry to 3/4 of this number per second (etcd's lease
+ * revoke rate).
+ */
 const spreadThreshold = 1_000;
 const spreadPerSecond = (3 * spreadThreshold) / 4;
-/** Times are told apart by this, so that leases of one millisecond end in the order in which they were granted. */
+/** Minimum difference between timestamps, so that leases granted within one millisecond expire in grant order. */
 const stepMs = 0.001;
 
 export const Renewal = {
-  /** No such lease is known here: it may be on its way. */
+  /** The lease is unknown here. Its grant may not have been applied yet. */
   Unknown: 0,
   Renewed: 1,
-  /** Its revoke is in the log, or this member does not lead. */
+  /** The lease is being revoked, or this member is not the leader. */
   Ending: 2,
-  /** The log holds less than its whole time, or may soon: a checkpoint of 0 is to go through it first. */
+  /** The lease has an applied or in-flight checkpoint. A checkpoint of 0 must restore its full TTL first. */
   Checkpointed: 3,
 } as const;
 export type Renewal = (typeof Renewal)[keyof typeof Renewal];
@@ -36,25 +39,25 @@ export type Renewal = (typeof Renewal)[keyof typeof Renewal];
 export class LeaseClock implements LeaseObserver {
   readonly #nowMs: () => number;
   readonly #ids: IdTable;
-  /** Leases by their end, those alone whose revoke has not been asked for. */
+  /** Leases whose revoke has not been proposed, ordered by expiry time. */
   readonly #expiries = new ExpiryHeap();
-  /** Those whose revoke has been asked for, by the time to ask again. */
+  /** Leases whose revoke has been proposed, ordered by retry time. */
   readonly #retries = new ExpiryHeap();
   readonly #checkpoints: CheckpointSchedule;
-  // By slot; TTLs in seconds.
+  // Indexed by slot. TTLs are in seconds.
   #ttl = new Float64Array(0);
   #remainingTtl = new Float64Array(0);
   #expiry = new Float64Array(0);
   #isLeader = false;
-  /** Up to here the former leader may answer renewals yet. */
+  /** The previous leader may still accept renewals until this time. */
   #previousLeaderUntilMs = -Infinity;
   #lastTimestamp = 0;
-  /** Renewals so far (etcd_debugging_lease_renewed_total). */
+  /** Total number of renewals (etcd_debugging_lease_renewed_total). */
   renewedCount = 0;
 
   /**
-   * `nowMs`: milliseconds that never go back. `hashBasis`: see `IdTable`. `checkpointIntervalMs`: Infinity when
-   * checkpoints are off.
+   * `nowMs` is a monotonic clock in milliseconds. For `hashSeed`, see `IdTable`. `checkpointIntervalMs` is Infinity if
+   * checkpoints are disabled.
    */
   constructor(nowMs: () => number, hashSeed: number, checkpointIntervalMs = Infinity) {
     this.#nowMs = nowMs;
@@ -65,22 +68,22 @@ export class LeaseClock implements LeaseObserver {
   get count(): number {
     return this.#ids.count;
   }
-  /** Leases whose revoke has been asked for and has not come back. */
+  /** Number of leases whose revoke is proposed but not yet applied. */
   get revokingCount(): number {
     return this.#retries.count;
   }
-  /** Checkpoints that were named and have not come back. */
+  /** Number of checkpoints that are proposed but not yet applied. */
   get checkpointsInFlight(): number {
     return this.#checkpoints.inFlightCount;
   }
-  /** Whether the last of those was named so long ago that they may have been lost. */
+  /** Whether the last checkpoint was proposed so long ago that those in flight may have been lost. */
   get areCheckpointsLate(): boolean {
     return this.#checkpoints.areLate(this.#nowMs());
   }
 
   /**
-   * `isFormer`: a former leader may have granted it, and renewed it since, so that it gets what is left of the time that
-   * a new leader gives on top. (etcd gives such a lease nothing.)
+   * Starts tracking a lease. With `isFromPreviousLeader`, a previous leader may have granted and since renewed it, so
+   * it gets what remains of the new leader's extension. (etcd does not extend such a lease.)
    */
   granted(low: number, high: number, ttl: number, remainingTtl: number, isFromPreviousLeader = false): void {
     let slot = this.#ids.find(low, high);
@@ -95,7 +98,7 @@ export class LeaseClock implements LeaseObserver {
     this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), now);
   }
 
-  /** True: its end had been asked for here. */
+  /** Removes a lease. Returns true if it had expired and this member proposed its revoke. */
   revoked(low: number, high: number): boolean {
     const slot = this.#ids.find(low, high);
     if (slot === -1) return false;
@@ -107,7 +110,10 @@ export class LeaseClock implements LeaseObserver {
     return wasRevoking;
   }
 
-  /** Counts at the next change of leader. `isFormer`: a former leader has written it, so that it counts at this one. */
+  /**
+   * Records a checkpoint, which takes effect at the next leader change. With `isFromPreviousLeader`, it takes effect
+   * now.
+   */
   checkpointed(low: number, high: number, remainingTtl: number, isFromPreviousLeader = false): void {
     const slot = this.#ids.find(low, high);
     if (slot === -1) return;
@@ -117,13 +123,13 @@ export class LeaseClock implements LeaseObserver {
     if (!this.#isLeader) return;
     if (this.#expiries.has(slot)) {
       if (isFromPreviousLeader) this.#refresh(slot, this.#previousLeaderUntilMs, 0);
-      // Its client has asked for a renewal, which follows.
+      // The checkpoint was cleared for a pending renewal, so give back the time that it had deducted.
       else if (remainingTtl <= 0) this.#refresh(slot, this.#expiry[slot]! + missingMs - this.#effectiveTtlMs(slot), 0);
     }
     this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), this.#nowMs());
   }
 
-  /** This member leads now. `extendMs`: added to each lease's time. */
+  /** Starts the countdown of all leases when this member becomes the leader. Each is extended by `extendMs`. */
   promote(extendMs: number): void {
     this.#isLeader = true;
     const now = this.#uniqueTimestamp();
@@ -137,7 +143,7 @@ export class LeaseClock implements LeaseObserver {
     if (this.count >= spreadThreshold) this.#spread(now, extendMs);
   }
 
-  /** This member leads no longer: nothing ends here. */
+  /** Stops all countdowns when this member loses leadership. */
   demote(): void {
     this.#isLeader = false;
     this.#expiries.clear();
@@ -147,8 +153,8 @@ export class LeaseClock implements LeaseObserver {
   }
 
   /**
-   * Starts a lease's time anew, and takes nothing of what a new leader has given it on top: the client's next renewal
-   * may go to the former leader, which answers for half an election timeout yet when it is cut off from the others.
+   * Restarts a lease's TTL, keeping what remains of the new leader's extension. The client's next renewal may go to a
+   * partitioned previous leader, which keeps accepting renewals for half an election timeout.
    */
   renew(low: number, high: number): Renewal {
     const slot = this.#ids.find(low, high);
@@ -162,21 +168,21 @@ export class LeaseClock implements LeaseObserver {
     return Renewal.Renewed;
   }
 
-  /** A lease's whole time in seconds; 0: unknown here. */
+  /** Returns a lease's granted TTL in seconds, or 0 if it is unknown. */
   ttlOf(low: number, high: number): number {
     const slot = this.#ids.find(low, high);
     return slot === -1 ? 0 : this.#ttl[slot]!;
   }
 
-  /** Milliseconds that a lease has left, less than 0 when its end is due; NaN: unknown here. */
+  /** Returns a lease's remaining milliseconds, which are negative if it is overdue, or NaN if it is unknown. */
   remainingMs(low: number, high: number): number {
     const slot = this.#ids.find(low, high);
     return slot === -1 ? Number.NaN : this.#expiry[slot]! - this.#nowMs();
   }
 
   /**
-   * Names leases whose end is due by `end`, and takes it that their revoke is asked for then: as long as there are
-   * less than `endingMax` of them. One that was named before is named again when its revoke has not come for long.
+   * Calls `revoke` for expired leases and marks them as being revoked, until `revokesMax` revokes are in flight. Also
+   * calls it again for each lease whose revoke has not been applied within `retryMs`.
    */
   takeExpired(revokesMax: number, revoke: (low: number, high: number) => void): void {
     const now = this.#nowMs();
@@ -192,8 +198,8 @@ export class LeaseClock implements LeaseObserver {
   }
 
   /**
-   * Looks at leases whose checkpoint is due, at most `countMax`, and names them and the seconds that each has left,
-   * rounded up; those that have their whole time, or none, are passed over.
+   * Examines up to `countMax` leases whose checkpoint is due, and calls `each` with their remaining TTL in seconds,
+   * rounded up. Skips leases that have their full TTL or no time left.
    */
   takeCheckpoints(countMax: number, each: (low: number, high: number, remainingTtl: number) => void): void {
     const now = this.#nowMs();
@@ -208,13 +214,15 @@ export class LeaseClock implements LeaseObserver {
     }
   }
 
-  /** The log is to hold the whole time of a lease again. True: a checkpoint of 0 is to be proposed now. */
+  /**
+   * Records that a lease's checkpoint must be cleared. Returns true if the caller must now propose a checkpoint of 0.
+   */
   beginClear(low: number, high: number): boolean {
     const slot = this.#ids.find(low, high);
     return slot !== -1 && this.#checkpoints.beginClear(slot, this.#nowMs());
   }
 
-  /** Names leases whose checkpoint of 0 was proposed and has not come back for long, at most `countMax`. */
+  /** Calls `each` for up to `countMax` leases whose checkpoint of 0 is overdue and must be proposed again. */
   takeLateClears(countMax: number, each: (low: number, high: number) => void): void {
     const now = this.#nowMs();
     const ids = this.#ids;
@@ -225,7 +233,7 @@ export class LeaseClock implements LeaseObserver {
     }
   }
 
-  /** All leases as they are now, in no order: the IDs as little-endian int64, and when each ends. */
+  /** Returns a copy of all leases, unordered: their IDs as little-endian int64, and their expiry times. */
   all(): { readonly ids: Uint32Array; readonly ends: Float64Array } {
     const { count, end, low, high } = this.#ids;
     const ids = new Uint32Array(2 * count);
@@ -248,7 +256,7 @@ export class LeaseClock implements LeaseObserver {
     return sortByTime(slots, count, this.#expiry);
   }
 
-  /** A time of its own for each caller. */
+  /** Returns the current time, adjusted so that successive results strictly increase. */
   #uniqueTimestamp(): number {
     this.#lastTimestamp = Math.max(this.#nowMs(), this.#lastTimestamp + stepMs);
     return this.#lastTimestamp;
@@ -276,8 +284,8 @@ export class LeaseClock implements LeaseObserver {
   }
 
   /**
-   * Puts off ends that would come too close together. As in etcd: of each second's leases those beyond the rate get
-   * a share of a second more, and the next second begins where theirs ends.
+   * Postpones expiries that are too close together. As in etcd, the leases in a one-second window that exceed the rate
+   * are delayed proportionally, and the next window starts where theirs ends.
    */
   #spread(now: number, extendMs: number): void {
     const slots = this.#slotsByExpiry();

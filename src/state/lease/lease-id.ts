@@ -1,11 +1,11 @@
-/** A lease's ID as one number; most of the code has it as its two halves of 32 bits. */
+/** Converts a lease ID to a bigint from the two 32-bit halves that most of the code uses. */
 
-/** As etcd's uint64. */
+/** Returns the ID as an unsigned 64-bit integer. */
 export function leaseIdOf(low: number, high: number): bigint {
   return (BigInt(high) << 32n) | BigInt(low);
 }
 
-/** As the int64 of the protocol. */
+/** Returns the ID as the signed int64 used in the protocol. */
 export function signedLeaseIdOf(low: number, high: number): bigint {
   return BigInt.asIntN(64, leaseIdOf(low, high));
 }

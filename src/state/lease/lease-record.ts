@@ -1,6 +1,6 @@
 /**
- * A lease as the backend keeps it: leasepb.Lease under its int64 ID in big-endian bytes.
- * Written by halves of the ID, so that a grant makes no bigint.
+ * The backend encoding of a lease: the key is its int64 ID in big-endian order, and the value is a leasepb.Lease. The
+ * encoders work on the ID's 32-bit halves, so that a grant allocates no bigint.
  */
 import { decodeLease } from "../../proto/index.js";
 import type { BackendEntry } from "../../storage/backend/index.js";
@@ -12,7 +12,7 @@ interface LeaseRecord {
   readonly remainingTtl: number;
 }
 
-/** Writes an int64 given by halves as a varint. */
+/** Writes an int64, given as two 32-bit halves, as a varint at `at`. Returns the end offset. */
 export function writeVarintHalves(low: number, high: number, bytes: Uint8Array, at: number): number {
   let lower = low >>> 0;
   let upper = high >>> 0;
@@ -25,12 +25,12 @@ export function writeVarintHalves(low: number, high: number, bytes: Uint8Array, 
   return at;
 }
 
-/** Writes a safe integer, negative ones as int64. */
+/** Writes a safe integer as a varint. Negative values are encoded as int64. */
 function writeNumber(value: number, bytes: Uint8Array, at: number): number {
   return writeVarintHalves((value % 0x1_0000_0000) >>> 0, Math.floor(value / 0x1_0000_0000) >>> 0, bytes, at);
 }
 
-/** The record's key: valid until the next call. */
+/** Returns the record's key in a shared buffer, which is valid until the next call. */
 export function recordKey(low: number, high: number): Uint8Array {
   keyView.setUint32(0, high);
   keyView.setUint32(4, low);
@@ -41,7 +41,7 @@ const key = new Uint8Array(8);
 const keyView = new DataView(key.buffer);
 const value = new Uint8Array(40);
 
-/** The record's value: valid until the next call. */
+/** Returns the record's value in a shared buffer, which is valid until the next call. */
 export function recordValue(low: number, high: number, ttl: number, remainingTtl: number): Uint8Array {
   value[0] = 0x08;
   let at = writeVarintHalves(low, high, value, 1);

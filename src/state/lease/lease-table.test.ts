@@ -1,4 +1,4 @@
-/** The table against a slow model, its records in the backend, and what a restart makes of them. */
+/** Tests `LeaseTable` against a simple model, its records in the backend, and its state after a restart. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOf, SeededPrng } from "../../platform/base/index.js";
@@ -13,7 +13,7 @@ function bytesOf(key: string): Uint8Array {
   return Buffer.from(key, "latin1");
 }
 
-/** The table by maps, as one would write it first. */
+/** A naive reference implementation of the table, using maps. */
 class Model {
   readonly leases = new Map<string, { ttl: number; remaining: number }>();
   readonly keys = new Map<string, string>();
@@ -49,7 +49,7 @@ function compare(table: LeaseTable, model: Model): void {
   }
 }
 
-/** Each dislikes keys of some lengths. */
+/** Checkers for `everyKey`. Each rejects keys whose length is a multiple of its divisor. */
 const checkers = [13, 41, 5000].map((divisor) => ({ spurned: divisor }));
 
 test("grants, revokes and key reattachments match the model", () => {
@@ -58,12 +58,12 @@ test("grants, revokes and key reattachments match the model", () => {
   const below = (n: number): number => prng.uint32() % n;
   const table = new LeaseTable(new MemoryBackend(), ttlMin, prng.uint32());
   const model = new Model();
-  // Long names and names of all small lengths, so that blocks are freed and used again.
+  // Use long keys and keys of all small lengths, so that blocks are freed and reused.
   const keyOf = (): string => {
     const n = below(400);
     return n % 50 === 0 ? "L".repeat(1000 + n) : `${"k".repeat(n % 40)}${n}`;
   };
-  // Few values in either half, so that IDs meet.
+  // Use few values for each half, so that IDs repeat.
   const idOf = (): [number, number] => [1 + below(9), below(3) * 0x4000_0000];
   for (let step = 0; step < 30_000; step++) {
     const [low, high] = idOf();
@@ -212,7 +212,7 @@ test("an unpersisted checkpoint applies until a restart and is not part of the b
   assert.deepEqual(remainingTtls(new LeaseTable(backend, ttlMin, 1)), [400]);
   const bytes = Buffer.concat([...table.bucketBytes()].map((chunk) => copyOf(chunk)));
   assert.ok(bytes.equals(Buffer.concat(backend.entries(Bucket.Lease).flatMap(({ key, value }) => [key, value]))));
-  // The ID comes again: nothing of the former lease is left.
+  // Reuse the ID. No state of the previous lease may remain.
   table.remove(1, 0);
   table.grant(1, 0, 600);
   assert.deepEqual(remainingTtls(table), [0]);
@@ -252,7 +252,7 @@ test("bucketBytes returns the backend's contents as of the call, in chunks", () 
   const table = new LeaseTable(backend, 2, 1);
   for (let i = 0; i < 25_000; i++) table.grant((i * 0x9e3779b1) >>> 0, i % 3 === 0 ? 0x8000_0000 + i : i, 60);
   table.checkpoint(0x9e3779b1, 1, 7, true);
-  // A start with another minimum changes what a lease gets, and nothing that is stored.
+  // A restart with a higher minimum changes a lease's effective TTL, but not the stored record.
   const restarted = new LeaseTable(backend, 100, 1);
   assert.equal(restarted.ttlOf(0x9e3779b1, 1), 100);
   const expected = Buffer.concat(backend.entries(Bucket.Lease).flatMap(({ key, value }) => [key, value]));

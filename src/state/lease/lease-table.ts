@@ -1,10 +1,9 @@
 /**
- * The leases as the log has made them, and the keys attached to each: what all members agree on.
- * When a lease ends is no business of this table: expiry is the leader's clock's (`lease-clock.ts`), and comes back
- * through the log as a revoke.
+ * The replicated lease state: the leases and the keys attached to each. This table does not track expiry. The leader's
+ * clock (`lease-clock.ts`) does, and an expiry reaches the table as a revoke in the Raft log.
  *
- * Thread: apply. Invariants: the table equals the backend's bucket; a key is attached to the lease that its newest
- * record names, if that lease exists.
+ * Thread: apply. Invariants: the table matches the backend's lease bucket, and a key is attached to the lease named by
+ * its newest record if that lease exists.
  */
 import { fail, sortInSlices } from "../../platform/base/index.js";
 import {
@@ -19,35 +18,35 @@ import { grown, IdTable } from "./id-table.js";
 import { leaseIdOf } from "./lease-id.js";
 import { readRecord, recordKey, recordValue } from "./lease-record.js";
 
-/** Seconds. */
+/** Maximum TTL, in seconds. */
 const ttlMax = 9_000_000_000;
-/** Of a sort, and of records written: about 1 ms. */
+/** Number of sort steps, and of records encoded, per time slice (about 1 ms). */
 const sortSlice = 10_000;
 const recordsSlice = 2_000;
 const recordBytesMax = 8 + 40;
 
-/** Hears of every change, to tell the clock of it. */
+/** Notified of every lease change, in order to pass it on to the lease clock. */
 export interface LeaseObserver {
   granted(low: number, high: number, ttl: number, remainingTtl: number): void;
   revoked(low: number, high: number): void;
-  /** The time that is left at the next change of leader; 0: the whole TTL. */
+  /** `remainingTtl` is the TTL in seconds that the next leader starts from; 0 means the full TTL. */
   checkpointed(low: number, high: number, remainingTtl: number): void;
 }
 
-/** IDs are int64 in two unsigned halves. */
+/** All leases and their keys. Lease IDs are int64 values passed as two unsigned 32-bit halves. */
 export class LeaseTable {
   readonly #backend: Backend;
   readonly #ttlMin: number;
   #ids: IdTable;
   #keys: AttachedKeys;
-  /** As the backend has it. */
+  /** Indexed by slot: the TTL and remaining TTL as stored in the backend. */
   #ttl = new Float64Array(0);
   #remainingTtl = new Float64Array(0);
-  /** By slot: what a checkpoint has left that the backend was not told of. */
+  /** Remaining TTLs, by slot, from checkpoints that were not persisted to the backend. */
   #unstored = new Map<number, number>();
   observer: LeaseObserver | undefined = undefined;
 
-  /** Reads the leases of the backend. `ttlMin`: seconds, see `minimumTtl`; `hashBasis`: see `IdTable`. */
+  /** Loads the leases from the backend. `ttlMin` is in seconds (see `minimumTtl`). For `hashSeed`, see `IdTable`. */
   constructor(backend: Backend, ttlMin: number, hashSeed: number) {
     this.#ids = new IdTable(hashSeed);
     this.#keys = new AttachedKeys(this.#ids, hashSeed);
@@ -59,7 +58,10 @@ export class LeaseTable {
     }
   }
 
-  /** Becomes what `other` is, as a snapshot has it, and tells the observer what that changes. */
+  /**
+   * Replaces this table's state with that of `other`, loaded from a snapshot. The observer sees every old lease revoked
+   * and every new one granted.
+   */
   adopt(other: LeaseTable): void {
     const { observer } = this;
     const revoked = (low: number, high: number): void => observer?.revoked(low, high);
@@ -75,7 +77,7 @@ export class LeaseTable {
   get count(): number {
     return this.#ids.count;
   }
-  /** Keys attached to any lease. */
+  /** Number of keys attached to any lease. */
   get attachedKeys(): number {
     return this.#keys.count;
   }
@@ -84,32 +86,35 @@ export class LeaseTable {
     return this.#ids.find(low, high) !== -1;
   }
 
-  /** Seconds, of a lease that exists. */
+  /** Returns the TTL in seconds. The lease must exist. */
   ttlOf(low: number, high: number): number {
     return this.#ttlAt(this.#slotOf(low, high));
   }
 
-  /** Copies of the keys attached to a lease that exists, in no particular order. */
+  /** Returns copies of the attached keys, in no particular order. The lease must exist. */
   keysOf(low: number, high: number): Uint8Array[] {
     return this.#keys.keysOf(this.#slotOf(low, high));
   }
 
-  /** How many keys are attached to a lease that exists. */
+  /** Returns the number of attached keys. The lease must exist. */
   keyCountOf(low: number, high: number): number {
     return this.#keys.countOf(this.#slotOf(low, high));
   }
 
-  /** Whether each key of a lease that exists is good to `by`: see `AttachedKeys.every`. */
+  /** Returns whether every attached key satisfies `predicate`; see `AttachedKeys.every`. The lease must exist. */
   everyKey(low: number, high: number, by: object, predicate: (key: Uint8Array) => boolean): boolean {
     return this.#keys.every(this.#slotOf(low, high), by, predicate);
   }
 
-  /** A walk over the keys of a lease that exists: see `AttachedKeys.walk`. */
+  /** Starts iterating over the attached keys; see `AttachedKeys.walk`. The lease must exist. */
   walkKeys(low: number, high: number): KeyWalk {
     return this.#keys.walk(this.#slotOf(low, high));
   }
 
-  /** Goes on over the keys of all leases from `place` on; null: none is there. `places` are to be looked at. */
+  /**
+   * Returns the attached key at `position`, or null if it is unused. Iterate up to `positionCount` to scan the keys of
+   * all leases.
+   */
   keyAt(position: number): Uint8Array | null {
     return this.#keys.keyAt(position);
   }
@@ -117,7 +122,7 @@ export class LeaseTable {
     return this.#keys.positionCount;
   }
 
-  /** See `KeyLeases`. */
+  /** Yields every attached key with its lease ID. See `KeyLeases`. */
   *attached(): Generator<{ key: Uint8Array; low: number; high: number }> {
     for (let position = 0; position < this.positionCount; position++) {
       const key = this.keyAt(position);
@@ -126,14 +131,16 @@ export class LeaseTable {
     }
   }
 
-  /** As `keysOf`, in order of name and in slices. No key may be attached or detached before it is done. */
+  /**
+   * Like `keysOf`, but sorted, and yields between time slices. No key may be attached or detached until it finishes.
+   */
   sortedKeysOf(low: number, high: number): Generator<undefined, Uint8Array[]> {
     return this.#keys.sortedKeysOf(this.#slotOf(low, high));
   }
 
   /**
-   * What the backend's bucket holds as of this call: key and value of each entry in order of key, in pieces; an empty
-   * piece is a pause.
+   * Returns the lease bucket's contents as of this call: the key and value of each entry, in key order, in chunks. An
+   * empty chunk only marks the end of a time slice.
    */
   bucketBytes(): Generator<Uint8Array> {
     const { count, end } = this.#ids;
@@ -145,7 +152,9 @@ export class LeaseTable {
     return encodeChunks(slots, low, high, this.#ttl.slice(0, end), this.#remainingTtl.slice(0, end));
   }
 
-  /** Grants a lease; what it gets is `ttlOf`. */
+  /**
+   * Grants a lease, raising `ttl` to the minimum if needed (see `ttlOf`). Returns an error class, or null on success.
+   */
   grant(low: number, high: number, ttl: number): EtcdErrorClass | null {
     if ((low | high) === 0) return ErrLeaseNotFound;
     if (ttl > ttlMax) return ErrLeaseTtlTooLarge;
@@ -157,7 +166,7 @@ export class LeaseTable {
     return null;
   }
 
-  /** Removes a lease that exists; its keys have been deleted before. */
+  /** Removes an existing lease. The caller must have deleted its keys first. */
   remove(low: number, high: number): void {
     const slot = this.#slotOf(low, high);
     this.#keys.removeLease(slot);
@@ -168,8 +177,8 @@ export class LeaseTable {
   }
 
   /**
-   * Remembers the time that is left of a lease, for the next leader; an unknown lease is passed over.
-   * `isStored`: beyond a restart.
+   * Records a lease's remaining TTL for the next leader. Ignores an unknown lease. With `isStored`, the checkpoint is
+   * persisted and survives a restart.
    */
   checkpoint(low: number, high: number, remainingTtl: number, isStored: boolean): void {
     const slot = this.#ids.find(low, high);
@@ -183,18 +192,18 @@ export class LeaseTable {
     this.observer?.checkpointed(low, high, remainingTtl);
   }
 
-  /** The store has put the key `bytes[start, end)` with this lease (0, 0: none). */
+  /** Called when the store has put the key `bytes[start, end)` with this lease. An ID of 0 means no lease. */
   keyPut(bytes: Uint8Array, start: number, end: number, low: number, high: number): void {
     const slot = (low | high) === 0 ? -1 : this.#ids.find(low, high);
     this.#keys.attach(bytes, start, end, slot);
   }
 
-  /** The store has deleted the key. */
+  /** Called when the store has deleted the key. */
   keyDeleted(bytes: Uint8Array, start: number, end: number): void {
     this.#keys.attach(bytes, start, end, -1);
   }
 
-  /** Tells of each lease as if it were granted now. */
+  /** Reports every lease to `observer` as if it had just been granted. */
   replayGrants(observer: LeaseObserver): void {
     const ids = this.#ids;
     for (let slot = 0; slot < ids.end; slot++) {
@@ -204,7 +213,7 @@ export class LeaseTable {
     }
   }
 
-  /** A lease of a time with another minimum gets the one of now. */
+  /** Returns the TTL, raised to the current minimum in case the lease was granted under a lower one. */
   #ttlAt(slot: number): number {
     return Math.max(this.#ttl[slot]!, this.#ttlMin);
   }
@@ -258,7 +267,7 @@ function* encodeChunks(
   yield chunk.subarray(0, at);
 }
 
-/** The shortest TTL in seconds: one and a half election timeouts, by whole ticks, rounded up. */
+/** Returns the minimum TTL in seconds: 1.5 election timeouts in whole ticks, rounded up to a second. */
 export function minimumTtl(config: { readonly electionTimeout: number; readonly heartbeatInterval: number }): number {
   const electionTicks = Math.floor(config.electionTimeout / config.heartbeatInterval);
   return Math.ceil((Math.floor((3 * electionTicks) / 2) * config.heartbeatInterval) / 1000);

@@ -1,14 +1,14 @@
 /**
- * Sorts slots by a time, ties by their order before: a radix sort, for it takes a few milliseconds where a sort with
- * a comparing function takes a hundred (100,000 slots).
+ * A stable radix sort of slots by time. For 100,000 slots it takes a few milliseconds, where a comparison sort takes
+ * about a hundred.
  */
 const digitBits = 16;
 const digits = 4;
 const bucketCount = 1 << digitBits;
 
-/** Sorts `slots[0, count)`; `times[slot]` are not negative. */
+/** Returns `slots[0, count)` sorted by `times[slot]`, which must not be negative. */
 export function sortByTime(slots: Uint32Array, count: number, times: Float64Array): Uint32Array {
-  // A float64 that is not negative orders as its bits do.
+  // Non-negative float64 values sort in the same order as their bit patterns.
   const words = new Uint16Array(times.buffer, times.byteOffset, times.length * digits);
   let from: Uint32Array = slots;
   let to: Uint32Array = new Uint32Array(count);

@@ -1,6 +1,6 @@
 /**
- * What one simple ConfChange makes of a ConfState.
- * etcd's server proposes only simple changes; joint ones keep their fields here so that none is lost.
+ * Applies a simple ConfChange to a ConfState. etcd's server proposes only simple changes; the joint consensus fields
+ * are passed through unchanged.
  */
 import { ConfChangeType, type ConfState } from "../../proto/index.js";
 
@@ -12,7 +12,7 @@ function including(ids: readonly bigint[], id: bigint): bigint[] {
   return [...without(ids, id), id].sort((a, b) => (a < b ? -1 : 1));
 }
 
-/** The ConfState after one simple change; `nodeId` 0n changes nothing, as in Raft. */
+/** Returns the ConfState after one simple change. As in Raft, a `nodeId` of 0n is a no-op. */
 export function applyConfChange(state: ConfState, type: ConfChangeType, nodeId: bigint): ConfState {
   if (nodeId === 0n || type === ConfChangeType.UpdateNode) return state;
   const voters = without(state.voters, nodeId);

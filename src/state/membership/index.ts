@@ -1,13 +1,15 @@
 /**
- * Membership: who belongs to the cluster, their IDs and URLs, the cluster version, and the rules that a change must
- * pass when it is applied.
- * Thread: pure functions anywhere; `MembershipStore` lives in apply, which stores it with the entry that changed it.
- * Invariants: a removed ID never comes back; two members share no ID and no peer URL.
+ * Cluster membership: the members with their IDs and URLs, the cluster version, and the rules that validate a change.
  *
- *   const id = memberIdOf(peerURLs, clusterToken);                 // etcd's own, so that both sides agree
- *   const refusal = readyToRemoveVoter(…);                         // strict reconfiguration: before it is proposed
+ * Thread: the pure functions run anywhere. `MembershipStore` belongs to the apply thread, which persists each change
+ * together with its entry.
+ *
+ * Invariants: a removed ID is never reused, and no two members share an ID or a peer URL.
+ *
+ *   const id = memberIdOf(peerURLs, clusterToken);                 // the same ID that etcd computes
+ *   readyToRemoveVoter(…);                                         // strict reconfiguration check, before proposing
  *   const membership = new MembershipStore({ backend, localId, clusterId, learnersMax, logger });
- *   membership.apply(change);                                      // null, or why it changes nothing
+ *   membership.apply(change);                                      // an error class, or null on success
  *   backend.endEntry(index, term, membership.confStateBytes());
  */
 export { clusterIdOf, memberIdOf, memberIdText, type Member } from "./member.js";

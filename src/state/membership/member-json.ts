@@ -1,18 +1,19 @@
 /**
- * The JSON that etcd keeps in `members` rows, in ConfChange contexts and in `meta` confState.
- * IDs are JSON numbers beyond 2^53, so they never pass through a JS number. The text is byte for byte
- * what Go's encoder writes (field order, omitted empties, escaped `<`, `>`, `&`), for a snapshot is a copy of rows.
+ * Encodes and decodes the JSON that etcd stores in the `members` bucket, in ConfChange contexts and under `meta`
+ * confState. IDs are JSON numbers that can exceed 2^53, so they never pass through a JavaScript number. The output
+ * matches Go's encoder byte for byte (field order, omitted empty fields, escaped `<`, `>` and `&`), because snapshots
+ * copy these rows verbatim.
  */
 import type { Member } from "./member.js";
 import type { ConfState } from "../../proto/index.js";
 
-/** What a ConfChange carries: the member, and whether this promotes a learner. */
+/** The context of a ConfChange: the member, and whether the change promotes a learner. */
 export interface ConfChangeContext {
   readonly member: Member;
   readonly isPromote: boolean;
 }
 
-/** Bytes from a peer or the disk are not the JSON they should be. */
+/** Thrown when membership JSON from a peer or from disk is malformed. */
 export class MembershipFormatError extends Error {
   override readonly name = "MembershipFormatError";
 }
@@ -22,7 +23,7 @@ const encoder = new TextEncoder();
 /** A JSON string, or an integer outside one. */
 const stringOrInteger = /"(?:[^"\\]|\\.)*"|-?\d+(?![\d.eE])/g;
 
-/** Parses JSON in which every integer outside a string becomes its decimal text. */
+/** Parses JSON, converting every integer literal to a decimal string to preserve its precision. */
 function parseIntegersAsText(bytes: Uint8Array): unknown {
   const text = decoder.decode(bytes);
   try {
@@ -69,19 +70,19 @@ function memberOf(fields: Record<string, unknown>): Member {
   };
 }
 
-/** Reads a row of `members`. */
+/** Parses a row of the `members` bucket. */
 export function parseMember(bytes: Uint8Array): Member {
   return memberOf(asObject(parseIntegersAsText(bytes)));
 }
 
-/** Reads a list of members, as GET /members answers. */
+/** Parses a list of members, as returned by GET /members. */
 export function parseMembers(bytes: Uint8Array): Member[] {
   const members = parseIntegersAsText(bytes);
   if (!Array.isArray(members)) throw new MembershipFormatError("JSON is not a list");
   return members.map((member) => memberOf(asObject(member)));
 }
 
-/** Reads a ConfChange's context. */
+/** Parses a ConfChange's context. */
 export function parseConfChangeContext(bytes: Uint8Array): ConfChangeContext {
   const fields = asObject(parseIntegersAsText(bytes));
   return { member: memberOf(fields), isPromote: fields["isPromote"] === true };
@@ -99,7 +100,7 @@ function goString(text: string): string {
   return JSON.stringify(text).replace(/[<>&\u2028\u2029]/g, (character) => escapes[character]!);
 }
 
-/** Go writes a list that was never set as null; an empty one of ours always is one. */
+/** Encodes a list of strings. Go encodes a nil slice as null, and our empty lists always correspond to nil slices. */
 function goStrings(strings: readonly string[]): string {
   return strings.length === 0 ? "null" : `[${strings.map(goString).join(",")}]`;
 }
@@ -115,34 +116,37 @@ function attributeFields({ name, clientURLs }: Member): string[] {
   ];
 }
 
-/** RaftAttributes of a member, as etcd's v2 store keeps them. */
+/** Encodes a member's RaftAttributes as in etcd's v2 store. */
 export function formatRaftAttributes(member: Member): string {
   return `{${raftAttributeFields(member).join(",")}}`;
 }
 
-/** Attributes of a member, likewise. */
+/** Encodes a member's Attributes as in etcd's v2 store. */
 export function formatAttributes(member: Member): string {
   return `{${attributeFields(member).join(",")}}`;
 }
 
-/** A row of `members`, and the context of a ConfChange that adds a member (at bootstrap too) or changes its URLs. */
+/**
+ * Encodes a row of the `members` bucket. This is also the context of a ConfChange that adds a member (including at
+ * bootstrap) or updates its URLs.
+ */
 export function formatMember(member: Member): Uint8Array {
   return encoder.encode(
     `{${[`"id":${member.id}`, ...raftAttributeFields(member), ...attributeFields(member)].join(",")}}`,
   );
 }
 
-/** A list of members, likewise. */
+/** Encodes a list of members as a JSON array. */
 export function formatMembers(members: readonly Member[]): string {
   return `[${members.map((member) => Buffer.from(formatMember(member)).toString()).join(",")}]`;
 }
 
-/** The context of a ConfChange that promotes learner `id`. */
+/** Encodes the context of a ConfChange that promotes learner `id`. */
 export function formatPromoteContext(id: bigint): Uint8Array {
   return encoder.encode(`{"id":${id},"peerURLs":null,"isPromote":true}`);
 }
 
-/** Reads `meta` confState. */
+/** Parses the `meta` confState value. */
 export function parseConfState(bytes: Uint8Array): ConfState {
   const fields = asObject(parseIntegersAsText(bytes));
   return {
@@ -154,7 +158,7 @@ export function parseConfState(bytes: Uint8Array): ConfState {
   };
 }
 
-/** `meta` confState: empty lists are left out, auto_leave never. */
+/** Encodes the `meta` confState value. Empty lists are omitted, but auto_leave is always present. */
 export function formatConfState(state: ConfState): Uint8Array {
   const list = (name: string, ids: readonly bigint[]): string[] =>
     ids.length === 0 ? [] : [`"${name}":[${ids.join(",")}]`];

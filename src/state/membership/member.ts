@@ -1,13 +1,13 @@
 /**
- * One member of the cluster, its ID, and its two JSON forms (backend row, ConfChange context).
- * IDs are uint64; as JSON numbers they pass 2^53, so they are written and read as bigint.
+ * The `Member` type, and the derivation of member and cluster IDs. IDs are uint64 values that can exceed 2^53, so they
+ * are bigints.
  */
 import { createHash } from "node:crypto";
 
-/** A member as every member knows it. */
+/** The replicated description of a cluster member. */
 export interface Member {
   readonly id: bigint;
-  /** Empty: it has never started. */
+  /** Empty if the member has never started. */
   readonly name: string;
   readonly peerURLs: readonly string[];
   readonly clientURLs: readonly string[];
@@ -19,8 +19,8 @@ function firstUint64(digest: Buffer): bigint {
 }
 
 /**
- * The ID that etcd gives: SHA-1 over the sorted peer URLs and the cluster token.
- * At MemberAdd the token is "" and `unixSeconds` makes the ID unique; a bootstrap member has none.
+ * Computes a member ID as etcd does: SHA-1 over the sorted peer URLs and the cluster token. For MemberAdd, the token is
+ * "" and `unixSeconds` makes the ID unique. Bootstrap members omit `unixSeconds`.
  */
 export function memberIdOf(peerURLs: readonly string[], clusterToken: string, unixSeconds?: number): bigint {
   const sorted = [...peerURLs].map((url) => Buffer.from(url)).sort(Buffer.compare);
@@ -31,7 +31,7 @@ export function memberIdOf(peerURLs: readonly string[], clusterToken: string, un
   return firstUint64(hash.digest());
 }
 
-/** The cluster's ID: SHA-1 over the bootstrap members' IDs in ascending order. */
+/** Computes the cluster ID: SHA-1 over the bootstrap members' IDs in ascending order. */
 export function clusterIdOf(memberIds: Iterable<bigint>): bigint {
   const ids = [...memberIds].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));
   const bytes = Buffer.alloc(8 * ids.length);
@@ -39,7 +39,7 @@ export function clusterIdOf(memberIds: Iterable<bigint>): bigint {
   return firstUint64(createHash("sha1").update(bytes).digest());
 }
 
-/** As in rows, logs and URLs: lowercase hex without padding. */
+/** Formats an ID as lowercase hex without padding, as used in bucket keys, log output and URLs. */
 export function memberIdText(id: bigint): string {
   return id.toString(16);
 }

@@ -1,6 +1,7 @@
 /**
- * The members of the cluster as this member has applied them, kept in the backend's buckets.
- * Every change is made by an entry and reaches the disk in that entry's transaction.
+ * The cluster's membership as applied on this member, persisted in the backend's buckets. Every change comes from a
+ * Raft entry and is written in that entry's transaction.
+ *
  * Thread: apply.
  */
 import { assert, type Logger } from "../../platform/base/index.js";
@@ -20,14 +21,14 @@ export interface DowngradeInfo {
   readonly targetVersion: string;
 }
 
-/** A committed entry says something that this member cannot go along with; it must stop. */
+/** Thrown when a committed entry is inconsistent with this member's state or version. The member must stop. */
 class MembershipError extends Error {
   override readonly name = "MembershipError";
 }
 
 const downgradeKey = Buffer.from("downgrade");
 const removedMark = Buffer.from("removed");
-/** The schema that this server writes, and the oldest that has a version of its own. */
+/** The oldest storage schema that records its own version. */
 const storageVersionMin: Version = { major: 3, minor: 6, patch: 0 };
 
 function memberKey(id: bigint): Uint8Array {
@@ -55,7 +56,7 @@ export class MembershipStore implements Membership {
   #storageVersion = "";
   #downgrade: DowngradeInfo = { enabled: false, targetVersion: "" };
 
-  /** Loads what the backend holds. */
+  /** Loads the membership from the backend. */
   constructor(options: MembershipStoreOptions) {
     this.#options = options;
     const { backend } = options;
@@ -73,7 +74,7 @@ export class MembershipStore implements Membership {
     if (downgrade !== undefined) this.#loadDowngrade(downgrade);
   }
 
-  /** Becomes what `other` is, as a snapshot has it. */
+  /** Replaces this store's state with that of `other`, which was loaded from a snapshot. */
   adopt(other: MembershipStore): void {
     this.members.clear();
     for (const [id, member] of other.members) this.members.set(id, member);
@@ -85,27 +86,27 @@ export class MembershipStore implements Membership {
     this.#downgrade = other.#downgrade;
   }
 
-  /** What one on another backend would be: `adopt` takes it. */
+  /** Loads a store with the same options from another backend, to be passed to `adopt`. */
   loadFrom(backend: Backend): MembershipStore {
     return new MembershipStore({ ...this.#options, backend });
   }
 
-  /** null in a new backend. */
+  /** The stored ConfState, or null in a new backend. */
   get confState(): ConfState | null {
     return this.#confState;
   }
 
-  /** "3.7.0"; null before one is set. */
+  /** The cluster version, such as "3.7.0", or null until one is set. */
   get clusterVersion(): string | null {
     const version = this.#clusterVersion;
     return version === null ? null : `${version.major}.${version.minor}.${version.patch}`;
   }
-  /** The cluster has a version, of that minor version or a later one. */
+  /** Returns whether the cluster version is set and its major.minor is at least that of `version`. */
   isAtLeast(version: Version): boolean {
     return this.#clusterVersion !== null && compareMajorMinor(this.#clusterVersion, version) >= 0;
   }
 
-  /** The schema's version as stored; "" before it is. */
+  /** The stored schema version, or "" until one is stored. */
   get storageVersion(): string {
     return this.#storageVersion;
   }
@@ -118,12 +119,15 @@ export class MembershipStore implements Membership {
     return this.members.get(this.#options.localId)?.isLearner ?? false;
   }
 
-  /** In order of ID. */
+  /** Returns the members sorted by ID. */
   sortedMembers(): Member[] {
     return [...this.members.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  /** Why the change is refused; null, and it has been made: `confState` then is the new one, to be stored with the entry. */
+  /**
+   * Validates and applies a conf change. Returns the error class if it is rejected. Otherwise returns null, and the
+   * caller must store the new `confState` with the entry.
+   */
   apply(change: ConfChange): EtcdErrorClass | null {
     const error = validateConfChange(this, change, this.#options.learnersMax);
     if (error !== null) {
@@ -149,12 +153,15 @@ export class MembershipStore implements Membership {
     return null;
   }
 
-  /** The ConfState as etcd stores it; undefined in a new backend. */
+  /** Returns the ConfState encoded as etcd stores it, or undefined in a new backend. */
   confStateBytes(): Uint8Array | undefined {
     return this.#confState === null ? undefined : formatConfState(this.#confState);
   }
 
-  /** ClusterMemberAttrSet: what a member publishes of itself. False: it is gone, and nothing was done. */
+  /**
+   * Applies ClusterMemberAttrSet, the attributes that a member publishes. Returns false and does nothing if the member
+   * has been removed.
+   */
   setAttributes(id: bigint, name: string, clientURLs: readonly string[]): boolean {
     const member = this.members.get(id);
     if (member !== undefined) {
@@ -169,7 +176,7 @@ export class MembershipStore implements Membership {
     return false;
   }
 
-  /** ClusterVersionSet. The storage's schema follows the cluster from 3.6 on. */
+  /** Applies ClusterVersionSet. From 3.6 on, the storage version follows the cluster version. */
   setClusterVersion(versionText: string): void {
     const { backend, logger } = this.#options;
     const version = this.#parseClusterVersion(versionText);
@@ -206,7 +213,7 @@ export class MembershipStore implements Membership {
     };
   }
 
-  /** A server older than its cluster must not run. */
+  /** Parses a cluster version. Throws if it is newer than this server, which then must not run. */
   #parseClusterVersion(versionText: string): Version {
     const version = parseVersion(versionText);
     if (version === undefined) throw new MembershipError(`invalid cluster version ${versionText}`);
@@ -269,7 +276,7 @@ export class MembershipStore implements Membership {
     });
   }
 
-  /** Only the peer URLs can be changed. */
+  /** Applies UpdateNode, which can change only the peer URLs. */
   #update(change: ConfChange): void {
     const member = this.members.get(change.nodeId);
     if (member === undefined || change.context === null || change.context.member.id !== change.nodeId) {

@@ -1,4 +1,6 @@
-/** IDs, JSON forms and the pure rules, against values seen from etcd 3.7.4. */
+/**
+ * Tests member and cluster IDs, the JSON encodings and the membership rules against values observed from etcd 3.7.4.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ErrMemberNotEnoughStarted } from "../../proto/errors/index.js";

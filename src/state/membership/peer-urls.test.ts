@@ -1,4 +1,6 @@
-/** Each case as a real etcd 3.7.4 answers MemberAdd; the conformance suite asks one again. */
+/**
+ * Each expectation is how etcd 3.7.4 responds to MemberAdd. The conformance suite rechecks this against a real etcd.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parsePeerUrls } from "./peer-urls.js";

@@ -1,20 +1,20 @@
 /**
- * Peer URLs as a client gives them in MemberAdd: taken, refused and written as by Go's net/url and etcd's types.NewURLs.
- * Members' IDs are made of these texts, so they must be the same ones. Pure.
+ * Parses, validates and normalizes the peer URLs of a MemberAdd request exactly like Go's net/url and etcd's
+ * types.NewURLs. Member IDs are derived from the resulting strings, so they must be identical to etcd's. Pure.
  */
 
-/** Control characters, which Go's parser refuses anywhere. */
+/** Control characters, which Go's parser rejects anywhere in a URL. */
 const control = /(?![\u0080-\u009f])\p{Cc}/u;
 const badEscape = /%(?![0-9a-fA-F]{2})/;
-/** ASCII that a host may hold as it is. */
+/** Characters that may appear unescaped in a host. */
 const hostText = /^[A-Za-z0-9\-_.~!$&'()*+,;=:[\]<>"\u0080-\u{10ffff}]*$/u;
 const userInfo = /^[A-Za-z0-9\-._:~!$&'()*+,;=%@]*$/;
 const schemes = new Set(["http", "https", "unix", "unixs"]);
 
-/** What Go's strings.TrimSpace takes off. */
+/** The leading and trailing whitespace that Go's strings.TrimSpace removes. */
 const outerSpace = /^[\s\u0085]+|[\s\u0085]+$/gu;
 
-/** The URLs sorted and as Go writes them; null: they are refused. */
+/** Returns the URLs sorted and formatted as Go formats them, or null if the list is empty or any URL is invalid. */
 export function parsePeerUrls(texts: readonly string[]): string[] | null {
   if (texts.length === 0) return null;
   const urls: string[] = [];
@@ -33,10 +33,10 @@ function parsePeerUrl(text: string): string | null {
   const [, given, rest, query = "", fragment = ""] = match;
   const scheme = given!.toLowerCase();
   if (!schemes.has(scheme) || badEscape.test(fragment)) return null;
-  // Go forgets a fragment that is empty.
+  // Go drops an empty fragment.
   const tail = `${escaped(query, false)}${fragment === "#" ? "" : escaped(fragment, false)}`;
   const isUnix = scheme.startsWith("unix");
-  // Without a slash it is an opaque URL, which has no host.
+  // Without a leading slash, this is an opaque URL, which has no host.
   if (!rest!.startsWith("/")) return isUnix ? `${scheme}:${rest}${tail}` : null;
   const parts = /^\/\/([^/]*)(.*)$/su.exec(rest!);
   if (parts === null) return isUnix && !badEscape.test(rest!) ? `${scheme}://${escaped(rest!, true)}${tail}` : null;
@@ -47,7 +47,10 @@ function parsePeerUrl(text: string): string | null {
   return `${scheme}://${authority.user}${authority.host}${escaped(path, true)}${tail}`;
 }
 
-/** What comes before the last "@", with it, and what comes behind; null: Go's parser refuses it. */
+/**
+ * Splits an authority into the user info (up to and including the last "@") and the host. Returns null if Go's parser
+ * would reject it.
+ */
 function authorityOf(text: string): { user: string; host: string } | null {
   const at = text.lastIndexOf("@");
   const user = text.slice(0, at + 1);
@@ -61,12 +64,12 @@ function authorityOf(text: string): { user: string; host: string } | null {
   return hostText.test(zoneless) ? { user, host: escaped(host, false) } : null;
 }
 
-/** As Go's net.SplitHostPort: exactly one port, and brackets about a host with colons. */
+/** Validates like Go's net.SplitHostPort: exactly one port, and brackets around a host that contains colons. */
 function isHostPort(host: string): boolean {
   return /^(\[[^[\]]*\]|[^:[\]]*):[^:[\]]*$/u.test(host);
 }
 
-/** Beyond ASCII, and in paths what may not stand there, as Go writes it. */
+/** Percent-encodes like Go: all non-ASCII characters and, in a path, also those that paths may not contain. */
 function escaped(text: string, isPath: boolean): string {
   const unsafe = isPath ? /[\u0080-\u{10ffff}]+|[ "<>\\^`{|}]/gu : /[\u0080-\u{10ffff}]+/gu;
   return text.replace(unsafe, (part) => encodeURIComponent(part));

@@ -1,7 +1,7 @@
 /**
- * The rules that a change of membership must pass: `validateConfChange` when it is applied, on every member alike;
- * the `ready…` checks (strict reconfiguration) at the member that is asked, before it proposes.
- * Pure.
+ * Validation rules for membership changes. Every member runs `validateConfChange` when it applies a change. The
+ * `ready…` checks (strict reconfiguration) run only on the member that receives the request, before it proposes the
+ * change. Pure.
  */
 import {
   ErrMemberExists,
@@ -16,7 +16,7 @@ import type { ConfChangeContext } from "./member-json.js";
 import type { Member } from "./member.js";
 import { ConfChangeType } from "../../proto/index.js";
 
-/** A ConfChange entry, its context parsed; null: it has none (removal). */
+/** A ConfChange entry with its context parsed. The context is null if the entry has none, as for a removal. */
 export interface ConfChange {
   /** The request's ID; 0n in bootstrap entries. */
   readonly id: bigint;
@@ -25,7 +25,7 @@ export interface ConfChange {
   readonly context: ConfChangeContext | null;
 }
 
-/** What the rules look at. */
+/** The membership state that the rules are checked against. */
 export interface Membership {
   readonly members: ReadonlyMap<bigint, Member>;
   readonly removed: ReadonlySet<bigint>;
@@ -51,7 +51,7 @@ function validateAdd(membership: Membership, change: ConfChange, learnersMax: nu
   return learners + 1 > learnersMax ? ErrTooManyLearners : null;
 }
 
-/** Without a voter nothing could ever be decided again: real etcd members end by a panic where these refuse. */
+/** Rejects removal of the last voter, because the cluster could never commit again. etcd panics in this case. */
 function validateRemove({ members }: Membership, id: bigint): EtcdErrorClass | null {
   if (!members.has(id)) return ErrMemberNotFound;
   const isLast = [...members.values()].every((member) => member.isLearner || member.id === id);
@@ -64,7 +64,7 @@ function validateUpdate(membership: Membership, change: ConfChange): EtcdErrorCl
   return isAnyUrlInUse(others, change.context?.member.peerURLs ?? []) ? ErrPeerUrlExists : null;
 }
 
-/** Why the change must be refused when it is applied; null: it is valid. */
+/** Returns the error with which the change must be rejected when it is applied, or null if it is valid. */
 export function validateConfChange(
   membership: Membership,
   change: ConfChange,
@@ -82,7 +82,7 @@ export function validateConfChange(
   }
 }
 
-/** A member that has published its name has started. */
+/** Returns whether the member has started, which is the case once it has published its name. */
 function isStarted(member: Member): boolean {
   return member.name !== "";
 }

@@ -1,7 +1,7 @@
 /**
- * The members as etcd's store of old (v2store) writes itself, as JSON: what goes into a raft snapshot's data. A member
- * of etcd 3.7 takes everything from the database that comes with it; older ones read this, and end by a panic where it
- * is not a store. The watchers' history, which etcd adds, is left out: whoever reads it begins with none.
+ * Serializes the membership in the JSON format of etcd's legacy v2store, for the data field of a Raft snapshot. etcd
+ * 3.7 reads everything from the accompanying database, but older versions read this field and panic if it is not a
+ * valid store. The watcher history that etcd includes is omitted, so the reader starts with an empty one.
  */
 import { memberIdText, type Member } from "./member.js";
 import { formatAttributes, formatRaftAttributes } from "./member-json.js";
@@ -18,13 +18,13 @@ interface Node {
 interface V2StoreContent {
   readonly members: readonly Member[];
   readonly removed: readonly bigint[];
-  /** "3.7.0"; null before there is one. */
+  /** For example "3.7.0". Null until a cluster version has been set. */
   readonly clusterVersion: string | null;
 }
 
-/** What etcd's store writes for "never". */
+/** The expiry time that v2store writes for nodes that never expire. */
 const permanent = "0001-01-01T00:00:00Z";
-/** v2store's format. */
+/** Version of the v2store format. */
 const formatVersion = 2;
 
 export function formatV2Store({ members, removed, clusterVersion }: V2StoreContent): Uint8Array {
@@ -46,7 +46,7 @@ export function formatV2Store({ members, removed, clusterVersion }: V2StoreConte
     return dirNode(path, nodes);
   };
   const cluster: Node[] = [];
-  // What is empty is not there, as in a store in which nothing was made.
+  // Omit empty directories, as v2store would never have created them.
   if (members.length > 0) cluster.push(dirNode("/0/members", members.map(memberNode)));
   if (removed.length > 0) {
     const marks = removed.map((id) => valueNode(`/0/removed_members/${memberIdText(id)}`, ""));

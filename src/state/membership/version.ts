@@ -1,4 +1,7 @@
-/** Versions as etcd writes them: "3.7.5" of a server, "3.7.0" of a cluster and of the storage, "3.7" in logs. */
+/**
+ * Parses and formats versions as etcd does: "3.7.5" for a server, "3.7.0" for a cluster or storage, "3.7" in log
+ * output.
+ */
 
 export interface Version {
   readonly major: number;
@@ -6,21 +9,21 @@ export interface Version {
   readonly patch: number;
 }
 
-/** The API that this server is compatible with. */
+/** The etcd version whose API this server is compatible with. */
 export const serverVersionText = "3.7.5";
 
-/** Parses "X.Y.Z" (a suffix after "-" or "+" is left out); undefined when it is none. */
+/** Parses "X.Y.Z", ignoring a suffix that starts with "-" or "+". Returns undefined if the string is not a version. */
 export function parseVersion(text: string): Version | undefined {
   const match = /^(\d+)\.(\d+)\.(\d+)(?:[-+].*)?$/.exec(text);
   return match === null ? undefined : { major: Number(match[1]), minor: Number(match[2]), patch: Number(match[3]) };
 }
 
-/** "3.7.0" → "3.7". */
+/** Formats a version as major.minor, for example "3.7.0" as "3.7". */
 export function clusterVersionText(version: Version): string {
   return `${version.major}.${version.minor}`;
 }
 
-/** Negative, zero, positive: by major, then minor. */
+/** Compares by major, then minor version. Returns a negative number, zero or a positive number. */
 export function compareMajorMinor(a: Version, b: Version): number {
   return a.major - b.major || a.minor - b.minor;
 }

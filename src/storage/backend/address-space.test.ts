@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { addressSpaceLeft, checkAddressSpace } from "./address-space.js";
 
-/** Files of /proc/self. */
+/** Returns a fake reader of the files in /proc/self. */
 const proc = (limit: string) => (name: string) =>
   name === "limits"
     ? `Limit                     Soft Limit           Hard Limit           Units     \nMax address space         ${limit.padEnd(20)} unlimited            bytes     \n`

@@ -1,10 +1,10 @@
 /**
- * Whether a map fits into what this process may address. lmdb ends the process where it does not, as if the file were
- * damaged.
+ * Checks that a memory map fits within the process's address space limit. Otherwise lmdb would crash the process, which
+ * looks like a corrupt file.
  */
 import { readFileSync } from "node:fs";
 
-/** Bytes that may still be mapped; Infinity where there is no limit, or no way to know it. */
+/** Returns how many more bytes can be mapped, or Infinity if there is no limit or it cannot be determined. */
 export function addressSpaceLeft(readProc = (name: string) => readFileSync(`/proc/self/${name}`, "latin1")): number {
   if (process.platform !== "linux") return Infinity;
   const limit = /^Max address space +(\d+)/m.exec(readProc("limits"))?.[1];
@@ -13,7 +13,7 @@ export function addressSpaceLeft(readProc = (name: string) => readFileSync(`/pro
   return Number(limit) - Number(usedKiB) * 1024;
 }
 
-/** Throws when a map of so many bytes cannot be made. */
+/** Throws if a map of `mapBytes` bytes would exceed the address space limit. */
 export function checkAddressSpace(mapBytes: number, left = addressSpaceLeft()): void {
   if (left >= mapBytes) return;
   const gib = (bytes: number): string => (bytes / 2 ** 30).toFixed(1);

@@ -1,4 +1,4 @@
-/** The backend on LMDB against its twin in memory: the same random calls, the same answers, at every moment. */
+/** Tests the LMDB backend, mainly against `MemoryBackend`: both receive the same random calls and must always agree. */
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -44,7 +44,7 @@ function recordOf(backend: Backend, main: number, sub: number, tombstone: boolea
   return Buffer.from(view.bytes.subarray(view.start, view.end)).toString("hex");
 }
 
-/** `enough`: with so many records of a scan its visitor has enough. */
+/** Scans all records in slices. The visitor stops each slice after `enough` records. */
 function scanAll(backend: Backend, from: ScanPosition, records: number, bytes: number, enough = Infinity): string[] {
   const found: string[] = [];
   const position = { ...from };
@@ -70,7 +70,7 @@ function entriesOf(backend: Backend, bucket: (typeof smallBuckets)[number]): str
 
 function assertEqual(lmdb: Backend, memory: Backend, prng: SeededPrng, lastMain: number): void {
   for (const bucket of smallBuckets) {
-    if (bucket === Bucket.Meta) continue; // LMDB's has index and term only from the commit on
+    if (bucket === Bucket.Meta) continue; // LMDB's meta bucket gets the index and term only at commit
     assert.deepEqual(entriesOf(lmdb, bucket), entriesOf(memory, bucket), bucket);
   }
   const from = { main: prng.below(lastMain + 2), sub: prng.below(3) };
@@ -86,7 +86,7 @@ function assertEqual(lmdb: Backend, memory: Backend, prng: SeededPrng, lastMain:
   }
 }
 
-/** One random entry, into both. Returns the last main revision. */
+/** Applies one random entry to all backends. Returns the last main revision. */
 function randomEntry(backends: readonly Backend[], prng: SeededPrng, lastMain: number): number {
   const main = lastMain + 1;
   const changes = prng.below(5);
@@ -149,7 +149,7 @@ test("an entry is not committed before it is ended", async (t) => {
   writeRecord(backend, 2, 0, false, Uint8Array.of(7));
   backend.endEntry(2, 1);
   await flushed;
-  backend.put(Bucket.Lease, Uint8Array.of(3), Uint8Array.of(3)); // of an entry that never ends
+  backend.put(Bucket.Lease, Uint8Array.of(3), Uint8Array.of(3)); // belongs to an entry that is never ended
   await backend.close();
   const reopened = openIn(dir);
   assert.equal(reopened.consistentIndex, 2);
@@ -220,7 +220,7 @@ test("commits after the batch interval and calls onCommit", async (t) => {
   let onCommit: LmdbBackendOptions["onCommit"];
   const reported = new Promise<number>((resolve) => (onCommit = (report) => resolve(report.flushedIndex)));
   const backend = openIn(temporaryDir(t), { batchIntervalMs: 10, onCommit: onCommit! });
-  const interval = setInterval(() => {}, 1000); // the backend's own timer does not hold the process
+  const interval = setInterval(() => {}, 1000); // the backend's timer does not keep the process alive
   backend.endEntry(5, 2);
   assert.equal(backend.flushedIndex, 0);
   assert.equal(await reported, 5);
@@ -250,7 +250,7 @@ test("both the backend and LMDB reject a record below the last revision", async 
   assert.throws(() => writeRecord(backend, 4, 0, false, Uint8Array.of(1)), /not greater than the previous one/);
   backend.endEntry(1, 1);
   await backend.flush();
-  // Somebody else writes a later record behind the backend's back.
+  // Write a later record directly to LMDB, bypassing the backend.
   const other = open({
     path: join(dir, "member", "lmdb"),
     noSubdir: true,

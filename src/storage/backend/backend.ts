@@ -1,17 +1,17 @@
 /**
- * What a store of buckets must do, whichever keeps them: LMDB (`LmdbBackend`) or memory
- * (`MemoryBackend`, for simulation and pure tests).
+ * The interface of a bucket store. It is implemented on LMDB (`LmdbBackend`) and in memory (`MemoryBackend`, for
+ * simulation and unit tests).
  *
- * One thread writes, the apply thread. Changes gather in memory (the overlay), are visible to this
- * interface's reads at once, and reach the disk in write transactions of whole entries: everything
- * between two calls of `endEntry` is in one transaction, together with the consistent index and term
- * that `endEntry` gives. A crash therefore leaves the state as it was after some entry.
+ * Only the apply thread writes. Changes accumulate in memory (the overlay) and are immediately visible to reads through
+ * this interface. They reach the disk in write transactions of whole Raft entries: all changes between two calls of
+ * `endEntry` are in the same transaction, together with the consistent index and term passed to `endEntry`. A crash
+ * therefore always leaves the state as of some entry.
  */
 import type { RecordReads } from "../../platform/native/index.js";
 import type { SmallBucket } from "./bucket.js";
 import type { RecordSnapshot } from "../../platform/native/index.js";
 
-/** Where a read left a record; valid until the next call of the backend. Reused, never kept. */
+/** The location of a record that was read. Valid only until the next call to the backend; callers reuse one view. */
 export interface RecordView {
   bytes: Uint8Array;
   /** The record's value, one marshalled mvccpb.KeyValue, is `bytes[start, end)`. */
@@ -19,20 +19,20 @@ export interface RecordView {
   end: number;
 }
 
-/** A record view that points nowhere yet. */
+/** Returns an empty view, to be filled by a read. */
 export function emptyRecordView(): RecordView {
   return { bytes: new Uint8Array(0), start: 0, end: 0 };
 }
 
-/** One entry of a small bucket; both arrays are the caller's. */
+/** One key-value pair of a small bucket. The caller owns both arrays. */
 export interface BackendEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** Receives the records of a scan in order of revision; `bytes` is valid only within the call. */
+/** Receives the records of a scan in revision order. `bytes` is valid only during the call. */
 export interface RecordVisitor {
-  /** `checksum`: of a record that comes from the disk, as a `RecordsDigest` counts it. */
+  /** Called for each record. `checksum` is passed only for records read from disk, and is what `RecordsDigest` sums. */
   visit(
     main: number,
     sub: number,
@@ -42,23 +42,23 @@ export interface RecordVisitor {
     end: number,
     checksum?: number,
   ): void;
-  /** True ends a scan behind the record that was visited last. */
+  /** When true, the scan stops after the record that was just visited. */
   readonly hasEnough?: boolean;
 }
 
-/** Tells records from any others: how many they are, and the sum of their checksums modulo `checksumsModulus`. */
+/** Fingerprint of a set of records: their count, and the sum of their checksums modulo `checksumsModulus`. */
 export interface RecordsDigest {
   readonly count: number;
   readonly sum: number;
 }
 
-/** A place in the `key` bucket: the first revision that a scan has not yet seen. */
+/** A position in the `key` bucket: the first revision that a scan has not visited yet. */
 export interface ScanPosition {
   main: number;
   sub: number;
 }
 
-/** How much one slice of a scan may take. */
+/** Limits for one slice of a scan. */
 export interface ScanLimits {
   readonly records: number;
   readonly bytes: number;
@@ -66,107 +66,115 @@ export interface ScanLimits {
 
 /** Sizes as etcd reports them. */
 export interface BackendSizes {
-  /** Bytes of the file's pages, those aside that the store keeps for itself (dbSize). */
+  /** Size of the file's pages in bytes, excluding those reserved for LMDB's own use (dbSize). */
   readonly total: number;
-  /** Bytes of the pages that hold something (dbSizeInUse). */
+  /** Size of the pages that hold data, in bytes (dbSizeInUse). */
   readonly inUse: number;
 }
 
 export interface Backend {
-  /** Index and term of the last entry ended by `endEntry`; 0 in a fresh store. */
+  /** Index and term of the last entry passed to `endEntry`, or 0 in a new store. */
   readonly consistentIndex: number;
   readonly term: number;
-  /** The consistent index that is known to survive a power cut. A WAL segment may go when it lies below. */
+  /** The highest consistent index known to survive a power failure. WAL segments below it may be removed. */
   readonly flushedIndex: number;
-  /** Bytes that wait in memory for the disk. */
+  /** Bytes of changes held in memory until they are flushed. */
   readonly overlayBytes: number;
-  /** True when the overlay has reached its bound: apply no further entry before `room()` resolves. */
+  /** True when the overlay has reached its limit. Do not apply another entry until `waitForCapacity()` resolves. */
   readonly isFull: boolean;
 
   /** Stores a value in a small bucket; key and value are copied. */
   put(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void;
-  /** Removes a key of a small bucket; nothing happens when it is not there. */
+  /** Removes a key from a small bucket. Does nothing if the key does not exist. */
   delete(bucket: SmallBucket, key: Uint8Array): void;
-  /** A copy of the value, or undefined. */
+  /** Returns a copy of the value, or undefined if the key does not exist. */
   get(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined;
-  /** All entries of a small bucket in order of key, copied. */
+  /** Returns copies of all entries of a small bucket, in key order. */
   entries(bucket: SmallBucket): BackendEntry[];
 
   /**
-   * Begins a record of the `key` bucket and returns where in `recordBlock` its value goes; at most
-   * `valueBytesMax` bytes may be written there before `endRecord`. Revisions must ascend.
+   * Starts a record in the `key` bucket and returns the offset in `recordBlock` at which to write its value. At most
+   * `valueBytesMax` bytes may be written there before `endRecord`. Revisions must be ascending.
    */
   beginRecord(main: number, sub: number, tombstone: boolean, valueBytesMax: number): number;
-  /** The block that `beginRecord`'s offset refers to; another one after each `beginRecord`, maybe. */
+  /** The buffer that `beginRecord`'s offset refers to. It may change with each call of `beginRecord`. */
   readonly recordBlock: Uint8Array;
-  /** Ends the record begun last; its value ends at `end` of `recordBlock`. */
+  /** Completes the record started by `beginRecord`. Its value ends at offset `end` of `recordBlock`. */
   endRecord(end: number): void;
-  /** Points `into` at the record of a revision, a put's or a tombstone's; false when there is none of that kind. */
+  /** Points `into` at the put or tombstone record of a revision. Returns false if there is no record of that kind. */
   readRecord(main: number, sub: number, tombstone: boolean, into: RecordView): boolean;
-  /** Reads by native threads; a store without them is read by `readRecord` alone. */
+  /** Reads records on native threads. Absent in a backend that can only be read through `readRecord`. */
   readonly reads?: RecordReads;
   /**
-   * Of all records up to the last ended entry; none may be open. Every transaction has it, and a start refuses a file that
-   * holds others. A store that is not on a disk has none.
+   * Returns the digest of all records up to the last ended entry. Must not be called during an entry. Every transaction
+   * stores the digest, and a file whose records do not match it is rejected at startup. Absent in an in-memory backend.
    */
   recordsDigest?(): RecordsDigest;
-  /** The records on the disk, for such reads; undefined when there is no state to be told of now. */
+  /** Pins the records on disk for use with `reads`. Returns undefined if no consistent state is available right now. */
   pinRecords?(): RecordPin | undefined;
-  /** Has another thread bring a put's record into the system's cache; false: it is in memory, and nobody hears more. */
+  /**
+   * Has another thread load a put's record into the page cache. Returns false, and never calls `onFetched`, if the
+   * record is still in the overlay.
+   */
   prefetchRecord?(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean;
   /**
-   * Removes a record that is on the disk, and `putApart` stores a value of a small bucket, on a compaction's behalf:
-   * neither is an entry's effect, both are called between entries only, and reach the disk, in order, with the next
-   * commit. A scan may still visit a removed record until `flush` resolves.
+   * `deleteRecord` removes a record that is on disk, and `putOutsideEntry` stores a value in a small bucket. Both are
+   * meant for work such as compaction that is not the effect of a Raft entry. They may only be called between entries,
+   * and reach the disk in order with the next commit. A scan may still visit a removed record until `flush` resolves.
    */
   deleteRecord(main: number, sub: number, tombstone: boolean): void;
   putOutsideEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void;
   /**
-   * Visits records in order of revision from `position` on, tombstones included, until a limit is reached or the
-   * visitor has enough, and moves `position` behind them. False when there was nothing more to visit.
+   * Visits records, including tombstones, in revision order starting at `position`, until a limit is reached or the
+   * visitor sets `hasEnough`. Advances `position` past them. Returns false if there was nothing left to visit.
    */
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean;
 
   /**
-   * Ends an entry: all changes since the last call are its effects and reach the disk together with
-   * `index`, `term` and, when given, the ConfState as etcd's JSON. Called once for every entry applied,
-   * also for one without effects. May start a commit; never waits for one.
+   * Ends a Raft entry. All changes since the previous call are its effects, and reach the disk together with `index`,
+   * `term` and the optional ConfState (in etcd's JSON format). Must be called once for every applied entry, even one
+   * without effects. May start a commit, but never waits for one.
    */
   endEntry(index: number, term: number, confState?: Uint8Array): void;
   /** Starts writing everything up to the last ended entry now, without waiting for the batch interval. */
   commit(): void;
-  /** Resolves when all entries ended, and all that was done between them, before the call are flushed. Rejects when the backend has failed. */
+  /**
+   * Resolves when all entries ended before the call, and all changes made between them, are flushed. Rejects if the
+   * backend has failed.
+   */
   flush(): Promise<void>;
-  /** Resolves when the overlay is below its bound again (at once when it is). Rejects when the backend has failed. */
+  /** Resolves once the overlay is below its limit, immediately if it already is. Rejects if the backend has failed. */
   waitForCapacity(): Promise<void>;
-  /** Read transactions that are open, on any thread. */
+  /** Number of open read transactions, across all threads. */
   readonly openReads: number;
   /** Sizes as of the last commit. */
   sizes(): BackendSizes;
   /**
-   * Gives free pages back to the file system; everything else goes on meanwhile, but no record may be removed until it
-   * resolves. Rejects, with nothing changed, when there is no room for the copy or it fails. One at a time.
+   * Returns free pages to the file system. Reads and writes continue, but no record may be removed until the promise
+   * resolves. Rejects without changing anything if there is no space for the copy or copying fails. Only one
+   * defragmentation may run at a time.
    */
   defragment(): Promise<void>;
   /**
-   * Builds what a snapshot file holds beside this backend, which goes on; the answer is only to be read, and to be
-   * given to `finishInstall`. Rejects, with nothing changed, when the file is not there or damaged.
+   * Builds a second backend from a snapshot file while this one stays in use. The result may only be read and passed to
+   * `finishInstall`. Rejects without changing anything if the file is missing or corrupt.
    */
   beginInstall(file: string): Promise<Backend>;
   /**
-   * Becomes what `fresh` is, on the disk as well; what was ended and is not flushed is dropped. No entry may be open or
-   * be ended until it resolves. `adopt` is called at the very moment, before anybody else sees it.
+   * Replaces this backend's contents with those of `fresh`, in memory and on disk, and discards unflushed entries. No
+   * entry may be open or ended until the promise resolves. `adopt` is called synchronously at the switch, before any
+   * other code can observe the new contents.
    */
   finishInstall(fresh: Backend, adopt: () => void): Promise<void>;
-  /** Flushes what has been ended, drops what has not, and closes. No call may follow. */
+  /** Flushes all ended entries, discards the changes of an open one, and closes the backend. No calls may follow. */
   close(): Promise<void>;
 }
 
-/** A state in somebody's use. */
+/** A reference to one committed state of the records, whose pages stay unchanged until it is released. */
 export interface RecordPin {
   readonly state: RecordSnapshot;
-  /** Records with this main revision, and later ones, may not be in it. */
+  /** Records at or above this main revision may be missing from the state. */
   readonly endMain: number;
-  /** To be called once, when no thread reads it any more. */
+  /** Must be called exactly once, when no thread reads the state any more. */
   release(): void;
 }

@@ -1,7 +1,7 @@
 /**
- * Memory that LMDB reads while JavaScript goes on: blocks of plain ArrayBuffers at known addresses.
- * A block belongs to one write segment from `take` until LMDB has flushed that segment, then it goes back
- * to the pool. Never SharedArrayBuffers: their values arrive corrupt in LMDB.
+ * Pooled memory blocks that LMDB reads on another thread while JavaScript keeps running. Each is a plain ArrayBuffer at
+ * a known address. A block belongs to one write segment from `acquire` until LMDB has flushed that segment, and then
+ * returns to the pool. Do not use SharedArrayBuffers: their values arrive corrupted in LMDB.
  */
 import { addressOf } from "./lmdb-native.js";
 
@@ -30,13 +30,13 @@ export class BlockPool {
   readonly #freeMax: number;
   readonly #address: (buffer: ArrayBuffer) => number;
 
-  /** Keeps at most `bytesMax` of unused blocks. `address` is replaced where no LMDB is (the twin in memory). */
+  /** Keeps at most `bytesMax` bytes of unused blocks. `address` can be replaced when the blocks never reach LMDB. */
   constructor(bytesMax: number, address: (buffer: ArrayBuffer) => number = addressOf) {
     this.#freeMax = Math.ceil(bytesMax / blockBytes);
     this.#address = address;
   }
 
-  /** A block of `blockBytes`, or a larger one of its own for a larger need. Its contents are old. */
+  /** Returns a pooled block of `blockBytes`, or a dedicated one if more is needed. The block is not zeroed. */
   acquire(bytesNeeded: number): Block {
     if (bytesNeeded > blockBytes) return new Block((bytesNeeded + 7) & ~7, this.#address);
     return this.#free.pop() ?? new Block(blockBytes, this.#address);

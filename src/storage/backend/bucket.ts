@@ -1,9 +1,9 @@
 /**
- * The buckets of the backend and the keys of `meta`, under etcd's own names: what is stored is what
- * a bbolt file of etcd would hold, so that a snapshot is a mechanical copy.
+ * Names of the backend's buckets and of the keys in `meta`. They are etcd's own, and the stored data is what etcd's
+ * bbolt file would hold, so a snapshot is a plain copy.
  */
 
-/** Every bucket; `key` holds the revisions and is written by the record calls only. */
+/** All buckets. `key` holds the revisions and is written only through the record methods. */
 export const Bucket = {
   Key: "key",
   Meta: "meta",
@@ -18,7 +18,7 @@ export const Bucket = {
 } as const;
 export type Bucket = (typeof Bucket)[keyof typeof Bucket];
 
-/** The buckets whose entries are few and small; `key` is the other kind. */
+/** Any bucket other than `key`. These hold few, small entries. */
 export type SmallBucket = Exclude<Bucket, "key">;
 
 export const smallBuckets: readonly SmallBucket[] = [
@@ -33,7 +33,7 @@ export const smallBuckets: readonly SmallBucket[] = [
   Bucket.Lease,
 ];
 
-/** All buckets, in the order of their names' bytes (the order in which the whole-store hash walks them). */
+/** All buckets, sorted by name, which is the order in which the whole-store hash visits them. */
 export const buckets: readonly Bucket[] = [Bucket.Key, ...smallBuckets].toSorted((a, b) => (a < b ? -1 : 1));
 
 const encoder = new TextEncoder();
@@ -48,7 +48,7 @@ export const metaKey = {
   finishedCompactRevision: encoder.encode("finishedCompactRev"),
 } as const;
 
-/** In the bucket `cluster`. */
+/** Key of the cluster version in the `cluster` bucket. */
 export const clusterVersionKey = encoder.encode("clusterVersion");
-/** Not etcd's, which reads there only what it knows. */
+/** Key of the tenant settings in the `cluster` bucket. An etcd-ts extension; etcd ignores unknown keys there. */
 export const tenantsKey = encoder.encode("tenants");

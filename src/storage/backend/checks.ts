@@ -1,34 +1,35 @@
 /**
- * Checksums in the store, which LMDB has none of. Each stored value ends in the CRC32C of key and value, and the database
- * `checks` says with each transaction what each bucket holds: how many entries, and the sum of their checksums. A bit
- * that flips is noticed by the first, an entry that is lost or stale by the second. Nothing of it leaves the backend.
+ * Checksums for the store, since LMDB has none. Each stored value ends with the CRC32C of its key and value, which
+ * detects flipped bits. In addition, every transaction writes a digest of each bucket to the `checks` database: the
+ * number of entries and the sum of their checksums, which detects lost or stale entries. Neither is exposed in the
+ * stored data that the backend returns.
  *
- * Everything is checked at start, by `native/core/src/lmdb/`, which has the layout; each value again when it is
- * read. `consistent_index` and `term` of `meta`, written with each transaction, are outside its digest: the index is
- * repeated beside the digests.
+ * At startup, `native/core/src/lmdb/` verifies everything; it also documents the layout. Each value is verified again
+ * when it is read. `consistent_index` and `term` are written with every transaction and are excluded from the digest of
+ * `meta`. Instead, the index is stored again with the digests.
  */
 import { crc32c, entryChecksum } from "../../platform/native/index.js";
 import type { RecordsDigest } from "./backend.js";
 import { buckets, type Bucket } from "./bucket.js";
 
-/** The database beside etcd's buckets, and its keys. */
+/** Name of the LMDB database that etcd-ts keeps in addition to etcd's buckets. */
 export const checksDatabase = "checks";
 const encoder = new TextEncoder();
 export const checksKey = { layout: encoder.encode("layout"), digests: encoder.encode("digests") } as const;
-/** The version of all that is ours in the store; another one once records are compressed. */
+/** Version of the etcd-ts storage layout. It becomes `compressedLayout` once records are compressed. */
 export const layoutVersion = encoder.encode("1");
 export const compressedLayout = encoder.encode("2");
-/** A checksum behind a value. */
+/** Size of the checksum that follows each value. */
 export const checksumBytes = 4;
-/** Sums are kept modulo this, so that they are exact numbers. */
+/** Checksum sums are kept modulo this value, so that they remain safe integers. */
 export const checksumsModulus = 2 ** 48;
 
-/** What is stored is not what was written: the member must end, and answer nothing from it. */
+/** Stored data differs from what was written. The member must exit without serving any of it. */
 export class StoreCorruptError extends Error {
   override readonly name = "StoreCorruptError";
 }
 
-/** An entry is not what was written. */
+/** Returns the error for an entry that fails its checksum. */
 export function corruptEntryError(bucket: string, entry: string): StoreCorruptError {
   return new StoreCorruptError(
     `backend: ${entry} of the bucket "${bucket}" fails its checksum: it was corrupted by this machine's disk or ` +
@@ -36,12 +37,12 @@ export function corruptEntryError(bucket: string, entry: string): StoreCorruptEr
   );
 }
 
-/** An entry's key for people. */
+/** Formats a key for an error message. */
 export function keyText(key: Uint8Array): string {
   return JSON.stringify(Buffer.from(key).toString("latin1"));
 }
 
-/** The checksum of a stored value, which is `stored[0, length)`. Throws when it is wrong. */
+/** Verifies the stored value `stored[0, length)` and returns its checksum. Throws on a mismatch. */
 export function checkStored(
   bucket: Bucket | typeof checksDatabase,
   key: Uint8Array,
@@ -53,12 +54,12 @@ export function checkStored(
   return checksum;
 }
 
-/** The checksum of an entry. */
+/** Computes the checksum of an entry. */
 export function checksumOf(key: Uint8Array, value: Uint8Array): number {
   return crc32c(crc32c(0, key), value);
 }
 
-/** A value as it is stored. */
+/** Returns the stored form of a value: the value followed by its checksum. */
 export function withChecksum(key: Uint8Array, value: Uint8Array): Uint8Array {
   const stored = new Uint8Array(value.length + checksumBytes);
   stored.set(value);
@@ -66,12 +67,12 @@ export function withChecksum(key: Uint8Array, value: Uint8Array): Uint8Array {
   return stored;
 }
 
-/** Count and sum of each bucket as they will be with what has been given so far. */
+/** Running entry count and checksum sum of each bucket, including changes that are not committed yet. */
 export class Digests {
   readonly #counts = new Float64Array(buckets.length);
   readonly #sums = new Float64Array(buckets.length);
 
-  /** Notes entries that come (`count` above 0) or go, and the sum of their checksums. */
+  /** Accounts for added (`count` > 0) or removed (`count` < 0) entries. `checksums` is the sum of their checksums. */
   add(bucket: Bucket, count: number, checksums: number): void {
     const i = buckets.indexOf(bucket);
     this.#counts[i]! += count;
@@ -84,7 +85,10 @@ export class Digests {
     return { count: this.#counts[i]!, sum: this.#sums[i]! };
   }
 
-  /** As it is stored: the index, then of each bucket its name's length, name, count and sum, little-endian. */
+  /**
+   * Encodes the stored form, little-endian: the consistent index, then for each bucket its name length, name, count and
+   * sum.
+   */
   encode(consistentIndex: number): Uint8Array {
     const names = buckets.map((bucket) => encoder.encode(bucket));
     const bytes = new Uint8Array(names.reduce((sum, name) => sum + 17 + name.length, 8));
@@ -102,7 +106,7 @@ export class Digests {
     return bytes;
   }
 
-  /** What `encode` made, or nothing. It has passed its checksum. */
+  /** Decodes the output of `encode`, whose checksum the caller has verified. Undefined yields empty digests. */
   static decode(bytes: Uint8Array | undefined): Digests {
     const digests = new Digests();
     if (bytes === undefined) return digests;

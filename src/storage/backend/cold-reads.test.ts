@@ -1,4 +1,4 @@
-/** What is read from the disk when the database is not in the system's cache. */
+/** Tests how much is read from disk when the database is not in the page cache. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, statfsSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -11,10 +11,10 @@ import { emptyRecordView, LmdbBackend, lmdbBackendDefaults } from "./index.js";
 const ext4 = 0xef53;
 const [records, recordBytes] = [20_000, 1000];
 
-/** Of this thread. */
+/** Returns the bytes that this thread has read from disk, and its major page faults. */
 function ioCounters(): { readonly bytes: number; readonly waits: number } {
   const bytes = Number(/^read_bytes: (\d+)/m.exec(readFileSync("/proc/thread-self/io", "latin1"))![1]);
-  // Field 12 of proc(5), counted from behind the name.
+  // Field 12 (majflt) in proc(5). The index counts from the field after the command name.
   const waits = Number(readFileSync("/proc/thread-self/stat", "latin1").split(") ")[1]!.split(" ")[9]);
   return { bytes, waits };
 }

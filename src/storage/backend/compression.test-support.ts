@@ -1,4 +1,4 @@
-/** Environments in which records are compressed from the first one on: a dictionary is made once for a process. */
+/** Test helpers for environments that compress from the first record on. The dictionary is trained once per process. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { Bucket, EnvironmentWriter, LmdbBackend, lmdbBackendDefaults, metaKey, P
 
 type Dictionary = NonNullable<PinnedReader["dictionary"]>;
 
-/** Text with words in common, as objects of one kind have them. */
+/** Returns text with recurring words, like serialized objects of the same type. */
 export function wordsOf(prng: SeededPrng, length: number): Buffer {
   const words = ["containers", "restartPolicy", "namespace", "annotations", `${prng.uint32()}`, `${prng.below(100)}`];
   let text = "";
@@ -51,7 +51,7 @@ async function makeDictionary(): Promise<Dictionary> {
 
 let cachedDictionary: Promise<Dictionary> | undefined;
 
-/** Makes the environment; it holds nothing but the dictionary. */
+/** Creates an environment that contains a dictionary but no records. */
 export async function prepareCompressed(dbPath: string): Promise<void> {
   const dictionary = await (cachedDictionary ??= makeDictionary());
   const writer = new EnvironmentWriter({ dbPath, quotaBytes: 0, compresses: true, dictionary });

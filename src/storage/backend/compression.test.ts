@@ -1,4 +1,4 @@
-/** Records that are compressed are to everybody what they were, whatever the option was when they were written. */
+/** Tests that compression is transparent to readers, whichever setting the records were written with. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -33,7 +33,7 @@ function openIn(dbPath: string, compresses: boolean): LmdbBackend {
   });
 }
 
-/** Changes what `checks` holds, as no member does. */
+/** Modifies the `checks` database directly, bypassing the backend. */
 async function changeChecks(
   dbPath: string,
   change: (checks: Database<Uint8Array, Uint8Array>) => unknown,
@@ -58,7 +58,7 @@ test("trains a dictionary from written records, and the option can change at any
     backend = openIn(dbPath, compresses);
     const before = backend.sizes().inUse;
     for (let i = 0; i < first; i++) {
-      // Now and then one that takes pages of its own, one that is empty, and one without any order in it.
+      // Occasionally write a value that needs overflow pages, an empty one, and an incompressible one.
       const length = [2000, 1_572_864, 0, 2000][index % 500 < 3 ? index % 500 : 3]!;
       const value = wordsOf(prng, length);
       if (index % 500 === 3) for (let at = 0; at < length; at++) value[at] = prng.below(256);
@@ -129,7 +129,7 @@ test("stores no new dictionary during defragmentation, because the copy numbers 
   assert.equal(dictionaryOf(dbPath)?.number, 1);
   endCopy(new RebuildError("the disk is full", false));
   await defragmented;
-  // It is made on a thread of its own, which may take longer than what was written meanwhile.
+  // The dictionary is trained on another thread, which may take longer than the writes so far.
   while (dictionaryOf(dbPath)?.number === 1) await write(500);
   assert.equal(dictionaryOf(dbPath)?.number, 2);
   await backend.close();

@@ -1,4 +1,4 @@
-/** Files that have rotted: each flipped bit is either found, or changes nothing that is read. */
+/** Tests bit rot in the database file: each flipped bit is either detected or has no effect on what is read. */
 import assert from "node:assert/strict";
 import {
   closeSync,
@@ -48,7 +48,7 @@ function writeRecord(backend: Backend, main: number, sub: number, value: Uint8Ar
   backend.endRecord(at + value.length);
 }
 
-/** A store with branches, overflow pages, free pages, and entries in small buckets. */
+/** Fills the store so that it has branch pages, overflow pages, free pages and entries in small buckets. */
 async function fill(backend: Backend, prng: SeededPrng): Promise<void> {
   for (let index = 1; index <= 1_200; index++) {
     const size = prng.below(20) === 0 ? 5_000 + prng.below(9_000) : prng.below(400);
@@ -64,7 +64,7 @@ async function fill(backend: Backend, prng: SeededPrng): Promise<void> {
   await backend.flush();
 }
 
-/** All that can be read, as text. */
+/** Returns the backend's entire contents as strings. */
 function contents(backend: Backend): string[] {
   const found = [`${backend.consistentIndex} ${backend.term}`];
   for (const bucket of smallBuckets) {
@@ -80,7 +80,7 @@ function contents(backend: Backend): string[] {
   return found;
 }
 
-/** Flips one bit to eight bytes somewhere; more often where structure is: fronts and backs of pages, meta pages. */
+/** Corrupts between one bit and eight bytes at a random offset, favoring page headers and meta pages. */
 function corruptFile(path: string, prng: SeededPrng): string {
   const pages = statSync(path).size / 4096;
   const page = prng.below(8) === 0 ? prng.below(2) : prng.below(pages);

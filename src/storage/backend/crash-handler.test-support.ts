@@ -1,4 +1,4 @@
-/** A store whose file goes bad while it is open: run as a program by `fault-end.test.ts`. */
+/** A program, run by `crash-handler.test.ts`, that corrupts the file of a store while it is open. */
 import assert from "node:assert/strict";
 import { closeSync, ftruncateSync, openSync, readSync, statSync, writeSync } from "node:fs";
 import { pathToFileURL } from "node:url";
@@ -7,7 +7,7 @@ import { LmdbBackend, lmdbBackendDefaults } from "./index.js";
 
 const pageBytes = 4096;
 const recordCount = 3_000;
-/** Meta pages: without them nothing is read at all. */
+/** First page after the meta pages, which must stay intact for anything to be read. */
 const firstPage = 2;
 
 function append(backend: LmdbBackend, index: number): void {
@@ -18,12 +18,12 @@ function append(backend: LmdbBackend, index: number): void {
   backend.endEntry(index, 1);
 }
 
-/** Cuts the file behind its meta pages. */
+/** Truncates the file after its meta pages. */
 function truncate(fd: number): void {
   ftruncateSync(fd, firstPage * pageBytes);
 }
 
-// Where the fields of a page are (struct MDB_page, struct MDB_node).
+// Field offsets within a page (struct MDB_page, struct MDB_node).
 const flagsAt = 18;
 const leafFlag = 2;
 const branchFlag = 1;
@@ -31,15 +31,15 @@ const nodesAt = 24;
 const keyAt = 8;
 
 /**
- * Makes leaf pages of the records branches, but for the first one: a search would notice the first, while a cursor that
- * goes on to the next takes it for granted.
+ * Marks all leaf pages of the records except the first as branch pages. LMDB's search would detect a wrong first page,
+ * but a cursor that moves on to the next page assumes that it is a leaf.
  */
 function corruptLeafPages(fd: number, pages: number): void {
   const page = Buffer.alloc(pageBytes);
   for (let number = firstPage; number < pages; number++) {
     readSync(fd, page, 0, pageBytes, number * pageBytes);
     if (page.readUInt16LE(flagsAt) !== leafFlag) continue;
-    // Offsets of nodes count from behind the header.
+    // Node offsets are relative to the end of the page header.
     const key = page.subarray(nodesAt + page.readUInt16LE(nodesAt) + keyAt);
     const firstRevision = key.readUInt32BE(0) === 0 ? key.readUInt32BE(4) : 0;
     if (firstRevision < 2 || firstRevision > recordCount) continue;
@@ -55,19 +55,19 @@ function readAll(backend: LmdbBackend): number {
   return count + backend.entries("lease").length;
 }
 
-/** A function that reads outside its memory, which V8 notices by a SIGSEGV of its own. */
+/** A WebAssembly module whose function reads out of bounds. V8 detects this with its own SIGSEGV handler. */
 const trap = Uint8Array.of(
   ...[0, 0x61, 0x73, 0x6d, 1, 0, 0, 0, 1, 5, 1, 0x60, 0, 1, 0x7f, 3, 2, 1, 0, 5, 3, 1, 0, 1, 7, 5, 1, 1, 0x66, 0, 0],
   ...[0x0a, 0x0d, 1, 0x0b, 0, 0x41, 0xff, 0xff, 0xff, 0xff, 7, 0x28, 2, 0, 0x0b],
 );
 
-/** What Node's types leave out. */
+/** The part of the WebAssembly API that Node's type definitions lack. */
 interface WebAssemblyApi {
   instantiate(module: Uint8Array): Promise<{ instance: { exports: Readonly<Record<string, unknown>> } }>;
   RuntimeError: new () => Error;
 }
 
-/** Faults and aborts of others: they end the process as ever, or do not. */
+/** Raises signals that are unrelated to LMDB. V8's trap must still be handled, and `signal` must kill the process. */
 async function raiseUnrelatedSignal(signal: string): Promise<void> {
   const { WebAssembly } = globalThis as unknown as { WebAssembly: WebAssemblyApi };
   const { instance } = await WebAssembly.instantiate(trap);

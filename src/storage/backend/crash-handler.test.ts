@@ -1,4 +1,7 @@
-/** A file that goes bad under LMDB's map while it is open: the process ends with a word, never by a signal alone. */
+/**
+ * Tests that when the file is corrupted while LMDB has it mapped, the process exits with an error message rather than
+ * dying silently from a signal.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -22,7 +25,7 @@ function run(t: TestContext, ...args: string[]): { code: number | null; signal: 
   return { code: status, signal, stderr };
 }
 
-/** The fatal line, which is one in the log's form. */
+/** Finds and parses the fatal line, which has the same format as other log lines. */
 function fatalLine(stderr: string): { level: string; msg: string; error: string; ts: string; caller: string } {
   const line = stderr.split("\n").find((each) => each.startsWith('{"level":"fatal"'));
   assert.ok(line, stderr);

@@ -1,6 +1,6 @@
 /**
- * The dictionaries of compressed records: entries of the database `checks`, numbered from 1. Records name theirs, so one
- * that is stored stays as it is for as long as its environment.
+ * Compression dictionaries, stored in the `checks` database and numbered from 1. Each compressed record refers to its
+ * dictionary, so a stored dictionary never changes during the lifetime of the environment.
  */
 import type { Database } from "lmdb";
 import { registerDictionary } from "../../platform/native/index.js";
@@ -19,8 +19,8 @@ export interface Dictionary {
 }
 
 /**
- * Reads the dictionaries, which threads of this process must know before they read compressed records, and returns the
- * newest one.
+ * Reads all dictionaries and registers them for this process, which is required before any thread reads a compressed
+ * record. Returns the newest one, or null if there is none.
  */
 export function loadDictionaries(checks: Database<Uint8Array, Uint8Array>): Dictionary | null {
   let newest: Dictionary | null = null;

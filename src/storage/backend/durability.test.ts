@@ -1,7 +1,7 @@
 /**
- * What survives: a process killed at any moment leaves whole entries; `flushedIndex` moves only after the
- * kernel has confirmed the flush; a flush that fails is reported. The last two watch and disturb the
- * system calls with strace and are skipped where it is missing.
+ * Durability tests: killing the process at any moment leaves only whole entries, `flushedIndex` advances only after the
+ * kernel has confirmed the flush, and a failed flush is reported. The last two use strace to observe system calls and
+ * inject errors, and are skipped if it is not installed.
  */
 import assert from "node:assert/strict";
 import { spawn, spawnSync, type ChildProcess } from "node:child_process";
@@ -24,7 +24,7 @@ function openIn(directory: string, options: Partial<LmdbBackendOptions> = {}): L
   return LmdbBackend.open({ dbPath: join(directory, "lmdb"), ...lmdbBackendDefaults, onFatal, ...options });
 }
 
-/** Entry n: records (n + 1).0 and (n + 1).1, and n in the lease bucket. */
+/** Writes entry n: the records (n + 1).0 and (n + 1).1, and the value n in the lease bucket. */
 function writeEntry(backend: LmdbBackend, n: number): void {
   for (let sub = 0; sub < 2; sub++) {
     const at = backend.beginRecord(n + 1, sub, sub === 1, 200);
@@ -35,7 +35,7 @@ function writeEntry(backend: LmdbBackend, n: number): void {
   backend.endEntry(n, 1 + (n >> 10));
 }
 
-/** Writes entries until killed; says what is flushed. */
+/** Writes entries until the process is killed, and prints each flushed index. */
 async function writeForEver(): Promise<void> {
   const backend = openIn(process.env["BACKEND_TEST_FOLDER"]!, {
     transactionChangesMax: 100,
@@ -49,7 +49,7 @@ async function writeForEver(): Promise<void> {
   }
 }
 
-/** Commits ten times; each flush is marked in the trace. */
+/** Commits ten times, and writes a marker before and after each flush so that it can be found in the trace. */
 async function writeMarked(): Promise<void> {
   const backend = openIn(process.env["BACKEND_TEST_FOLDER"]!, { batchIntervalMs: 60_000 });
   for (let n = 1; n <= 10; n++) {
@@ -67,14 +67,14 @@ async function writeMarked(): Promise<void> {
 }
 
 function spawnWriter(kind: string, dir: string, trace: readonly string[] = []): ChildProcess {
-  // strace counts calls by thread, so the pool has one.
+  // strace counts calls per thread, so use a single pool thread.
   const pool = trace.length > 0 ? { UV_THREADPOOL_SIZE: "1" } : {};
   const environment = { ...process.env, ...pool, BACKEND_TEST_ROLE: kind, BACKEND_TEST_FOLDER: dir };
   const [command, ...rest] = [...trace, process.execPath, thisFile];
   return spawn(command!, rest, { env: environment, stdio: ["ignore", "pipe", "inherit"] });
 }
 
-/** What the folder holds must be the state after some entry. */
+/** Asserts that the directory holds the state as of some entry, at or after `flushed`. */
 function assertWholeEntries(dir: string, flushed: number): Promise<void> {
   const backend = openIn(dir);
   const index = backend.consistentIndex;
@@ -105,7 +105,7 @@ async function killedLeavesWholeEntries(dir: string): Promise<void> {
   }
 }
 
-/** The lines of the trace that matter, as words. */
+/** Reduces the trace to a list of the relevant events. */
 function traceEvents(path: string): string[] {
   const events: string[] = [];
   for (const line of readFileSync(path, "utf8").split("\n")) {
@@ -135,7 +135,7 @@ async function flushedFollowsSync(dir: string): Promise<void> {
 }
 
 async function failedCallIsFatal(dir: string, inject: string, expected: RegExp): Promise<void> {
-  await openIn(dir).close(); // making the files is not what is to fail
+  await openIn(dir).close(); // create the files before any error is injected
   const writer = spawnWriter("writeMarked", dir, ["strace", "-f", "-o", "/dev/null", "-e", `inject=${inject}`]);
   const lines: string[] = [];
   for await (const line of createInterface({ input: writer.stdout! })) lines.push(line);
@@ -173,13 +173,14 @@ else {
     { skip },
     withTemporaryDir((dir) => failedCallIsFatal(dir, "fdatasync:error=EIO:when=4+", /EIO/)),
   );
-  // 1 is also what lmdb calls back with when a transaction is visible.
+  // EPERM is 1, which is also the status that lmdb passes when a transaction becomes visible.
   extendedTest(
     "a file that is no longer writable is fatal, and the error explains why",
     { skip },
     withTemporaryDir((dir) => failedCallIsFatal(dir, "writev:error=EPERM:when=7+", /EPERM: .*is no longer writable/)),
   );
-  // Ten commits: pages by lseek and writev, then the meta page and the flushed meta page by pwrite64.
+  // Each of the ten commits writes pages with lseek and writev, then the meta page and the flushed meta page with
+  // pwrite64.
   for (const inject of [
     "writev:error=ENOSPC:when=7+",
     "pwrite64:error=ENOSPC:when=9+",

@@ -1,51 +1,57 @@
 /**
- * Copies the environment in use into a new one while transactions go on, without the free pages of the old one.
+ * Copies the live environment into a new one, without its free pages, while write transactions continue.
  *
- * Records of the `key` bucket never change once written, so they are copied in passes, each from where the last one
- * stopped and each from a read transaction of its own: none is held long, and what is written meanwhile is met by a
- * later pass. The small buckets change in place; they are copied once, at the end, when the old environment is not
- * written any more. No record may be removed meanwhile: compaction waits.
+ * Records in the `key` bucket are immutable, so they are copied in passes. Each pass resumes where the previous one
+ * stopped and uses its own read transaction, so no transaction is held for long, and later passes pick up concurrent
+ * writes. The small buckets are updated in place, so they are copied once at the end, after writes to the old
+ * environment have stopped. No record may be removed during the copy, so compaction has to wait.
  *
- * Thread: any but apply's. Memory: one write transaction.
+ * Thread: any except the apply thread. Memory use: one write transaction.
  */
 import { Bucket, smallBuckets, type SmallBucket } from "./bucket.js";
 import type { EnvironmentWriter } from "./environment-writer.js";
 import type { PinnedCursor, PinnedRead, PinnedReader } from "./pinned-reader.js";
 import { RevisionKeyReader } from "./revision-key.js";
 
-/** A write transaction of the copy; a flush of more would hold up that of the log for longer. */
+/** Size of each write transaction of the copy. Larger flushes would delay the WAL's fsync for longer. */
 const transactionBytes = 2 << 20;
-/** A read transaction is held for so much. */
+/** Bytes copied per read transaction. */
 const passBytes = 32 << 20;
-/** When a pass meets no more than so much, the rest is copied with the writer of the old environment halted. */
+/** Once at most this many new bytes are found, the remainder is copied with writes to the old environment halted. */
 const remainderBytesMax = 2 << 20;
-/** So often the end is reached without catching up before copying takes no more rests, and then before it gives up. */
+/**
+ * Number of times the copy may reach the end without having caught up before throttling is disabled. After `roundsMax`
+ * times it stops trying to catch up.
+ */
 const throttledRoundsMax = 4;
 const roundsMax = 12;
-/** Beyond what there was at first, so much is copied with rests, and as much again without, before it gives up. */
+/**
+ * Throttling is disabled once the copy exceeds the initial size by this many bytes. At twice that total, the copy stops
+ * trying to catch up.
+ */
 const catchUpBytesMax = 64 << 20;
 
-/** Revisions with their tombstone mark are no longer. */
+/** Maximum length of a revision key, including the tombstone mark. */
 const recordKeyBytesMax = 18;
-/** Between two requests to the disk for what follows. */
+/** Bytes copied between two readahead requests. */
 const readAheadIntervalBytes = 256 << 10;
-/** Records between two looks at the clock. */
+/** Number of records copied between two calls of `maybeYield`. */
 const recordsPerYieldCheck = 64;
 
 interface EnvironmentCopyOptions {
   readonly from: PinnedReader;
   readonly into: EnvironmentWriter;
-  /** About how much there is to copy at first. */
+  /** Approximate number of bytes to copy at the start. */
   readonly bytesInUse: number;
-  /** Lets others of this thread run now and then; throws to end the copy. */
+  /** Called regularly so that other work on this thread can run. Throws to abort the copy. */
   readonly maybeYield: () => Promise<void> | undefined;
-  /** Awaited after a write transaction that took so long: what others get of the disk. */
+  /** Awaited after each write transaction, with its duration, to leave disk bandwidth for other work. */
   readonly throttle: (tookMs: number) => Promise<void>;
 }
 
 export class EnvironmentCopy {
   readonly #options: EnvironmentCopyOptions;
-  /** Key of the record that was copied last. */
+  /** Key of the last record copied. */
   readonly #last = new Uint8Array(recordKeyBytesMax);
   #lastLength = 0;
   readonly #revision = new RevisionKeyReader();
@@ -55,7 +61,7 @@ export class EnvironmentCopy {
     this.#options = options;
   }
 
-  /** Copies records until little is left that others have written meanwhile, or they write faster than it copies. */
+  /** Copies records until few concurrently written ones remain, or until it is clear that writers outpace the copy. */
   async copy(): Promise<void> {
     const unthrottleAtBytes = this.#options.bytesInUse + catchUpBytesMax;
     let sinceEnd = 0;
@@ -73,7 +79,7 @@ export class EnvironmentCopy {
     await this.#flush();
   }
 
-  /** Copies the rest and everything else. The old environment must not be written from now on. */
+  /** Copies the remaining records and the small buckets. The old environment must no longer be written. */
   async finish(): Promise<void> {
     this.#isThrottled = false;
     await this.#withPinnedRead(async (read) => {
@@ -123,7 +129,7 @@ export class EnvironmentCopy {
     }
   }
 
-  /** Adds an entry; what it returns is to be awaited: most entries only go into memory. */
+  /** Adds an entry. Usually this only buffers it and returns undefined; otherwise the caller must await the promise. */
   #put(bucket: Bucket, cursor: PinnedCursor, count: number): Promise<void> | undefined {
     const { into, maybeYield } = this.#options;
     into.put(bucket, cursor.key, cursor.value, true);

@@ -1,8 +1,7 @@
 /**
- * Writes a new environment from its first entry to its last, before anybody else uses it. Records that are in a file of
- * etcd's go straight into LMDB's, by `RecordLoad`, before this begins. What was given since the
- * last `flush` is one write transaction, made on a thread of libuv's pool. A failure leaves a file that is of no use
- * to anyone; whoever builds it removes it.
+ * Populates a new environment before anything else uses it. Records from a bbolt file are loaded directly into the LMDB
+ * file by `RecordLoader` beforehand. Everything added since the last `flush` forms one write transaction, which runs on
+ * libuv's thread pool. After a failure the file is unusable, and the caller must remove it.
  */
 import { latin1Of } from "../../platform/base/index.js";
 import type { LoadedRecords } from "../../platform/native/index.js";
@@ -16,22 +15,24 @@ import { RecordCompression } from "./record-compression.js";
 import { SegmentQueue } from "./segment-queue.js";
 import { decodeUint64 } from "./uint64.js";
 
-/** Entries of `meta` outside its digest. */
+/** Keys of `meta` that are excluded from its digest. */
 const consistentIndexText = latin1Of(metaKey.consistentIndex);
 const termText = latin1Of(metaKey.term);
-/** Unused blocks kept for the next transaction. */
+/** Maximum bytes of unused blocks kept for the next transaction. */
 const poolBytesMax = 64 << 20;
 
-/** Where an environment is made; the map's size is that of the backend with this quota. */
+/** Describes an environment to create. Its map gets the same size as that of a backend with this quota. */
 export interface NewEnvironment {
   readonly dbPath: string;
   readonly quotaBytes: number;
-  /** Records are stored compressed, from the first one on if there is a dictionary of others like them. */
+  /** Whether to compress records. With a `dictionary` trained on similar records, this starts with the first record. */
   readonly compresses?: boolean;
   readonly dictionary?: Dictionary | null;
 }
 
-/** Makes the environment and leaves it closed, so that records can be loaded into its file, whose path is returned. */
+/**
+ * Creates the environment and leaves it closed, so that records can be loaded into its file. Returns the file's path.
+ */
 export function makeEnvironment(environment: NewEnvironment): string {
   LmdbStores.make(environment);
   return environment.dbPath;
@@ -53,7 +54,7 @@ export class EnvironmentWriter {
   #newRecords = 0;
   #settle: { resolve: () => void; reject: (error: Error) => void } | null = null;
 
-  /** Makes the environment, unless `loaded` tells what it was given already. */
+  /** Creates the environment. If `loaded` is given, opens the existing one into which those records were loaded. */
   constructor(environment: NewEnvironment, loaded?: LoadedRecords) {
     this.#stores = loaded === undefined ? LmdbStores.open(environment) : LmdbStores.reopen(environment);
     if (loaded !== undefined) this.#digests.add(Bucket.Key, loaded.count, loaded.checksums);
@@ -72,12 +73,12 @@ export class EnvironmentWriter {
     });
   }
 
-  /** Bytes in memory that the next `flush` writes. */
+  /** Bytes buffered in memory for the next `flush`. */
   get bytes(): number {
     return this.#queue.bytes;
   }
 
-  /** Adds an entry; `append`: its key is above all others of the bucket. A record is put once. */
+  /** Adds an entry. Set `append` if its key is greater than all others in the bucket. A record may be put only once. */
   put(bucket: Bucket, key: Uint8Array, value: Uint8Array, append: boolean): void {
     const isRecord = bucket === Bucket.Key;
     this.#queue.current().addPut(this.#stores.dbiOf(bucket), key, value, append, isRecord);
@@ -85,7 +86,7 @@ export class EnvironmentWriter {
     else this.#noteSmall(bucket, key, value);
   }
 
-  /** Keeps the digest of a bucket whose entries may be put again or removed. */
+  /** Updates the digest of a small bucket, whose entries may be overwritten or removed (`value` is null). */
   #noteSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array | null): void {
     const text = latin1Of(key);
     if (bucket === Bucket.Meta && text === consistentIndexText) {
@@ -109,7 +110,7 @@ export class EnvironmentWriter {
     this.#queue.current().addDelete(this.#stores.dbiOf(bucket), key);
   }
 
-  /** Writes what has been given, and resolves when it is on the disk. One at a time. */
+  /** Writes all buffered changes and resolves when they are durable. Only one flush may be in flight. */
   flush(): Promise<void> {
     if (!this.#queue.isFilling) return Promise.resolve();
     const segment = this.#queue.current();

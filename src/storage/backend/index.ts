@@ -1,19 +1,25 @@
 /**
- * The buckets on disk: LMDB with etcd's own keys and values, one writer, batched commits.
+ * The storage backend: etcd's buckets, with etcd's keys and values, stored in LMDB with a single writer and batched
+ * commits.
  *
- * Thread: apply, which is the only writer. Reads of other threads open the environment themselves.
- * Invariants: a transaction holds whole entries and the consistent index of the last of them; what has
- * not reached LMDB is read from memory; `flushedIndex` moves only after the disk has confirmed; a
- * commit or flush that fails is reported once through `onFatal` and ends the member.
+ * Thread: the apply thread is the only writer. Other threads that read open the LMDB environment themselves.
  *
- * Usage by apply:
+ * Invariants:
+ * - A transaction contains only whole Raft entries, together with the consistent index of the last one.
+ * - Changes that have not reached LMDB yet are read from memory.
+ * - `flushedIndex` advances only after the disk has confirmed the flush.
+ * - A failed commit or flush is reported once through `onFatal`, and the member must then exit.
+ *
+ * Usage on the apply thread:
  *
  *   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal, onCommit });
- *   const store = await MvccStore.open({ backend, yield });
- *   for each committed entry: apply it (store.begin … store.end, backend.put …), then
- *     backend.endEntry(index, term);              // exactly once an entry, in order
- *   after a batch of entries: if (backend.isFull) await backend.room();
- *   progress to main: backend.flushedIndex (onCommit tells when it has moved)
+ *   // For each committed entry, in order:
+ *   backend.put(Bucket.Lease, key, value);               // or write records through an MvccStore
+ *   backend.endEntry(index, term);                       // exactly once per entry
+ *   // After a batch of entries:
+ *   if (backend.isFull) await backend.waitForCapacity();
+ *
+ * `onCommit` is called when `backend.flushedIndex` advances, so that it can be reported to the main thread.
  */
 export { Bucket, buckets, clusterVersionKey, metaKey, smallBuckets, tenantsKey, type SmallBucket } from "./bucket.js";
 export {

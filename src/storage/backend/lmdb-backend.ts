@@ -1,11 +1,11 @@
 /**
- * The backend on LMDB. Changes go into write segments in memory; a segment's write transaction starts
- * with the entry that fills it or when the batch interval is over, and runs on another thread.
+ * The LMDB implementation of `Backend`. Changes are collected in write segments in memory. A segment's write
+ * transaction starts when an entry fills it or when the batch interval expires, and runs on another thread.
  *
- * Thread: apply, the only writer.
+ * Thread: the apply thread, which is the only writer.
  *
- * After `onFatal` the process must end without running exit handlers (SIGKILL itself): lmdb's own exit
- * handler flushes once more, and after a failed flush that would confirm pages which are lost.
+ * After `onFatal`, the process must exit without running exit handlers, by sending itself SIGKILL. lmdb's exit handler
+ * flushes again, and after a failed flush that would mark lost pages as durable.
  */
 import { assert, copyOf, fail } from "../../platform/base/index.js";
 import { RecordReads } from "../../platform/native/index.js";
@@ -34,9 +34,9 @@ import { SmallOverlay } from "./small-overlay.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 import { Waiters } from "./waiters.js";
 
-/** Keys of LMDB end here with pages of 4 KiB. */
+/** LMDB's maximum key size with 4 KiB pages. */
 const keyBytesMax = 1978;
-/** Unused blocks kept for the next segments. */
+/** Maximum bytes of unused blocks kept for later segments. */
 const poolBytesMax = 16 << 20;
 
 function checkSmallKey(bucket: SmallBucket, { length }: Uint8Array): void {
@@ -48,7 +48,7 @@ function checkSmallKey(bucket: SmallBucket, { length }: Uint8Array): void {
 export class LmdbBackend implements Backend {
   readonly #options: LmdbBackendOptions;
   #stores: LmdbStores;
-  /** As of all changes but the records of the segment being filled. */
+  /** Covers all changes except the records of the segment being filled. */
   #digests: Digests;
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
@@ -62,22 +62,22 @@ export class LmdbBackend implements Backend {
   #consistentIndex = 0;
   #term = 0;
   #flushedIndex = 0;
-  /** Numbers of the segment with the last change between entries, and of the last one flushed. */
+  /** Numbers of the last segment with a change made outside an entry, and of the last flushed segment. */
   #outsideEntryNumber = 0;
   #flushedNumber = 0;
-  /** Changes were made since the last `endEntry`. */
+  /** True if changes were made since the last `endEntry`. */
   #entryOpen = false;
-  /** The interval ended, or `commit` was called, while an entry was open. */
+  /** True if the batch interval expired, or `commit` was called, while an entry was open. */
   #commitWanted = false;
   #timer: NodeJS.Timeout | undefined;
   readonly #rebuilder: Rebuilder;
   readonly #waiters = new Waiters();
   #sizes: BackendSizes | undefined;
-  /** There has been a transaction since. */
+  /** True if a transaction was committed since `#sizes` was computed. */
   #sizesStale = false;
   #sizesMs = 0;
 
-  // The record begun last.
+  // The record started by the last `beginRecord`.
   #recordMain = 0;
   #recordSub = 0;
   #recordTombstone = false;
@@ -86,7 +86,7 @@ export class LmdbBackend implements Backend {
 
   readonly #revision: RevisionKey = { main: 0, sub: 0, tombstone: false };
 
-  /** Opens the environment, making it when it is absent. Throws when the files are not ours or unusable. */
+  /** Opens the environment, creating it if it does not exist. Throws if the file is foreign or unusable. */
   static open(options: LmdbBackendOptions): LmdbBackend {
     return new LmdbBackend(options, LmdbStores.open(options));
   }
@@ -158,7 +158,7 @@ export class LmdbBackend implements Backend {
     this.#overlay.set(bucket, copyOf(key), copyOf(value), this.#queue.currentNumber);
   }
 
-  /** Takes an entry that is to change out of the digest. */
+  /** Removes an entry that is about to be overwritten or deleted from the digest. */
   #removeFromDigest(bucket: SmallBucket, key: Uint8Array): void {
     const change = this.#overlay.get(bucket, key);
     const value = change === undefined ? this.#stores.readSmall(bucket, key) : change.value;
@@ -243,7 +243,7 @@ export class LmdbBackend implements Backend {
 
   recordsDigest(): RecordsDigest {
     assert(!this.#entryOpen, "backend: records digest requested during an entry");
-    // Those of the segment that is being filled are counted when it ends.
+    // The records of the segment being filled are added to the digest only when it ends.
     this.commit();
     return this.#digests.of(Bucket.Key);
   }
@@ -258,7 +258,7 @@ export class LmdbBackend implements Backend {
     return true;
   }
 
-  /** No record with a lower main revision is in memory alone. */
+  /** Lowest main revision that may exist only in memory. All records below it are on disk. */
   get #firstUnflushedMain(): number {
     return Math.min(this.#queue.firstMain, this.#lastMain + 1);
   }
@@ -327,7 +327,7 @@ export class LmdbBackend implements Backend {
 
   #onFlushed(flushed: FlushedTransaction): void {
     this.#flushedIndex = this.#queue.at(flushed.segments - 1).consistentIndex;
-    // Reads must see the transaction before its records leave the memory.
+    // Reads must see the new transaction before its records are dropped from memory.
     this.#stores.root.resetReadTxn();
     this.#flushedNumber = this.#queue.release(flushed.segments);
     this.#overlay.drop(this.#flushedNumber);
@@ -369,10 +369,10 @@ export class LmdbBackend implements Backend {
   }
 
   async defragment(): Promise<void> {
-    // A compaction may have just freed what was counted last.
+    // Recompute the sizes, because a compaction may have just freed pages.
     this.#sizes = undefined;
     const { inUse } = this.sizes();
-    // The copy numbers its dictionaries itself: one that came to it from a segment would take another one's place.
+    // The copy numbers its own dictionaries. One from a queued segment could overwrite one of those after the switch.
     this.#compression?.hold();
     try {
       await this.#rebuilder.defragment(inUse, { flush: () => this.flush(), swap: () => this.#swap() });
@@ -384,7 +384,7 @@ export class LmdbBackend implements Backend {
   async beginInstall(file: string): Promise<Backend> {
     const dbPath = await this.#rebuilder.build(file);
     const options = { ...this.#options, dbPath };
-    // It was written a moment ago, of what had been checked: it is not read once more.
+    // Skip verification: the file was just written from verified data.
     return new LmdbBackend(options, LmdbStores.reopen(options));
   }
 
@@ -397,11 +397,11 @@ export class LmdbBackend implements Backend {
     });
   }
 
-  /** Goes over to the environment that is now at `dbPath`; no transaction is under way. */
+  /** Switches to the environment that is now at `dbPath`. No transaction may be in flight. */
   #swap(): void {
     const previous = this.#stores;
     const stores = LmdbStores.reopen(this.#options);
-    // Instructions that wait for their transaction name the buckets by number.
+    // Queued instructions refer to buckets by their LMDB database number, so the numbers must not change.
     for (const bucket of buckets) {
       const [dbi, formerDbi] = [stores.dbiOf(bucket), previous.dbiOf(bucket)];
       if (dbi !== formerDbi)
@@ -415,7 +415,7 @@ export class LmdbBackend implements Backend {
       });
     }
     this.#stores = stores;
-    // The digests go on: they are of what waits for its transaction, too.
+    // The digests are kept, because they also cover the queued segments.
     this.#sizes = undefined;
     this.#committer.env = stores.env;
     this.#compression?.switchTo(stores);
@@ -423,7 +423,7 @@ export class LmdbBackend implements Backend {
     previous.close();
   }
 
-  /** Likewise, and to what it holds. */
+  /** Like `#swap`, but also discards queued changes and adopts the state of `fresh`. */
   #takeOver(fresh: LmdbBackend): void {
     this.#swap();
     fresh.#stores.close();

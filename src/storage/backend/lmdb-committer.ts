@@ -1,18 +1,20 @@
 /**
- * Brings ended segments to LMDB, one write transaction at a time, on a thread of libuv's pool.
+ * Writes ended segments to LMDB, one write transaction at a time, on libuv's thread pool.
  *
- * One at a time, although LMDB would overlap a commit with the flush before it: the kernel reports a
- * failed write-back to one fdatasync only, so a flush after the failed one would confirm what is lost.
- * While a transaction runs, ended segments queue up; the next transaction takes all that wait, up to
- * `changesMax`, so a slow disk makes transactions larger instead of later.
+ * LMDB could overlap a commit with the previous flush, but that is unsafe: the kernel reports a failed writeback to
+ * only one fdatasync, so a flush after the failed one would confirm lost data. While a transaction runs, ended segments
+ * queue up. The next transaction includes all of them, up to `changesMax`, so a slow disk results in larger
+ * transactions rather than a growing backlog.
  *
- * Seen with strace -f for these calls: the pool thread does writev of the pages, pwrite64 of the meta page
- * (visible), fdatasync of the file, then pwrite64 of the flushed meta page through a descriptor
- * opened with O_DSYNC, and then it ends with status 0. An error of all but the last arrives as a status. LMDB
- * drops the last one's, as a test with injected errors showed; `Env.sync` afterwards returns at once
- * when that page was written and does the flush again, with its error, when it was not. So only status 0
- * and a `sync` without error mean flushed. (`transactionSync` with lmdb's no-flush flag does the same
- * fdatasync on the calling thread; lmdb's own `flushed` promise settles on status 0, and never on an error.)
+ * As observed with strace -f, the pool thread writes the pages with writev and the meta page with pwrite64, which makes
+ * the transaction visible. It then calls fdatasync, writes the flushed meta page with pwrite64 through a descriptor
+ * opened with O_DSYNC, and finishes with status 0. An error in any step but the last is reported as the status. Error
+ * injection shows that LMDB ignores an error in the last step. A subsequent `Env.sync` returns immediately if that page
+ * was written, and otherwise repeats the flush and reports its error. A transaction is therefore flushed only after
+ * status 0 and a successful `sync`.
+ *
+ * lmdb's public API is not sufficient: `transactionSync` runs the same fdatasync on the calling thread even with the
+ * no-flush flag, and the `flushed` promise settles on status 0 but never on an error.
  */
 import { describeStatus, writeCallback, type LmdbEnv } from "./lmdb-native.js";
 import type { RecordCompression } from "./record-compression.js";
@@ -22,14 +24,16 @@ export interface FlushedTransaction {
   readonly segments: number;
   readonly changes: number;
   readonly bytes: number;
-  /** From the start of the transaction until its flush was confirmed. */
+  /** Time from the start of the transaction until its flush was confirmed. */
   readonly seconds: number;
-  /** Of these, from the start until its pages were written: what was left is the flush. */
+  /** The part of `seconds` spent until the pages were written. The remainder is the flush. */
   readonly writeSeconds: number;
 }
 
 export class LmdbCommitter {
-  /** Another one may take its place while no transaction is under way, if the buckets have the same numbers there. */
+  /**
+   * May be replaced while no transaction is in flight, if the buckets have the same database numbers in the new one.
+   */
   env: LmdbEnv;
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
@@ -37,7 +41,7 @@ export class LmdbCommitter {
   readonly #onFlushed: (flushed: FlushedTransaction) => void;
   readonly #onError: (error: Error) => void;
   #writing = 0;
-  /** Pages of the transaction under way are still to be written. */
+  /** True while the transaction in flight has not finished writing its pages. */
   #isWritingPages = false;
   #startedNs = 0n;
   #writtenNs = 0n;
@@ -61,12 +65,12 @@ export class LmdbCommitter {
     this.#onError = fields.onError;
   }
 
-  /** Others see all of what was begun; at most its flush is awaited. */
+  /** True if every started transaction is visible to readers. Its flush may still be pending. */
   get isSettled(): boolean {
     return !this.#isWritingPages;
   }
 
-  /** Starts a write transaction if segments wait and none is being written. */
+  /** Starts a write transaction if segments are queued and none is in flight. */
   start(): void {
     if (this.#halted || this.#writing > 0 || this.#failed || this.#queue.endedCount === 0) return;
     let changes = this.#queue.at(0).changes;
@@ -87,14 +91,14 @@ export class LmdbCommitter {
     this.env.startWriting(this.#queue.at(0).address, this.#callback);
   }
 
-  /** Starts no further transaction; resolves when the one under way is flushed, and never when that fails. */
+  /** Stops starting transactions. Resolves when the one in flight is flushed; never resolves if it fails. */
   halt(): Promise<void> {
     this.#halted = true;
     if (this.#writing === 0 && !this.#failed) return Promise.resolve();
     return new Promise((resolve) => (this.#onHalted = resolve));
   }
 
-  /** Goes on. */
+  /** Resumes writing after `halt`. */
   resume(): void {
     this.#halted = false;
     this.start();

@@ -48,7 +48,7 @@ const metaBytes = 160;
 const pageSizeMin = 512;
 const pageSizeMax = 65_536;
 
-/** Makes a folder and its parents so that they outlive a power cut. */
+/** Creates a directory and its parents durably. */
 function makeDirectory(path: string): void {
   const first = mkdirSync(path, { recursive: true, mode: 0o700 });
   if (first === undefined) return;
@@ -64,7 +64,7 @@ function readMeta(fd: number, at: number): DataView {
   return new DataView(bytes.buffer);
 }
 
-/** What is wrong with an LMDB file, or undefined; then its end is filled up. */
+/** Returns what is wrong with an LMDB file. If it is valid, pads it to its full length and returns undefined. */
 function validateFile(path: string, fd: number): string | undefined {
   const size = fstatSync(fd).size;
   const meta = readMeta(fd, 0);
@@ -74,7 +74,7 @@ function validateFile(path: string, fd: number): string | undefined {
   if ((meta.getUint32(versionAt, true) & 0xffff) !== version) return "it is from an incompatible LMDB version";
   const pageSize = meta.getUint32(pageSizeAt, true);
   if (pageSize < pageSizeMin || pageSize > pageSizeMax) return `its page size is ${pageSize}`;
-  // The flushed meta page, at which the file will open, is in the first page's second half.
+  // The file is opened at the flushed meta page, which is in the second half of the first page.
   const flushed = readMeta(fd, pageSize >> 1);
   const pages = [1n, pageOf(flushed, freeRootAt), pageOf(flushed, mainRootAt)];
   if (pages.some((page) => page >= size / pageSize)) return `it is truncated to ${size} bytes`;
@@ -85,7 +85,7 @@ function validateFile(path: string, fd: number): string | undefined {
   return undefined;
 }
 
-/** A page's number; 0 when the tree is empty. */
+/** Reads a root page number from a meta page. Returns 0 if the tree is empty. */
 function pageOf(meta: DataView, at: number): bigint {
   const page = meta.getBigUint64(at, true);
   return page === noPage ? 0n : page;
@@ -109,7 +109,7 @@ export function environmentFileProblem(dbPath: string): string | undefined {
   }
 }
 
-/** Like `environmentFileFault`, but throws StoreDamagedError. */
+/** Like `environmentFileProblem`, but throws `StoreCorruptError`. */
 export function checkEnvironment(dbPath: string): void {
   const problem = environmentFileProblem(dbPath);
   if (problem !== undefined) throw new StoreCorruptError(`backend: ${dbPath} cannot be opened: ${problem}. ${advice}`);

@@ -1,24 +1,25 @@
 /**
- * The part of lmdb 3.5.9 below its JavaScript: a write transaction given as one block of instructions.
+ * Direct access to the native layer of lmdb 3.5.9, which executes a write transaction from a block of instructions.
  *
- * Why not its public calls: `transactionSync` runs the B-tree work and, even with its no-flush flag, the
- * fdatasync on the calling thread (seen with strace; p50 1.5–2.2 ms a 1,000 puts, p99 5–6 ms with the disk
- * in it); `put` in a batch makes a closure, a list node and a value buffer a record (0.7 ms a 1,000, p99
- * 5.4 ms, 30 % more CPU), and a flush that fails is printed to stderr while `flushed` never settles.
- * `Env.startWriting` is what these puts end in: a pool thread works the instructions off in one
- * transaction, commits and flushes, and calls back with a status. We write the same instructions
- * ourselves (0.05 µs a record), hold the apply thread for none of the rest, and see every error.
+ * The public API is unsuitable. `transactionSync` runs the B-tree work and, even with its no-flush flag, the fdatasync
+ * on the calling thread (observed with strace; per 1,000 puts, p50 is 1.5–2.2 ms and p99 is 5–6 ms including the disk).
+ * A batched `put` allocates a closure, a list node and a value buffer per record (0.7 ms per 1,000, p99 5.4 ms, 30%
+ * more CPU), and a failed flush is only printed to stderr while `flushed` never settles.
  *
- * Layout of the instructions (src/writer.cpp of the package), 32-bit words, each starting 8-byte aligned:
+ * Those puts end up in `Env.startWriting`: a pool thread executes the instructions in one transaction, commits, flushes
+ * and calls back with a status. We write the same instructions ourselves (0.05 µs per record), so the rest of the work
+ * does not block the apply thread, and we see every error.
+ *
+ * Instruction layout (src/writer.cpp in the package), in 32-bit words. Each instruction is 8-byte aligned:
  *
  *   put     15 | flags, dbi, key length, key, …, value length, value address (a double)
  *   delete  13, dbi, key length, key, …
  *   pointer 3, unused, address of the next block (a double)
  *   end     0; LMDB writes its transaction ID into the word before it
  *
- * The value's address (a delete: the next instruction) is at the first multiple of 8 that is at most 16
- * bytes behind the key's end; the value's length is the word before it. LMDB sets bits in the first word:
- * finished, and failed when the put or delete had no effect.
+ * The value's address (for a delete, the next instruction) is at the end of the key plus 16 bytes, rounded down to a
+ * multiple of 8. The value's length is in the preceding word. LMDB sets bits in the first word: "finished", and
+ * "failed" if the put or delete had no effect.
  */
 import { createRequire } from "node:module";
 import { getSystemErrorName } from "node:util";
@@ -27,27 +28,27 @@ import * as lmdb from "lmdb";
 const lmdbVersion = "3.5.9";
 
 export const Instruction = { Put: 15, Delete: 13, Pointer: 3, End: 0 } as const;
-/** Added to Put: the key is above all others of its bucket, pages are filled to the brim. */
+/** Flag for Put: the key is greater than all others in its bucket, so LMDB can fill pages completely. */
 export const appendFlag = 0x20000;
-/** Set by LMDB in an instruction that had no effect: an append out of order, a delete of nothing. */
+/** Set by LMDB on an instruction that had no effect: an out-of-order append, or a delete of a missing key. */
 export const failedFlag = 0x400_0000;
 
-/** What becomes of a write transaction. */
+/** Receives the progress of a write transaction. */
 interface WriteListener {
-  /** Others can read it; its flush has begun. */
+  /** Called when the transaction is visible to readers and its flush has started. */
   visible(): void;
   /**
-   * It has ended with 0, or with an error of LMDB (negative) or the system. 0 is said after the fdatasync and the
-   * attempt to write the flushed meta page; whether that attempt failed is swallowed (mdb_txn_commit returns success),
-   * so `sync` must be asked as well.
+   * Called when the transaction has finished, with 0, an LMDB error (negative) or an errno. 0 is reported after the
+   * fdatasync and the attempt to write the flushed meta page. LMDB ignores a failure of that write (mdb_txn_commit
+   * returns success), so the caller must also check `sync`.
    */
   ended(status: number): void;
 }
 
 /**
- * The callback of `startWriting` for a listener. It is called with 1 when the transaction is visible, and with its
- * status at the end, which may be 1 as well: EPERM, of a file that may not be written any more. Only at the end is it
- * called as a method of itself (src/writer.cpp, writes_complete).
+ * Adapts a listener to the callback of `startWriting`. lmdb calls it with 1 when the transaction is visible, and with
+ * the final status at the end. That status can also be 1 (EPERM, if the file is no longer writable). The two calls are
+ * distinguished by `this`, which is set only in the final one (src/writer.cpp, writes_complete).
  */
 export function writeCallback(listener: WriteListener): (status: number) => void {
   return function callback(this: unknown, status: number): void {
@@ -56,7 +57,7 @@ export function writeCallback(listener: WriteListener): (status: number) => void
   };
 }
 
-/** The environment object below lmdb's stores. */
+/** The native environment object underlying lmdb's stores. */
 export interface LmdbEnv {
   startWriting(address: number, callback: (status: number) => void): void;
   sync(callback: (error?: Error) => void): void;
@@ -65,7 +66,7 @@ export interface LmdbEnv {
   info(): { lastPageNumber: number };
 }
 
-/** Pages of one tree. */
+/** Page statistics of one B-tree. */
 export interface TreeStat {
   pageSize: number;
   treeBranchPageCount: number;
@@ -83,13 +84,13 @@ function findAddon(): LmdbAddon {
   if (version !== lmdbVersion) {
     throw new Error(`backend: lmdb ${version} is installed, but exactly version ${lmdbVersion} is required`);
   }
-  // Exported, but not declared.
+  // lmdb exports this, but its type declarations omit it.
   return (lmdb as unknown as { nativeAddon: LmdbAddon }).nativeAddon;
 }
 
 const addon = findAddon();
 
-/** Where a buffer's memory lies; it stays there as long as the buffer is referenced. */
+/** Returns the address of a buffer's memory, which is stable as long as the buffer is referenced. */
 export function addressOf(buffer: ArrayBuffer): number {
   return addon.getAddress(buffer);
 }
@@ -105,7 +106,7 @@ const lmdbErrors: Readonly<Record<number, string>> = {
   [-30781]: "MDB_BAD_VALSIZE",
 };
 
-/** What to do about the system's errors that a person can do something about. */
+/** Advice for the system errors that an operator can fix. */
 const whenFull = "free up disk space and restart; acknowledged writes are preserved";
 const whenForbidden =
   "the database is no longer writable. Check for chattr +i, a mount that has become read-only or a security " +
@@ -119,7 +120,7 @@ const advice: Readonly<Record<string, string>> = {
   EROFS: whenForbidden,
 };
 
-/** The status of a transaction that has failed, as text. */
+/** Describes the status of a failed transaction. */
 export function describeStatus(status: number): string {
   if (status > 0) {
     const name = getSystemErrorName(-status);

@@ -1,13 +1,13 @@
-/** What the LMDB backend is opened with. */
+/** Options and defaults of the LMDB backend. */
 import type { StartRebuild } from "./rebuild.js";
 
-/** One commit, as told to `onCommit` once it is flushed. */
+/** Statistics of one commit, passed to `onCommit` once it is flushed. */
 export interface CommitReport {
   readonly changes: number;
   readonly bytes: number;
-  /** From the start of the write transaction until its flush was confirmed: etcd's backend commit duration. */
+  /** Time from the start of the write transaction until its flush was confirmed: etcd's backend commit duration. */
   readonly seconds: number;
-  /** Of these, until its pages were handed to the system; the rest is the flush. */
+  /** The part of `seconds` spent until the pages were handed to the kernel. The remainder is the flush. */
   readonly writeSeconds: number;
   readonly flushedIndex: number;
 }
@@ -15,34 +15,34 @@ export interface CommitReport {
 export interface LmdbBackendOptions {
   /** The LMDB file (`<data-dir>/member/snap/db`). Created, with its parent directories, if absent. */
   readonly dbPath: string;
-  /** --backend-batch-interval: a change waits at most so long for its write transaction to start. */
+  /** --backend-batch-interval: maximum time that a change waits for its write transaction to start. */
   readonly batchIntervalMs: number;
-  /** --backend-batch-limit: so many changes start a write transaction at once. */
+  /** --backend-batch-limit: number of pending changes that starts a write transaction immediately. */
   readonly batchChangesMax: number;
-  /** A write transaction ends with the entry that brings it to so many changes, and starts then. */
+  /** A write transaction is started at the end of the entry that brings it to this many changes. */
   readonly transactionChangesMax: number;
-  /** Likewise with so many bytes held in memory. */
+  /** Like `transactionChangesMax`, but in bytes held in memory. */
   readonly transactionBytesMax: number;
-  /** Bound of what may wait in memory; at it `isFull` is true. */
+  /** Limit on the bytes of unflushed changes in memory. `isFull` is true once it is reached. */
   readonly overlayBytesMax: number;
-  /** Records are stored compressed from now on. Those that are there stay as they are, and are read either way. */
+  /** Whether to compress new records. Existing records are not rewritten, and both forms can always be read. */
   readonly compresses: boolean;
-  /** --quota-backend-bytes; the map is made far larger, so that LMDB itself is never full. */
+  /** --quota-backend-bytes. The map is much larger than this, so that LMDB itself never runs out of space. */
   readonly quotaBytes: number;
-  /** Sizes are counted anew at most so often: that walks all databases' headers, and transactions are many. */
+  /** Minimum interval between size computations, which read every database's header and are too costly per commit. */
   readonly sizesAgeMsMax: number;
   /**
-   * The commit or flush failed: the member must stop, without exit handlers (SIGKILL), since lmdb's would
-   * flush again and confirm what is lost. Called once.
+   * Called once if a commit or flush fails. The member must exit without running exit handlers (SIGKILL), because
+   * lmdb's handler would flush again and mark lost data as durable.
    */
   readonly onFatal: (error: Error) => void;
-  /** A commit is flushed. For the histogram etcd_disk_backend_commit_duration_seconds and PROGRESS. */
+  /** Called when a commit is flushed. Feeds etcd_disk_backend_commit_duration_seconds and progress reports. */
   readonly onCommit?: (report: CommitReport) => void;
-  /** Builds another environment on a thread of its own; without it there is no `defragment`. */
+  /** Starts building a replacement environment on another thread. Required for `defragment` and `beginInstall`. */
   readonly startRebuild?: StartRebuild | undefined;
 }
 
-/** etcd's defaults for the batch, ours for the rest. */
+/** Default options. The batch interval and limit are etcd's defaults. */
 export const lmdbBackendDefaults = {
   batchIntervalMs: 100,
   batchChangesMax: 10_000,

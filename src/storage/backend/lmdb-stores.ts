@@ -1,13 +1,13 @@
 /**
- * The LMDB environment and its databases, one a bucket, opened as the backend needs them.
+ * Opens the LMDB environment and its databases, one per bucket, with the options that the backend needs:
  *
- * - `overlappingSync`: a commit is visible before it is flushed; never `noSync`.
- * - `safeRestore`: after any crash the file opens at the last flushed transaction, never at one that only
- *   the page cache has seen. lmdb's default trusts the page cache when the boot ID is unchanged, which is
- *   wrong for a disk that was detached and came back. The WAL replays what is missing, since
- *   `flushedIndex` lets it go of nothing younger.
- * - `noReadAhead`: a record that is not in the system's cache costs its own pages, not the hundred around them. Scans ask
- *   for what they will need (`RecordState.readAhead`).
+ * - `overlappingSync`: a commit becomes visible before it is flushed. `noSync` is never used.
+ * - `safeRestore`: after a crash, the file opens at the last flushed transaction, never at one that only reached the
+ *   page cache. By default, lmdb trusts the page cache if the boot ID is unchanged, which is wrong for a disk that was
+ *   detached and reattached. The missing entries are replayed from the WAL, which keeps everything after
+ *   `flushedIndex`.
+ * - `noReadAhead`: reading a record that is not in the page cache loads only its own pages, not a hundred neighboring
+ *   ones. Scans request readahead explicitly (`RecordSnapshot.readAhead`).
  */
 import { resolve } from "node:path";
 import { open, type Database, type RootDatabase } from "lmdb";
@@ -32,15 +32,15 @@ import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
 import { RecordUnpacker } from "./record-unpacker.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
 
-/** Address space of the map, at least; only what is written takes room. */
+/** Minimum size of the map. This only reserves address space; unwritten pages use no memory or disk. */
 const mapBytesMin = 64 * 1024 ** 3;
-/** The map is so many times the quota: MAP_FULL must never meet apply. */
+/** Size of the map as a multiple of the quota. The apply thread must never encounter MDB_MAP_FULL. */
 const mapPerQuota = 16;
 
 /**
- * Pages of the file that hold nothing even where hardly anything is stored: LMDB writes changed pages anew and uses
- * those of the last two commits only later. bbolt's files have none of them, and a quota of a few pages, as etcd's own
- * tests set it, is to hold as much here.
+ * Pages that are excluded from the reported database size. They are unused even in a nearly empty store, because LMDB
+ * copies pages on write and cannot reuse those of the last two commits yet. bbolt files have no such pages, and a quota
+ * of a few pages, as set by etcd's own tests, must allow as much data here as it does in etcd.
  */
 const overheadPages = 8;
 
@@ -51,27 +51,27 @@ export interface RevisionKey {
   tombstone: boolean;
 }
 
-/** What lmdb's objects have beside their declarations. */
+/** Properties of lmdb's database objects that its type declarations omit. */
 interface DatabaseInternals {
   readonly env: LmdbEnv;
   readonly db: { readonly dbi: number; stat(): TreeStat };
-  /** Length of the value read last. */
+  /** Length of the last value read. */
   readonly lastSize: number;
 }
 
 type SmallDatabase = Database<Uint8Array, Uint8Array> & DatabaseInternals;
 type KeyDatabase = Database<number, RevisionKey & Uint8Array> & DatabaseInternals;
 
-/** Reads stored records, each verified; their keys are made in memory of its own. */
+/** Verifies and decodes stored records. It encodes each record's key, which the checksum covers, in its own buffer. */
 class RecordReader {
   readonly #bytes = new Uint8Array(tombstoneKeyBytes);
   readonly #view = new DataView(this.#bytes.buffer);
   readonly #putKey = this.#bytes.subarray(0, revisionKeyBytes);
   readonly #unpacker = new RecordUnpacker();
-  /** Of the record read last. */
+  /** Checksum of the last record read. */
   checksum = 0;
 
-  /** Its value is `bytes[0, end)`. */
+  /** The value of the last record read is `bytes[0, end)`. */
   get bytes(): Uint8Array {
     return this.#unpacker.bytes;
   }
@@ -79,7 +79,7 @@ class RecordReader {
     return this.#unpacker.end;
   }
 
-  /** Reads the record in `stored[0, length)`. Throws when it is not what was written. */
+  /** Reads the record in `stored[0, length)`. Throws if it is corrupt. */
   read(main: number, sub: number, tombstone: boolean, stored: Uint8Array, length: number): void {
     writeRevisionKey(this.#view, this.#bytes, 0, main, sub, tombstone);
     const key = tombstone ? this.#bytes : this.#putKey;
@@ -90,12 +90,12 @@ class RecordReader {
   }
 }
 
-/** Hands the records of an iteration to the visitor where LMDB has them, without an array for each. */
+/** Passes the records of an iteration to the visitor in lmdb's own buffer, without allocating an array for each. */
 class RecordDecoder {
   readonly #key = new RevisionKeyReader();
   readonly #reader: RecordReader;
   visitor: RecordVisitor | undefined;
-  /** Position and checksum of the record visited last. */
+  /** Revision and checksum of the last record visited. */
   main = 0;
   sub = 0;
   checksum = 0;
@@ -104,13 +104,13 @@ class RecordDecoder {
     this.#reader = reader;
   }
 
-  /** lmdb calls this with the key's bytes first … */
+  /** Called by lmdb with each record's key, before `decode`. */
   readKey = (bytes: Uint8Array, start: number, end: number): RevisionKeyReader => {
     this.#key.read(bytes, start, end);
     return this.#key;
   };
 
-  /** … then this with the value's; what it returns becomes the value. */
+  /** Called by lmdb with each record's value. Returns its length, which the iterator yields as the value. */
   decode = (bytes: Uint8Array, size: number): number => {
     const { main, sub, tombstone } = this.#key;
     const reader = this.#reader;
@@ -124,7 +124,7 @@ class RecordDecoder {
   };
 }
 
-/** lmdb has one buffer for the keys of reads, so its view is kept. */
+/** lmdb uses a single buffer for all lookup keys, so its DataView is cached. */
 let keyTarget = new Uint8Array(0);
 let keyView: DataView = new DataView(keyTarget.buffer);
 
@@ -145,7 +145,7 @@ function mapBytesFor(quotaBytes: number): number {
   return Math.max(mapBytesMin, mapPerQuota * quotaBytes);
 }
 
-/** How every thread opens the environment in `dbPath`; the first one's map size is everybody's. */
+/** Returns the options with which every thread opens the environment. The first to open it determines the map size. */
 export function environmentOptions(dbPath: string, quotaBytes: number): object {
   return {
     path: dbPath,
@@ -173,22 +173,24 @@ function openEnvironment(dbPath: string, options: object): RootDatabase & Databa
 export class LmdbStores {
   readonly root: RootDatabase & DatabaseInternals;
   readonly key: KeyDatabase;
-  /** For native threads. */
+  /** The database file, opened for native reader threads. */
   readonly records: RecordFile;
   readonly reader = new RecordReader();
   readonly decoder = new RecordDecoder(this.reader);
-  /** The newest one that compressed records have here. */
+  /** The newest compression dictionary at the time the environment was opened, or null if there was none. */
   readonly dictionary: Dictionary | null;
   readonly #checks: SmallDatabase;
   readonly #small = new Map<Bucket, SmallDatabase>();
 
-  /** Opens the environment, making it when it is absent. */
+  /** Opens the environment, creating it if it does not exist. */
   static open(options: { dbPath: string; quotaBytes: number }): LmdbStores {
     LmdbStores.make(options);
     return LmdbStores.reopen(options);
   }
 
-  /** Makes the environment when it is absent, and leaves it closed. Reads all of one that is there. */
+  /**
+   * Creates the environment if it does not exist, and leaves it closed. An existing one is read in full and verified.
+   */
   static make({ dbPath, quotaBytes }: { dbPath: string; quotaBytes: number }): void {
     checkAddressSpace(mapBytesFor(quotaBytes));
     prepareEnvironment(resolve(dbPath), (making) => new LmdbStores(making, quotaBytes).#markAndClose());
@@ -200,7 +202,7 @@ export class LmdbStores {
     resetEnvironment(resolve(dbPath), (making) => new LmdbStores(making, quotaBytes).#markAndClose());
   }
 
-  /** Opens an environment that another thread has open, or that was open a moment ago. */
+  /** Opens an environment without verifying it. It must be open on another thread, or have just been closed. */
   static reopen(options: { dbPath: string; quotaBytes: number }): LmdbStores {
     return new LmdbStores(resolve(options.dbPath), options.quotaBytes);
   }
@@ -214,13 +216,13 @@ export class LmdbStores {
     this.records = openRecordFile(dbPath);
   }
 
-  /** Says in a new environment what it is. */
+  /** Writes the layout version into a new environment and closes it. */
   #markAndClose(): void {
     this.#checks.putSync(checksKey.layout, withChecksum(checksKey.layout, layoutVersion));
     this.close();
   }
 
-  /** What the buckets held with the last transaction. */
+  /** Reads the bucket digests stored by the last transaction. */
   readDigests(): Digests {
     const stored = this.#checks.getBinary(checksKey.digests);
     if (stored === undefined) return new Digests();
@@ -228,7 +230,7 @@ export class LmdbStores {
     return Digests.decode(stored.subarray(0, stored.length - checksumBytes));
   }
 
-  /** A copy of a value of a small bucket. */
+  /** Returns a copy of a value in a small bucket. */
   readSmall(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined {
     const stored = this.small(bucket).getBinary(key);
     if (stored === undefined) return undefined;
@@ -236,7 +238,7 @@ export class LmdbStores {
     return Uint8Array.from(stored.subarray(0, stored.length - checksumBytes));
   }
 
-  /** Copies of all entries of a small bucket. */
+  /** Returns copies of all entries of a small bucket. */
   readEntries(bucket: SmallBucket): BackendEntry[] {
     const entries: BackendEntry[] = [];
     for (const { key, value: stored } of this.small(bucket).getRange({})) {
@@ -262,7 +264,10 @@ export class LmdbStores {
     return this.root.openDB({ name: bucket, encoding: "binary", keyEncoding: "binary" }) as unknown as SmallDatabase;
   }
 
-  /** Flushes and closes; no transaction may be on its way. lmdb's promise is kept already: it has no writes of its own. */
+  /**
+   * Flushes and closes the environment. No transaction may be in flight. lmdb's promise need not be awaited, because
+   * lmdb has no pending writes of its own.
+   */
   close(): void {
     this.records.close();
     void this.root.close();
@@ -297,7 +302,10 @@ export class LmdbStores {
     return records;
   }
 
-  /** The checksum of a record that is there; mostly of the one that a scan has just visited. */
+  /**
+   * Returns the checksum of an existing record. This needs no lookup in the common case that a scan has just visited
+   * it.
+   */
   recordChecksum(revision: RevisionKey & Uint8Array): number {
     const { main, sub, tombstone } = revision;
     const { decoder, key, reader } = this;
@@ -308,12 +316,12 @@ export class LmdbStores {
     return reader.checksum;
   }
 
-  /** LMDB's number of a bucket in this environment. */
+  /** Returns the LMDB database number of a bucket in this environment. */
   dbiOf(bucket: Bucket): number {
     return bucket === "key" ? this.key.db.dbi : this.small(bucket).db.dbi;
   }
 
-  /** Likewise of the database of checks. */
+  /** The LMDB database number of the `checks` database. */
   get checksDbi(): number {
     return this.#checks.db.dbi;
   }
@@ -322,14 +330,17 @@ export class LmdbStores {
     return this.root.env;
   }
 
-  /** Of the lines of LMDB's table of readers, which tell a process, a thread and a transaction or "-". */
+  /**
+   * Number of open read transactions. Each line of LMDB's reader table has a process ID, a thread ID, and a transaction
+   * ID or "-" for an idle slot.
+   */
   get openReads(): number {
     return (this.root.readerList().match(/^ *\d+ +[\da-f]+ +\d+$/gm) ?? []).length;
   }
 
   /**
-   * Pages of the file but LMDB's own, and pages in use: the two meta pages, the free list's and main tree's, and the
-   * buckets'.
+   * Computes the sizes. `total` covers the file's pages minus `overheadPages`. `inUse` covers the two meta pages and
+   * the pages of the free list, the main tree and the buckets.
    */
   sizes(): BackendSizes {
     this.root.resetReadTxn();

@@ -1,7 +1,7 @@
 /**
- * The backend's twin in memory: the same answers without LMDB, for simulation and pure tests. Slow and
- * obvious where LMDB's is fast. What a crash would leave is kept apart: `crashed()` gives a backend as a
- * restart would find it, with everything flushed and nothing else.
+ * An in-memory implementation of `Backend` for simulation and unit tests. It behaves like `LmdbBackend`, but favors
+ * simplicity over speed. It tracks the flushed state separately: `crashed()` returns the backend that a restart would
+ * find, with only the flushed changes.
  */
 import { assert, copyOf, fail, latin1Of } from "../../platform/base/index.js";
 import type {
@@ -22,13 +22,13 @@ interface StoredRecord {
   readonly sub: number;
   readonly tombstone: boolean;
   bytes: Uint8Array;
-  /** Its removal's number among all removals; 0: it is there. */
+  /** Sequence number of the record's removal, or 0 if it has not been removed. */
   removal: number;
-  /** A bit has flipped on the disk: its checksum is wrong. */
+  /** True if a simulated bit flip has invalidated its checksum. */
   isCorrupt: boolean;
 }
 
-/** What would be left at some time: so many records and removals, and these small buckets. */
+/** The state at one point in time: the numbers of records and removals so far, and the small buckets' contents. */
 interface Snapshot {
   readonly records: number;
   readonly removals: number;
@@ -38,14 +38,14 @@ interface Snapshot {
 
 type SmallContents = ReadonlyMap<SmallBucket, Map<string, BackendEntry>>;
 
-/** Rough bytes of a record beside its value, so that sizes grow as they would on disk. */
+/** Approximate overhead per record, so that sizes grow as they would on disk. */
 const recordOverheadBytes = 32;
 
 function checkRecord({ main, sub, isCorrupt }: StoredRecord): void {
   if (isCorrupt) throw corruptEntryError(Bucket.Key, `revision ${main}.${sub}`);
 }
 
-/** A copy in which one bit is another. */
+/** Returns a copy with one bit flipped. */
 function flipped(bytes: Uint8Array, place: number): Uint8Array {
   const copy = copyOf(bytes);
   if (copy.length > 0) copy[place % copy.length]! ^= 1 << (place % 8);
@@ -57,22 +57,22 @@ function copyOfContents(contents: SmallContents): SmallContents {
 }
 
 export class MemoryBackend implements Backend {
-  /** When false, `commit` and `flush` wait for a call of `flushNow`, as a disk would let them wait. */
+  /** If false, nothing is flushed until `flushNow` is called, which simulates disk latency. */
   readonly #flushAtOnce: boolean;
   readonly #openSnapshot: ((file: string) => MemoryBackend) | undefined;
   #records: StoredRecord[] = [];
   #small: SmallContents = new Map(smallBuckets.map((bucket) => [bucket, new Map()]));
-  /** Entries whose checksums are wrong. */
+  /** Keys of the small-bucket entries whose checksums are invalid. */
   #corruptSmall = new Map<SmallBucket, Set<string>>(smallBuckets.map((bucket) => [bucket, new Set()]));
   #consistentIndex = 0;
   #term = 0;
   #bytes = 0;
 
-  // As of the last ended entry, and as flushed.
+  // The state as of the last ended entry, and as of the last flush.
   #ended: Snapshot;
   #flushed: Snapshot;
   #waiting: { index: number; removals: number; resolve: () => void }[] = [];
-  /** Removals of records, and other changes between entries. */
+  /** Counts record removals and other changes made between entries. */
   #removals = 0;
   #entryOpen = false;
 
@@ -81,7 +81,7 @@ export class MemoryBackend implements Backend {
   #recordTombstone = false;
   #block = new Uint8Array(0);
 
-  /** `openSnapshot` finds what a snapshot's file holds. */
+  /** `openSnapshot` returns the contents of a simulated snapshot file. */
   constructor(
     options: { flushAtOnce: boolean; openSnapshot?: ((file: string) => MemoryBackend) | undefined } = {
       flushAtOnce: true,
@@ -92,7 +92,7 @@ export class MemoryBackend implements Backend {
     this.#ended = this.#flushed = this.#snapshot();
   }
 
-  /** What a restart finds after a crash now. */
+  /** Returns the backend that a restart would find if the process crashed now. */
   crashed(): MemoryBackend {
     const backend = new MemoryBackend({ flushAtOnce: this.#flushAtOnce, openSnapshot: this.#openSnapshot });
     const { records, removals } = this.#flushed;
@@ -119,8 +119,9 @@ export class MemoryBackend implements Backend {
   }
 
   /**
-   * Flips a bit of what is on the disk, chosen by `place` (any number). Returns what was hit, or undefined when nothing is
-   * there. Reading it fails from then on, as CRC32C finds every single bit.
+   * Flips one bit of the flushed data, selected by `place` (any number). Returns a description of the affected entry,
+   * or undefined if the store is empty. Reading that entry fails afterwards, because CRC32C detects every single-bit
+   * error.
    */
   flipBit(place: number): string | undefined {
     const records = this.#records.slice(0, this.#flushed.records).filter(({ removal }) => removal === 0);
@@ -247,7 +248,7 @@ export class MemoryBackend implements Backend {
     this.#bytes += bytes.length + recordOverheadBytes;
   }
 
-  /** The first record at or after a revision. */
+  /** Returns the index of the first record at or after a revision. */
   #search(main: number, sub: number): number {
     let low = 0;
     let high = this.#records.length;
@@ -309,7 +310,7 @@ export class MemoryBackend implements Backend {
     if (this.#flushAtOnce) this.flushNow();
   }
 
-  /** What was ended is now on the disk. */
+  /** Marks all ended entries as flushed. */
   flushNow(): void {
     this.#flushed = this.#ended;
     const { index, removals } = this.#flushed;
@@ -329,7 +330,7 @@ export class MemoryBackend implements Backend {
     return Promise.resolve();
   }
 
-  /** Memory is read without. */
+  /** Always 0, because this backend has no read transactions. */
   get openReads(): number {
     return 0;
   }

@@ -1,7 +1,7 @@
 /**
- * Reads all of the store as it was at one commit, on any thread but apply's: it opens the environment itself (LMDB
- * shares one among the threads of a process) and holds a read transaction. While one is held, pages that it sees are
- * not used anew and the file may grow, so whoever pins bounds the time.
+ * Reads the whole store as of one commit, on any thread except the apply thread. It opens the environment itself (LMDB
+ * shares it among the threads of a process) and holds a read transaction. While that is held, the pages it sees cannot
+ * be reused and the file may grow, so callers must limit how long they keep a pin.
  */
 import { open, type Database, type RootDatabase } from "lmdb";
 import { copyOf } from "../../platform/base/index.js";
@@ -14,19 +14,19 @@ import { environmentOptions } from "./lmdb-stores.js";
 import { PinnedFile } from "./pinned-file.js";
 import { plainBytesOf, RecordUnpacker } from "./record-unpacker.js";
 
-/** Stands on one entry of a bucket after another, each verified; the arrays are valid until the next call. */
+/** Iterates over the entries of a bucket and verifies each. The arrays are valid until the next call. */
 export interface PinnedCursor {
   next(): boolean;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly keyLength: number;
   readonly valueLength: number;
-  /** What the value takes in the store. */
+  /** Size of the value as stored, after any compression and including its checksum. */
   readonly storedLength: number;
   close(): void;
 }
 
-/** What lmdb-js's transactions have beside their declarations. */
+/** lmdb-js's read transaction type, which the package does not export by name. */
 type ReadTransaction = ReturnType<RootDatabase["useReadTransaction"]>;
 type EntryDatabase = Omit<RootDatabase, "getRange"> & {
   getRange(options: {
@@ -38,7 +38,7 @@ type EntryDatabase = Omit<RootDatabase, "getRange"> & {
   }): Iterable<unknown>;
 };
 
-/** Keeps what lmdb says of the entry it stands on. */
+/** Holds the key and value that lmdb reported for the current entry. */
 class EntryView {
   bucket: Bucket = Bucket.Key;
   keyBytes: Uint8Array = new Uint8Array(0);
@@ -71,7 +71,7 @@ class EntryView {
     return this.keyBytes.subarray(this.keyStart, this.keyEnd);
   }
 
-  /** A compressed one is expanded only here: whoever sizes a file asks for lengths alone. */
+  /** The value. It is decompressed only on access, because a sizing pass needs only the lengths. */
   get value(): Uint8Array {
     const unpacker = this.#unpacker;
     this.#isUnpacked ||= unpacker.unpack(this.key, this.#stored, this.storedLength);
@@ -91,7 +91,7 @@ class EntryView {
 
 const pinTriesMax = 16;
 
-/** The environment on this thread. */
+/** This thread's handle to the environment. */
 export class PinnedReader {
   readonly #dbPath: string;
   readonly #inode: bigint;
@@ -99,12 +99,12 @@ export class PinnedReader {
   readonly #view = new EntryView();
   readonly #databases = new Map<Bucket, EntryDatabase>();
   readonly #checks: Database<Uint8Array, Uint8Array>;
-  /** For native code; opened by the first pin. */
+  /** The file as opened for native code, on the first pin. */
   #file: RecordFile | null = null;
-  /** The newest one that compressed records have here; null: they are all plain. */
+  /** The newest compression dictionary when this reader was opened, or null if no record was compressed. */
   readonly dictionary: Dictionary | null;
 
-  /** The apply thread has the environment in `dbPath` open. */
+  /** The apply thread must already have the environment at `dbPath` open. */
   constructor(dbPath: string) {
     this.#dbPath = dbPath;
     this.#inode = environmentInode(dbPath);
@@ -122,14 +122,14 @@ export class PinnedReader {
     this.dictionary = loadDictionaries(this.#checks);
   }
 
-  /** Another file has taken the place of the one that is open here: its own must be opened to see what is new. */
+  /** True if the file has been replaced since this reader was opened. A new reader is needed to see later commits. */
   get isReplaced(): boolean {
     return environmentInode(this.#dbPath) !== this.#inode;
   }
 
   /**
-   * Pins what has been committed until now. Native code finds only the newest commit, so one that comes in between makes
-   * it try again: without `records` a scan reads a page at a time from the disk.
+   * Pins the latest commit. Native code can only locate the newest commit, so this retries if another commit happens in
+   * between. Without `PinnedRead.records` there is no readahead, and a scan reads from disk one page at a time.
    */
   pin(): PinnedRead {
     for (let tries = 1; ; tries++) {
@@ -142,7 +142,10 @@ export class PinnedReader {
     }
   }
 
-  /** The same with the file that holds it, which is to be closed first; null: another has just taken its place. */
+  /**
+   * Like `pin`, but also opens the file, which must be closed before the read is released. Returns null if the file has
+   * just been replaced.
+   */
   pinFile(): { readonly file: PinnedFile; readonly read: PinnedRead } | null {
     const pinned = PinnedFile.open(this.#dbPath, () => this.pin());
     if (!this.isReplaced) return pinned;
@@ -163,23 +166,26 @@ export class PinnedReader {
   }
 
   /**
-   * Makes the closing of a file that was replaced quick. Only for whoever has replaced it: another reader may have been
-   * opened in the midst of that, and not hold the map that is emptied.
+   * Empties the memory maps of a replaced file, so that closing it is fast. Only the code that replaced the file may
+   * call this: another reader may have been opened during the replacement, and might not hold the map that is emptied.
    */
   dropMappedPages(): void {
     dropMappedPages(this.#dbPath, this.#inode);
   }
 
-  /** All pins must have been released. */
+  /** Closes the reader. All pins must have been released. */
   async close(): Promise<void> {
     this.#file?.close();
     await this.#root.close();
   }
 }
 
-/** The store at one commit. */
+/** A read transaction: the store as of one commit. */
 export class PinnedRead {
-  /** All records, for native code that is done with them before `release`; null: it cannot read this state. */
+  /**
+   * The records, for native code, which must finish with them before `release`. Null if native code cannot read this
+   * commit.
+   */
   readonly records: RecordSnapshot | null;
   readonly #transaction: ReadTransaction;
   readonly #databases: ReadonlyMap<Bucket, EntryDatabase>;
@@ -199,7 +205,9 @@ export class PinnedRead {
     this.#view = view;
   }
 
-  /** The bucket's entries from the first (or from `start`) on, in order of key. Cursors of a thread share their arrays. */
+  /**
+   * Opens a cursor over the bucket in key order, from the first key or `start`. A reader's cursors share their arrays.
+   */
   open(bucket: Bucket, start: Uint8Array = firstKey): PinnedCursor {
     const database = this.#databases.get(bucket)!;
     const entries = database.getRange({ start, transaction: this.#transaction })[Symbol.iterator]();
@@ -208,7 +216,7 @@ export class PinnedRead {
     return cursor;
   }
 
-  /** A copy of one value; for buckets of few entries. */
+  /** Returns a copy of one value. Uses a linear search, so it is only for buckets with few entries. */
   get(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined {
     const cursor = this.open(bucket);
     try {
@@ -219,7 +227,7 @@ export class PinnedRead {
     }
   }
 
-  /** A copy of a bucket's last key; undefined: it is empty. */
+  /** Returns a copy of the bucket's last key, or undefined if the bucket is empty. */
   lastKey(bucket: Bucket): Uint8Array | undefined {
     this.#view.bucket = bucket;
     const options = { reverse: true, limit: 1, end: firstKey, transaction: this.#transaction };
@@ -230,7 +238,7 @@ export class PinnedRead {
     return undefined;
   }
 
-  /** Ends the read transaction, its cursors first. */
+  /** Closes all cursors and ends the read transaction. */
   release(): void {
     if (this.#released) return;
     this.#released = true;
@@ -240,7 +248,7 @@ export class PinnedRead {
   }
 }
 
-/** Not above any key: none is empty. */
+/** The smallest possible key, since keys are never empty. */
 const firstKey = new Uint8Array(1);
 
 class LmdbEntryCursor implements PinnedCursor {

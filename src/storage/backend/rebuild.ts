@@ -1,26 +1,28 @@
 /**
- * A new environment built beside the present one by another thread, to take its place: a copy of it without its free
- * pages, or what a snapshot file holds. Whatever goes wrong before the new one is in place leaves the present one as
- * it is.
+ * The interface for rebuilding the database. Another thread builds a new environment next to the current one, either as
+ * a copy without free pages or from a snapshot file, and then replaces the current one with it. A failure before the
+ * replacement leaves the current environment untouched.
  */
 
-/** One rebuild. Its calls come in the order of either line: copy, finish, end; or build, replace, end. */
+/** One rebuild. The call sequence is either `copy`, `finish`, `end` or `build`, `replace`, `end`. */
 export interface Rebuild {
-  /** Copies the present environment but for the last changes, while it is written. */
+  /** Copies the current environment, except for the most recent changes, while writes continue. */
   copy(): Promise<void>;
-  /** Copies the rest and puts the new environment in place. The present one must not be written any more. */
+  /** Copies the remainder and moves the new environment into place. The current one must no longer be written. */
   finish(): Promise<void>;
-  /** Builds the environment from a bbolt file, which is checked first. */
+  /** Verifies a snapshot file and builds the environment from it. */
   build(file: string): Promise<void>;
-  /** Puts the environment that was built in place. */
+  /** Moves the environment created by `build` into place. */
   replace(): Promise<void>;
-  /** Gives up at the next occasion: calls under way reject. */
+  /** Aborts the rebuild at the next opportunity. Calls in flight reject. */
   cancel(): void;
-  /** Closes what is open on that thread, the former environment with it, and removes what is left over. */
+  /**
+   * Closes everything that the rebuilding thread has open, including the old environment, and removes leftover files.
+   */
   end(): Promise<void>;
 }
 
-/** Starts a rebuild of the environment in `dbPath`, which has so many bytes in use. */
+/** Starts a rebuild of the environment at `dbPath`, of which `bytesInUse` bytes are in use. */
 export type StartRebuild = (options: {
   readonly dbPath: string;
   readonly quotaBytes: number;
@@ -29,10 +31,10 @@ export type StartRebuild = (options: {
   readonly compresses: boolean;
 }) => Rebuild;
 
-/** Why there is no new environment. */
+/** A rebuild failed or was canceled. */
 export class RebuildError extends Error {
   override readonly name = "RebuildError";
-  /** Whether the new one had begun to take the present one's place: nothing may be written any more. */
+  /** True if the replacement had already begun, in which case nothing may be written any more. */
   readonly isFatal: boolean;
 
   constructor(message: string, isFatal: boolean) {

@@ -1,6 +1,6 @@
 /**
- * How a backend goes over to an environment that was built beside its own: it writes no transaction while the other
- * takes its place. One rebuild at a time.
+ * Coordinates a backend's switch to a rebuilt environment. No write transaction runs while the file is being replaced.
+ * Only one rebuild may run at a time.
  */
 import { assert } from "../../platform/base/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
@@ -13,10 +13,10 @@ export class Rebuilder {
   readonly #committer: LmdbCommitter;
   readonly #fail: (error: Error) => void;
   #rebuild: Rebuild | null = null;
-  /** The work under way. */
+  /** The operation in flight. */
   #work: Promise<unknown> = Promise.resolve();
 
-  /** `fail`: nothing may be written any more. */
+  /** `fail` is called after a fatal error, when nothing may be written any more. */
   constructor(options: LmdbBackendOptions, committer: LmdbCommitter, fail: (error: Error) => void) {
     this.#options = options;
     this.#committer = committer;
@@ -24,8 +24,8 @@ export class Rebuilder {
   }
 
   /**
-   * Copies the environment, of which so much is in use, once `flush` has brought it what waits; `swap` goes over to the
-   * copy when it is in its place.
+   * Flushes pending changes with `flush`, copies the environment, and calls `swap` to switch to the copy once it is in
+   * place.
    */
   defragment(
     bytesInUse: number,
@@ -43,7 +43,7 @@ export class Rebuilder {
     });
   }
 
-  /** Builds an environment of what a file holds, and tells where it is; `replace` follows. */
+  /** Builds an environment from a snapshot file and returns its path. Call `replace` next. */
   build(file: string): Promise<string> {
     const rebuild = this.#start(0);
     return this.#run(async () => {
@@ -57,7 +57,7 @@ export class Rebuilder {
     });
   }
 
-  /** Puts what was built in place; `swap` goes over to it. */
+  /** Moves the environment created by `build` into place, then calls `swap` to switch to it. */
   replace(swap: () => void): Promise<void> {
     const rebuild = this.#rebuild;
     assert(rebuild !== null, "backend: no rebuilt environment to install");
@@ -70,7 +70,7 @@ export class Rebuilder {
     });
   }
 
-  /** Ends what is under way, at a stop. */
+  /** Cancels the rebuild in progress, at shutdown. */
   async cancel(): Promise<void> {
     this.#rebuild?.cancel();
     await this.#work.catch(() => {});

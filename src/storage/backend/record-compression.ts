@@ -1,8 +1,10 @@
 /**
- * Compresses records on their way to LMDB, on a thread of libuv's pool, with a dictionary of what they have in common.
+ * Compresses records with a shared dictionary before they are written to LMDB. Compression runs on libuv's thread pool.
  *
- * Dictionaries are made, on yet another thread, of samples of the records that come by. The transaction that stores one
- * is the first to use it: no record is ever without its dictionary. Until there is one, records are stored plain.
+ * A separate thread trains dictionaries on samples of the written records. The transaction that stores a dictionary is
+ * the first to use it, so a record is never stored without its dictionary. Records are stored uncompressed until the
+ * first dictionary exists.
+ *
  * Thread: the one that writes the environment.
  */
 import { assert } from "../../platform/base/index.js";
@@ -16,20 +18,20 @@ import type { WriteSegment } from "./write-segment.js";
 export class RecordCompression {
   readonly #packer = newRecordPacker();
   #stores: LmdbStores;
-  /** That of the last dictionary, stored or on its way. */
+  /** Number of the newest dictionary, whether stored or still queued. */
   #number = 0;
-  /** To be stored with the next segment. */
+  /** A dictionary to store with the next segment. */
   #next: Uint8Array | null;
   #held = false;
 
-  /** `first`: a dictionary of another environment for a new one. */
+  /** `first` is a dictionary from another environment with which to seed a new one. */
   constructor(stores: LmdbStores, first: Uint8Array | null = null) {
     this.#stores = stores;
     this.#next = first;
     this.switchTo(stores);
   }
 
-  /** Goes on in another environment, which has dictionaries of its own. No transaction is under way. */
+  /** Switches to another environment and its dictionaries. No transaction may be in flight. */
   switchTo(stores: LmdbStores): void {
     this.#stores = stores;
     this.#use(stores.dictionary);
@@ -41,7 +43,7 @@ export class RecordCompression {
     assert(isValid, "backend: invalid compression dictionary");
   }
 
-  /** Stores no new dictionary until `release`. */
+  /** Defers storing new dictionaries until `release` is called. */
   hold(): void {
     this.#held = true;
   }
@@ -50,7 +52,7 @@ export class RecordCompression {
     this.#held = false;
   }
 
-  /** Has a new dictionary stored with this segment, if there is one. */
+  /** Adds a newly trained dictionary to the segment, if one is ready. */
   addDictionary(segment: WriteSegment): void {
     if (this.#held) return;
     const bytes = this.#next ?? this.#packer.takeTrainedDictionary();
@@ -62,7 +64,10 @@ export class RecordCompression {
     segment.addPut(checksDbi, checksKey.layout, compressedLayout);
   }
 
-  /** Compresses the records of the first `count` segments, which are one transaction. They may then be given to LMDB. */
+  /**
+   * Compresses the records of the first `count` segments, which form one transaction. Resolves when LMDB may write
+   * them.
+   */
   pack(queue: SegmentQueue, count: number): Promise<void> {
     for (let i = 0; i < count; i++) {
       const { dictionary } = queue.at(i);

@@ -1,10 +1,11 @@
 /**
- * States of LMDB's file for native threads, which read records from its pages. A read transaction of LMDB holds each, so
- * that none of its pages is used anew.
+ * Pins committed states of the LMDB file for native threads, which read records directly from its pages. Each pin holds
+ * an LMDB read transaction, so that its pages are not reused.
  *
- * A state can be told only while no transaction is on its way to the file. Where reads are many, the one taken at a flush
- * therefore serves all of them until the next flush.
- * Thread: apply.
+ * A state can only be captured while no transaction is writing pages. Under a heavy read load, the state captured at a
+ * flush therefore serves all reads until the next flush.
+ *
+ * Thread: the apply thread.
  */
 import type { RecordSnapshot } from "../../platform/native/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
@@ -31,7 +32,7 @@ class Pin implements RecordPin {
     if (this.users === 0) this.#onUnused(this);
   }
 
-  /** Lets LMDB use the pages. */
+  /** Ends the read transaction, which allows LMDB to reuse the pages. */
   end(): void {
     if (!this.#isHeld) return;
     this.#isHeld = false;
@@ -44,7 +45,7 @@ export class RecordPins {
   readonly #committer: LmdbCommitter;
   #stores: LmdbStores;
   readonly #pins = new Set<Pin>();
-  /** What further reads get. */
+  /** The pin that new reads share. */
   #current: Pin | null = null;
 
   constructor(committer: LmdbCommitter, stores: LmdbStores) {
@@ -52,7 +53,10 @@ export class RecordPins {
     this.#stores = stores;
   }
 
-  /** The newest state; undefined when it cannot be told now. All records below `endMain` are on the disk. */
+  /**
+   * Pins the newest state, or returns undefined if it cannot be captured now. All records below `endMain` must be on
+   * disk.
+   */
   acquire(endMain: number): RecordPin | undefined {
     if (this.#current === null && this.#committer.isSettled) this.#pin(endMain);
     if (this.#current === null) return undefined;
@@ -62,7 +66,7 @@ export class RecordPins {
 
   #pin(endMain: number): void {
     const { root, records } = this.#stores;
-    // First, so that LMDB takes none of the newest state's pages from now on.
+    // Start the read transaction first, so that LMDB cannot reuse any page of the newest state.
     const transaction = root.useReadTransaction();
     const state = records.newest();
     if (state === null) return transaction.done();
@@ -71,7 +75,7 @@ export class RecordPins {
   }
 
   readonly #onUnused = (pin: Pin): void => {
-    // While a transaction is on its way there would be no other for the next read.
+    // Keep the pin while a transaction is writing pages, because the next read could not get a new one.
     if (pin === this.#current && !this.#committer.isSettled) return;
     if (pin === this.#current) this.#current = null;
     this.#end(pin);
@@ -82,7 +86,7 @@ export class RecordPins {
     pin.end();
   }
 
-  /** A transaction has been flushed, and no other has begun. */
+  /** Called after a transaction is flushed and before the next one starts. */
   flushed(endMain: number): void {
     const previous = this.#current;
     if (previous === null) return;
@@ -91,13 +95,13 @@ export class RecordPins {
     else this.#pin(endMain);
   }
 
-  /** Another file takes the place of the one that is open, which nobody writes any more: reads of it may go on. */
+  /** Switches to a replacement file. Reads of the old file may continue, because it is no longer written. */
   switchTo(stores: LmdbStores): void {
     this.close();
     this.#stores = stores;
   }
 
-  /** Nothing may be taken any more. */
+  /** Ends all pins, whether or not they are in use. */
   close(): void {
     this.#current = null;
     for (const pin of this.#pins) pin.end();

@@ -8,7 +8,7 @@ const separator = 0x5f;
 const tombstoneMark = 0x74;
 const twoTo32 = 0x1_0000_0000;
 
-/** Writes the key at `at` and returns its end. `view` and `bytes` are of the same memory. */
+/** Writes the key at offset `at` and returns its end offset. `view` and `bytes` must cover the same memory. */
 export function writeRevisionKey(
   view: DataView,
   bytes: Uint8Array,
@@ -27,7 +27,7 @@ export function writeRevisionKey(
   return at + tombstoneKeyBytes;
 }
 
-/** A key of the key bucket that is none. */
+/** A key in the `key` bucket is not a valid revision. */
 export class RevisionKeyError extends Error {
   override readonly name = "RevisionKeyError";
 }
@@ -40,13 +40,15 @@ function readUint64(bytes: Uint8Array, at: number): number {
   return value;
 }
 
-/** A decoded key; one instance is reused. */
+/** Decodes revision keys into its own fields, so that one instance can be reused. */
 export class RevisionKeyReader {
   main = 0;
   sub = 0;
   tombstone = false;
 
-  /** Decodes `bytes[start, end)`; the bytes come from the disk, so anything wrong is an error. */
+  /**
+   * Decodes `bytes[start, end)`. The bytes come from disk, so a malformed key throws an error rather than asserting.
+   */
   read(bytes: Uint8Array, start: number, end: number): void {
     const length = end - start;
     const tombstone = length === tombstoneKeyBytes && bytes[start + 17] === tombstoneMark;
@@ -59,7 +61,7 @@ export class RevisionKeyReader {
   }
 }
 
-/** A new key as bytes, for the places that are not hot (meta's compact revisions). */
+/** Allocates and returns a revision key. For use outside hot paths, such as the compaction revisions in `meta`. */
 export function revisionKey(main: number, sub: number): Uint8Array {
   const bytes = new Uint8Array(revisionKeyBytes);
   writeRevisionKey(new DataView(bytes.buffer), bytes, 0, main, sub, false);

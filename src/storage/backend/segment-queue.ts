@@ -1,6 +1,6 @@
 /**
- * The write segments in memory: the one being filled, those that wait, and those that LMDB is writing.
- * Records are found in all of them. Knows nothing of LMDB but the numbers of its databases.
+ * The queue of write segments in memory: those that LMDB is writing, those that are waiting, and the one being filled.
+ * Records can be read from all of them. The queue does not call LMDB.
  */
 import { assert } from "../../platform/base/index.js";
 import type { RecordView, RecordVisitor, ScanLimits, ScanPosition } from "./backend.js";
@@ -9,17 +9,17 @@ import { WriteSegment } from "./write-segment.js";
 
 export class SegmentQueue {
   readonly #pool: BlockPool;
-  /** In order of age; the last one is being filled if `#filling`. */
+  /** Oldest first. The last one is being filled if `#filling` is true. */
   #segments: WriteSegment[] = [];
   #filling = false;
-  /** Number of the first segment; they are numbered from 1 on, for ever. */
+  /** Number of the first segment. Numbers start at 1 and are never reused. */
   #firstNumber = 1;
 
   constructor(pool: BlockPool) {
     this.#pool = pool;
   }
 
-  /** The segment to add changes to. */
+  /** Returns the segment being filled, and starts one if necessary. */
   current(): WriteSegment {
     if (this.#filling) return this.#segments[this.#segments.length - 1]!;
     const segment = new WriteSegment(this.#pool);
@@ -32,7 +32,7 @@ export class SegmentQueue {
     return this.#filling;
   }
 
-  /** The number of the segment that `current` gives. */
+  /** Number of the segment that `current` returns. */
   get currentNumber(): number {
     return this.#firstNumber + this.#segments.length - (this.#filling ? 1 : 0);
   }
@@ -44,7 +44,7 @@ export class SegmentQueue {
     this.#filling = false;
   }
 
-  /** Segments that are ended. */
+  /** Number of ended segments. */
   get endedCount(): number {
     return this.#segments.length - (this.#filling ? 1 : 0);
   }
@@ -61,13 +61,13 @@ export class SegmentQueue {
     return this.#firstNumber - 1;
   }
 
-  /** Drops all segments; none may be with LMDB. Returns the number of the last one. */
+  /** Drops all segments and returns the number of the last one. LMDB must not be writing any of them. */
   drop(): number {
     this.#filling = false;
     return this.release(this.#segments.length);
   }
 
-  /** Memory held. */
+  /** Bytes of memory held by all segments. */
   get bytes(): number {
     let sum = 0;
     for (let i = 0; i < this.#segments.length; i++) sum += this.#segments[i]!.bytes;
@@ -83,7 +83,7 @@ export class SegmentQueue {
     return Infinity;
   }
 
-  /** Points at a record in memory; false when it is not here. */
+  /** Points `into` at a record in memory. Returns false if no segment contains it. */
   readRecord(main: number, sub: number, tombstone: boolean, into: RecordView): boolean {
     for (let i = this.#segments.length - 1; i >= 0; i--) {
       const segment = this.#segments[i]!;
@@ -98,7 +98,7 @@ export class SegmentQueue {
 
   readonly #view: RecordView = { bytes: new Uint8Array(0), start: 0, end: 0 };
 
-  /** As `Backend.scanRecords`, over the records in memory. */
+  /** Like `Backend.scanRecords`, but only over the records in memory. */
   scan(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean {
     let records = 0;
     let bytes = 0;

@@ -1,6 +1,6 @@
 /**
- * Changes of the small buckets that LMDB has not flushed yet: bucket → key → the value written last, or
- * its removal. Changes carry the number of their segment and go when that segment is flushed.
+ * Unflushed changes to the small buckets: for each bucket and key, the latest value or its deletion. Each change
+ * carries the number of its write segment, and is dropped when that segment is flushed.
  */
 import { copyOf, latin1Of } from "../../platform/base/index.js";
 import type { BackendEntry } from "./backend.js";
@@ -8,7 +8,7 @@ import { smallBuckets, type SmallBucket } from "./bucket.js";
 
 interface Change {
   readonly key: Uint8Array;
-  /** undefined: removed. */
+  /** Undefined if the key was deleted. */
   readonly value: Uint8Array | undefined;
   readonly segment: number;
 }
@@ -17,19 +17,19 @@ export class SmallOverlay {
   readonly #buckets = new Map<SmallBucket, Map<string, Change>>(smallBuckets.map((bucket) => [bucket, new Map()]));
   #size = 0;
 
-  /** Notes a change; the arrays are kept and must not change. */
+  /** Records a change. The arrays are retained and must not be modified. */
   set(bucket: SmallBucket, key: Uint8Array, value: Uint8Array | undefined, segment: number): void {
     const changes = this.#buckets.get(bucket)!;
     changes.set(latin1Of(key), { key, value, segment });
     this.#size++;
   }
 
-  /** undefined: not changed here. */
+  /** Returns the key's unflushed change, or undefined if it has none. */
   get(bucket: SmallBucket, key: Uint8Array): Change | undefined {
     return this.#size === 0 ? undefined : this.#buckets.get(bucket)!.get(latin1Of(key));
   }
 
-  /** Drops what segments up to that number have changed. */
+  /** Drops the changes made by segments up to and including `segment`. */
   drop(segment: number): void {
     if (this.#size === 0) return;
     this.#size = 0;
@@ -39,7 +39,7 @@ export class SmallOverlay {
     }
   }
 
-  /** The bucket's entries, given those on disk in order, as they are with the changes. */
+  /** Applies the changes to the bucket's sorted entries on disk, and returns the result in key order. */
   merge(bucket: SmallBucket, onDisk: readonly BackendEntry[]): BackendEntry[] {
     const changes = this.#buckets.get(bucket)!;
     if (changes.size === 0) return [...onDisk];

@@ -1,4 +1,4 @@
-/** uint64, big-endian, as `meta` stores the consistent index and the term. */
+/** Encodes and decodes big-endian uint64 values, the format of the consistent index and the term in `meta`. */
 
 export function encodeUint64(value: number): Uint8Array {
   const bytes = new Uint8Array(8);
@@ -6,7 +6,7 @@ export function encodeUint64(value: number): Uint8Array {
   return bytes;
 }
 
-/** Decodes a value from the disk; anything but a safe integer of 8 bytes is an error. */
+/** Decodes a value read from disk. Throws unless it is 8 bytes long and a safe integer. */
 export function decodeUint64(bytes: Uint8Array): number {
   if (bytes.length !== 8) throw new Error(`backend: a number in meta has ${bytes.length} bytes instead of 8`);
   const value = new DataView(bytes.buffer, bytes.byteOffset, 8).getBigUint64(0);

@@ -1,40 +1,41 @@
 /**
- * What a member takes of the volume that its data is on, beside the data itself. From 2 GiB on these are fixed; a
- * smaller volume gives the same shares, so that 100 MB are enough for a store of a few keys.
+ * Disk space budgets: how much of its data volume a member uses or reserves in addition to the data itself. The budgets
+ * are fixed for volumes of 2 GiB or more. On smaller volumes they shrink proportionally, so that 100 MB is enough for a
+ * store with a few keys.
  */
 import { statfsSync, type StatsFs } from "node:fs";
 import { statfs } from "node:fs/promises";
 
 const fullShareVolumeBytes = 2 * 1024 ** 3;
-/** Log segments are made of blocks. */
+/** WAL segment sizes are multiples of this block size. */
 const blockBytes = 4096;
 const segmentBytesMin = 1 << 20;
 
 /** Both are Infinity if the file system reports no size. */
 export interface VolumeSpace {
-  /** Bytes that this process may still write there. */
+  /** Bytes available to this process. */
   readonly freeBytes: number;
-  /** Of the whole volume, which may grow while the member runs. */
+  /** Total size of the volume, which may grow while the member is running. */
   readonly volumeBytes: number;
 }
 
 export interface VolumeShares {
-  /** A segment of the log; two or three are there beyond what the log holds. */
+  /** Size of a WAL segment. Two or three segments exist in addition to what the entries need. */
   readonly segmentBytes: number;
-  /** Entries in the log since the state that stands for the earlier ones. */
+  /** Maximum size of the Raft log entries since the last snapshot. */
   readonly logBytesMax: number;
-  /** Changes that wait in memory for the database. */
+  /** Maximum size of the unflushed database changes in memory. */
   readonly overlayBytesMax: number;
   /**
-   * Writes are refused when less is free: it is what may be on its way, which is the changes in memory, twice as
-   * their pages are copied on write, and those pages themselves.
+   * Writes are rejected when less than this is free. It covers what may already be in flight: the changes in memory,
+   * counted twice because their pages are copied on write, plus those pages themselves.
    */
   readonly reserveBytes: number;
-  /** Writes are taken again when so much is free, so that they are not refused and taken by turns. */
+  /** Writes are accepted again once this much is free. It exceeds `reserveBytes` to avoid flapping. */
   readonly resumeBytes: number;
 }
 
-/** The shares of a volume of `volumeBytes`. */
+/** Returns the budgets for a volume of `volumeBytes`. */
 export function volumeShares(volumeBytes: number): VolumeShares {
   const share = (bytes: number): number => Math.floor(bytes * Math.min(1, volumeBytes / fullShareVolumeBytes));
   const overlayBytesMax = share(64 << 20);
@@ -47,26 +48,29 @@ export function volumeShares(volumeBytes: number): VolumeShares {
   };
 }
 
-/** Bytes that must be free on a volume of `volumeBytes` where a new environment of `bytes` is to be made. */
+/** Returns the free space required to build a new environment of `bytes` on a volume of `volumeBytes`. */
 export function freeBytesForRebuild(bytes: number, volumeBytes: number): number {
   const { resumeBytes, overlayBytesMax } = volumeShares(volumeBytes);
   const copyBytes = bytes + overlayBytesMax;
-  // A large one must leave the member what it needs to take writes. A small one may be made on a disk that is nearly
-  // full, as the way out of that.
+  // A large copy must leave enough space for the member to keep accepting writes. A small one is allowed on a nearly
+  // full disk, because defragmenting is the way to recover from that.
   return copyBytes <= resumeBytes ? copyBytes : copyBytes + resumeBytes;
 }
 
-/** The volume that holds `directory`. */
+/** Returns the size and free space of the volume that holds `directory`. */
 export function volumeSpaceSync(directory: string): VolumeSpace {
   return toVolumeSpace(statfsSync(directory));
 }
 
-/** Likewise, for a thread that a disk which hangs must not hold up. */
+/** Asynchronous version of `volumeSpaceSync`, for threads that must not block on a hung disk. */
 export async function volumeSpaceAsync(directory: string): Promise<VolumeSpace> {
   return toVolumeSpace(await statfs(directory));
 }
 
-/** Some file systems report no size: ramfs, tmpfs with size=0, and many of FUSE. They count as unlimited. */
+/**
+ * Converts a statfs result. File systems that report no size (ramfs, tmpfs with size=0, many FUSE file systems) count
+ * as unlimited.
+ */
 function toVolumeSpace({ bavail, blocks, bsize }: StatsFs): VolumeSpace {
   if (blocks === 0) return { freeBytes: Infinity, volumeBytes: Infinity };
   return { freeBytes: bavail * bsize, volumeBytes: blocks * bsize };

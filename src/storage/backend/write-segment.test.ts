@@ -11,7 +11,7 @@ test("the checksum sum of an entry with very many records stays exact", () => {
   let sum = 0;
   for (let sub = 0; sub < records; sub++) {
     for (const segment of [whole, split]) segment.addRecord(1, 2, sub, true, segment.reserveValue(0));
-    // Few enough for their plain sum to be exact, and small.
+    // Stamp in batches that are small enough for their sums not to be reduced by the modulus.
     if (sub % 1000 === 999) sum += split.stamp();
   }
   assert.ok(sum > checksumsModulus, "the unreduced sum must exceed the modulus");

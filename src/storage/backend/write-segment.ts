@@ -1,10 +1,11 @@
 /**
- * Changes of whole entries on their way to LMDB: the instructions of their write transaction, the values
- * that the instructions point to, and a table by which records are found while they are in memory.
+ * A write segment holds the changes of whole Raft entries until they are written to LMDB. It contains the instructions
+ * for the write transaction, the values they point to, and tables for looking up records while they are in memory.
  *
- * Life: filled → ended (nothing may be added) → given to LMDB → flushed → released.
- * Invariants: records ascend in revision; the main revisions of a segment are consecutive, each with its
- * subs 0, 1, …; a revision is never spread over two segments.
+ * Lifecycle: filling → ended (nothing more may be added) → passed to LMDB → flushed → released.
+ *
+ * Invariants: records are in ascending revision order. A segment's main revisions are consecutive, and each has the sub
+ * revisions 0, 1, and so on. A main revision never spans two segments.
  */
 import { fail } from "../../platform/base/index.js";
 import type { RecordView } from "./backend.js";
@@ -15,16 +16,21 @@ import type { Dictionary } from "./dictionaries.js";
 import { appendFlag, failedFlag, Instruction } from "./lmdb-native.js";
 import { writeRevisionKey } from "./revision-key.js";
 
-/** Room kept at a block's end for a pointer to the next block or the end mark, and LMDB's transaction ID. */
+/**
+ * Space reserved at the end of a block for the pointer to the next block or the end mark, and LMDB's transaction ID.
+ */
 const tailBytes = 32;
-/** Bytes of an instruction beside its key. */
+/** Space reserved for an instruction in addition to its key. */
 const instructionBytes = 48;
 const initialRecordCapacity = 1024;
-/** Of the table of entries to be stamped: numbers an entry, and the mark of a record. */
+/**
+ * Words per put in the stamp table, which lists the values that `stamp` appends checksums to. `recordMark` is set in
+ * the key length of puts that are records.
+ */
 const stampWords = 4;
 const recordMark = 1 << 31;
 
-/** Entries from this one on have their keys and their values in these blocks. */
+/** A run of puts, starting at index `from`, whose keys and values are in the same two blocks. */
 interface StampRun {
   readonly from: number;
   readonly keys: Block;
@@ -42,16 +48,16 @@ const newTable = (length: number): Uint32Array => new Uint32Array(length);
 export class WriteSegment {
   readonly #pool: BlockPool;
 
-  /** Changes so far, those of meta's index and term aside. */
+  /** Number of changes so far. */
   changes = 0;
   /** Consistent index of the last entry ended in this segment. */
   consistentIndex = 0;
-  /** One that is stored with this segment, for its records and later ones. */
+  /** A dictionary stored with this segment, used to compress its records and later ones. */
   dictionary: Dictionary | null = null;
 
   readonly #instructions: Block[] = [];
   #instructionBlock: Block;
-  /** The next instruction's word in the last block. */
+  /** Word offset of the next instruction in the last block. */
   #word = 2;
 
   readonly #values: Block[] = [];
@@ -63,15 +69,15 @@ export class WriteSegment {
   firstMain = 0;
   lastMain = 0;
   #records = 0;
-  /** By main − firstMain: its first record. */
+  /** Index of the first record of each main revision, indexed by main − firstMain. */
   #firstRecords = newTable(initialRecordCapacity);
-  /** By record: value block, start, end. */
+  /** Value block, start offset and end offset of each record. */
   #recordBlocks = newTable(initialRecordCapacity);
   #recordStarts = newTable(initialRecordCapacity);
   #recordEnds = newTable(initialRecordCapacity);
   #recordTombstones = new Uint8Array(initialRecordCapacity);
 
-  /** By put: where its key and value are, for `stamp`. */
+  /** Location of the key and value of each put, for `stamp`. */
   #stampTable = newTable(stampWords * initialRecordCapacity);
   #puts = 0;
   #stampedPuts = 0;
@@ -83,7 +89,7 @@ export class WriteSegment {
     this.#valueBlock = this.#newValueBlock(0);
   }
 
-  /** Memory held. */
+  /** Bytes of memory held by this segment. */
   get bytes(): number {
     return this.#memory;
   }
@@ -106,12 +112,12 @@ export class WriteSegment {
     return block;
   }
 
-  /** The block that values are now written to. */
+  /** The block that values are currently written to. */
   get valueBytes(): Uint8Array {
     return this.#valueBlock.bytes;
   }
 
-  /** Makes `valueBytesMax` bytes free in `valueBytes` and returns where. */
+  /** Reserves `valueBytesMax` bytes in `valueBytes` and returns their offset. */
   reserveValue(valueBytesMax: number): number {
     if (this.#valueAt + valueBytesMax + checksumBytes > this.#valueBlock.bytes.length) {
       this.#valueBlock = this.#newValueBlock(valueBytesMax + checksumBytes);
@@ -120,7 +126,9 @@ export class WriteSegment {
     return this.#valueAt;
   }
 
-  /** Adds the record whose value is now in `valueBytes` from `reserveValue`'s place to `end`. */
+  /**
+   * Adds a record whose value has been written to `valueBytes`, from the offset that `reserveValue` returned to `end`.
+   */
   addRecord(dbi: number, main: number, sub: number, tombstone: boolean, end: number): void {
     const start = this.#valueAt;
     const word = this.#reserveInstruction(24);
@@ -131,7 +139,10 @@ export class WriteSegment {
     this.#noteRecord(main, sub, tombstone, start, end);
   }
 
-  /** Adds a put of a small bucket, or, with `append`, of a key above all others of its bucket, maybe that of a record. */
+  /**
+   * Adds a put. Set `append` if the key is greater than all others in its bucket. Set `isRecord` for the `key` bucket,
+   * so that `stamp` includes the checksum in its sum.
+   */
   addPut(dbi: number, key: Uint8Array, value: Uint8Array, append = false, isRecord = false): void {
     const start = this.reserveValue(value.length);
     this.#valueBlock.bytes.set(value, start);
@@ -152,7 +163,7 @@ export class WriteSegment {
     this.changes++;
   }
 
-  /** Adds a delete of a small bucket. */
+  /** Adds a delete in a small bucket. */
   addDelete(dbi: number, key: Uint8Array): void {
     const word = this.#reserveInstruction(key.length);
     const keyStart = (word + 3) << 2;
@@ -214,7 +225,10 @@ export class WriteSegment {
     table[at + 3] = end;
   }
 
-  /** Writes the checksum behind each value added since the last call; returns the sum of those of records, modulo `checksumsModulus`. */
+  /**
+   * Appends a checksum to each value added since the last call. Returns the sum of the checksums of the records among
+   * them, modulo `checksumsModulus`.
+   */
   stamp(): number {
     let sum = 0;
     const runs = this.#stampRuns;
@@ -224,7 +238,8 @@ export class WriteSegment {
       const first = Math.max(from, this.#stampedPuts);
       if (first >= to) continue;
       const table = this.#stampTable.subarray(stampWords * first, stampWords * to);
-      // An entry that deletes millions of keys has so many checksums that their plain sum is no safe integer.
+      // An entry that deletes millions of keys has enough checksums for their unreduced sum to exceed the safe
+      // integers.
       sum = (sum + stampEntries(keys.bytes, values.bytes, table)) % checksumsModulus;
     }
     this.#stampedPuts = this.#puts;
@@ -232,7 +247,7 @@ export class WriteSegment {
     return sum;
   }
 
-  /** The word of an instruction with a key of that length, in a new block if this one is full. */
+  /** Reserves space for an instruction with a key of `keyBytes`, in a new block if needed. Returns its word offset. */
   #reserveInstruction(keyBytes: number): number {
     const needed = instructionBytes + keyBytes + tailBytes;
     if ((this.#word << 2) + needed > this.#instructionBlock.bytes.length) {
@@ -281,7 +296,9 @@ export class WriteSegment {
     this.#recordTombstones = tombstones;
   }
 
-  /** The record of a revision as a number for `point`, `isTombstone`; −1 when it is not here. */
+  /**
+   * Returns the index of a revision's record, for `viewRecord` and `isTombstone`, or −1 if it is not in this segment.
+   */
   find(main: number, sub: number): number {
     if (this.firstMain === 0 || main < this.firstMain || main > this.lastMain) return -1;
     const i = main - this.firstMain;
@@ -290,7 +307,7 @@ export class WriteSegment {
     return record < end ? record : -1;
   }
 
-  /** The first record at or after a revision; `recordCount` when there is none. */
+  /** Returns the index of the first record at or after a revision, or `recordCount` if there is none. */
   firstFrom(main: number, sub: number): number {
     if (this.firstMain === 0 || main > this.lastMain) return this.#records;
     if (main < this.firstMain) return 0;
@@ -309,19 +326,19 @@ export class WriteSegment {
     into.end = this.#recordEnds[record]!;
   }
 
-  /** Where the first record of a main revision lies. */
+  /** Returns the index of the first record of a main revision. */
   firstRecordOf(main: number): number {
     return this.#firstRecords[main - this.firstMain]!;
   }
 
-  /** The main revision of a record, which is known to be `from` or later. */
+  /** Returns the main revision of a record. The search starts at `from`, which must not be greater than the result. */
   mainOf(record: number, from: number): number {
     let main = Math.max(from, this.firstMain);
     while (main < this.lastMain && this.firstRecordOf(main + 1) <= record) main++;
     return main;
   }
 
-  /** Ends the instructions; all have been stamped. */
+  /** Terminates the instructions. All puts must have been stamped. */
   end(): void {
     if (this.#stampedPuts !== this.#puts) {
       fail("backend: segment ended with a put that has no checksum", { stamped: this.#stampedPuts, puts: this.#puts });
@@ -329,17 +346,17 @@ export class WriteSegment {
     this.#instructionBlock.words[this.#word] = Instruction.End;
   }
 
-  /** Where LMDB begins to read the instructions. */
+  /** Address of the first instruction. */
   get address(): number {
     return this.#instructions[0]!.address + 8;
   }
 
-  /** Lets LMDB go on with `next` in the same transaction; both are ended. */
+  /** Chains `next` to this segment, so that LMDB writes both in one transaction. Both must be ended. */
   linkTo(next: WriteSegment): void {
     writePointer(this.#instructionBlock, this.#word, next.address);
   }
 
-  /** After the transaction: true when every append took effect. */
+  /** Returns whether every append took effect. Call after the transaction. */
   appendsSucceeded(): boolean {
     for (let i = 0; i < this.#instructions.length; i++) {
       const words = this.#instructions[i]!.words;
@@ -355,7 +372,7 @@ export class WriteSegment {
     return true;
   }
 
-  /** Gives the blocks back; the segment is not to be touched again. */
+  /** Returns the blocks to the pool. The segment must not be used afterwards. */
   release(): void {
     for (const block of this.#instructions) this.#pool.release(block);
     for (const block of this.#values) this.#pool.release(block);

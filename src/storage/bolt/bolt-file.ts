@@ -1,6 +1,7 @@
 /**
- * Reads a bbolt file. Nothing in it is trusted: every number is checked before it leads anywhere, and no file, however
- * damaged or made up, makes reading endless: at most as many pages are read as the file has. Damage is a BoltError.
+ * Reads a bbolt file without trusting it. Every offset and page number is validated before use, and a traversal reads
+ * at most as many pages as the file has, so even a corrupt or crafted file cannot cause an endless loop. Corruption is
+ * reported as a `BoltError`.
  */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { BoltError } from "./errors.js";
@@ -16,47 +17,47 @@ import {
 } from "./format.js";
 import { readPageHeader, TreePage, type PageHeader } from "./page.js";
 
-/** Where the file's bytes are. */
+/** Random access to the bytes of a file. */
 export interface ByteSource {
   readonly size: number;
-  /** Fills `into` from the file's byte `at` on; the range is within `size`. */
+  /** Fills `into` starting at offset `at`. The range is within `size`. */
   read(at: number, into: Uint8Array): void;
 }
 
-/** A page never has more bytes: no value of bbolt does. */
+/** Maximum size of a page including its overflow pages. bbolt values are never larger. */
 const pageRunBytesMax = 2 ** 31;
-/** Pages that are read in their order are read ahead, up to so much at a time: each call of the system has its price. */
+/** Maximum readahead for sequential reads, which saves system calls. */
 const readAheadBytesMax = 1 << 20;
-/** Levels of a tree; ten would hold more than any file. */
+/** Maximum tree depth. Ten levels would already hold more than any real file. */
 const levelsMax = 64;
 
-/** A bucket as its value tells. */
+/** A bucket's header, decoded from its value in the parent bucket. */
 interface BucketHeader {
-  /** 0: its page is in `inline`. */
+  /** Root page, or 0 if the bucket's only page is stored in `inline`. */
   readonly root: number;
   readonly sequence: bigint;
   readonly inline: Uint8Array | undefined;
 }
 
-/** One entry; the arrays are views of a page, which nobody changes. */
+/** One entry of a bucket. The arrays are views into a page and must not be modified. */
 export interface BoltEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** The value is the header of a nested bucket. */
+  /** True if the value is the header of a nested bucket. */
   readonly isBucket: boolean;
 }
 
 export class BoltFile {
   readonly meta: Meta;
-  /** "": it is no file of its own. */
+  /** Path of the file, or "" if the source is not a file of its own. */
   readonly path: string;
   readonly #source: ByteSource;
   readonly #close: () => void;
-  /** What was read last, from this byte of the file on. Never written to again, since pages are views of it. */
+  /** The bytes last read, starting at file offset `#windowAt`. Never overwritten, because pages are views into it. */
   #window = new Uint8Array(0);
   #windowAt = 0;
 
-  /** Opens the file at `path`; `bytes`: only so many of it, when something follows the database. */
+  /** Opens the file at `path`. Pass `bytes` to use only that prefix, if other data follows the database. */
   static open(path: string, bytes?: number): BoltFile {
     const fd = openSync(path, "r");
     try {
@@ -69,7 +70,7 @@ export class BoltFile {
     }
   }
 
-  /** Throws when neither meta page is sound, or the file ends before its last page. */
+  /** Throws if neither meta page is valid, or if the file ends before its last page. */
   constructor(source: ByteSource, close: () => void = () => {}, path = "") {
     this.path = path;
     this.#source = source;
@@ -85,12 +86,12 @@ export class BoltFile {
     this.#checkPointer(root, 1);
   }
 
-  /** Ends the reading; nothing may be read any more. */
+  /** Closes the source. Nothing may be read afterwards. */
   close(): void {
     this.#close();
   }
 
-  /** The buckets by name, in order. */
+  /** Yields the top-level buckets in name order. */
   *buckets(): Generator<{ readonly name: Uint8Array; readonly header: BucketHeader }> {
     for (const { key, value, isBucket } of this.entriesBelow(this.meta.root)) {
       if (!isBucket) throw new BoltError("bucket", "the root bucket contains an entry that is not a bucket");
@@ -98,20 +99,20 @@ export class BoltFile {
     }
   }
 
-  /** The bucket of that name; undefined when there is none. */
+  /** Returns the bucket with this name, or undefined if there is none. */
   bucket(name: Uint8Array | string): BucketHeader | undefined {
     const bytes = typeof name === "string" ? Buffer.from(name) : name;
     for (const bucket of this.buckets()) if (Buffer.compare(bucket.name, bytes) === 0) return bucket.header;
     return undefined;
   }
 
-  /** The entries of a bucket, in the order in which they are stored. */
+  /** Yields the entries of a bucket in stored order. */
   entries(header: BucketHeader): Generator<BoltEntry> {
     if (header.inline === undefined) return this.entriesBelow(header.root);
     return leafEntries(inlinePage(header.inline));
   }
 
-  /** The entries of the tree below page `root`. */
+  /** Yields the entries of the tree rooted at page `root`. */
   *entriesBelow(root: number): Generator<BoltEntry> {
     for (const page of this.#leaves(root, 0, { pages: this.meta.highWater }))
       for (let i = 0; i < page.count; i++) yield entryOf(page, i);
@@ -125,14 +126,14 @@ export class BoltFile {
     else for (let i = 0; i < page.count; i++) yield* this.#leaves(page.child(i), level + 1, budget);
   }
 
-  /** Reads a branch or leaf page with what overflows of it. */
+  /** Reads a branch or leaf page, including its overflow pages. */
   page(id: number): { readonly page: TreePage; readonly header: PageHeader } {
     const header = this.header(id);
     const bytes = this.bytes(id, 1 + header.overflow);
     return { page: new TreePage(bytes, header, `page ${id}`), header };
   }
 
-  /** Reads a page's header; its number and overflow are checked. */
+  /** Reads a page's header, and validates its page number and overflow count. */
   header(id: number): PageHeader {
     this.#checkPointer(id, 1);
     const header = readPageHeader(this.#read(id * this.meta.pageBytes, pageHeaderBytes));
@@ -141,7 +142,7 @@ export class BoltFile {
     return header;
   }
 
-  /** Reads whole pages; nobody may change them. */
+  /** Reads whole pages. The result must not be modified. */
   bytes(id: number, pages: number): Uint8Array {
     const length = pages * this.meta.pageBytes;
     if (length > pageRunBytesMax) throw new BoltError("page", `page ${id} has ${length} bytes`);
@@ -180,7 +181,7 @@ export function readBucketHeader(value: Uint8Array): BucketHeader {
   return { root, sequence: view.getBigUint64(8, true), inline };
 }
 
-/** The page within a bucket's value. */
+/** Parses the inline page stored in a bucket's value. */
 export function inlinePage(bytes: Uint8Array): TreePage {
   const page = new TreePage(bytes, readPageHeader(bytes), "an inline page");
   if (!page.isLeaf) throw new BoltError("bucket", "an inline page is not a leaf");
@@ -197,7 +198,7 @@ function entryOf(page: TreePage, i: number): BoltEntry {
   return { key: page.key(i), value: page.value(i), isBucket: flags === bucketFlag };
 }
 
-/** Of two sound meta pages the one with the higher transaction ID counts. */
+/** Returns the valid meta page with the higher transaction ID. Throws if neither is valid. */
 function newestMeta(source: ByteSource): Meta {
   const first = metaAt(source, 0);
   const second = first === undefined ? secondMeta(source) : metaAt(source, first.pageBytes);
@@ -206,7 +207,7 @@ function newestMeta(source: ByteSource): Meta {
   return newest;
 }
 
-/** With the first one lost, the size of pages is not known. */
+/** Finds the second meta page by trying every page size, which is unknown when the first meta page is invalid. */
 function secondMeta(source: ByteSource): Meta | undefined {
   for (let size = pageBytesMin; size <= pageBytesMax; size *= 2) {
     const meta = metaAt(source, size);

@@ -1,4 +1,6 @@
-/** Databases in memory for tests: random buckets, the file written of them, and what a file holds. */
+/**
+ * Test helpers that generate random buckets, write them to an in-memory bbolt file, and read a file's contents back.
+ */
 import { copyOf, type SeededPrng } from "../../platform/base/index.js";
 import type { BoltFile, ByteSource } from "./bolt-file.js";
 import {
@@ -11,7 +13,7 @@ import {
 import { PageOutput } from "./page-output.js";
 
 type Pair = readonly [key: Buffer, value: Buffer];
-/** Name and entries, both in order. */
+/** A list of buckets sorted by name, each with its entries sorted by key. */
 export type Database = readonly (readonly [name: string, entries: readonly Pair[]])[];
 
 function sourceOf([name, entries]: Database[number]): BucketSource {
@@ -39,7 +41,7 @@ function sourceOf([name, entries]: Database[number]): BucketSource {
   };
 }
 
-/** The whole file. */
+/** Writes the database as a bbolt file and returns its bytes. */
 export function fileOf(database: Database, options: BoltWriterOptions = {}): Buffer {
   const sources = database.map(sourceOf);
   const layout = runToCompletion(sizeBuckets(sources, options));
@@ -60,7 +62,7 @@ export function bytesSource(bytes: Uint8Array): ByteSource {
   };
 }
 
-/** All that a file holds. */
+/** Reads the entire contents of a file. */
 export function databaseOf(file: BoltFile): Database {
   return [...file.buckets()].map(({ name, header }) => [
     Buffer.from(name).toString(),
@@ -68,7 +70,7 @@ export function databaseOf(file: BoltFile): Database {
   ]);
 }
 
-/** What a bucket of a random database is like. */
+/** Parameters for generating a random bucket. */
 export interface BucketShape {
   readonly entries: number;
   readonly keyBytesMax: number;
@@ -79,7 +81,7 @@ function randomBytes(prng: SeededPrng, length: number): Buffer {
   return Buffer.from(Array.from({ length }, () => prng.below(256)));
 }
 
-/** Distinct keys in order, with values of any length up to the manner's. */
+/** Returns entries with distinct, sorted keys and values of random length up to `valueBytesMax`. */
 export function randomEntries(prng: SeededPrng, { entries, keyBytesMax, valueBytesMax }: BucketShape): Pair[] {
   const keys = new Map<string, Buffer>();
   for (let i = 0; i < entries; i++) {

@@ -177,7 +177,7 @@ test(`the reader always terminates, and throws only BoltError, on randomly corru
     const bytes = Buffer.from(intact);
     const page = prng.below(bytes.length / pageBytes);
     for (let i = 1 + prng.below(4); i > 0; i--) {
-      // Headers and elements rather than values; both metas stay, for what lies behind them is to be met.
+      // Favor headers and elements over values. Leave both meta pages intact, so that the other pages are reached.
       const at = Math.max(2, page) * pageBytes + prng.below(prng.below(2) === 0 ? 64 : pageBytes);
       if (at < bytes.length) bytes[at] = prng.below(2) === 0 ? interesting[prng.below(6)]! : prng.below(256);
     }

@@ -1,25 +1,25 @@
 /**
- * The whole file's consistency, as `bbolt check` and `etcdutl snapshot status` see it: every page is reachable or free,
- * and only once; keys ascend and lie in the range of their branch; elements lie within their pages.
+ * Checks the consistency of a whole file, like `bbolt check` and `etcdutl snapshot status`: every page is either free
+ * or reachable exactly once, keys are ascending and within their branch's range, and elements lie within their pages.
  */
 import { inlinePage, readBucketHeader, type BoltFile } from "./bolt-file.js";
 import { BoltError, type BoltErrorKind } from "./errors.js";
 import { bucketFlag, PageFlag, pageHeaderBytes, readPageNumber } from "./format.js";
 import { compareKeys, type TreePage } from "./page.js";
 
-/** Something wrong with a file. */
+/** A problem found in a file. */
 interface BoltFinding {
   readonly kind: BoltErrorKind | "unreachable" | "twice";
   readonly message: string;
 }
 
-/** More are not told. */
+/** Maximum number of findings reported. */
 const findingsMax = 100;
 const levelsMax = 64;
-/** Of a free list's page: the first element holds the count. */
+/** Count in a free list page's header that means the real count is stored in the first element. */
 const extendedCountMarker = 0xffff;
 
-/** Keys that a page may hold: from `lo` on, below `hi`. */
+/** The range of keys that a page may hold: `lo` inclusive, `hi` exclusive. */
 interface KeyRange {
   readonly lo: Uint8Array | undefined;
   readonly hi: Uint8Array | undefined;
@@ -27,7 +27,7 @@ interface KeyRange {
 
 const allKeys: KeyRange = { lo: undefined, hi: undefined };
 
-/** Checks everything; an empty list: the file is sound. Throws only what reading the file throws from the system. */
+/** Checks the file and returns its problems, or an empty list if it is valid. Throws only on I/O errors. */
 export function checkBolt(file: BoltFile): BoltFinding[] {
   return new Checker(file).run();
 }
@@ -35,7 +35,7 @@ export function checkBolt(file: BoltFile): BoltFinding[] {
 class Checker {
   readonly #file: BoltFile;
   readonly #findings: BoltFinding[] = [];
-  /** A bit a page: reachable. */
+  /** Bitmap of the pages that have been reached. */
   readonly #reached: Uint8Array;
   readonly #free: Uint8Array;
 
@@ -48,7 +48,7 @@ class Checker {
   run(): BoltFinding[] {
     this.#guard(() => this.#checkFreeList());
     this.#checkTree(this.#file.meta.root, allKeys, 0, 0);
-    // Without a stored list, free is what nothing leads to.
+    // Without a stored free list, every unreachable page counts as free.
     if (this.#file.meta.freeList !== null) this.#checkUnreachable();
     return this.#findings;
   }
@@ -57,7 +57,7 @@ class Checker {
     if (this.#findings.length < findingsMax) this.#findings.push({ kind, message });
   }
 
-  /** Damage is a finding and ends what was being read. */
+  /** Runs `read`. If it throws a `BoltError`, records that as a finding. */
   #guard(read: () => void): void {
     if (this.#findings.length >= findingsMax) return;
     try {
@@ -87,7 +87,7 @@ class Checker {
     }
   }
 
-  /** Marks pages as reachable; false when one has been already. */
+  /** Marks pages as reachable. Returns false if any of them was already marked. */
   #mark(id: number, pages: number): boolean {
     let once = true;
     for (let page = id; page < id + pages; page++) {
@@ -132,7 +132,7 @@ class Checker {
     }
   }
 
-  /** The buckets in a leaf. */
+  /** Checks the nested buckets in a leaf page. */
   #checkNestedBuckets(page: TreePage, depth: number): void {
     for (let i = 0; i < page.count; i++) {
       const flags = page.flags(i);
@@ -162,7 +162,7 @@ function hasBit(bits: Uint8Array, i: number): boolean {
   return (bits[Math.floor(i / 8)]! & (1 << (i % 8))) !== 0;
 }
 
-/** False when it was set already. */
+/** Sets a bit. Returns false if it was already set. */
 function setBit(bits: Uint8Array, i: number): boolean {
   if (hasBit(bits, i)) return false;
   bits[Math.floor(i / 8)]! |= 1 << (i % 8);

@@ -1,12 +1,13 @@
-/** What is wrong with a bbolt file. The bytes come from elsewhere: nothing about them is ever asserted. */
+/** Errors for malformed bbolt files. These files are untrusted input, so their contents never trigger assertions. */
 
 /**
- * - meta: neither meta page is sound: not a bbolt file, or its head is damaged
+ * The kind of problem:
+ * - meta: neither meta page is valid, so the file is not a bbolt file or its start is corrupt
  * - short: the file ends before its last page
- * - pointer: a page number that leads nowhere, or where it must not
- * - page: a page's header or elements make no sense
- * - bucket: no such bucket, or its header makes no sense
- * - order: keys do not ascend, or lie outside of their page's range
+ * - pointer: a page number is out of bounds or refers to a page that it must not
+ * - page: a page's header or elements are malformed
+ * - bucket: a bucket is missing or its header is malformed
+ * - order: keys are not ascending, or lie outside their page's range
  */
 export type BoltErrorKind = "meta" | "short" | "pointer" | "page" | "bucket" | "order";
 

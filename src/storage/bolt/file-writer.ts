@@ -1,13 +1,17 @@
 /**
- * Writes a bbolt file from its first byte to its last, from buckets that can be read twice: the first meta page names
- * the root and the number of pages, so all is sized before anything is written. Memory does not grow with the file.
+ * Writes a bbolt file sequentially. The first meta page contains the root and the page count, so a sizing pass runs
+ * first and each bucket must be readable twice. Memory use does not grow with the file.
  *
- *   const layout = drive(sizeBuckets(sources));          // or step by step
+ *   const layout = runToCompletion(sizeBuckets(sources));    // or step by step
  *   const output = new PageOutput();
- *   for (const _ of writeBuckets(sources, layout, output, 1 << 20)) { send output.bytes[0, length); output.drop(…); }
- *   send what is left in output;                         // layout.fileBytes in all
+ *   for (const _ of writeBuckets(sources, layout, output, 1 << 20)) {
+ *     send(output.bytes.subarray(0, output.length));
+ *     output.drop(output.length);
+ *   }
+ *   send(output.bytes.subarray(0, output.length));           // layout.fileBytes in total
  *
- * Order of pages: two metas, the free list if it is stored, each bucket's tree in order of name, the tree of buckets.
+ * Page order: the two meta pages, the free list if it is stored, each bucket's tree in name order, and the root
+ * bucket's tree.
  */
 import { fail } from "../../platform/base/index.js";
 import {
@@ -25,38 +29,40 @@ import type { PageOutput } from "./page-output.js";
 import { TreeSizer } from "./tree-sizer.js";
 import { TreeWriter } from "./tree-writer.js";
 
-/** Stands on one entry after another; the arrays are valid until the next call. */
+/** Iterates over the entries of a bucket. The arrays are valid until the next call. */
 export interface EntryCursor {
   /** Moves to the next entry; false at the end. */
   next(): boolean;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** Their lengths, for the sizing pass. */
+  /** Lengths of the key and value, for the sizing pass. */
   readonly keyLength: number;
   readonly valueLength: number;
-  /** Ends the reading, at the end or before. */
+  /** Closes the cursor, whether or not it has reached the end. */
   close(): void;
 }
 
-/** A bucket to write: each `open` gives the same entries, in order of key. */
+/** A bucket to write. Every call of `open` must yield the same entries, in key order. */
 export interface BucketSource {
   readonly name: Uint8Array;
   open(): EntryCursor;
-  /** Makes the bucket's tree itself, if it is one and not inline. */
+  /** Optionally produces the bucket's pages directly. Its `write` is not used if the bucket is stored inline. */
   readonly tree?: TreeSource | undefined;
 }
 
-/** What a tree takes in a file. */
+/** The size of a tree in the file. */
 export interface TreeSize {
   readonly entries: number;
   readonly pages: number;
-  /** Of the root, which comes last. */
+  /** Number of pages that the root occupies. The root is written last. */
   readonly rootPages: number;
-  /** Of the only leaf, as a page; Infinity when there are more. */
+  /** Size of the tree's only leaf page in bytes, or Infinity if it has several. */
   readonly leafBytes: number;
 }
 
-/** Pages as `TreeSizer` and `TreeWriter` make them, from elsewhere. Each step is short. */
+/**
+ * An alternative producer of the same pages that `TreeSizer` and `TreeWriter` would produce. Each step must be short.
+ */
 export interface TreeSource {
   size(): Generator<undefined, TreeSize>;
   /** Appends all pages. */
@@ -64,27 +70,27 @@ export interface TreeSource {
 }
 
 export interface BoltWriterOptions {
-  /** Store an empty free list, as bbolt does by default; etcd does not. */
+  /** Whether to store an empty free list. bbolt stores its free list by default; etcd does not. */
   readonly freeList?: boolean;
   /** Transaction ID of the file's newest meta page; at least 1. */
   readonly txid?: bigint;
 }
 
-/** What the sizing pass has found. */
+/** The result of the sizing pass. */
 export interface BoltLayout {
   readonly fileBytes: number;
-  /** Entries of all buckets. */
+  /** Total number of entries in all buckets. */
   readonly entries: number;
   readonly options: BoltWriterOptions;
-  /** In order of name; `inline`: its one page lies in the value. */
+  /** The buckets in name order. `inline` means that the bucket's only page is stored in its value. */
   readonly buckets: readonly { readonly inline: boolean; readonly rootPages: number }[];
   readonly rootPage: number;
 }
 
-/** Entries between two steps of the sizing pass. */
+/** Number of entries processed per generator step. */
 const entriesPerStep = 1024;
 
-/** Takes all steps at once, for a caller whom nobody waits for. */
+/** Runs all steps of a generator synchronously, for callers that may block. */
 export function runToCompletion<T>(steps: Generator<unknown, T>): T {
   for (;;) {
     const step = steps.next();
@@ -92,7 +98,7 @@ export function runToCompletion<T>(steps: Generator<unknown, T>): T {
   }
 }
 
-/** Sizes the buckets, which are given in order of name. Each step is short. */
+/** Computes the file's layout. The buckets must be in name order. Each step is short. */
 export function* sizeBuckets(
   sources: readonly BucketSource[],
   options: BoltWriterOptions = {},
@@ -132,8 +138,8 @@ function* sizeBucket(source: BucketSource): Generator<undefined, TreeSize> {
 }
 
 /**
- * Writes the file into `output`, which the caller empties; a step ends when `stepBytes` have gathered or so many
- * entries were read. What is in `output` at the end is the file's rest.
+ * Writes the file to `output`, which the caller drains between steps. A step ends when `stepBytes` have accumulated or
+ * after `entriesPerStep` entries. When the generator finishes, `output` holds the remainder of the file.
  */
 export function* writeBuckets(
   sources: readonly BucketSource[],
@@ -178,7 +184,7 @@ function writeHead({ options, rootPage, fileBytes }: BoltLayout, output: PageOut
   view.setUint16(8, PageFlag.FreeList, true);
 }
 
-/** The value of a bucket whose only page lies in it. */
+/** Builds the value of an inline bucket: its header followed by its only page. */
 function* inlineBucket(source: BucketSource): Generator<undefined, Uint8Array> {
   const page = new PageBuilder(PageFlag.Leaf);
   const cursor = source.open();

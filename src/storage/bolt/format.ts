@@ -1,12 +1,12 @@
 /**
- * The numbers of bbolt's file format (version 2) and its meta pages. All little-endian.
+ * Constants of the bbolt file format (version 2), and the meta page codec. All integers are little-endian.
  *
- *   page header     u64 id, u16 flags, u16 count, u32 overflow (further pages)
- *   leaf element    u32 flags (1: a bucket), u32 pos (from the element's own start), u32 key bytes, u32 value bytes
+ *   page header     u64 id, u16 flags, u16 count, u32 overflow (number of additional pages)
+ *   leaf element    u32 flags (1: a bucket), u32 pos (relative to the element), u32 key bytes, u32 value bytes
  *   branch element  u32 pos, u32 key bytes, u64 child page
- *   bucket value    u64 root page, u64 sequence; root 0: a leaf page follows in the value itself
+ *   bucket value    u64 root page, u64 sequence; if the root is 0, an inline leaf page follows
  *   meta            u32 magic, version, page size, flags; u64 root, sequence, free list, high-water page, txid,
- *                   FNV-1a 64 of the 56 bytes before
+ *                   FNV-1a 64 of the preceding 56 bytes
  */
 import { BoltError } from "./errors.js";
 
@@ -16,28 +16,28 @@ export const bucketHeaderBytes = 16;
 const metaBytes = 64;
 
 export const PageFlag = { Branch: 1, Leaf: 2, Meta: 4, FreeList: 16 } as const;
-/** Of a leaf element: its value is a bucket's header. */
+/** Leaf element flag: the value is a bucket header. */
 export const bucketFlag = 1;
 
-/** What we write; readers take any power of two that bbolt does. */
+/** Page size of the files that we write. The reader accepts any power of two that bbolt accepts. */
 export const pageBytes = 4096;
 export const pageBytesMin = 1024;
 export const pageBytesMax = 1 << 25;
-/** Beyond it bbolt takes no key. */
+/** bbolt's maximum key size. */
 export const keyBytesMax = 32_768;
-/** A bucket of at most so many bytes, as a page, lies in its value. */
+/** A bucket whose only page is at most this size is stored inline, in its value. */
 export const inlineBytesMax = pageBytes / 4;
 
 const magic = 0xed0cdaed;
 const version = 2;
-/** The free list is not stored: free is what cannot be reached. */
+/** Free list page number meaning that no free list is stored. All unreachable pages are then free. */
 const noFreeList = 0xffff_ffff_ffff_ffffn;
 
-/** What a meta page says. Page numbers are checked to be safe integers. */
+/** The contents of a meta page. Page numbers are verified to be safe integers. */
 export interface Meta {
   readonly pageBytes: number;
   readonly root: number;
-  /** null: not stored. */
+  /** Page number of the free list, or null if it is not stored. */
   readonly freeList: number | null;
   /** The first page number that is not in use. */
   readonly highWater: number;
@@ -69,7 +69,7 @@ export function writeMeta(page: Uint8Array, id: 0 | 1, meta: Meta): void {
   view.setBigUint64(at + 56, checksum(page.subarray(at, at + metaBytes - 8)), true);
 }
 
-/** Reads a page that should be a meta page; undefined when it is not a sound one. */
+/** Parses a meta page. Returns undefined if it is not valid. */
 export function readMeta(page: Uint8Array): Meta | undefined {
   if (page.length < pageHeaderBytes + metaBytes) return undefined;
   const view = new DataView(page.buffer, page.byteOffset, page.byteLength);
@@ -88,7 +88,7 @@ export function readMeta(page: Uint8Array): Meta | undefined {
   };
 }
 
-/** A page number at `at`; beyond 2^53 it is none. */
+/** Reads the page number at offset `at`. Throws if it is not a safe integer. */
 export function readPageNumber(view: DataView, at: number): number {
   const value = view.getUint32(at + 4, true) * 0x1_0000_0000 + view.getUint32(at, true);
   if (!Number.isSafeInteger(value)) throw new BoltError("pointer", `invalid page number ${value}`);
@@ -101,7 +101,7 @@ export function writePageNumber(view: DataView, at: number, value: number): void
   view.setUint32(at + 4, Math.floor(value / 0x1_0000_0000), true);
 }
 
-/** Pages that hold so many bytes. */
+/** Returns the number of pages needed to hold `bytes` bytes. */
 export function pagesFor(bytes: number): number {
   return Math.ceil(bytes / pageBytes);
 }

@@ -1,18 +1,20 @@
 /**
- * bbolt database files, as etcd keeps and sends them: written in one pass from sorted buckets, read with every byte
- * checked, and verified as `bbolt check` does.
+ * Reads, writes and checks bbolt database files, the format in which etcd stores and sends its data. Files are written
+ * sequentially from sorted buckets, read with full bounds checking, and verified like `bbolt check` does.
  *
- * Thread: any; nothing here waits or knows of a clock. A writer's and a file's user give each other turns by steps.
- * Invariants: a file is `layout.fileBytes` long, to the byte; memory does not grow with the file; nothing that a file
- * says is trusted: damage is a BoltError.
+ * Thread: any. All code is synchronous and uses no timers. Long operations are generators, so that the caller can yield
+ * between steps.
+ *
+ * Invariants: a written file is exactly `layout.fileBytes` long. The writer's memory use does not grow with the file.
+ * File contents are never trusted, and corruption is reported as a `BoltError`.
  *
  *   const file = BoltFile.open(path);
  *   const header = file.bucket("members");
  *   if (header !== undefined) for (const { key, value } of file.entries(header)) …;
- *   const findings = checkBolt(file);                              // empty: the file is sound
+ *   const findings = checkBolt(file);                              // empty if the file is valid
  *   file.close();
  *
- * Writing: see `file-writer.ts`.
+ * For writing, see `file-writer.ts`.
  */
 export { BoltFile, type BoltEntry, type ByteSource } from "./bolt-file.js";
 export { checkBolt } from "./check.js";

@@ -1,6 +1,6 @@
 /**
- * One page being filled: its elements in order, and their keys and values one after another.
- * Serves leaf and branch pages, and buckets within a value.
+ * Builds one page from its elements, in order, and their concatenated keys and values. Used for leaf, branch and inline
+ * pages.
  */
 import { copyOf } from "../../platform/base/index.js";
 import { elementBytes, PageFlag, pageHeaderBytes, writePageNumber } from "./format.js";
@@ -10,7 +10,7 @@ const elementsMin = 256;
 
 export class PageBuilder {
   readonly #flag: number;
-  /** Of each element: its flags (leaf) or child page (branch). */
+  /** For each element, its flags (in a leaf) or its child page (in a branch). */
   #flagsOrChild = new Float64Array(elementsMin);
   #keyLengths = new Uint32Array(elementsMin);
   #valueLengths = new Uint32Array(elementsMin);
@@ -22,12 +22,12 @@ export class PageBuilder {
     this.#flag = flag;
   }
 
-  /** Bytes of the page so far. */
+  /** Current size of the page in bytes. */
   get bytes(): number {
     return pageHeaderBytes + this.count * elementBytes + this.#dataLength;
   }
 
-  /** Adds an element; `first` is its flags or its child page. */
+  /** Adds an element. `flagsOrChild` is its flags in a leaf page, and its child page in a branch page. */
   add(flagsOrChild: number, key: Uint8Array, value?: Uint8Array): void {
     if (this.count === this.#flagsOrChild.length) this.#growElements();
     this.#flagsOrChild[this.count] = flagsOrChild;
@@ -58,12 +58,12 @@ export class PageBuilder {
     this.#valueLengths = enlarged(this.#valueLengths);
   }
 
-  /** A copy of the first element's key; empty when there is none. */
+  /** Returns a copy of the first element's key, or an empty array if there are no elements. */
   firstKey(): Uint8Array {
     return copyOf(this.#data, 0, this.count === 0 ? 0 : this.#keyLengths[0]!);
   }
 
-  /** Takes the last element of a branch page away and returns it. */
+  /** Removes and returns the last element of a branch page. */
   popLast(): { child: number; key: Uint8Array } {
     this.count--;
     const length = this.#keyLengths[this.count]!;
@@ -72,7 +72,10 @@ export class PageBuilder {
     return { child: this.#flagsOrChild[this.count]!, key };
   }
 
-  /** Writes the page into `out` (zeros so far, from `at` on) as page `id` with `overflow` further pages; empties it. */
+  /**
+   * Writes the page to `out` at offset `at`, as page `id` with `overflow` additional pages, and resets the builder. The
+   * destination must be zeroed.
+   */
   write(out: Uint8Array, at: number, id: number, overflow: number): void {
     const view = new DataView(out.buffer, out.byteOffset + at, this.bytes);
     writePageNumber(view, 0, id);
@@ -101,7 +104,7 @@ export class PageBuilder {
   #clear(): void {
     this.count = 0;
     this.#dataLength = 0;
-    // One large value must not hold its memory for ever.
+    // Do not retain the buffer that was grown for one large value.
     if (this.#data.length > 1 << 20) this.#data = new Uint8Array(dataBytesMin);
   }
 }

@@ -1,17 +1,17 @@
-/** Where written pages gather until they are taken away; one buffer, reused. */
+/** A reusable buffer that collects written pages until the caller consumes them. */
 import { fail } from "../../platform/base/index.js";
 import { pageBytes } from "./format.js";
 
 const bufferBytesMin = 256 << 10;
 
 export class PageOutput {
-  /** `bytes[0, length)` are whole pages that wait to be taken. */
+  /** `bytes[0, length)` holds the output that has not been consumed yet. */
   bytes = new Uint8Array(bufferBytesMin);
   length = 0;
-  /** Number of the page to be written next. */
+  /** Number of the next page to be written. */
   nextPage = 0;
 
-  /** Appends `pages` pages of zeros and returns where they begin in `bytes`. */
+  /** Appends `pages` zeroed pages and returns their offset in `bytes`. */
   allocate(pages: number): number {
     const at = this.length;
     const end = at + pages * pageBytes;
@@ -26,7 +26,9 @@ export class PageOutput {
     return at;
   }
 
-  /** Appends up to `pages` pages, which `fill` writes and tells the length of; returns that. */
+  /**
+   * Appends up to `pages` pages. `fill` writes them and returns the number of bytes written, which this returns too.
+   */
   append(pages: number, fill: (into: Uint8Array) => number): number {
     const at = this.allocate(pages);
     const written = fill(this.bytes.subarray(at, this.length));
@@ -35,7 +37,7 @@ export class PageOutput {
     return written;
   }
 
-  /** Forgets the first `count` bytes. */
+  /** Discards the first `count` bytes. */
   drop(count: number): void {
     if (count > this.length) fail("bolt: cannot drop more bytes than were written", { count, length: this.length });
     this.bytes.copyWithin(0, count, this.length);

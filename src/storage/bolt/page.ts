@@ -1,16 +1,16 @@
 /**
- * One page as read: its header and elements, each checked against the page's bounds before it is used.
- * Keys and values are views of the page.
+ * Parses a page. The header and elements are checked against the page's bounds before use. Keys and values are views
+ * into the page.
  */
 import { BoltError } from "./errors.js";
 import { elementBytes, keyBytesMax, PageFlag, pageHeaderBytes, readPageNumber } from "./format.js";
 
-/** What a page's header says. */
+/** A decoded page header. */
 export interface PageHeader {
   readonly id: number;
   readonly flags: number;
   readonly count: number;
-  /** Pages that follow and belong to it. */
+  /** Number of following pages that belong to this one. */
   readonly overflow: number;
 }
 
@@ -34,7 +34,7 @@ export class TreePage {
   readonly #view: DataView;
   readonly #name: string;
 
-  /** `bytes` is the page with what overflows; `name` says in errors which one. */
+  /** `bytes` is the page including its overflow pages. `name` identifies the page in error messages. */
   constructor(bytes: Uint8Array, header: PageHeader, name: string) {
     const { flags, count } = header;
     if (flags !== PageFlag.Leaf && flags !== PageFlag.Branch) {
@@ -51,12 +51,12 @@ export class TreePage {
     this.#name = name;
   }
 
-  /** Flags of a leaf's element: 0, or 1 for a bucket. */
+  /** Returns the flags of a leaf element: 0, or 1 for a bucket. */
   flags(i: number): number {
     return this.#view.getUint32(this.#at(i), true);
   }
 
-  /** The page below a branch's element. */
+  /** Returns the child page of a branch element. */
   child(i: number): number {
     return readPageNumber(this.#view, this.#at(i) + 8);
   }
@@ -69,7 +69,7 @@ export class TreePage {
     return this.#slice(start, length, i);
   }
 
-  /** The value of a leaf's element. */
+  /** Returns the value of a leaf element. */
   value(i: number): Uint8Array {
     const at = this.#at(i);
     const start = at + this.#view.getUint32(at + 4, true) + this.#view.getUint32(at + 8, true);

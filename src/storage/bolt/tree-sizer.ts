@@ -1,26 +1,29 @@
 /**
- * The sizing pass of one tree: how many pages `TreeWriter` will make of entries of these sizes.
- * Both follow the rules below, so that the sizes come out equal.
+ * The sizing pass for one tree: computes how many pages `TreeWriter` will produce for entries of the given sizes. Both
+ * use the rules in this file, so that their results agree.
  *
- * Pages leave in the order in which they are complete, children before their parents. A branch page that is full
- * hands its last child on to the next one, so that none but a lone page ever has fewer than two children: bbolt
- * panics when it rebalances below a branch with a single child.
+ * Pages are emitted as they are completed, children before their parents. A full branch page moves its last child to
+ * the next branch page, so that no written branch has fewer than two children. bbolt panics when it rebalances below a
+ * branch with a single child.
  */
 import { elementBytes, pageBytes, pageHeaderBytes, pagesFor } from "./format.js";
 
-/** Pages are filled so far, as by etcd's defrag: room for later writes of the one who opens the file. */
+/** Fill target per page, as in etcd's defragmentation. It leaves space for later writes to the file. */
 const fillBytes = Math.floor(pageBytes * 0.9);
-/** Children that a full branch page must have, the one that it hands on included. */
+/** Minimum number of children in a full branch page, including the one that moves to the next page. */
 const fullChildrenMin = 3;
-/** As in bbolt's own splitting: two values a little longer than a page share three pages, where each by itself has two. */
+/**
+ * Minimum number of entries in a full leaf, as in bbolt's splitting. Two values slightly larger than a page then share
+ * three pages instead of taking two each.
+ */
 const fullEntriesMin = 2;
 
-/** Whether a leaf page with `count` elements in `bytes` is to be closed before one of `added` bytes comes. */
+/** Returns whether a leaf page of `count` elements and `bytes` bytes must be closed before adding `added` bytes. */
 export function isLeafFull(count: number, bytes: number, added: number): boolean {
   return count >= fullEntriesMin && bytes + added > fillBytes;
 }
 
-/** Likewise of a branch page, which holds one child more than it keeps. */
+/** Returns whether a branch page must be closed. `count` includes the child that moves to the next page. */
 export function isBranchFull(count: number, bytes: number): boolean {
   return count >= fullChildrenMin && bytes > fillBytes;
 }
@@ -34,18 +37,18 @@ interface BranchSize {
 }
 
 export class TreeSizer {
-  /** Pages so far. */
+  /** Number of pages so far. */
   pages = 0;
-  /** Pages of the one closed last: at the end, of the root. */
+  /** Number of pages in the most recently closed node. After `finish`, that is the root. */
   rootPages = 0;
-  /** Entries so far. */
+  /** Number of entries so far. */
   entries = 0;
   #count = 0;
   #bytes = pageHeaderBytes;
   #firstKey = 0;
   readonly #branches: BranchSize[] = [];
 
-  /** Adds an entry by the lengths of its key and value. */
+  /** Adds an entry with the given key and value lengths. */
   add(keyLength: number, valueLength: number): void {
     const added = elementBytes + keyLength + valueLength;
     if (isLeafFull(this.#count, this.#bytes, added)) this.#closeLeaf();
@@ -55,7 +58,7 @@ export class TreeSizer {
     this.entries++;
   }
 
-  /** Bytes of the whole tree as a single leaf page, or Infinity when it has more. */
+  /** Size of the tree as a single leaf page, or Infinity if it needs more than one. */
   get leafBytes(): number {
     return this.pages === 0 ? this.#bytes : Infinity;
   }

@@ -1,6 +1,6 @@
 /**
- * Writes one tree: entries in order of key → pages in the order in which they are complete, children before parents.
- * Holds one page of each level. See `TreeSizer` for the rules.
+ * Writes one tree from entries in key order. Pages are emitted as they are completed, children before parents, so only
+ * one page per level is held in memory. See `TreeSizer` for the splitting rules.
  */
 import { PageFlag, pagesFor } from "./format.js";
 import { PageBuilder } from "./page-builder.js";
@@ -12,7 +12,7 @@ export class TreeWriter {
   readonly #output: PageOutput;
   readonly #leaf = new PageBuilder(PageFlag.Leaf);
   readonly #branches: PageBuilder[] = [];
-  /** Number of the page written last: at the end, of the root. */
+  /** Number of the last page written. After `finish`, that is the root. */
   rootPage = 0;
 
   constructor(output: PageOutput) {
@@ -26,7 +26,7 @@ export class TreeWriter {
     this.#leaf.add(flags, key, value);
   }
 
-  /** Writes what is left; `rootPage` names the root then. */
+  /** Writes the remaining pages. Afterwards `rootPage` is the root. */
   finish(): void {
     this.#closeLeaf();
     for (let level = 0; this.#branches[level]!.count > 1; level++) this.#closeBranch(level);

@@ -22,7 +22,7 @@ const content: EtcdLogContent = {
   batches: [entries(2, 11, [0, 1, 600]), entries(3, 14, [2000, 3])],
 };
 
-/** A folder with that log, and its one segment. */
+/** Writes a WAL to a temporary directory. Returns the directory and the path of its only segment. */
 const writeTemporaryWal = (t: TestContext, walContent = content): { dir: string; segment: string } => {
   const dir = mkdtempSync(join(tmpdir(), "etcd-log-"));
   t.after(() => rmSync(dir, { recursive: true }));
@@ -60,7 +60,7 @@ test("a rewritten entry replaces all entries from its index on (§5.3)", (t) => 
     ],
   );
   assert.equal(readEtcdLog(dir).lastIndex, 12);
-  // It has replaced 13 and those behind it even for who has 12 already.
+  // The new entry 12 also discards 13 and later entries for a reader that starts after 12.
   assert.deepEqual([...entriesAfter(dir, 12)], []);
 });
 
@@ -75,7 +75,7 @@ test("skips a torn tail, and reports any other corruption with its location", (t
   const corrupt = (from: number, to: number, value: number): void => {
     writeFileSync(segment, Buffer.from(bytes).fill(value, from, to));
   };
-  // The entry of 2,000 bytes is the last but two.
+  // The 2,000-byte entry is the third record from the end.
   const long = bytes.indexOf(Buffer.alloc(2000, 14));
   corrupt(long + 100, bytes.length, 0);
   const { torn, lastIndex } = readEtcdLog(dir);
@@ -88,7 +88,7 @@ test("skips a torn tail, and reports any other corruption with its location", (t
   const location = new RegExp(`${segment}: the record at byte ${torn.offset} is corrupt: its checksum`);
   assert.throws(() => readEtcdLog(dir), location);
   corrupt(long + 100, long + 1500, 0);
-  // As the last segment it would count as torn.
+  // Add a second segment, because in the last segment this would count as a torn write.
   renameSync(segment, join(dir, `${"0".repeat(16)}-${"0".repeat(16)}.wal`));
   writeFileSync(join(dir, `${"1".padStart(16, "0")}-${"0".repeat(16)}.wal`), bytes);
   assert.throws(() => readEtcdLog(dir), /0000\.wal: the record at byte \d+ is corrupt/);

@@ -1,13 +1,15 @@
 /**
- * The write-ahead log of a real etcd (3.5 and later): segments named `<sequence>-<index>.wal`, read as etcd reads them at a
- * start, and written for one to start from.
+ * Reads and writes etcd's own WAL format (3.5 and later), whose segments are named `<sequence>-<index>.wal`. It reads a
+ * WAL as etcd does at startup, and writes one that etcd can start from.
  *
- * Any thread; reading and writing are synchronous, for tools. Invariants: each record's checksum is checked; only the end
- * of the last segment may be torn; everything else that does not read is an EtcdLogError with its place.
+ * Thread: any. All I/O is synchronous, as this is meant for tools.
  *
- *   const { metadata, hardState, snapshots, torn } = readEtcdLog(folder);
- *   for (const batch of entriesBehind(folder, index)) …;             // without gaps; a later batch may replace entries
- *   writeEtcdLog(folder, { metadata, mark, hardState, batches });
+ * Invariants: every record's checksum is verified. Only the end of the last segment may be torn. Any other unreadable
+ * data causes an `EtcdLogError` that gives its location.
+ *
+ *   const { memberId, clusterId, hardState, snapshots, torn } = readEtcdLog(dir);
+ *   for (const batch of entriesAfter(dir, index)) …;       // no gaps; a later batch may overwrite entries
+ *   writeEtcdLog(dir, { memberId, clusterId, mark, hardState, batches });
  */
 export { EtcdLogError, etcdSegments, type TornEnd } from "./segments.js";
 export { entriesAfter, readEtcdLog, type EtcdLogHead } from "./read.js";

@@ -1,4 +1,4 @@
-/** What a log of etcd's says, as etcd's ReadAll and ValidSnapshotEntries understand it. */
+/** Reads an etcd WAL with the semantics of etcd's ReadAll and ValidSnapshotEntries. */
 import { EntryBatch } from "../../platform/base/index.js";
 import {
   decodeMetadata,
@@ -11,22 +11,22 @@ import {
 } from "../../proto/index.js";
 import { EtcdLogError, RecordType, SegmentReader, type TornEnd } from "./segments.js";
 
-/** A batch has no more, but for one entry that is longer. */
+/** A batch is closed once it reaches this size, so it can exceed it by one entry. */
 const batchBytesMax = 1 << 20;
 
-/** All but the entries. */
+/** Everything in a WAL except the entries. */
 export interface EtcdLogHead {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly hardState: HardState;
-  /** In their order; without those that a crash left before they counted. */
+  /** Snapshot records in WAL order, excluding any beyond the commit index, which a crash can leave behind. */
   readonly snapshots: readonly SnapshotMark[];
-  /** Of the last entry, or of the last snapshot where that is ahead. */
+  /** Index of the last entry, or of the last snapshot if that is higher. */
   readonly lastIndex: number;
   readonly torn: TornEnd | null;
 }
 
-/** Reads the whole log once. Throws EtcdLogError. */
+/** Reads the whole WAL once. Throws `EtcdLogError` if it is corrupt. */
 export function readEtcdLog(dir: string): EtcdLogHead {
   const reader = new SegmentReader(dir);
   let metadata: Uint8Array | null = null;
@@ -62,13 +62,13 @@ function markOf(data: Uint8Array): SnapshotMark {
 }
 
 /**
- * The entries behind `index`, in the order of their writing: one that comes again replaces those from there on. Throws
- * EtcdLogError, also when entries are missing.
+ * Yields the entries after `index` in the order in which they were written. If an index appears again, it replaces all
+ * earlier entries from that index on. Throws `EtcdLogError` if the WAL is corrupt or entries are missing.
  */
 export function* entriesAfter(dir: string, index: number): Generator<EntryBatch> {
   const builder = new BatchBuilder();
   let last = index;
-  // An entry up to `index` that comes again has replaced all that stand before it.
+  // An entry at or below `index` supersedes all higher entries written before it, so skip up to the last such entry.
   let replaced = 0;
   let position = 0;
   for (const data of entryRecords(dir)) {
@@ -93,7 +93,7 @@ function* entryRecords(dir: string): Generator<Uint8Array> {
 
 const noBytes = new Uint8Array(0);
 
-/** Entries that follow each other in one term. */
+/** Collects consecutive entries of one term into a batch. */
 class BatchBuilder {
   #term = 0;
   #first = 0;

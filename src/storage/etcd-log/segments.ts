@@ -1,10 +1,11 @@
 /**
- * Segments of etcd's log, record by record (etcd's wal/decoder.go and wal/repair.go).
+ * Reads the segments of an etcd WAL record by record (etcd's wal/decoder.go and wal/repair.go).
  *
- *   frame     u64 little-endian: length of the record in the lower 56 bits; top byte 0x80 + bytes of padding, if any
- *   record    WalRecord, then the padding, which ends at a multiple of 8
+ *   frame     u64 little-endian: record length in the lower 56 bits; if padded, the top byte is 0x80 + padding length
+ *   record    WalRecord, followed by padding to a multiple of 8 bytes
  *
- * The checksum of a record goes on from that of the one before; a segment begins with a record that has the last one.
+ * Each record's checksum continues from that of the previous record. A segment starts with a record that holds the last
+ * checksum of the previous segment.
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,24 +18,24 @@ export const frameBytes = 8;
 const sectorBytes = 512;
 const two32 = 2 ** 32;
 
-/** The log is damaged; the message says where. */
+/** The WAL is corrupt. The message gives the location. */
 export class EtcdLogError extends Error {
   override readonly name = "EtcdLogError";
 }
 
-/** Where a write was cut short that nobody had been told of. */
+/** The location of a torn, unacknowledged write at the end of the WAL. */
 export interface TornEnd {
   readonly segment: string;
   readonly offset: number;
 }
 
-/** The data is a view of the segment's bytes. */
+/** A WAL record. `data` is a view into the segment's bytes. */
 interface LogRecord {
   readonly type: number;
   readonly data: Uint8Array;
 }
 
-/** Names of the segments in a folder, in order; none where there is no log of etcd's. */
+/** Returns the sorted names of the etcd WAL segments in a directory, or an empty list if there are none. */
 export function etcdSegments(dir: string): readonly string[] {
   if (!existsSync(dir)) return [];
   return readdirSync(dir)
@@ -46,7 +47,7 @@ export class SegmentReader {
   readonly #dir: string;
   readonly #names: readonly string[];
   #crc = 0;
-  /** Known once all has been read. */
+  /** The torn write at the end of the WAL, if any. Valid only after all records have been read. */
   torn: TornEnd | null = null;
 
   constructor(dir: string) {
@@ -59,7 +60,7 @@ export class SegmentReader {
     }
   }
 
-  /** All records but those that only carry the checksum on. */
+  /** Yields all records except the CRC records that link segments. */
   *records(): Generator<LogRecord> {
     for (const [i, name] of this.#names.entries()) yield* this.#segment(name, i + 1 === this.#names.length);
   }
@@ -69,7 +70,7 @@ export class SegmentReader {
     for (let at = 0; at + frameBytes <= bytes.length;) {
       const low = bytes.readUInt32LE(at);
       const high = bytes.readUInt32LE(at + 4);
-      // What follows was never written.
+      // The rest of the segment is preallocated space.
       if (low === 0 && high === 0) return;
       const start = at + frameBytes;
       const end = start + (high & 0xff_ffff) * two32 + low;
@@ -87,7 +88,7 @@ export class SegmentReader {
     }
   }
 
-  /** The record, or what is wrong with it. */
+  /** Returns the record, or a description of what is wrong with it. */
   #read(bytes: Uint8Array, start: number, end: number): LogRecord | string {
     let record: WalRecord;
     try {
@@ -98,7 +99,7 @@ export class SegmentReader {
     }
     const { type = 0, crc = 0, data = noBytes } = record;
     if (type === RecordType.Crc) {
-      // The first segment that is left goes on from one that is gone.
+      // The oldest remaining segment continues the checksum of a purged one, so it cannot be verified.
       if (this.#crc !== 0 && crc !== this.#crc) return "its checksum does not continue from the previous segment";
       this.#crc = crc;
       return { type, data };
@@ -114,7 +115,7 @@ const noBytes = new Uint8Array(0);
 
 const sequenceOf = (name: string): bigint => BigInt(`0x${name.slice(0, 16)}`);
 
-/** A write that was cut short leaves a sector of zeros: segments are zero before they are used. */
+/** Returns whether a sector in the range is all zeros. That indicates a torn write, since segments start out zeroed. */
 function hasEmptySector(bytes: Uint8Array, start: number, end: number): boolean {
   for (let from = start; from < end;) {
     const to = Math.min(end, from + sectorBytes - (from % sectorBytes));

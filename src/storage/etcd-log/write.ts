@@ -1,4 +1,4 @@
-/** Writes a log for etcd to start from: one segment, which begins behind a state that the database holds. */
+/** Writes a WAL that etcd can start from: a single segment that continues from the state in the database. */
 import { closeSync, fsyncSync, mkdirSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { syncPath, type EntryBatch } from "../../platform/base/index.js";
@@ -19,14 +19,14 @@ const writeBytes = 1 << 20;
 export interface EtcdLogContent {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Where the database stands. */
+  /** The snapshot position that the database corresponds to. */
   readonly mark: SnapshotMark;
   readonly hardState: HardState;
-  /** What follows the mark, without gaps. */
+  /** The entries after the mark, without gaps. */
   readonly batches: readonly EntryBatch[];
 }
 
-/** Makes the folder and the segment in it; both are on the disk when it returns. */
+/** Creates the directory and the segment. Both are durable when this returns. */
 export function writeEtcdLog(dir: string, content: EtcdLogContent): void {
   const { memberId, clusterId, mark, hardState, batches } = content;
   mkdirSync(dir, { recursive: true, mode: 0o700 });

@@ -1,6 +1,6 @@
 /**
- * The hashes that compactions make during their pass, the ten of the highest revisions. HashKV answers
- * from them first, even for a revision that a later compaction has passed.
+ * Keeps the hashes computed by the ten compactions with the highest revisions. HashKV looks here first, so it can
+ * return a hash even for a revision that has since been compacted.
  */
 import type { KeyValueHash } from "./contract.js";
 
@@ -9,7 +9,7 @@ const hashesMax = 10;
 export class CompactionHashes {
   #hashes: KeyValueHash[] = [];
 
-  /** Keeps a hash; only of a compaction which looked at everything since a finished one. */
+  /** Stores a hash. It must come from a compaction that visited every record since the previous finished compaction. */
   store(hash: KeyValueHash): void {
     this.#hashes = [...this.#hashes, hash].toSorted((a, b) => a.revision - b.revision).slice(-hashesMax);
   }
@@ -18,7 +18,7 @@ export class CompactionHashes {
     return this.#hashes.find((hash) => hash.revision === revision);
   }
 
-  /** In order of revision. */
+  /** Returns all hashes in revision order. */
   all(): readonly KeyValueHash[] {
     return this.#hashes;
   }

@@ -1,4 +1,4 @@
-/** Compaction against the slow store: what is left, what can be read, hashes, crashes at any point. */
+/** Tests compaction against the reference store: remaining records, reads, hashes, and crashes at any point. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -24,7 +24,7 @@ const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 const openStore = (backend: Backend): Promise<MvccStore> =>
   MvccStore.open({ backend, yield: tick, crc32c: crc32cByTable });
 
-/** A store, the slow one, and what writes to both. */
+/** The real store and the reference store, with helpers that apply the same operations to both. */
 class Pair {
   readonly slow = new SlowStore();
   readonly prng: SeededPrng;
@@ -52,7 +52,7 @@ class Pair {
     this.backend.endEntry(++this.index, 1);
   }
 
-  /** One entry of up to three changes; a key may be deleted and put again in it. */
+  /** Applies one entry with up to three changes. It may delete a key and put it again. */
   write(): void {
     const { prng, slow, store } = this;
     store.begin();
@@ -78,7 +78,7 @@ class Pair {
     this.endEntry();
   }
 
-  /** Ends the compaction in both; returns its hash in the slow one. */
+  /** Finishes the compaction in both stores, asserts that their hashes match, and returns the hash. */
   finish(compaction: Compaction): number {
     const { hash } = this.store.endCompaction(compaction);
     const { revision } = compaction.scheduled;
@@ -88,7 +88,7 @@ class Pair {
     return slow;
   }
 
-  /** All records of the backend, which must be the slow store's. */
+  /** Asserts that the backend holds exactly the reference store's records. */
   checkRecords(): void {
     const found: string[] = [];
     const visit = (
@@ -110,7 +110,7 @@ class Pair {
     assert.deepEqual(found, expected);
   }
 
-  /** Every revision from the compacted one on reads as before. */
+  /** Asserts that every revision from the compaction revision on is still read correctly. */
   checkReads(): void {
     const view = emptyRecordView();
     for (let revision = Math.max(1, this.compactRevision); revision <= this.slow.revision; revision++) {
@@ -142,7 +142,7 @@ class Pair {
   }
 }
 
-/** Steps of a compaction, with `between` after each. */
+/** Runs all steps of a compaction, and calls `between` after each. */
 async function run(compaction: Compaction, chunkMax: number, between: () => void, backend: Backend): Promise<void> {
   while (compaction.stepIndex()) between();
   await backend.flush();
@@ -178,7 +178,7 @@ for (const kind of ["memory", "LMDB"]) {
       const cached = await pair.store.hashKv(compaction.scheduled.revision);
       assert.equal(cached.hash, compaction.scheduled.revision === 0 ? cached.hash : hash);
       if (round % 5 !== 4) continue;
-      // A restart reads the same from what is left.
+      // After a restart, the remaining records must give the same results.
       if (kind === "LMDB") await pair.backend.close();
       await pair.reopen(kind === "LMDB" ? open() : (pair.backend as MemoryBackend).crashed());
       pair.checkReads();
@@ -220,7 +220,7 @@ test(`a compaction resumes after a crash at any step, with the same result (seed
     pair.checkRecords();
     pair.checkReads();
     await pair.checkHashes();
-    // Its hash would tell of less than all since the last one.
+    // No hash is stored, because it would miss the records deleted before the crash.
     assert.equal(pair.store.compactionHashes.all().length, 0);
   }
 });

@@ -1,11 +1,12 @@
 /**
- * The physical part of one compaction, in slices: first the index drops what nobody can read any more and tells which
- * revisions are kept, then the records are walked in order, those not kept are removed, and all are hashed.
+ * Performs the physical work of one compaction, in slices. First the key index drops the revisions that can no longer
+ * be read, and reports those that are kept. Then the records are scanned in order: all are hashed, and those not kept
+ * are deleted.
  *
- *   stepIndex until false → (all records up to the revision are on the disk) → stepRecords until Done → finish
+ *   stepIndex until false → wait until all records up to the revision are on disk → stepRecords until Done → finish
  *
- * Reads, puts and deletes go on between slices; they are above its revision. A crash at any point leaves the scheduled
- * revision above the finished one, and the whole pass is done again: what was removed by then is not met again.
+ * Reads, puts and deletes continue between slices, at or above the compaction revision. A crash at any point leaves the
+ * scheduled revision above the finished one, so the whole pass is repeated, without the records already deleted.
  */
 import { assert } from "../../platform/base/index.js";
 import { Bucket, metaKey, revisionKey, type Backend, type RecordVisitor } from "../backend/index.js";
@@ -14,7 +15,7 @@ import type { MvccStoreOptions } from "./store-options.js";
 import type { KeyIndex, KeyIndexScan } from "./key-index.js";
 import { KeyHasher } from "./key-hasher.js";
 
-/** One slice: well below a millisecond. */
+/** Limits for one slice, chosen so that it takes well under a millisecond. */
 const sliceKeys = 400;
 const sliceRecords = 250;
 const sliceBytes = 256 << 10;
@@ -22,12 +23,12 @@ const sliceBytes = 256 << 10;
 export const CompactionStep = { More: 0, ChunkEnd: 1, Done: 2 } as const;
 export type CompactionStep = (typeof CompactionStep)[keyof typeof CompactionStep];
 
-/** A compaction that the log has ordered. */
+/** A compaction requested by a Raft entry. */
 export interface ScheduledCompaction {
   readonly revision: number;
-  /** The compact revision before it: the hash is of all since. */
+  /** The previous compaction revision. The hash covers the revisions after it. */
   readonly previousRevision: number;
-  /** The one before it had finished when it was scheduled, so that its hash tells of everything since that. */
+  /** True if the previous compaction had finished when this one was scheduled. Only then is the hash complete. */
   readonly isHashValid: boolean;
 }
 
@@ -50,18 +51,18 @@ export class Compaction implements RecordVisitor {
     this.#scan = index.compaction(scheduled.revision);
   }
 
-  /** Records removed so far. */
+  /** Number of records deleted so far. */
   get removed(): number {
     return this.#removed;
   }
 
-  /** One slice of the index; true while there is more. */
+  /** Compacts one slice of the index. Returns true if more remains. */
   stepIndex(): boolean {
     if (!this.#indexDone) this.#indexDone = !this.#scan.step(sliceKeys);
     return !this.#indexDone;
   }
 
-  /** One slice of the records; a chunk ends with `chunkMax` of them. */
+  /** Processes one slice of the records. Returns `ChunkEnd` after every `chunkMax` records. */
   stepRecords(chunkMax: number): CompactionStep {
     assert(this.#indexDone, "mvcc: compaction must finish the index before deleting records");
     const { revision, previousRevision } = this.scheduled;
@@ -78,7 +79,7 @@ export class Compaction implements RecordVisitor {
     return CompactionStep.ChunkEnd;
   }
 
-  /** Takes one record of the scan. */
+  /** Hashes one scanned record, and deletes it unless it is kept. */
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
     if (main > this.scheduled.revision) {
       this.#isPastRevision = true;
@@ -92,7 +93,7 @@ export class Compaction implements RecordVisitor {
     this.#hasher!.visit(main, sub, tombstone, bytes, start, end);
   }
 
-  /** After the last record: the store says so on the disk, with the next commit. Returns the hash. */
+  /** Records the compaction as finished, which becomes durable with the next commit. Returns the hash. */
   finish(): KeyValueHash {
     const { revision, previousRevision } = this.scheduled;
     this.#backend.putOutsideEntry(Bucket.Meta, metaKey.finishedCompactRevision, revisionKey(revision, 0));

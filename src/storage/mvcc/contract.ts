@@ -1,40 +1,46 @@
-/** What goes into the store and comes out of it. */
+/** The types of the MVCC store's inputs, results and listeners. */
 import type { Backend, RecordView } from "../backend/index.js";
 
 /** Whether a revision can be read. */
 export const RevisionStatus = { Ok: 0, Future: 1, Compacted: 2 } as const;
 export type RevisionStatus = (typeof RevisionStatus)[keyof typeof RevisionStatus];
 
-/** Hears of each key that is put or deleted, in the order of the records, also while the store is built from them. */
+/**
+ * Tracks which lease each key is attached to. It is notified of every put and delete in revision order, including while
+ * the store is restored.
+ */
 export interface KeyLeases {
-  /** The lease's int64 comes in two unsigned halves; 0, 0: none. */
+  /** Called for each put. The int64 lease ID is passed as two unsigned halves; 0, 0 means no lease. */
   keyPut(bytes: Uint8Array, start: number, end: number, leaseLow: number, leaseHigh: number): void;
   keyDeleted(bytes: Uint8Array, start: number, end: number): void;
-  /** Key and value of each entry of the `lease` bucket as of this call, in order, in pieces; an empty one is a pause. */
+  /**
+   * Returns the concatenated keys and values of the `lease` bucket as of this call, in key order and in chunks. An
+   * empty chunk lets the caller yield.
+   */
   bucketBytes?(): Iterable<Uint8Array>;
-  /** Each key that has a lease. Others may get and lose theirs meanwhile. */
+  /** Iterates over all keys that have a lease. Keys may be attached and detached during the iteration. */
   attached(): Iterable<AttachedKey>;
 }
 
-/** The lease's int64 comes in two unsigned halves. */
+/** A key and its int64 lease ID, as two unsigned halves. */
 interface AttachedKey {
   readonly key: Uint8Array;
   readonly low: number;
   readonly high: number;
 }
 
-/** What a history is read from, and how. */
+/** Dependencies for reading a key history. */
 export interface HistoryOptions {
   readonly backend: Pick<Backend, "get" | "scanRecords" | "reads" | "pinRecords">;
-  /** Awaited between the slices of long work (restore, hash). */
+  /** Awaited between the slices of long operations (restore, hash). */
   readonly yield: () => Promise<void>;
-  /** Which key is attached to which lease is kept there. */
+  /** Tracks which key is attached to which lease. */
   readonly keyLeases?: KeyLeases;
-  /** CRC-32C continued over `bytes`, as `crc32c(0, …)` starts it. */
+  /** Continues a CRC-32C over `bytes`. Pass 0 to start a new one. */
   readonly crc32c: (crc: number, bytes: Uint8Array) => number;
 }
 
-/** Which records a range gives, by their revisions; 0: no bound. */
+/** Filters a range's records by mod and create revision. 0 means no bound. */
 export interface RevisionBounds {
   readonly minMod: number;
   readonly maxMod: number;
@@ -42,55 +48,60 @@ export interface RevisionBounds {
   readonly maxCreate: number;
 }
 
-/** A range to read. Bytes are copied by `start`, so any buffer may be passed. */
+/** A range to read. `RangeScan.start` copies the bytes, so the buffer may be reused afterwards. */
 export interface RangeQuery {
   bytes: Uint8Array;
   keyStart: number;
   keyEnd: number;
-  /** RangeRequest.range_end: empty = one key; the single byte 0 = open end. */
+  /** Offsets of RangeRequest.range_end. Empty selects a single key, and a single zero byte means no upper bound. */
   endStart: number;
   endEnd: number;
-  /** 0 or negative: the latest (in a write transaction: its own changes included). */
+  /** Revision to read at. 0 or negative means the latest, including the open write transaction's own changes. */
   revision: number;
-  /** So many records at most; 0: all. */
+  /** Maximum number of records to return, or 0 for no limit. */
   limit: number;
-  /** Records beyond these are passed over, and counted all the same. */
+  /** Records outside these bounds are skipped, but still counted. */
   bounds?: RevisionBounds | null;
-  /** Whether `count` must be right beyond the limit (costs a walk of the index to the range's end). */
+  /**
+   * Whether the count must include keys beyond the limit. This may require walking the index to the end of the range.
+   */
   count: boolean;
-  /** Nothing but the count is wanted. */
+  /** Whether to return only the count. */
   countOnly: boolean;
-  /** Records come from the index: without value and, as in etcd, without lease. */
+  /** Whether to build the records from the index alone, without value and, as in etcd, without lease. */
   keysOnly: boolean;
 }
 
-/** Takes the records of a range, in order of key. */
+/** Receives the records of a range in key order. */
 export interface RangeSink {
-  /** `bytes[start, end)` is one marshalled mvccpb.KeyValue, to be copied within the call. */
+  /** Called with one marshaled mvccpb.KeyValue in `bytes[start, end)`, which must be copied during the call. */
   record(bytes: Uint8Array, start: number, end: number): void;
-  /** Where it is there, it gets in place of records their first `count` revisions, and says how many bytes it has copied. */
+  /**
+   * If present, called instead of `record` with the revisions of the next `count` records, so that the sink can read
+   * them itself. Returns the number of bytes that it copied.
+   */
   recordRefs?(mains: Float64Array, subs: Uint32Array, count: number): number;
 }
 
-/** How much one slice of a range may take before others get their turn. */
+/** Limits for one slice of a range, after which the scan returns so that other work can run. */
 export interface SliceLimits {
-  /** Keys of the index looked at. */
+  /** Maximum number of index keys to visit. */
   readonly keys: number;
-  /** Bytes given to the sink; one record more than this may be given. */
+  /** Maximum bytes to pass to the sink. May be exceeded by one record. */
   readonly bytes: number;
 }
 
-/** What ranges and hashes need to know of the store. */
+/** The store's revision state, as needed by range scans and hashes. */
 export interface Revisions {
   readonly currentRevision: number;
   readonly compactRevision: number;
   readonly visibleRevision: number;
-  /** How often the store has become another: what was begun before must begin anew. */
+  /** Incremented whenever a snapshot replaces the store's contents. Work started in an earlier epoch must restart. */
   readonly epoch: number;
   checkRevision(revision: number): RevisionStatus;
 }
 
-/** The changes of one write transaction, in order; valid only within the call that hands them over. */
+/** The changes of one write transaction, in order. Valid only during the listener call that receives them. */
 export interface TxnChanges {
   readonly revision: number;
   readonly count: number;
@@ -100,27 +111,29 @@ export interface TxnChanges {
   read(i: number, into: RecordView): void;
 }
 
-/** Hears of what write transactions change. */
+/** Receives the changes made by write transactions. */
 export interface ChangeListener {
-  /** A transaction has ended, and has changed something. */
+  /** Called when a transaction that changed something has ended. */
   keysChanged(changes: TxnChanges): void;
-  /** The open transaction has become a long one: `changes` are those made so far, and it is called again for more. */
+  /** Called periodically during a large transaction, with all of its changes so far. */
   keysChanging?(changes: TxnChanges): void;
 }
 
-/** What lives under a prefix. */
+/** The number and size of the live keys under a prefix. */
 export interface LiveUsage {
   readonly keys: number;
-  /** Of the keys' names and their values. */
+  /** Total size of the keys and their values. */
   readonly bytes: number;
 }
 
-/** Hears of each put and delete how long the key's value was and is; −1: it has none. */
+/** Notified of each put and delete with the value's length before and after. −1 means that the key does not exist. */
 export interface ValueListener {
   valueChanged(bytes: Uint8Array, keyStart: number, keyEnd: number, before: number, after: number): void;
 }
 
-/** A HashKV answer as it is kept: the hash of all up to `revision`, made when the store was compacted at `compactRevision`. */
+/**
+ * A stored HashKV result: the hash of the records up to `revision`, when the compaction revision was `compactRevision`.
+ */
 export interface KeyValueHash {
   readonly hash: number;
   readonly compactRevision: number;
@@ -131,7 +144,7 @@ export interface HashResult {
   readonly status: RevisionStatus;
   readonly hash: number;
   readonly compactRevision: number;
-  /** The revision hashed up to. */
+  /** The highest revision included in the hash. */
   readonly revision: number;
   /** The store's revision when the hash began. */
   readonly currentRevision: number;

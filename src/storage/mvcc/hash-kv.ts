@@ -1,19 +1,19 @@
 /**
- * HashKV as etcd computes it: CRC-32C over the bucket's name and then over key and value of every record
- * up to the revision, without those that a compaction at the present compact revision drops or might have
- * dropped. Members compare these hashes, so every rule here is etcd's, its odd ones included.
+ * Computes HashKV exactly as etcd does: a CRC-32C over the bucket's name, then over the key and value of every record
+ * up to the revision. Records that a compaction at the current compaction revision drops, or may have dropped, are
+ * excluded. Members compare these hashes, so every rule here must match etcd's, including its quirks.
  */
 import { RevisionStatus, type HashResult, type HistoryOptions, type Revisions } from "./contract.js";
 import type { KeyIndex } from "./key-index.js";
 import { hashRecords } from "./hash-records.js";
 import { KeyHasher } from "./key-hasher.js";
 
-/** One slice: a few milliseconds. */
+/** Keys per slice, which takes a few milliseconds. */
 const keysPerSlice = 4_000;
 
 /**
- * Hashes what the store holds at `revision` (0: now), in slices. Puts may go on meanwhile; when a compaction is
- * scheduled, or a snapshot installed, meanwhile it begins anew, as if it had been asked after that.
+ * Hashes the store at `revision` (0 for the current one), in slices. Writes may continue concurrently. If a compaction
+ * is scheduled or a snapshot is installed, the hash restarts as if it had been requested afterwards.
  */
 export async function hashKv(
   revisions: Revisions,
@@ -41,7 +41,7 @@ async function tryHash(
   if (revision > 0 && revision < compactRevision) return { status: RevisionStatus.Compacted, ...failed };
   if (revision > currentRevision) return { status: RevisionStatus.Future, ...failed };
   const upTo = revision === 0 ? currentRevision : revision;
-  // Without a compaction no record is old enough to need the set.
+  // Without a compaction, no record is old enough to be filtered by the keep set.
   const scan = compactRevision > 0 ? index.keep(upTo) : undefined;
   while (scan?.step(keysPerSlice) === true) {
     await options.yield();

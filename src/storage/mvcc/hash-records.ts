@@ -1,16 +1,21 @@
-/** The hash of the records that count: native threads hash those on the disk, then come the others, in slices. */
+/**
+ * Hashes the records of the `key` bucket. Native threads hash those on disk, then the rest is hashed here in slices.
+ */
 import type { HistoryOptions } from "./contract.js";
 import type { HashRules, KeyHasher } from "./key-hasher.js";
 import type { RevisionSet } from "./key-index-revision-set.js";
 
-/** One slice: a few milliseconds. */
+/** Limits for one slice, which takes a few milliseconds. */
 const slice = { records: 1_000, bytes: 1 << 20 } as const;
-/** Slots of the kept set that are copied at a time. */
+/** Number of keep set slots copied to native code per slice. */
 const slotsPerSlice = 1 << 17;
-/** While a transaction writes its pages, what is on the disk cannot be told: that is over after so many turns, mostly. */
+/**
+ * Maximum attempts to pin the file. Pinning fails while a transaction writes its pages, which rarely takes this many
+ * event loop iterations.
+ */
 const pinTriesMax = 500;
 
-/** Goes on with a hasher of the same rules; false: `isStale` has said that it was for nothing. */
+/** Feeds the records to `hasher`, which must use the same `rules`. Returns false if `isStale` aborted the work. */
 export async function hashRecords(
   options: HistoryOptions,
   rules: HashRules,
@@ -27,7 +32,7 @@ export async function hashRecords(
   return true;
 }
 
-/** Resolves to the first main revision that is still to be hashed. */
+/** Hashes the records on disk using native threads. Resolves to the first main revision that remains to be hashed. */
 async function hashFile(options: HistoryOptions, rules: HashRules, hasher: KeyHasher): Promise<number> {
   const { backend, yield: yieldNow } = options;
   const { reads } = backend;
@@ -45,7 +50,7 @@ async function hashFile(options: HistoryOptions, rules: HashRules, hasher: KeyHa
   return new Promise((resolve) => {
     reads.hash(pin.state, { crc: hasher.finish(), compactRevision, endRevision }, kept, (report) => {
       pin.release();
-      // Whatever is damaged is met again by who reads from the start.
+      // On corruption, fall back to a scan from the start, which will hit the same record and throw.
       if (report.corruptMain > 0) return resolve(0);
       hasher.resumeFrom(report.result);
       resolve(endRevision);

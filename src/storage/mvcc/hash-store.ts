@@ -1,6 +1,7 @@
 /**
- * etcd's Hash: CRC-32C over all buckets in order of name, each one's name and then key and value of all its entries,
- * without what may differ between members that are equal. What comes later than the call does not count.
+ * Computes etcd's Hash: a CRC-32C over all buckets in name order, covering each bucket's name and then the key and
+ * value of each entry. Keys that may differ between consistent members are excluded, as are changes made after the
+ * call.
  */
 import { Bucket, buckets, metaKey, type Backend, type BackendEntry, type SmallBucket } from "../backend/index.js";
 import type { MvccStoreOptions } from "./store-options.js";
@@ -12,7 +13,7 @@ const encoder = new TextEncoder();
 
 export async function hashStore(options: MvccStoreOptions, currentRevision: number): Promise<number> {
   const { backend, crc32c, yield: yieldNow, keyLeases } = options;
-  // There may be very many leases: their table gives them in slices.
+  // There may be very many leases, so they are read from the lease table in chunks.
   const leases = keyLeases?.bucketBytes?.();
   const small = new Map<Bucket, BackendEntry[]>();
   for (const bucket of buckets) {

@@ -8,7 +8,7 @@ interface Change {
   readonly main: number;
   readonly sub?: number;
   readonly key: string;
-  /** None: a tombstone. */
+  /** Absent for a tombstone. */
   readonly version?: number;
   readonly created?: number;
   readonly lease?: bigint;

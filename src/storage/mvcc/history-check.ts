@@ -1,6 +1,6 @@
 /**
- * Whether the records of a database make a history: each revision behind the last compaction is there, what a record says
- * of its key follows from those before it, and the leases of keys exist.
+ * Checks that a database's records form a consistent history: no revision after the last compaction is missing, each
+ * record's create revision and version follow from the earlier records of its key, and every attached lease exists.
  */
 import { latin1Of } from "../../platform/base/index.js";
 import type { BackendEntry, RecordVisitor } from "../backend/index.js";
@@ -10,15 +10,15 @@ import { KeyValueReader } from "./key-value.js";
 import { readRevisions } from "./restore.js";
 
 const slice = { records: 1_000, bytes: 4 << 20 } as const;
-/** More are not told. */
+/** Maximum number of problems reported. */
 const problemsMax = 20;
 
 interface StoredHistory extends Pick<HistoryOptions, "backend" | "yield"> {
-  /** The bucket `lease`. */
+  /** The entries of the `lease` bucket. */
   readonly leases: Iterable<BackendEntry>;
 }
 
-/** What is wrong, in words; empty: nothing. */
+/** Returns a description of each problem found, or an empty list if the history is consistent. */
 export async function findHistoryProblems(history: StoredHistory): Promise<readonly string[]> {
   const { backend, yield: yieldNow, leases } = history;
   const { compactRevision } = readRevisions(backend, 0);
@@ -34,27 +34,27 @@ class HistoryChecker implements RecordVisitor {
   readonly #compactRevision: number;
   readonly #index = new KeyIndex();
   readonly #record = new KeyValueReader();
-  /** Leases in hex, by the key, in latin1, that has one now. */
+  /** Maps each key that currently has a lease (in latin1) to its lease ID (in hex). */
   readonly #leases = new Map<string, string>();
   #main: number;
   #sub = 0;
 
   constructor(compactRevision: number) {
     this.#compactRevision = compactRevision;
-    // An empty store stands at revision 1.
+    // An empty store is at revision 1.
     this.#main = Math.max(1, compactRevision);
   }
 
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
     if (main > this.#compactRevision) this.#checkContiguous(main, sub);
-    // A restore that bumps the revision leaves an empty record there.
+    // A restore that bumps the revision leaves an empty record at the new revision.
     if (start === end) return;
     this.#record.read(bytes, start, end);
     if (tombstone) this.#tombstone(main, sub);
     else this.#put(main, sub);
   }
 
-  /** No revision is left out. */
+  /** Checks that this revision directly follows the previous one. */
   #checkContiguous(main: number, sub: number): void {
     const isNext = sub === 0 ? main === this.#main + 1 : main === this.#main && sub === this.#sub + 1;
     if (!isNext)

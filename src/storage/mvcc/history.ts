@@ -1,4 +1,4 @@
-/** The history of a database that nobody writes, for tools: its revisions, its keys and HashKV. */
+/** A read-only view of a database's history for offline tools: its revisions, key count and HashKV. */
 import { RevisionStatus, type HashResult, type HistoryOptions, type Revisions } from "./contract.js";
 import { hashKv } from "./hash-kv.js";
 import { KeyIndex } from "./key-index.js";
@@ -15,7 +15,7 @@ export class History implements Revisions {
     this.#options = options;
   }
 
-  /** Reads all records once. */
+  /** Builds the key index by reading all records once. */
   static async open(options: HistoryOptions): Promise<History> {
     const history = new History(options);
     const lastMain = await restoreIndex(history.#index, options);
@@ -31,11 +31,11 @@ export class History implements Revisions {
   get visibleRevision(): number {
     return this.#currentRevision;
   }
-  /** −1 when there was no compaction. */
+  /** The compaction revision, or −1 if the store was never compacted. */
   get compactRevision(): number {
     return this.#compactRevision;
   }
-  /** Keys that live now. */
+  /** Number of keys that exist at the current revision. */
   get liveKeys(): number {
     return this.#index.liveKeys;
   }
@@ -45,7 +45,7 @@ export class History implements Revisions {
     return revision > 0 && revision < this.#compactRevision ? RevisionStatus.Compacted : RevisionStatus.Ok;
   }
 
-  /** As `MvccStore.hashKv`. */
+  /** Computes HashKV, like `MvccStore.hashKv`. */
   hashKv(revision: number): Promise<HashResult> {
     return hashKv(this, this.#index, this.#options, revision);
   }

@@ -1,24 +1,27 @@
 /**
- * A checkpoint of the key index: a file beside the database, from which a start has the index without reading all
- * records. It reads those that have come since.
+ * A checkpoint of the key index: a file next to the database that lets a member start without reading all records. Only
+ * the records written after the checkpoint are read.
  *
- * No start takes one that is not true, whatever has become of either file. A checkpoint says which records it was made
- * of: all up to its revision, by their number and the sum of their checksums. A database says the same of all that it
- * holds, with each transaction, and is checked against that before it is opened. Once the records after the revision
- * have been read it is therefore known whether those before are still the same, and nothing is served before that:
- *  - Another database, one restored or converted, an older copy of the same: it holds other records.
- *  - A compaction since: records are missing. (One that has only begun has removed none. It begins anew after a start,
- *    and drops from the index what that still has.)
- *  - A defragmentation, or another member's snapshot, that has left the same records: the index is the same, too.
- *  - A crash while it was written: it takes its name once it is whole, and its length and checksums tell the rest.
- * What does not fit is removed before the member writes anything, so that it cannot come to fit later.
+ * A stale or foreign checkpoint is never used, whatever happened to either file. The checkpoint stores the digest
+ * (count and checksum sum) of all records up to its revision. The database stores the digest of all its records with
+ * every transaction, and is verified against it before it is opened. So once the newer records have been read, the two
+ * digests show whether the older records are unchanged. Nothing is served before that. The cases are:
+ * - A different, restored or converted database, or an older copy of this one: it holds different records.
+ * - A compaction since the checkpoint: records are missing. (One that has not deleted any records yet is harmless. It
+ *   restarts after startup and drops the remaining revisions from the index.)
+ * - A defragmentation, or a peer's snapshot, that left the same records: the index is the same, so it is still valid.
+ * - A crash while writing: the file is renamed into place only when complete, and its length and checksums catch the
+ *   rest.
  *
- * The keys of leases are noted while entries are applied, and may be newer than the revision. The records after it put
- * them right, so the database must have come as far as they have: to the entry `consistentIndex`.
+ * A checkpoint that does not match is removed before the member writes anything, so that it cannot match by accident
+ * later.
  *
- * Layout: the head, a few doubles; the index's image (`key-index-image.ts`); the attached keys, each with its lease's
- * two halves, its length, and its bytes. The last two come in pieces, each behind its length and checksum, and end with
- * an empty one. All in this machine's byte order.
+ * Lease attachments are captured while entries are being applied, so they may be newer than the revision. Replaying the
+ * newer records corrects them, which requires the database to have reached the entry `consistentIndex`.
+ *
+ * Layout, in native byte order: a header of a few doubles; the index image (`key-index-image.ts`); and the attached
+ * keys, each as the two halves of its lease ID, its length and its bytes. The last two parts consist of chunks, each
+ * preceded by its length and checksum, and end with an empty chunk.
  */
 import { closeSync, existsSync, fstatSync, openSync, readSync, renameSync, rmSync } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
@@ -29,39 +32,39 @@ import { LivenessLog } from "./key-index-liveness-log.js";
 import { KeyIndex } from "./key-index.js";
 import { WordList } from "./word-list.js";
 
-/** To be raised with every change of what is written here or in an image. */
+/** Increment on every change to this file format or to the index image format. */
 const formatVersion = 2;
-/** The checksum stands behind the numbers. */
+/** Number of doubles in the header, not counting the checksum that follows them. */
 const headNumbers = 6;
 const headBytes = 8 * headNumbers + 8;
 const chunkHeadBytes = 8;
 const leaseWords = 3;
-/** Of attached keys in a piece: well below a millisecond. */
+/** Attached keys per chunk, chosen so that a chunk takes well under a millisecond. */
 const attachedKeysPerChunk = 1_000;
 const unfinishedSuffix = ".new";
 
 type HeadNumbers = readonly [number, number, number, number, number, number];
 type Crc32c = HistoryOptions["crc32c"];
 
-/** Why a start cannot use a checkpoint. */
+/** A checkpoint cannot be used at startup. The message gives the reason. */
 export class CheckpointError extends Error {
   override readonly name = "CheckpointError";
 }
 
-/** What a checkpoint is of. */
+/** Identifies the state that a checkpoint was taken of. */
 interface CheckpointState {
   readonly revision: number;
-  /** Of all records up to the revision. */
+  /** Digest of all records up to the revision. */
   readonly records: RecordsDigest;
 }
 
-/** Removes a checkpoint, and what is left of one that was not finished. */
+/** Removes a checkpoint, and any unfinished one. */
 export function removeCheckpoint(path: string): void {
   rmSync(path, { force: true });
   rmSync(path + unfinishedSuffix, { force: true });
 }
 
-/** Writes one. */
+/** Writes a checkpoint to a temporary file and renames it into place. */
 export class CheckpointWriter {
   readonly #path: string;
   readonly #file: FileHandle;
@@ -82,7 +85,7 @@ export class CheckpointWriter {
     this.#crc32c = crc32c;
   }
 
-  /** Adds a piece of the part, which must stay as it is until this resolves. */
+  /** Appends a chunk to the current part. The chunk must not change until the promise resolves. */
   async add(chunk: Uint8Array): Promise<void> {
     if (chunk.length > 0) await this.#add(chunk);
   }
@@ -98,7 +101,7 @@ export class CheckpointWriter {
     this.bytes += chunkHeadBytes + chunk.length;
   }
 
-  /** Resolves when the disk has what was added. */
+  /** Resolves when everything added so far is on disk. */
   async flush(): Promise<void> {
     this.#flushedBytes = this.bytes;
     await this.#file.datasync();
@@ -107,7 +110,7 @@ export class CheckpointWriter {
     return this.bytes - this.#flushedBytes;
   }
 
-  /** Takes the place of the former one. The database must have come to the entry `consistentIndex` on the disk. */
+  /** Completes the checkpoint and replaces the previous one. The database must be flushed up to `consistentIndex`. */
   async end({ revision, records }: CheckpointState, consistentIndex: number): Promise<void> {
     const head = Float64Array.of(formatVersion, revision, consistentIndex, records.count, records.sum, this.bytes, 0);
     head[headNumbers] = crcOfHead(head, this.#crc32c);
@@ -116,21 +119,21 @@ export class CheckpointWriter {
     renameSync(this.#path + unfinishedSuffix, this.#path);
   }
 
-  /** Leaves the former one where it is. */
+  /** Discards this checkpoint and keeps the previous one. */
   async abandon(): Promise<void> {
-    // In this order its blocks are freed on another thread.
+    // Unlink before closing, so that the blocks are freed by the asynchronous close on another thread.
     rmSync(this.#path + unfinishedSuffix, { force: true });
     await this.#file.close();
   }
 }
 
-/** Reads one. */
+/** Reads a checkpoint. */
 export class IndexCheckpoint implements CheckpointState {
   readonly path: string;
   readonly revision: number;
   readonly records: RecordsDigest;
   readonly consistentIndex: number;
-  /** What `load` has read. */
+  /** The index, filled by `load`. */
   readonly index = new KeyIndex();
   readonly #fd: number;
   readonly #crc32c: Crc32c;
@@ -139,7 +142,10 @@ export class IndexCheckpoint implements CheckpointState {
   /** Bytes not yet read. */
   #left: number;
 
-  /** Null: there is none. Throws CheckpointError when it is not whole, or of another version. */
+  /**
+   * Opens the checkpoint, or returns null if there is none. Throws `CheckpointError` if it is incomplete or has a
+   * different format version.
+   */
   static open(path: string, crc32c: Crc32c): IndexCheckpoint | null {
     rmSync(path + unfinishedSuffix, { force: true });
     if (!existsSync(path)) return null;
@@ -168,7 +174,7 @@ export class IndexCheckpoint implements CheckpointState {
     this.#crc32c = crc32c;
   }
 
-  /** Reads the keys, in slices. Nothing need be open for that. */
+  /** Loads the key index in slices. The database does not need to be open. */
   async load(yieldNow: () => Promise<void>): Promise<void> {
     const loader = new KeyIndexLoader(this.index);
     for (const chunk of this.#readPart()) {
@@ -179,7 +185,7 @@ export class IndexCheckpoint implements CheckpointState {
     this.index.livenessLog = new LivenessLog(this.revision);
   }
 
-  /** Then says which of them have which lease. */
+  /** Reports each key's lease to `keyLeases`. Must be called after `load`. */
   async attach(keyLeases: KeyLeases, yieldNow: () => Promise<void>): Promise<void> {
     for (const chunk of this.#readPart()) {
       attachKeys(chunk, keyLeases);
@@ -191,7 +197,7 @@ export class IndexCheckpoint implements CheckpointState {
     closeSync(this.#fd);
   }
 
-  /** The pieces of the next part; each holds until the next one is asked for. */
+  /** Yields the chunks of the next part. Each is valid until the next one is requested. */
   *#readPart(): Generator<Uint8Array> {
     const head = new Uint32Array(chunkHeadBytes / 4);
     for (;;) {
@@ -219,7 +225,7 @@ export class IndexCheckpoint implements CheckpointState {
   }
 }
 
-/** The attached keys in pieces. Others may be attached and detached meanwhile. */
+/** Serializes the keys that have leases, in chunks. Keys may be attached and detached between chunks. */
 export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> {
   const chunk = new WordList();
   let keys = 0;

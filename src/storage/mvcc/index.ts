@@ -1,17 +1,28 @@
 /**
- * Revisions of keys: the index in memory, records in the backend's `key` bucket.
+ * The multi-version key-value store. The key index is in memory, and the records are in the backend's `key` bucket.
  *
- * Thread: apply. Pure: no clock, chance or timer; long work is cut by a passed `yield`.
- * Invariants: the current revision grows by one with every write transaction that changed something
- * and by nothing else; the records of a revision are (revision, 0), (revision, 1), … without a gap;
- * a record, once written, never changes.
+ * Thread: the apply thread. The store uses no clock, randomness or timers. Long operations are split into slices with
+ * the `yield` function passed in the options.
  *
- * Writing (per entry):  store.begin(); store.put(…) / store.deleteRange(…) / reads; store.end();
- *                       then backend.endEntry(index, term), exactly once an entry.
- * Reading one key:      store.readKey(bytes, from, to, revision, view) → a marshalled mvccpb.KeyValue in place.
- * Reading a range:      scan.start(query) → status; scan.next(sink, limits) in slices until it returns true;
- *                       one that is suspended when a compaction above its revision is scheduled must not go on.
- * Compacting:           store.compact(revision) in an entry; beginCompaction → its steps → endCompaction between entries.
+ * Invariants:
+ * - The current revision increases by one for each write transaction that changes something, and in no other way.
+ * - The records of a revision are (revision, 0), (revision, 1), and so on, without gaps.
+ * - A record never changes once it is written.
+ *
+ * Usage:
+ *
+ *   // Write, once per Raft entry.
+ *   store.begin(); store.put(…); store.deleteRange(…); store.end();
+ *   backend.endEntry(index, term);
+ *
+ *   // Read one key. `view` then points at a marshaled mvccpb.KeyValue.
+ *   store.readKey(bytes, from, to, revision, view);
+ *
+ *   // Read a range in slices. Abandon the scan if a compaction above its revision is scheduled in between.
+ *   if (scan.start(query) === RevisionStatus.Ok) while (!scan.next(sink, limits)) …;
+ *
+ * To compact, call `store.compact(revision)` during an entry. Then, between entries, call `beginCompaction`, run the
+ * steps of the `Compaction`, and call `endCompaction`.
  */
 export { Compaction, CompactionStep } from "./compaction.js";
 export {

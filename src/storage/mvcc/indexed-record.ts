@@ -1,7 +1,9 @@
-/** Reading what the index names. */
+/** Reads records that the key index refers to. */
 import type { Backend, RecordView } from "../backend/index.js";
 
-/** Points at a record that the index names. Its absence means that the file is damaged: the member must stop. */
+/**
+ * Points `into` at a record that the index refers to. If it is missing, the file is corrupt and the member must stop.
+ */
 export function readIndexed(backend: Backend, main: number, sub: number, into: RecordView): void {
   if (!backend.readRecord(main, sub, false, into)) {
     throw new Error(`mvcc: revision ${main}.${sub} is in the index but not in the backend`);

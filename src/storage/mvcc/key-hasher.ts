@@ -1,20 +1,20 @@
 /**
- * The running hash of a HashKV: which records count, and CRC-32C over those that do. A compaction hashes
- * with one of these during its pass.
+ * The running hash of a HashKV: selects the records to include and computes their CRC-32C. Compaction also uses it to
+ * hash the records that it scans.
  */
 import { Bucket, writeRevisionKey, type RecordVisitor } from "../backend/index.js";
 import type { RevisionSet } from "./key-index.js";
 
-/** Bytes gathered before one call of the native CRC. */
+/** Bytes buffered per call of the native CRC function. */
 const bufferBytes = 256 << 10;
 const keyBytesMax = 18;
 
 export interface HashRules {
-  /** Records up to here count only if they are in `keep` … */
+  /** Records at or below this revision are included only if they are in `keep`. */
   readonly compactRevision: number;
-  /** Records beyond do not count. */
+  /** Records above this revision are excluded. */
   readonly revision: number;
-  /** … unless this is empty or absent. */
+  /** The revisions that survive compaction. If it is empty or undefined, no records are filtered by it. */
   readonly keep: RevisionSet | undefined;
 }
 
@@ -22,13 +22,13 @@ export class KeyHasher implements RecordVisitor {
   readonly #crc32c: (crc: number, bytes: Uint8Array) => number;
   readonly #rules: HashRules;
   readonly #keep: RevisionSet | undefined;
-  /** Made for the first record: mostly native threads hash them all. */
+  /** Allocated for the first record, because native threads usually hash all of them. */
   #buffer = new Uint8Array(0);
   #view = new DataView(this.#buffer.buffer);
   #length = 0;
   #crc: number;
 
-  /** Goes on from `crc`, the hash of what comes before the bucket. */
+  /** `crc` is the hash of everything that precedes the `key` bucket. */
   constructor(crc32c: (crc: number, bytes: Uint8Array) => number, rules: HashRules, crc = 0) {
     this.#crc32c = crc32c;
     this.#rules = rules;
@@ -48,9 +48,10 @@ export class KeyHasher implements RecordVisitor {
   #isIncluded(main: number, sub: number, tombstone: boolean): boolean {
     const { compactRevision, revision } = this.#rules;
     if (main > revision) return false;
-    // What a compaction at the compact revision drops, or has yet to drop.
+    // Skip records that the compaction at the compaction revision drops, even if it has not deleted them yet.
     if (main <= compactRevision && this.#keep !== undefined && !this.#keep.has(main, sub)) return false;
-    // Older versions drop a tombstone exactly there, newer ones keep it; neither hashes it.
+    // Older etcd versions drop a tombstone exactly at the compaction revision and newer ones keep it, so none hashes
+    // it.
     return !(main === compactRevision && tombstone);
   }
 
@@ -66,13 +67,13 @@ export class KeyHasher implements RecordVisitor {
     this.#length = 0;
   }
 
-  /** Somebody else has hashed the next records. */
+  /** Continues from `crc`, after native code has hashed the next records. */
   resumeFrom(crc: number): void {
     this.#length = 0;
     this.#crc = crc;
   }
 
-  /** The hash, as etcd's uint32. */
+  /** Returns the hash as a uint32, as in etcd. */
   finish(): number {
     this.#flush();
     return this.#crc >>> 0;

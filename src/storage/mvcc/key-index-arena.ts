@@ -1,8 +1,11 @@
 /**
- * The bytes of keys, in chunks of 4 MiB, of which the first begins small and doubles.
- * A reference counts 4-byte units over all chunks, so 32 bits reach 16 GiB; 0 means "none". A block's length is kept
- * by its owner. Blocks are rounded up to a size class and a freed block serves its own class again; keys of up to
- * 256 bytes lose at most 3 bytes, longer ones at most an eighth. A key longer than a chunk gets a chunk of its own.
+ * An arena allocator for key bytes. It allocates 4 MiB chunks; the first one starts small and doubles until it reaches
+ * that size.
+ *
+ * A reference is an offset in 4-byte units across all chunks, so 32 bits can address 16 GiB. 0 means "none". The owner
+ * of a block stores its length. Blocks are rounded up to a size class, and a freed block is reused within its class.
+ * This wastes at most 3 bytes for keys of up to 256 bytes, and at most an eighth for longer ones. A key longer than a
+ * chunk gets a dedicated chunk.
  */
 import { fail } from "../../platform/base/index.js";
 
@@ -12,13 +15,13 @@ export const arenaUnitMask = unitsPerChunk - 1;
 export const chunkBytes = unitsPerChunk * 4;
 const firstChunkUnits = 1 << 12;
 const chunksMax = 1 << (32 - arenaChunkShift);
-/** Up to so many units every size is a class of its own; above there are 8 classes to each doubling. */
+/** Each size up to this many units has its own class. Above it, there are 8 classes per doubling. */
 const exactUnits = 64;
-/** Up to here a loop is faster than a view and its copy. */
+/** Up to this length, a byte loop is faster than creating a subarray and copying it. */
 const loopBytesMax = 128;
 const classes = exactUnits + 8 * (arenaChunkShift - 6) + 1;
 
-/** The class of a block of `units`. */
+/** Returns the size class for a block of `units` units. */
 function classOf(units: number): number {
   if (units <= exactUnits) return units - 1;
   const shift = 28 - Math.clz32(units);
@@ -26,14 +29,14 @@ function classOf(units: number): number {
   return exactUnits - 1 + (shift - 3) * 8 + eighths - 8;
 }
 
-/** The size of the blocks of a class, the inverse of `classOf`. */
+/** Returns the block size of a class, in units. The inverse of `classOf`. */
 function unitsOf(cls: number): number {
   if (cls < exactUnits) return cls + 1;
   const above = cls - exactUnits + 1;
   return (8 + (above & 7)) << ((above >>> 3) + 3);
 }
 
-/** Words of 32 bits that a key of so many bytes takes. */
+/** Returns the number of 32-bit words allocated for a key of `length` bytes. */
 export function blockWords(length: number): number {
   const units = Math.max(1, (length + 3) >>> 2);
   return length > chunkBytes ? units : unitsOf(classOf(units));
@@ -41,18 +44,18 @@ export function blockWords(length: number): number {
 
 export class KeyArena {
   /**
-   * The bytes of a block start at `(ref & arenaUnitMask) * 4` in `chunks[ref >>> arenaChunkShift]`; `store` may put
-   * another array there, and what the former one holds stays as it was.
+   * The bytes of a block start at `(ref & arenaUnitMask) * 4` in `chunks[ref >>> arenaChunkShift]`. `store` may replace
+   * a chunk with a larger array; the old array keeps its contents.
    */
   readonly chunks: Uint8Array[] = [];
-  /** The same memory as words, for the links of the free lists. */
+  /** The chunks viewed as words, to access the free list links. */
   readonly #words: Uint32Array[] = [];
   readonly #freeHeads = new Uint32Array(classes);
-  /** Places in `chunks` of released keys that had a chunk of their own. */
+  /** Unused indexes in `chunks`, left by released keys that had a dedicated chunk. */
   readonly #freeChunks: number[] = [];
   #bumpChunk = 0;
   #bumpUnit = 0;
-  /** Units of the chunk in which blocks begin. */
+  /** Capacity, in units, of the chunk from which new blocks are allocated. */
   #bumpCapacity = 0;
   #memoryBytes = 0;
 
@@ -73,8 +76,8 @@ export class KeyArena {
   }
 
   /**
-   * Copies blocks that lie one behind the other, each of `blockWords`, and returns the reference of the first. They must
-   * fit into a chunk.
+   * Copies consecutive blocks, each already padded to `blockWords`, and returns the reference of the first. Together
+   * they must fit in one chunk.
    */
   storeBlocks(blocks: Uint8Array): number {
     const ref = this.#bumpAllocate(blocks.length >>> 2);
@@ -97,8 +100,8 @@ export class KeyArena {
   }
 
   /**
-   * Compares `bytes[start, end)` with the block: negative when it is less. The first `from` bytes are known to be
-   * equal.
+   * Compares `bytes[start, end)` with the block, and returns a negative number if it sorts before the block. The first
+   * `from` bytes must be known to be equal.
    */
   compare(ref: number, length: number, bytes: Uint8Array, start: number, end: number, from: number): number {
     const chunk = this.chunks[ref >>> arenaChunkShift]!;
@@ -111,7 +114,7 @@ export class KeyArena {
     return end - start - length;
   }
 
-  /** Compares `bytes[start, end)` with the first `length` bytes of the block, of which it may be longer: then 0. */
+  /** Compares `bytes[start, end)` with the first `length` bytes of the block. Returns 0 if it starts with them. */
   comparePrefix(ref: number, length: number, bytes: Uint8Array, start: number, end: number): number {
     const chunk = this.chunks[ref >>> arenaChunkShift]!;
     const base = (ref & arenaUnitMask) << 2;
@@ -123,7 +126,7 @@ export class KeyArena {
     return common === length ? 0 : -1;
   }
 
-  /** How many bytes two blocks have in common at their start, at most `limit`. */
+  /** Returns the length of the common prefix of two blocks, up to `limit`. */
   commonLength(refA: number, refB: number, limit: number): number {
     const a = this.chunks[refA >>> arenaChunkShift]!;
     const b = this.chunks[refB >>> arenaChunkShift]!;
@@ -134,7 +137,10 @@ export class KeyArena {
     return i;
   }
 
-  /** Four bytes from `from` on as one big-endian number, zeros after the end: orders as the bytes do, ties aside. */
+  /**
+   * Returns the four bytes at offset `from` as a big-endian number, padded with zeros. Heads sort like their keys,
+   * except for ties.
+   */
   head(ref: number, length: number, from: number): number {
     const base = (ref & arenaUnitMask) << 2;
     return headOf(this.chunks[ref >>> arenaChunkShift]!, base + from, base + length);
@@ -149,7 +155,7 @@ export class KeyArena {
     return this.#bumpAllocate(unitsOf(cls));
   }
 
-  /** Memory that was never used. */
+  /** Allocates memory that has never been used. */
   #bumpAllocate(units: number): number {
     while (this.#bumpUnit + units > this.#bumpCapacity) this.#grow();
     const ref = ((this.#bumpChunk << arenaChunkShift) | this.#bumpUnit) >>> 0;
@@ -191,7 +197,7 @@ export class KeyArena {
   }
 }
 
-/** As `KeyArena.head`, of `bytes[from, end)`; `from` may lie beyond the end. */
+/** Like `KeyArena.head`, but for `bytes[from, end)`. `from` may be past the end. */
 export function headOf(bytes: Uint8Array, from: number, end: number): number {
   if (end - from >= 4) {
     return ((bytes[from]! << 24) | (bytes[from + 1]! << 16) | (bytes[from + 2]! << 8) | bytes[from + 3]!) >>> 0;

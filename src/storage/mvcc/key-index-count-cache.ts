@@ -1,19 +1,20 @@
 /**
- * How many keys were left behind the last pages of lists. The next page of a list asks for that very range at the same
- * revision, and its count is known however much has changed meanwhile.
- * Invariant: the revisions are whole, so the counts hold for ever.
+ * Caches the number of keys that remain after each recent page of a paginated list. The request for the next page asks
+ * for exactly that range at the same revision, so its count is known no matter how much has changed since.
+ *
+ * Invariant: only counts at completed revisions are cached, so they never become stale.
  */
 
-/** A page finds its count unless so many others were asked for since the one before it. */
+/** Capacity of the cache. A count is evicted once this many others have been stored after it. */
 const entriesMax = 1024;
-/** Fewer keys are soon counted. */
+/** Smaller counts are cheap to recompute, and are not cached. */
 const keysMin = 256;
 
 export class RemainingCountCache {
-  /** By `KeyIndexCursor.nameOfRest`; the oldest first. */
+  /** Keyed by `KeyIndexCursor.remainingRangeKey`, oldest first. */
   readonly #counts = new Map<string, number>();
 
-  /** NaN: not known. */
+  /** Returns the cached count, or NaN if there is none. */
   get(rangeKey: string | null): number {
     return rangeKey === null ? Number.NaN : (this.#counts.get(rangeKey) ?? Number.NaN);
   }

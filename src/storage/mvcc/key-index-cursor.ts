@@ -1,10 +1,11 @@
 /**
- * A range of the key index read in slices at one revision.
- * Between slices the index may change in every way; then `pause()` must be called before, which copies the key of the
- * position, and the next call finds it again. Within a slice only changes that move no slot are allowed: tombstones,
- * and puts of keys that are in the index. A key put for the first time after `seek` is newer than the range's
- * revision, so whether the cursor meets it makes no difference. A compaction beyond the range's revision takes its
- * revisions away: the owner must check that before going on.
+ * A cursor that reads a range of the key index at one revision, in slices.
+ *
+ * The index may change arbitrarily between slices if `pause()` is called first. It copies the current key, and the next
+ * call seeks to it again. Without a pause, only changes that move no slots are allowed: tombstones, and puts of keys
+ * that are already in the index. A key first put after `seek` is newer than the range's revision, so it does not matter
+ * whether the cursor visits it. A compaction above the range's revision removes revisions that the cursor needs, so the
+ * owner must check for that before resuming.
  */
 import { fail, latin1Of } from "../../platform/base/index.js";
 import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
@@ -12,17 +13,17 @@ import { leafKind } from "./key-index-nodes.js";
 import type { RevisionBounds } from "./contract.js";
 import type { KeyIndexParts } from "./key-index-tree.js";
 
-/** What `next` and `countRest` return. */
+/** Results of `next` and `countRemaining`. */
 export const cursorEnd = 0;
 export const cursorItem = 1;
 export const cursorMore = 2;
 
 const noBytes = new Uint8Array(0);
 const bufferBytesMin = 256;
-/** Of the two keys of a range that has a name. */
+/** Maximum combined length of the start and end keys for which `remainingRangeKey` returns a cache key. */
 const cacheKeyBytesMax = 1024;
 
-/** `buffer`, or a larger one, with `bytes[start, end)` at its start. */
+/** Copies `bytes[start, end)` to the start of `buffer`, or of a new one if it is too small. Returns the buffer used. */
 export function copyInto(buffer: Uint8Array, bytes: Uint8Array, start: number, end: number): Uint8Array {
   const length = end - start;
   const target = length <= buffer.length ? buffer : new Uint8Array(Math.max(bufferBytesMin, length * 2));
@@ -30,7 +31,7 @@ export function copyInto(buffer: Uint8Array, bytes: Uint8Array, start: number, e
   return target;
 }
 
-/** Whether a record with these revisions is to be given. */
+/** Returns whether a record with these mod and create revisions is within the bounds. */
 export function isWithin(
   { minMod, maxMod, minCreate, maxCreate }: RevisionBounds,
   mod: number,
@@ -41,7 +42,7 @@ export function isWithin(
 }
 
 export class KeyIndexCursor {
-  /* The item at which `next` stopped. The bytes are only to be read, and only until a slot of the index moves. */
+  /* The current item, set by `next`. The key bytes are read-only, and valid only until a slot of the index moves. */
   keyBytes: Uint8Array = noBytes;
   keyStart = 0;
   keyEnd = 0;
@@ -51,29 +52,29 @@ export class KeyIndexCursor {
   version = 0;
   /** Items found since `seek`. */
   count = 0;
-  /** Keys looked at since `seek`, those that do not live at the revision too. */
+  /** Number of keys visited since `seek`, including those that do not exist at the revision. */
   visited = 0;
 
   readonly #parts: KeyIndexParts;
   #atRevision = 0;
   #single = false;
-  /** A count of this range must look at each key. */
+  /** True if counting this range requires visiting every key. */
   #mustWalk = false;
   #openEnd = false;
   #done = true;
   /** The range's end. */
   #end: Uint8Array = noBytes;
   #endLength = 0;
-  /** Where a paused cursor goes on: at this key, or after it. */
+  /** The key at which a paused cursor resumes, or after which if `#afterPosition` is set. */
   #position: Uint8Array = noBytes;
   #positionLength = 0;
   #afterPosition = false;
   #paused = true;
-  /* The next slot to look at, and the slot at which the range ends in this leaf. */
+  /* The next slot to visit, and the slot at which the range ends in this leaf. */
   #leaf = 0;
   #slot = 0;
   #limit = 0;
-  /** Whether a slot was looked at since the position was found; then slot − 1 is the last one. */
+  /** True if a slot was visited since the cursor resumed. The last one visited is then `#slot` − 1. */
   #moved = false;
   #moves = 0;
 
@@ -82,8 +83,9 @@ export class KeyIndexCursor {
   }
 
   /**
-   * Begins a range. `end` is as on etcd's wire: empty = the single key, one zero byte = open end. Key and end are
-   * copied. Any `atRevision` not below the newest one (or Infinity) reads the present.
+   * Starts a range. `end` follows etcd's protocol: empty selects a single key, and a single zero byte means no upper
+   * bound. Both keys are copied. Any `atRevision` at or above the newest revision, including Infinity, reads the
+   * current state.
    */
   seek(
     key: Uint8Array,
@@ -108,8 +110,9 @@ export class KeyIndexCursor {
   }
 
   /**
-   * cursorItem: the fields are set; cursorEnd: nothing more; cursorMore: `visitMax` keys were looked at and none of
-   * them lives at the revision: call again, or pause.
+   * Advances to the next key that exists at the revision. Returns `cursorItem` with the fields set, or `cursorEnd` at
+   * the end of the range. Returns `cursorMore` after visiting `visitMax` keys without a match; then call again, or
+   * pause.
    */
   next(visitMax: number): number {
     let visited = 0;
@@ -125,17 +128,20 @@ export class KeyIndexCursor {
     return cursorMore;
   }
 
-  /** Nothing more is to be found. */
+  /** True once the range is exhausted. */
   get isDone(): boolean {
     return this.#done;
   }
 
-  /** The next key's record, whether it lives at the revision or not; 0 at the end. */
+  /** Returns the next key's index record, whether or not the key exists at the revision. Returns 0 at the end. */
   nextRecord(): number {
     return this.#step();
   }
 
-  /** Looks at up to `visitMax` keys and tells where the records of those are that live, within the bounds; returns how many. */
+  /**
+   * Visits up to `visitMax` keys. For each that exists at the revision and is within `bounds`, writes its mod revision
+   * to `mains` and `subs`. Returns the number written.
+   */
   nextRevisions(visitMax: number, mains: Float64Array, subs: Uint32Array, bounds: RevisionBounds | null): number {
     const { records, tree } = this.#parts;
     const atRevision = this.#atRevision;
@@ -154,7 +160,10 @@ export class KeyIndexCursor {
     return found;
   }
 
-  /** Counts what is left, at most `visitMax` keys a call: cursorEnd when done, else cursorMore. */
+  /**
+   * Adds the remaining keys to `count`, visiting at most `visitMax` per call. Returns `cursorEnd` when done, otherwise
+   * `cursorMore`.
+   */
   countRemaining(visitMax: number): number {
     const count = this.#mustWalk ? Number.NaN : this.#countFromTree();
     this.#mustWalk = Number.isNaN(count);
@@ -173,7 +182,10 @@ export class KeyIndexCursor {
     return cursorMore;
   }
 
-  /** Equal for all cursors that have the same range left at the same revision. Null: at most one key is, or keys are long. */
+  /**
+   * Returns a cache key that identifies the remaining range and the revision. Returns null if at most one key remains,
+   * or if the range's keys are too long.
+   */
   remainingRangeKey(): string | null {
     if (this.#done || this.#single) return null;
     this.pause();
@@ -182,7 +194,7 @@ export class KeyIndexCursor {
     return `${this.#atRevision} ${from.length} ${from}${latin1Of(this.#end, 0, this.#endLength)}`;
   }
 
-  /** To be called before slots of the index may move under a cursor that is to go on. */
+  /** Saves the position. Must be called before any change that may move index slots, if the cursor is to continue. */
   pause(): void {
     if (this.#paused || this.#done) return;
     this.#paused = true;
@@ -197,7 +209,10 @@ export class KeyIndexCursor {
     this.#afterPosition = true;
   }
 
-  /** Counts what is left without a look at each key; NaN: too much has changed since the range's revision. */
+  /**
+   * Counts the remaining keys from the tree's subtree counts, without visiting them. Returns NaN if too much has
+   * changed since the range's revision.
+   */
   #countFromTree(): number {
     if (this.#done || this.#single) return Number.NaN;
     const { arena, livenessLog, records, tree } = this.#parts;
@@ -214,7 +229,7 @@ export class KeyIndexCursor {
     return Math.max(0, until - before) - growth;
   }
 
-  /** The next record of the range, alive or not; 0 at the end. */
+  /** Returns the next index record in the range, live or not, or 0 at the end. */
   #step(): number {
     if (this.#done) return 0;
     this.visited++;
@@ -249,7 +264,7 @@ export class KeyIndexCursor {
     this.#moves = tree.moves;
   }
 
-  /** Goes to a slot of a leaf and finds where in this leaf the range ends. */
+  /** Moves to a slot of a leaf, and determines where the range ends within that leaf. */
   #enter(leaf: number, slot: number): void {
     const { tree, records, arena } = this.#parts;
     const count = tree.nodes.count(leaf);

@@ -1,9 +1,13 @@
 /**
- * Generations: the lives of a key, from a put that creates it to the tombstone that ends it.
- * Each key has one record, its newest generation, which also names the key's bytes; older generations hang behind it,
- * newest first, in records of the same shape. A record holds its newest revision itself, so that a read of the
- * present touches nothing else; the revisions before it are in the history.
- * Invariants: revisions grow along a key; every generation but a key's newest is closed (ends with a tombstone).
+ * The generations of all keys. A generation is one lifetime of a key, from the put that creates it to the tombstone
+ * that ends it.
+ *
+ * Each key has one record for its newest generation, which also references the key's bytes. Older generations are
+ * linked from it, newest first, in records of the same layout. A record holds its generation's newest revision inline,
+ * so reading the current state touches nothing else. Earlier revisions are in the `RevisionHistory`.
+ *
+ * Invariants: a key's revisions are strictly increasing. Every generation except a key's newest is closed, meaning that
+ * it ends with a tombstone.
  */
 import { fail } from "../../platform/base/index.js";
 import { addRevision, RevisionHistory } from "./key-index-history.js";
@@ -12,26 +16,26 @@ import type { WordList } from "./word-list.js";
 
 const chunkShift = 14;
 const chunkRecords = 1 << chunkShift;
-/** The first chunk begins with so many and doubles, so that a small index is small. */
+/** Initial capacity of the first chunk. It doubles as needed, so that a small index uses little memory. */
 const firstChunkRecords = 1 << 6;
 const chunkMask = chunkRecords - 1;
 
-/* A record is 48 bytes: three doubles (newest revision's main, creating main, version), then six words. */
+/* A record is 48 bytes: three doubles (mod revision, create revision, version), followed by six words. */
 const recordDoubles = 6;
 const recordWords = 12;
 const modMainAt = 0;
 const createMainAt = 1;
 const versionAt = 2;
-/** The newest revision's sub; the top bit says that it is a tombstone. */
+/** Sub revision of the newest revision. The top bit is set if it is a tombstone. */
 const modSubAt = 6;
 const historyAt = 7;
 const historyCountAt = 8;
-/** The next older generation; in a free record, the next free one. */
+/** The next older generation. In a free record, the next record of the free list. */
 const olderAt = 9;
 const keyRefAt = 10;
 const keyLengthAt = 11;
 
-/** Of a sub revision: it is a tombstone's. */
+/** Set in a sub revision to mark a tombstone. */
 export const closedBit = 0x80000000;
 export const subMask = 0x7fffffff;
 
@@ -39,16 +43,16 @@ export class GenerationTable {
   readonly #history = new RevisionHistory();
   readonly #doubles: Float64Array[] = [];
   readonly #words: Uint32Array[] = [];
-  /** By record: bytes of the value that its key has now. */
+  /** For each record, the length of its key's current value. */
   readonly #valueBytes: Uint32Array[] = [];
   #used = 1;
-  /** Records of all chunks. */
+  /** Total capacity of all chunks, in records. */
   #capacity = 0;
   #freeHead = 0;
-  /** Newest records of dropped lists of older generations, released by `sweep`. */
+  /** Heads of dropped generation lists, waiting to be released by `sweep`. */
   readonly #dropped: number[] = [];
 
-  /* What the last read, put or tombstone found. */
+  /* Results of the last read, put or tombstone. */
   modMain = 0;
   modSub = 0;
   createMain = 0;
@@ -68,7 +72,7 @@ export class GenerationTable {
     this.#valueBytes[id >>> chunkShift]![id & chunkMask] = bytes;
   }
 
-  /** Bytes of the key and of the value that it has now; 0: it is not alive. */
+  /** Returns the combined size of the key and its current value, or 0 if the key is deleted. */
   liveBytes(id: number): number {
     return this.isClosed(id) ? 0 : this.keyLength(id) + this.valueBytes(id);
   }
@@ -86,7 +90,7 @@ export class GenerationTable {
     return this.#words[id >>> chunkShift]![(id & chunkMask) * recordWords + modSubAt]! >= closedBit;
   }
 
-  /** A record for a key of one revision. */
+  /** Creates the record for a new key with a single revision. */
   create(
     keyRef: number,
     keyLength: number,
@@ -107,7 +111,7 @@ export class GenerationTable {
     return id;
   }
 
-  /** Adds a put; true when it brought the key back to life. */
+  /** Adds a put. Returns true if it recreated a deleted key. */
   put(id: number, main: number, sub: number): boolean {
     const words = this.#words[id >>> chunkShift]!;
     const w = (id & chunkMask) * recordWords;
@@ -118,13 +122,13 @@ export class GenerationTable {
     this.#assertNewer(id, main, sub);
     const older = this.#allocate();
     this.#copy(id, older);
-    // Not `words`: there may be another array in its place.
+    // Do not use `words` here, because the allocation may have replaced the chunk.
     this.#words[id >>> chunkShift]![w + olderAt] = older;
     this.#begin(id, main, sub, main, 1);
     return true;
   }
 
-  /** Ends the key's life; false when it has none. */
+  /** Adds a tombstone. Returns false if the key is already deleted. */
   tombstone(id: number, main: number, sub: number): boolean {
     if (this.isClosed(id)) return false;
     this.#advance(id, main, sub);
@@ -133,7 +137,10 @@ export class GenerationTable {
     return true;
   }
 
-  /** Reads the key as it was at `atMain`: false when it was not alive. Sets modMain, modSub, createMain, version. */
+  /**
+   * Reads the key as of `atMain`, and sets `modMain`, `modSub`, `createMain` and `version`. Returns false if the key
+   * did not exist then.
+   */
   read(id: number, atMain: number): boolean {
     let record = id;
     while (record !== 0) {
@@ -165,8 +172,8 @@ export class GenerationTable {
   }
 
   /**
-   * Adds the key's revisions up to `atMain` to `into`, newest first, each as main (two words) and sub with its closed
-   * bit, and returns how many. Sets createMain and version to those of the oldest one.
+   * Appends the key's revisions up to `atMain` to `into`, newest first, and returns how many there are. Each is written
+   * as main (two words) and sub (with `closedBit`). Sets `createMain` and `version` to those of the oldest one.
    */
   list(id: number, atMain: number, into: WordList): number {
     let listed = 0;
@@ -185,7 +192,7 @@ export class GenerationTable {
       if (includesNewest) addRevision(into, modMain, words[w + modSubAt]!);
       this.#history.list(history, count, newer, into);
       listed += (includesNewest ? 1 : 0) + count - newer;
-      // Of a tombstone without the puts before it nobody reads more than its revision.
+      // For a tombstone whose preceding puts were compacted, only the revision matters, so normalize the other fields.
       const isBare = count === 0 && words[w + modSubAt]! >= closedBit;
       this.createMain = isBare ? 0 : doubles[d + createMainAt]!;
       this.version = isBare ? 1 : doubles[d + versionAt]! - count;
@@ -194,8 +201,8 @@ export class GenerationTable {
   }
 
   /**
-   * Drops what a compaction at `atMain` drops and adds the revision it keeps (the newest ≤ atMain, if any) to
-   * `available`. True when nothing is left of the key: the caller then calls `release`.
+   * Drops the revisions that a compaction at `atMain` removes, and adds the one that it keeps (the newest ≤ `atMain`,
+   * if any) to `available`. Returns true if nothing is left of the key, in which case the caller must call `release`.
    */
   compact(id: number, atMain: number, available: RevisionSet): boolean {
     const record = this.#oldestKept(id, atMain);
@@ -221,8 +228,9 @@ export class GenerationTable {
   }
 
   /**
-   * Adds to `available` what etcd's compaction at `atMain` would keep, but for a tombstone, and changes nothing. Of a key
-   * that one transaction there has deleted and put again etcd would keep the tombstone alone, so that nothing is added.
+   * Adds the revision that etcd's compaction at `atMain` would keep to `available`, unless it is a tombstone. Changes
+   * nothing. If a transaction at `atMain` deleted the key and put it again, etcd would keep only the tombstone, so
+   * nothing is added.
    */
   keep(id: number, atMain: number, available: RevisionSet): void {
     const record = this.#oldestKept(id, atMain);
@@ -240,7 +248,7 @@ export class GenerationTable {
     }
   }
 
-  /** Releases a key's record and all behind it; the key's bytes are the caller's. */
+  /** Queues a key's record and all its older generations for `sweep`. The caller must release the key's bytes. */
   release(id: number): void {
     this.#dropped.push(id);
   }
@@ -263,9 +271,9 @@ export class GenerationTable {
   }
 
   /**
-   * The oldest generation which a compaction at `atMain` keeps; 0 when it keeps none.
-   * A generation goes when its tombstone is below atMain. At atMain the tombstone stays, unless the same transaction
-   * put the key again: then that put is the newest revision ≤ atMain.
+   * Returns the oldest generation that a compaction at `atMain` keeps, or 0 if it keeps none. A generation is dropped
+   * if its tombstone is below `atMain`. A tombstone exactly at `atMain` is kept, unless the same transaction put the
+   * key again, because that put is then the newest revision ≤ `atMain`.
    */
   #oldestKept(id: number, atMain: number): number {
     let kept = 0;

@@ -1,17 +1,18 @@
 /**
- * The revisions of a generation except its newest one, oldest first, on typed arrays.
- * A history is a pair (reference, count) kept by its owner:
- *  - count 0: no block, reference 0;
- *  - up to `plainMax` revisions: one block of three words each (main low, main high, sub);
- *  - above: a chain of long blocks from the newest to the oldest, each with a header (previous block, count).
- * A dropped chain is released a few blocks at a time by `sweep`, because it may have hundreds of thousands.
+ * Stores the revisions of a generation except its newest, oldest first, in typed arrays. The owner keeps each history
+ * as a pair (reference, count):
+ * - Count 0: no block, and the reference is 0.
+ * - Up to `plainMax` revisions: one plain block with three words per revision (main low, main high, sub).
+ * - More: a chain of long blocks from newest to oldest, each with a header (previous block, count).
+ *
+ * A dropped chain may have hundreds of thousands of blocks, so `sweep` releases it incrementally.
  */
 import { slabChunkMask, slabChunkShift, WordSlab } from "./key-index-slab.js";
 import type { WordList } from "./word-list.js";
 
 const two32 = 4294967296;
 const plainMax = 32;
-/** The capacities of plain blocks; a history grows from one to the next. */
+/** Capacities of the plain block classes. A growing history moves from each to the next. */
 const capacities = [1, 2, 3, 4, 6, 8, 12, 16, 24, plainMax] as const;
 const longCapacity = 64;
 const longHeaderWords = 2;
@@ -19,7 +20,7 @@ const longClass = capacities.length;
 /** The class of the plain block for each count. */
 const classOfCount = Uint8Array.from({ length: plainMax + 1 }, (_, count) => capacities.findIndex((c) => c >= count));
 
-/** Adds a revision to a list as it is in a history. */
+/** Appends a revision to `into`, in the same three-word format that histories use. */
 export function addRevision(into: WordList, main: number, sub: number): void {
   const at = into.allocate(3);
   into.words[at] = main % two32;
@@ -29,9 +30,9 @@ export function addRevision(into: WordList, main: number, sub: number): void {
 
 export class RevisionHistory {
   readonly #slab = new WordSlab([...capacities.map((c) => c * 3), longHeaderWords + longCapacity * 3]);
-  /** Newest blocks of dropped chains. Long chains are rare, so this is no list of per-key objects. */
+  /** Heads of dropped chains. Long chains are rare, so this array stays small. */
   readonly #dropped: number[] = [];
-  /** The revision that `find` found. */
+  /** Result of the last `find`. */
   foundMain = 0;
   foundSub = 0;
 
@@ -52,8 +53,8 @@ export class RevisionHistory {
   }
 
   /**
-   * Finds the newest revision with main ≤ `atMain`, sets `foundMain` and `foundSub`, and returns how many revisions of
-   * the history are newer; −1 when there is none.
+   * Finds the newest revision with main ≤ `atMain` and sets `foundMain` and `foundSub`. Returns the number of newer
+   * revisions in the history, or −1 if no revision matches.
    */
   find(ref: number, count: number, atMain: number): number {
     if (count <= plainMax) return this.#findInBlock(ref, 0, count, atMain);
@@ -125,7 +126,7 @@ export class RevisionHistory {
     return swept;
   }
 
-  /** A plain block of `count` revisions with room for one more. */
+  /** Returns a plain block that holds the `count` revisions and has space for one more. */
   #reservePlain(ref: number, count: number): number {
     const cls = classOfCount[count + 1]!;
     if (count === 0) return this.#slab.allocate(cls);
@@ -137,7 +138,7 @@ export class RevisionHistory {
     return to;
   }
 
-  /** The newest long block with room for one more; a full plain block becomes a chain here. */
+  /** Returns the newest long block, with space for one more revision. Converts a full plain block into a chain. */
   #reserveLong(ref: number, count: number): number {
     const words = this.#slab.chunks[ref >>> slabChunkShift]!;
     if (count > plainMax && words[(ref & slabChunkMask) + 1]! < longCapacity) return ref;
@@ -175,7 +176,7 @@ export class RevisionHistory {
     return count - lo;
   }
 
-  /** Shortens a chain to its newest `keep` revisions, which stay a chain. */
+  /** Shortens a chain to its newest `keep` revisions. The result is still a chain. */
   #trimChain(ref: number, keep: number): void {
     let block = ref;
     let reached = 0;

@@ -1,12 +1,13 @@
 /**
- * The key index as bytes: its keys in order with all their revisions up to one, whatever memory they lie in. Equal
- * indexes that nobody changes have equal bytes.
+ * Serializes the key index into an image: its keys in order, with all their revisions up to a given one. The image is
+ * independent of the memory layout, so equal indexes produce equal bytes as long as they are not modified concurrently.
  *
- * It comes in pieces of whole keys, in words of 32 bits in this machine's order: how many words of rows follow; the
- * rows; the keys' blocks, as the arena has them. A row has the key's length; how many revisions; of the oldest one the
- * revision that created the key (two words) and the version (two); bytes of the value that the key has now, if it has
- * one, which matters only if it has not changed since; and the revisions, newest first: main in two words, and sub, whose
- * top bit says that it is a tombstone.
+ * An image is a sequence of chunks, each containing whole keys, in 32-bit words of native byte order. A chunk holds the
+ * number of words used by its rows, the rows, and then the key blocks as laid out in the arena. Each row contains:
+ * - the key's length, and its number of revisions;
+ * - the create revision and the version of the oldest revision, in two words each;
+ * - the length of the key's current value, if any, which only matters if the key has not changed since;
+ * - the revisions, newest first: main in two words, then sub, whose top bit marks a tombstone.
  */
 import { arenaChunkShift, arenaUnitMask, blockWords, chunkBytes } from "./key-index-arena.js";
 import { KeyIndexCursor } from "./key-index-cursor.js";
@@ -18,14 +19,14 @@ import { WordList } from "./word-list.js";
 const headWords = 7;
 const revisionWords = 3;
 const two32 = 4294967296;
-/** Of a piece: well below a millisecond. */
+/** Limits for one image chunk, chosen so that it takes well under a millisecond. */
 const imageChunkKeys = 2_000;
 const imageChunkWords = 64 << 10;
 const nothing = new Uint8Array(0);
 
 /**
- * The index as of a revision, in pieces that hold until the next one is asked for; an empty one is a pause. Meanwhile
- * puts and deletes may go on, being newer, but no compaction.
+ * Yields the image of the index as of a revision. Each chunk is valid until the next one is requested, and an empty one
+ * lets the caller yield. Puts and deletes may happen between chunks, since they are newer, but compaction may not.
  */
 export function* imageOf(index: KeyIndexParts, atRevision: number): Generator<Uint8Array> {
   const cursor = new KeyIndexCursor(index);
@@ -58,7 +59,7 @@ function addKey(
   const head = chunk.length;
   chunk.allocate(headWords);
   const revisions = records.list(record, atRevision, chunk);
-  // The key is newer.
+  // The key was created after `atRevision`.
   if (revisions === 0) return chunk.clear(head);
   const length = records.keyLength(record);
   const { words } = chunk;
@@ -74,14 +75,14 @@ function addKey(
   blocks.addBytes(arena.chunks[ref >>> arenaChunkShift]!, start, start + length, blockWords(length));
 }
 
-/** Builds an index from the pieces of an image; `end` follows the last one. */
+/** Builds an index from the chunks of an image. Call `end` after the last chunk. */
 export class KeyIndexLoader {
   readonly #index: KeyIndexParts;
-  /** Of the leaf in the making. */
+  /** Records of the leaf being filled. */
   readonly #records = new Uint32Array(slotsMax);
   #count = 0;
 
-  /** The index must be empty, and nothing else may be done with it meanwhile. */
+  /** The index must be empty, and must not be used until loading is complete. */
   constructor(index: KeyIndexParts) {
     this.#index = index;
   }
@@ -91,7 +92,7 @@ export class KeyIndexLoader {
     const words = new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
     const end = 1 + words[0]!;
     const blocks = chunk.subarray(end * 4);
-    // A key that is longer than a chunk has one of its own.
+    // Copy all blocks at once if they fit in an arena chunk. A longer key needs a dedicated one.
     const fitsArenaChunk = blocks.length <= chunkBytes;
     const first = fitsArenaChunk ? arena.storeBlocks(blocks) : 0;
     for (let at = 1, block = 0; at < end;) {
@@ -103,7 +104,7 @@ export class KeyIndexLoader {
     }
   }
 
-  /** The last leaf. */
+  /** Appends the pending records to the tree as a leaf. */
   end(): void {
     if (this.#count > 0) this.#index.tree.appendLeaf(this.#records.subarray(0, this.#count));
     this.#count = 0;

@@ -1,28 +1,30 @@
 /**
- * The lives that have begun or ended last: with them the keys that live now are enough to count those that lived a little
- * earlier.
- * Invariant: all changes above revision `since` are here. Their keys are in the index as long as anybody may ask: a
- * compaction takes away only keys that have not changed above its revision, and below that nothing is read.
+ * A ring buffer of the most recent key creations and deletions. Together with the current live key counts, it gives the
+ * count of a range at a recent revision.
+ *
+ * Invariant: it holds all creations and deletions after revision `#since`. Their keys stay in the index as long as they
+ * can be queried, because a compaction only removes keys that have not changed above its revision, and no reads happen
+ * below it.
  */
 
-/** Looked through by one count, in about 0.2 ms. */
+/** Capacity of the buffer. One count scans all of it in about 0.2 ms. */
 const changesMax = 8192;
 
 export class LivenessLog {
-  /** The last change that is not here any more. */
+  /** Revision of the newest change that is no longer in the buffer. */
   #since: number;
   #total = 0;
   readonly #revisions = new Float64Array(changesMax);
   readonly #records = new Uint32Array(changesMax);
   readonly #isCreation = new Uint8Array(changesMax);
-  /** Changes that the last `growthSince` has looked at. */
+  /** Number of changes visited by the last `growthSince`. */
   visited = 0;
 
   constructor(since = 0) {
     this.#since = since;
   }
 
-  /** The key of this record begins to live, or ends, at a revision not below that of the last call. */
+  /** Records that a key was created or deleted. Revisions must not decrease from call to call. */
   add(record: number, revision: number, isCreation: boolean): void {
     const at = this.#total % changesMax;
     if (this.#total++ >= changesMax) this.#since = this.#revisions[at]!;
@@ -31,7 +33,10 @@ export class LivenessLog {
     this.#isCreation[at] = isCreation ? 1 : 0;
   }
 
-  /** By how many more keys lived at the newest revision than at this one, among those that `has` says; NaN: not known. */
+  /**
+   * Returns the net increase in live keys since `revision`, counting only the keys for which `matches` is true. Returns
+   * NaN if the buffer does not reach back that far.
+   */
   growthSince(revision: number, matches: (record: number) => boolean): number {
     this.visited = 0;
     if (revision < this.#since) return Number.NaN;

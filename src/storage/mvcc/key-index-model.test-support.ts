@@ -1,6 +1,6 @@
 /**
- * A slow and obvious key index, against which the tests check the fast one: plain arrays, etcd's rules word by word.
- * For tests only.
+ * A simple reference implementation of the key index, against which the tests check the real one. It uses plain arrays
+ * and follows etcd's rules literally.
  */
 
 interface ModelRevision {
@@ -8,7 +8,7 @@ interface ModelRevision {
   sub: number;
 }
 
-/** One life of a key; `revisions` is empty only in the generation behind a tombstone. */
+/** One lifetime of a key. `revisions` is empty only in the generation that follows a final tombstone. */
 interface ModelGeneration {
   createMain: number;
   version: number;
@@ -79,7 +79,7 @@ export class ModelIndex {
     return undefined;
   }
 
-  /** The items of [key, end); end "" = open. */
+  /** Returns the items in [key, end). An empty `end` means no upper bound. */
   range(key: string, end: string, atRevision: number): ModelItem[] {
     const names = [...this.keys.keys()].filter((name) => name >= key && (end === "" || name < end)).sort(byBytes);
     return names.map((name) => this.get(name, atRevision)).filter((item) => item !== undefined);
@@ -101,7 +101,7 @@ export class ModelIndex {
     return available;
   }
 
-  /** HashKV's keep set: what etcd's `compact` keeps, without tombstones, and without a change. */
+  /** Returns HashKV's keep set: the revisions that etcd's `compact` would keep, except tombstones. Changes nothing. */
   keep(atRevision: number): Set<string> {
     const available = new Set<string>();
     for (const generations of this.keys.values()) {
@@ -113,7 +113,7 @@ export class ModelIndex {
     return available;
   }
 
-  /** All records, as a `key` bucket holds them: in order of revision. */
+  /** Returns all records in revision order, as the `key` bucket would hold them. */
   records(): (ModelItem & { tombstone: boolean })[] {
     const all: (ModelItem & { tombstone: boolean })[] = [];
     for (const [key, generations] of this.keys) {
@@ -130,8 +130,9 @@ export class ModelIndex {
 }
 
 /**
- * The generation a compaction ends in, and in it the newest revision ≤ atRevision (−1: none). `asEtcd`: of a key that a
- * transaction at atRevision has deleted and put again the former generation.
+ * Returns the oldest generation that a compaction keeps, and the index of its newest revision ≤ `atRevision` (−1 if
+ * none). If a transaction at `atRevision` deleted the key and put it again, `asEtcd` selects the earlier generation, as
+ * etcd does.
  */
 function select(
   generations: ModelGeneration[],

@@ -1,10 +1,12 @@
 /**
- * The nodes of the key index's B+tree: layout, search and moves inside one node.
- * A node has up to 64 slots. Slot i of a leaf is a key's record; slot i of an inner node is a child, before which
- * stands separator i, a byte string of the arena: keys of child i − 1 < separator i ≤ keys of child i. Slot 0 of an
- * inner node has no separator, so keys there begin at slot 1.
- * Every key of a node starts with the same `prefix` bytes, and a slot's head is the four bytes after them, so that a
- * search runs over neighbouring words and looks at the arena only for the prefix and for equal heads.
+ * The nodes of the key index's B+tree: their layout, and search and slot moves within a node.
+ *
+ * A node has up to 64 slots. In a leaf, each slot is a key's record. In an inner node, slot i is a child preceded by
+ * separator i, a byte string in the arena, such that keys of child i − 1 < separator i ≤ keys of child i. Slot 0 of an
+ * inner node has no separator, so its keys start at slot 1.
+ *
+ * All keys of a node share their first `prefix` bytes, and each slot stores the next four bytes as its "head". A search
+ * therefore runs over adjacent words, and reads the arena only for the prefix and when heads are equal.
  */
 import { headOf, type KeyArena } from "./key-index-arena.js";
 import type { GenerationTable } from "./key-index-generations.js";
@@ -13,12 +15,12 @@ import { slabChunkMask, slabChunkShift, WordSlab } from "./key-index-slab.js";
 export const slotsMax = 64;
 const countAt = 0;
 const prefixAt = 1;
-/* The neighbours of a leaf, 0 at the ends. */
+/* The neighboring leaves, or 0 at either end. */
 const nextAt = 2;
 const previousAt = 3;
-/** Keys below the node that live now. */
+/** Number of live keys in the node's subtree. */
 const liveAt = 4;
-/** Bytes of those keys and of their values: the low word, then the high one. */
+/** Total size of those keys and their values: the low word, then the high word. */
 const liveBytesAt = 5;
 const headsAt = 7;
 const valuesAt = headsAt + slotsMax;
@@ -28,7 +30,7 @@ const leafClass = 0;
 const innerClass = 1;
 const two32 = 4294967296;
 
-/** Which kind of node a call is about; also the first slot that has a key. */
+/** The node kinds. Each value is also the first slot that has a key in a node of that kind. */
 export const leafKind = 0;
 export const innerKind = 1;
 export type NodeKind = typeof leafKind | typeof innerKind;
@@ -37,7 +39,7 @@ export class KeyNodes {
   readonly #slab = new WordSlab([separatorRefAt, separatorLengthAt + slotsMax]);
   readonly #arena: KeyArena;
   readonly #records: GenerationTable;
-  /** Whether the key given to the last `lowerBound` stands at the slot it returned. */
+  /** True if the last `lowerBound` found its key exactly at the returned slot. */
   matched = false;
 
   constructor(arena: KeyArena, records: GenerationTable) {
@@ -73,12 +75,12 @@ export class KeyNodes {
     return words[at]! + words[at + 1]! * two32;
   }
 
-  /** So many more keys live below the node, and so many more bytes of keys and values. */
+  /** Adds to the node's live key count and live byte count. */
   addLive(node: number, keys: number, bytes: number): void {
     this.#setLive(node, this.live(node) + keys, this.liveBytes(node) + bytes);
   }
 
-  /** Counts anew what lives below a node, whose slots have changed; its children must be right. */
+  /** Recomputes a node's live counts after its slots have changed. Its children's counts must be correct. */
   recountLive(node: number, kind: NodeKind): void {
     const count = this.count(node);
     this.#setLive(node, this.liveBefore(node, kind, count), this.liveBytesBefore(node, kind, count));
@@ -88,12 +90,12 @@ export class KeyNodes {
     const words = this.#words(node);
     const at = node & slabChunkMask;
     words[at + liveAt] = keys;
-    // Of a larger number a word keeps the low 32 bits.
+    // A Uint32Array store keeps only the low 32 bits.
     words[at + liveBytesAt] = bytes;
     words[at + liveBytesAt + 1] = bytes / two32;
   }
 
-  /** What lives in the slots of a node before this one. */
+  /** Returns the number of live keys under the slots before `slot`. */
   liveBefore(node: number, kind: NodeKind, slot: number): number {
     const words = this.#words(node);
     const values = (node & slabChunkMask) + valuesAt;
@@ -103,7 +105,7 @@ export class KeyNodes {
     return live;
   }
 
-  /** Bytes of the keys that live in the slots of a node before this one, and of their values. */
+  /** Returns the total size of the live keys and their values under the slots before `slot`. */
   liveBytesBefore(node: number, kind: NodeKind, slot: number): number {
     const words = this.#words(node);
     const values = (node & slabChunkMask) + valuesAt;
@@ -119,7 +121,7 @@ export class KeyNodes {
     return this.#words(leaf)[(leaf & slabChunkMask) + nextAt]!;
   }
 
-  /** The record or child in a slot. */
+  /** Returns the record or child in a slot. */
   value(node: number, slot: number): number {
     return this.#words(node)[(node & slabChunkMask) + valuesAt + slot]!;
   }
@@ -134,7 +136,7 @@ export class KeyNodes {
     return this.#words(node)[(node & slabChunkMask) + separatorLengthAt + slot]!;
   }
 
-  /** The first slot whose key is ≥ `bytes[start, end)` (the count, if none); sets `matched`. */
+  /** Returns the first slot whose key is ≥ `bytes[start, end)`, or the slot count if there is none. Sets `matched`. */
   lowerBound(node: number, kind: NodeKind, bytes: Uint8Array, start: number, end: number): number {
     this.matched = false;
     const words = this.#words(node);
@@ -169,8 +171,8 @@ export class KeyNodes {
   }
 
   /**
-   * The record of a key in a leaf, 0 when it is not there. Unlike `lowerBound` it takes the prefix for granted and
-   * compares the whole key at the end, which spares a look at another key.
+   * Returns a key's record in a leaf, or 0 if it is absent. Unlike `lowerBound`, this assumes that the prefix matches
+   * and compares the whole key at the end, which saves reading another key.
    */
   find(leaf: number, bytes: Uint8Array, start: number, end: number): number {
     const words = this.#words(leaf);
@@ -198,13 +200,13 @@ export class KeyNodes {
     return 0;
   }
 
-  /** The slot of the child in whose range the key lies. */
+  /** Returns the slot of the child whose range contains the key. */
   childSlot(inner: number, bytes: Uint8Array, start: number, end: number): number {
     const slot = this.lowerBound(inner, innerKind, bytes, start, end);
     return this.matched ? slot : slot - 1;
   }
 
-  /** Puts a value and its key (for a leaf, the key of the record) into a slot of a node that is not full. */
+  /** Inserts a value and its key (in a leaf, the record's key) at a slot. The node must not be full. */
   insert(node: number, kind: NodeKind, slot: number, value: number, keyRef: number, keyLength: number): void {
     const words = this.#words(node);
     const at = node & slabChunkMask;
@@ -224,7 +226,7 @@ export class KeyNodes {
     words[at + separatorLengthAt + slot] = keyLength;
   }
 
-  /** Puts records, in order of their keys, into an empty leaf. */
+  /** Fills an empty leaf with records that are sorted by key. */
   fill(leaf: number, records: Uint32Array): void {
     const at = leaf & slabChunkMask;
     this.#words(leaf).set(records, at + valuesAt);
@@ -240,7 +242,7 @@ export class KeyNodes {
     this.#words(inner)[at + valuesAt] = child;
   }
 
-  /** Takes a slot out. The arena's bytes stay; the common prefix stays common. */
+  /** Removes a slot without releasing its key bytes. The common prefix remains valid. */
   remove(node: number, kind: NodeKind, slot: number): void {
     const words = this.#words(node);
     const at = node & slabChunkMask;
@@ -253,7 +255,7 @@ export class KeyNodes {
     words[at + countAt] = count - 1;
   }
 
-  /** Moves the slots from `first` on to the end of another node, whose neighbours' keys are all less. */
+  /** Moves the slots from `first` on to the end of node `to`, whose keys must all be smaller. */
   moveTail(from: number, to: number, kind: NodeKind, first: number): void {
     const source = this.#words(from);
     const target = this.#words(to);
@@ -273,7 +275,7 @@ export class KeyNodes {
     this.#rebuildHeads(to, kind);
   }
 
-  /** Gives slot 0 of an inner node a separator, so that it may stand behind other slots: `moveTail` must follow. */
+  /** Gives slot 0 of an inner node a separator, so that it can be appended to another node. `moveTail` must follow. */
   setFirstSeparator(inner: number, ref: number, length: number): void {
     const at = inner & slabChunkMask;
     this.#words(inner)[at + separatorRefAt] = ref;
@@ -296,7 +298,7 @@ export class KeyNodes {
     if (next !== 0) this.#words(next)[(next & slabChunkMask) + previousAt] = previous;
   }
 
-  /** Sets the longest common prefix and all heads anew. */
+  /** Recomputes the longest common prefix and all heads. */
   #rebuildHeads(node: number, kind: NodeKind): void {
     const count = this.count(node);
     if (count <= kind) return;
@@ -306,7 +308,7 @@ export class KeyNodes {
     this.#setPrefix(node, kind, first === last ? limit : this.#arena.commonLength(first, last, limit));
   }
 
-  /** Makes the prefix one which the given key has as well. */
+  /** Shortens the prefix, if necessary, so that the given key shares it. */
   #shortenPrefix(node: number, kind: NodeKind, keyRef: number, keyLength: number): void {
     const prefix = this.#words(node)[(node & slabChunkMask) + prefixAt]!;
     const limit = Math.min(prefix, keyLength);

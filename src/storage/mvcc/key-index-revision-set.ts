@@ -1,16 +1,17 @@
 /**
- * A set of revisions (main, sub) on typed arrays: what a compaction keeps.
- * Open addressing with linear probing; the capacity is fixed by the bound given at construction, so that adding never
- * rehashes. Main 0 marks a free slot: a store's first revision is 1.
- * The arrays may be transferred to a job thread and opened there with `RevisionSet.from`.
+ * A set of revisions (main, sub) in typed arrays, used for the revisions that a compaction keeps.
+ *
+ * It uses open addressing with linear probing. The capacity is fixed at construction, so adding never rehashes. Main
+ * revision 0 marks a free slot, since a store's first revision is 1. The arrays can be transferred to a job thread and
+ * wrapped there with `RevisionSet.from`.
  */
 import { fail } from "../../platform/base/index.js";
 
-/** Slots per expected element: a load of 2/3 keeps probes short. */
+/** Slots per expected element. A load factor of 2/3 keeps probe sequences short. */
 const slotsPerElement = 1.5;
 
 function slotOf(main: number, sub: number, slots: number): number {
-  // The low word and the sub vary; the high word does so only after 2^32 revisions.
+  // Hash only the low word and the sub revision. The high word changes only once every 2^32 revisions.
   let hash = Math.imul((main % 4294967296) | 0, 0x9e3779b1) ^ Math.imul(sub, 0x85ebca6b);
   hash ^= hash >>> 15;
   hash = Math.imul(hash, 0x2c1b3c6d);
@@ -24,14 +25,14 @@ export class RevisionSet {
   #size = 0;
   #prepared = 0;
 
-  /** A set which will never hold more than `elementsMax` revisions. */
+  /** Creates a set with capacity for `elementsMax` revisions. */
   constructor(elementsMax: number, mains?: Float64Array, subs?: Uint32Array) {
     const slots = Math.ceil(elementsMax * slotsPerElement) + 1;
     this.#mains = mains ?? new Float64Array(slots);
     this.#subs = subs ?? new Uint32Array(slots);
   }
 
-  /** Opens a set whose arrays came from another thread. */
+  /** Wraps the arrays of a set that came from another thread. */
   static from(parts: { mains: Float64Array; subs: Uint32Array; size: number }): RevisionSet {
     const { mains, subs, size } = parts;
     if (mains.length !== subs.length) {
@@ -43,7 +44,7 @@ export class RevisionSet {
     return set;
   }
 
-  /** The arrays, to be posted to another thread (transfer both buffers and forget this set). */
+  /** Returns the underlying arrays. If their buffers are transferred to another thread, this set becomes unusable. */
   parts(): { mains: Float64Array; subs: Uint32Array; size: number } {
     return { mains: this.#mains, subs: this.#subs, size: this.#size };
   }
@@ -53,8 +54,9 @@ export class RevisionSet {
   }
 
   /**
-   * Touches the memory of up to `slotsMax` slots; true while more is to be touched. Large arrays come as unmapped
-   * pages: adding scattered elements would fault on nearly each (measured: 15 ms for the first 1,000 of 1 M).
+   * Prefaults the memory of up to `slotsMax` slots, and returns true if more remains. Large arrays start as unmapped
+   * pages, so scattered inserts would cause a page fault almost every time (measured: 15 ms for the first 1,000 of a
+   * million).
    */
   prepare(slotsMax: number): boolean {
     const until = Math.min(this.#mains.length, this.#prepared + slotsMax);

@@ -1,7 +1,7 @@
 /**
- * A pass over all keys in slices: compaction, or the search for HashKV's keep set.
- * Puts, tombstones and reads may go on between steps: what they add is newer than the scan's revision. Two
- * compactions must not overlap.
+ * A pass over all keys, in slices, that either compacts the index or collects HashKV's keep set. Puts, tombstones and
+ * reads may happen between steps, because anything they add is newer than the scan's revision. Two compactions must not
+ * overlap.
  */
 import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
 import { copyInto } from "./key-index-cursor.js";
@@ -9,15 +9,16 @@ import { leafKind, slotsMax } from "./key-index-nodes.js";
 import { RevisionSet } from "./key-index-revision-set.js";
 import type { KeyIndexParts } from "./key-index-tree.js";
 
-/** Slots of the kept set that are made ready in the time of one key. */
+/** Number of keep set slots that can be prefaulted in the time it takes to process one key. */
 const slotsPerKey = 16;
 /** Dropped records and history blocks that are released after each leaf of a compaction. */
 const sweepAfterLeaf = 4 * slotsMax;
 
 export class KeyIndexScan {
   /**
-   * The revisions ≤ the scan's revision that are kept, complete when `step` has returned false. A compaction keeps
-   * each key's newest one, also a tombstone exactly at its revision; HashKV's set has no tombstones.
+   * The kept revisions at or below the scan's revision. Complete once `step` has returned false. A compaction keeps the
+   * newest such revision of each key, including a tombstone exactly at the scan's revision. HashKV's set contains no
+   * tombstones.
    */
   readonly available: RevisionSet;
   readonly #parts: KeyIndexParts;
@@ -31,16 +32,16 @@ export class KeyIndexScan {
   readonly #dead = new Uint8Array(slotsMax);
   readonly #deadRecords = new Uint32Array(slotsMax);
 
-  /** With `drop` a compaction, else a keep set. */
+  /** Compacts if `drop` is set. Otherwise only collects the keep set. */
   constructor(parts: KeyIndexParts, atRevision: number, drop: boolean) {
     this.#parts = parts;
     this.#atRevision = atRevision;
     this.#drop = drop;
-    // Each key adds one revision at most, and later keys add none.
+    // Each key adds at most one revision, and keys created later add none.
     this.available = new RevisionSet(parts.tree.size);
   }
 
-  /** Handles about `keysMax` keys; true while there is more to do. */
+  /** Processes about `keysMax` keys. Returns true if more work remains. */
   step(keysMax: number): boolean {
     if (!this.#prepared) {
       this.#prepared = !this.available.prepare(keysMax * slotsPerKey);
@@ -52,7 +53,10 @@ export class KeyIndexScan {
     return this.#drop && this.#parts.records.sweep(keysMax) === keysMax;
   }
 
-  /** Walks leaves from the position on until keys were dropped (slots may have moved then) or the budget is spent. */
+  /**
+   * Walks leaves from the current position until the budget is spent or keys are removed, which may move slots. Returns
+   * the amount of work done.
+   */
   #walk(keysMax: number): number {
     const { tree, records } = this.#parts;
     const nodes = tree.nodes;
@@ -82,7 +86,7 @@ export class KeyIndexScan {
     return 0;
   }
 
-  /** Compacts the keys of a leaf, marks those of which nothing is left and returns their number. */
+  /** Compacts the keys of a leaf. Marks those with no revisions left, and returns how many there are. */
   #compactLeaf(leaf: number, firstSlot: number): number {
     const { tree, records } = this.#parts;
     const count = tree.nodes.count(leaf);
@@ -107,7 +111,7 @@ export class KeyIndexScan {
     }
   }
 
-  /** The scan goes on at the first key of a leaf. */
+  /** Saves the leaf's first key as the position at which the scan resumes. */
   #setPosition(leaf: number): void {
     const { tree, arena } = this.#parts;
     const ref = tree.nodes.keyRef(leaf, 0, leafKind);

@@ -1,8 +1,9 @@
 /**
- * Blocks of 32-bit words in chunks of 1 MiB, with one free list a block size.
- * A reference is the word's number over all chunks, so 32 bits reach 16 GiB; 0 means "none".
- * The first chunk begins small and doubles, so that a small index is small; from there on growth adds a chunk and never
- * copies, so that no single allocation is slow. A freed block serves only blocks of the same size again.
+ * A slab allocator for blocks of 32-bit words, with 1 MiB chunks and one free list per block size.
+ *
+ * A reference is a word offset across all chunks, so 32 bits can address 16 GiB. 0 means "none". The first chunk starts
+ * small and doubles, so that a small index uses little memory. After that, growth adds a chunk and never copies, so no
+ * single allocation is slow. A freed block is reused only for blocks of the same size.
  */
 import { fail } from "../../platform/base/index.js";
 
@@ -12,7 +13,7 @@ const firstChunkWords = 1 << 11;
 export const slabChunkMask = slabChunkWords - 1;
 
 export class WordSlab {
-  /** Word `ref` is `chunks[ref >>> slabChunkShift][ref & slabChunkMask]`; `allocate` may put another array there. */
+  /** Word `ref` is `chunks[ref >>> slabChunkShift][ref & slabChunkMask]`. `allocate` may replace a chunk's array. */
   readonly chunks: Uint32Array[] = [];
   readonly #classWords: readonly number[];
   readonly #freeHeads: Uint32Array;
@@ -30,7 +31,7 @@ export class WordSlab {
     return (Math.max(0, this.chunks.length - 1) * slabChunkWords + this.#capacity) * 4;
   }
 
-  /** A block of class `cls`; its words hold whatever was there before. */
+  /** Allocates a block of class `cls`. It is not zeroed. */
   allocate(cls: number): number {
     const free = this.#freeHeads[cls]!;
     if (free !== 0) {

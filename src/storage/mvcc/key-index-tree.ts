@@ -1,8 +1,11 @@
 /**
- * An ordered map from key bytes to record ids: a B+tree over `KeyNodes`.
- * Invariants: all leaves have the same depth; leaves are linked in order of key; no node is empty but the root leaf
- * of an empty tree. `moves` grows whenever a slot may have moved, which invalidates (leaf, slot) positions.
- * An append at a leaf's end leaves it full and opens a new one, so that keys which come in order fill their leaves.
+ * An ordered map from key bytes to record IDs, implemented as a B+tree of `KeyNodes`.
+ *
+ * Invariants: all leaves have the same depth and are linked in key order. No node is empty, except the root leaf of an
+ * empty tree. `moves` is incremented whenever a slot may have moved, which invalidates (leaf, slot) positions.
+ *
+ * Appending to the end of a full leaf starts a new leaf instead of splitting it, so keys inserted in order fill their
+ * leaves completely.
  */
 import { arenaChunkShift, arenaUnitMask, type KeyArena } from "./key-index-arena.js";
 import type { GenerationTable } from "./key-index-generations.js";
@@ -10,13 +13,13 @@ import type { LivenessLog } from "./key-index-liveness-log.js";
 import { innerKind, KeyNodes, leafKind, slotsMax, type NodeKind } from "./key-index-nodes.js";
 
 const half = slotsMax / 2;
-/** A node this small is merged with a neighbour if the sum leaves room for some growth. */
+/** A node with at most this many slots is merged with a neighbor, if the result has at most `mergedMax`. */
 const mergeBelow = slotsMax / 4;
 const mergedMax = (slotsMax * 3) / 4;
-/** 64 slots, at least a quarter filled: far more than 2^32 records can need. */
+/** Maximum tree height. With 64 slots per node, at least a quarter full, this is far more than 2^32 records need. */
 const heightMax = 32;
 
-/** What the index, its cursors and its scans share. */
+/** The data structures shared by the index, its cursors and its scans. */
 export interface KeyIndexParts {
   readonly arena: KeyArena;
   readonly records: GenerationTable;
@@ -32,9 +35,9 @@ export class KeyTree {
   /** Levels of inner nodes above the leaves. */
   #height = 0;
   moves = 0;
-  /** Records in the tree. */
+  /** Number of records in the tree. */
   size = 0;
-  /** The way to the leaf of the last `descend`: the inner nodes from the root, and the child's slot in each. */
+  /** The path taken by the last `descend`: the inner nodes from the root down, and the child slot chosen in each. */
   readonly #pathNodes = new Uint32Array(heightMax);
   readonly #pathSlots = new Uint8Array(heightMax);
 
@@ -45,7 +48,7 @@ export class KeyTree {
     this.#root = this.nodes.create(leafKind);
   }
 
-  /** The leaf in whose range the key lies. */
+  /** Returns the leaf whose range contains the key, and records the path to it. */
   descend(bytes: Uint8Array, start: number, end: number): number {
     let node = this.#root;
     for (let depth = 0; depth < this.#height; depth++) {
@@ -57,21 +60,21 @@ export class KeyTree {
     return node;
   }
 
-  /** The key's record, 0 when there is none. */
+  /** Returns the key's record, or 0 if it is absent. */
   find(bytes: Uint8Array, start: number, end: number): number {
     return this.nodes.find(this.descend(bytes, start, end), bytes, start, end);
   }
 
   /**
-   * In the leaf that `descend` has found last a key begins to live (1), ends (−1) or has another value (0); `bytes`: by how
-   * much that makes the living keys and their values longer.
+   * Updates the live counts along the path of the last `descend`. `keys` is 1 for a creation, −1 for a deletion and 0
+   * for an update. `bytes` is the change in the total size of live keys and values.
    */
   addLive(leaf: number, keys: 1 | 0 | -1, bytes: number): void {
     for (let depth = 0; depth < this.#height; depth++) this.nodes.addLive(this.#pathNodes[depth]!, keys, bytes);
     this.nodes.addLive(leaf, keys, bytes);
   }
 
-  /** Keys that live now and stand before `bytes[start, end)`, or with `andThis` that one too. */
+  /** Returns the number of live keys that sort before `bytes[start, end)`, including that key if `inclusive` is set. */
   liveBefore(bytes: Uint8Array, start: number, end: number, inclusive: boolean): number {
     const leaf = this.descend(bytes, start, end);
     const slot = this.nodes.lowerBound(leaf, leafKind, bytes, start, end);
@@ -81,7 +84,7 @@ export class KeyTree {
     return live;
   }
 
-  /** Bytes of the keys that live now and stand before `bytes[start, end)`, and of their values. */
+  /** Returns the total size of the live keys that sort before `bytes[start, end)`, and of their values. */
   liveBytesBefore(bytes: Uint8Array, start: number, end: number): number {
     const leaf = this.descend(bytes, start, end);
     let live = this.nodes.liveBytesBefore(leaf, leafKind, this.nodes.lowerBound(leaf, leafKind, bytes, start, end));
@@ -90,17 +93,17 @@ export class KeyTree {
     return live;
   }
 
-  /** Keys that live now. */
+  /** Number of live keys. */
   get live(): number {
     return this.nodes.live(this.#root);
   }
 
-  /** Their bytes, and those of their values. */
+  /** Total size of the live keys and their values. */
   get liveBytes(): number {
     return this.nodes.liveBytes(this.#root);
   }
 
-  /** Adds the record of a key that the leaf lacks; `descend` must just have found the leaf for that key. */
+  /** Inserts the record of a new key. `leaf` must be the result of the last `descend`, for that key. */
   insert(leaf: number, record: number): void {
     this.moves++;
     this.size++;
@@ -124,7 +127,7 @@ export class KeyTree {
     this.#insertAfterLeaf(leaf, right);
   }
 
-  /** Adds up to `slotsMax` records in order of their keys, which are above all others, as a leaf of their own. */
+  /** Appends up to `slotsMax` records as a new leaf. They must be sorted by key, and greater than all existing keys. */
   appendLeaf(records: Uint32Array): void {
     const ref = this.#records.keyRef(records[0]!);
     const start = (ref & arenaUnitMask) << 2;
@@ -142,8 +145,8 @@ export class KeyTree {
   }
 
   /**
-   * Takes the records of the leaf that `dead` marks (one byte a slot) out of the tree, and merges what has become
-   * small. The records and their keys' bytes must still be there and stay the caller's to release.
+   * Removes the leaf's records that are marked in `dead` (one byte per slot), and merges nodes that have become small.
+   * The records and their key bytes must still be valid, and the caller releases them afterwards.
    */
   removeMarked(leaf: number, dead: Uint8Array): void {
     this.moves++;
@@ -159,21 +162,21 @@ export class KeyTree {
     this.#rebalance(leaf, this.#height - 1, leafKind);
   }
 
-  /** Gives the parent a separator between two leaves, the second of which is new. */
+  /** Inserts the new leaf `right` into the parent after `leaf`, with a separator between them. */
   #insertAfterLeaf(leaf: number, right: number): void {
     const last = this.nodes.count(leaf) - 1;
     const lastRef = this.nodes.keyRef(leaf, last, leafKind);
     const firstRef = this.nodes.keyRef(right, 0, leafKind);
     const firstLength = this.nodes.keyLength(right, 0, leafKind);
     const limit = Math.min(this.nodes.keyLength(leaf, last, leafKind), firstLength);
-    // The shortest start of the right leaf's first key that is greater than the left one's last key.
+    // Use the shortest prefix of the right leaf's first key that is greater than the left leaf's last key.
     const length = this.#arena.commonLength(lastRef, firstRef, limit) + 1;
     const start = (firstRef & arenaUnitMask) << 2;
     const separator = this.#arena.store(this.#arena.chunks[firstRef >>> arenaChunkShift]!, start, start + length);
     this.#insertChild(this.#height - 1, right, separator, length);
   }
 
-  /** Puts a child and its separator behind the slot on the path at `depth`, splitting upwards where it is full. */
+  /** Inserts a child and its separator after the path's slot at `depth`, splitting full nodes upward. */
   #insertChild(depth: number, child: number, separator: number, length: number): void {
     if (depth < 0) {
       this.#growRoot(child, separator, length);
@@ -214,7 +217,7 @@ export class KeyTree {
     this.#height++;
   }
 
-  /** Merges a node with a neighbour under the same parent (on the path at `depth`) or takes it out when empty. */
+  /** Merges a small node with a sibling, or removes it if it is empty. Its parent is on the path at `depth`. */
   #rebalance(node: number, depth: number, kind: NodeKind): void {
     if (depth < 0) {
       this.#shrinkRoot();
@@ -236,13 +239,13 @@ export class KeyTree {
     return count + this.nodes.count(this.nodes.value(parent, slot)) <= mergedMax;
   }
 
-  /** Moves all of the child after `slot` into the one at `slot`. */
+  /** Merges the child at `slot` + 1 into the child at `slot`. */
   #merge(parent: number, slot: number, kind: NodeKind): void {
     const left = this.nodes.value(parent, slot);
     const right = this.nodes.value(parent, slot + 1);
     const separator = this.nodes.keyRef(parent, slot + 1, innerKind);
     const length = this.nodes.keyLength(parent, slot + 1, innerKind);
-    // Between inner nodes the separator comes down with the first child; between leaves it is no longer needed.
+    // When merging inner nodes, the separator moves down with the first child. Leaves no longer need it.
     if (kind === innerKind) this.nodes.setFirstSeparator(right, separator, length);
     this.nodes.moveTail(right, left, kind, 0);
     this.nodes.addLive(left, this.nodes.live(right), this.nodes.liveBytes(right));
@@ -254,7 +257,7 @@ export class KeyTree {
     this.nodes.release(right, kind);
   }
 
-  /** Takes an empty child out of its parent, which may be empty then. */
+  /** Removes an empty child from its parent, which may become empty in turn. */
   #removeChild(parent: number, slot: number, kind: NodeKind): void {
     const child = this.nodes.value(parent, slot);
     const separatorSlot = slot === 0 ? 1 : slot;

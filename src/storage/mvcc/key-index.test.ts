@@ -24,12 +24,12 @@ function prng(from: number): (below: number) => number {
   };
 }
 
-/** The key's bytes inside a larger buffer, so that start and end matter. */
+/** Number of padding bytes before each key, so that the start and end offsets are exercised. */
 const frame = 3;
 function framed(key: string): Buffer {
   return Buffer.from("\xff\x00\xff" + key + "\x00\xff", "latin1");
 }
-/** Of the value that was put at this revision. */
+/** Returns the length of the value that the tests put at this revision. */
 const valueBytesAt = (main: number, sub: number): number => (main * 31 + sub * 7) % 90;
 function put(index: KeyIndex, key: string, main: number, sub = 0, valueBytes = valueBytesAt(main, sub)): void {
   index.put(framed(key), frame, frame + key.length, main, sub, valueBytes);
@@ -83,7 +83,7 @@ function liveBytes(index: KeyIndex, key: string, end: string): number {
   const bytes = Buffer.from(key + end, "latin1");
   return index.liveBytesBetween(bytes, 0, key.length, key.length, bytes.length);
 }
-/** Everything that can be asked of the two indexes at a revision. */
+/** Asserts that the index and the model agree on ranges and counts at a revision. */
 function assertSameAt(index: KeyIndex, model: ModelIndex, atRevision: number): void {
   const all = model.range("", "", atRevision);
   assert.deepEqual(range(index, "", "\0", atRevision), all);
@@ -125,7 +125,7 @@ function assertSame(index: KeyIndex, model: ModelIndex, revisions: number[]): vo
   }
 }
 
-/** put 2, 4.1 and 4.3, delete 6, put 8, delete 9.2, put 12: the lives of one key. */
+/** Gives one key three generations: put 2, 4.1 and 4.3, delete 6, put 8, delete 9.2, put 12. */
 function addGenerations(index: KeyIndex): void {
   put(index, "foo", 2);
   put(index, "foo", 4, 1);
@@ -179,7 +179,7 @@ test("put and tombstone report the revision that they replaced", () => {
 });
 
 test("compaction keeps the newest revision, and a tombstone exactly at it", () => {
-  // For each compaction revision: the kept revision ≤ it, the same for HashKV, and the first revision still readable.
+  // For each compaction revision: the revisions that compaction keeps at or below it, and HashKV's keep set.
   const expected: [at: number, available: string[], keep: string[]][] = [
     [1, [], []],
     [2, ["2.0"], ["2.0"]],
@@ -221,7 +221,7 @@ test("a key leaves the index when compaction passes its last tombstone", () => {
 });
 
 test("a put after a delete in the same transaction outlives compaction at that revision", () => {
-  // etcd keeps the tombstone there and deletes the record of the living key.
+  // In this case etcd keeps the tombstone and deletes the live key's record.
   const index = new KeyIndex();
   put(index, "a", 2);
   tombstone(index, "a", 3, 0);
@@ -362,7 +362,7 @@ function randomKey(random: (below: number) => number, alphabet: string): string 
   return key;
 }
 
-/** One random transaction on both indexes; returns its revision. */
+/** Applies one random transaction at revision `main` to both indexes. */
 function randomTxn(index: KeyIndex, model: ModelIndex, main: number, random: (below: number) => number): void {
   const alphabet = alphabets[main % alphabets.length]!;
   const known = [...model.keys.keys()];
@@ -439,9 +439,9 @@ test("an image taken during concurrent writes reflects its revision, and loads i
   let main = 2;
   const change = (changes: number): void => {
     for (let i = 0; i < changes; i++, main += random(2)) {
-      // Most have one revision; some have long histories.
+      // Most keys get one revision, and a few get long histories.
       const key = random(3) === 0 ? `hot/${random(5)}` : `key/${random(20_000)}`;
-      // An image has the length of a key's present value, whatever its revision.
+      // Use empty values, because an image holds the length of each key's current value regardless of its revision.
       if (random(8) > 0) put(index, key, main, i, 0);
       else tombstone(index, key, main, i);
     }
@@ -466,7 +466,7 @@ test("an image taken during concurrent writes reflects its revision, and loads i
     assert.deepEqual(range(loaded, "", "\0", at), range(index, "", "\0", at));
   assert.equal(loaded.liveKeys, range(index, "", "\0", revision).length);
   assert.equal(count(loaded, "key/2", "key/7", revision), range(index, "key/2", "key/7", revision).length);
-  // It can be gone on with.
+  // The loaded index accepts further writes.
   put(loaded, "hot/1", main);
   assert.equal(get(loaded, "hot/1", main)?.modMain, main);
 });

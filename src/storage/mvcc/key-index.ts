@@ -1,10 +1,12 @@
 /**
- * The key index: from each key to its generations of revisions, in order of key, in memory.
+ * The in-memory key index: an ordered map from each key to its generations of revisions.
  *
- * All of it lives in chunks of typed arrays (`key-index-*.ts`: arena of key bytes, records of generations, histories,
- * tree nodes), so that the garbage collector sees some hundreds of arrays and never a key, and growth copies nothing.
- * Keys go in as (bytes, start, end) and are copied. Results come in fields, which hold until the next call.
- * Invariant: a key's revisions grow; a key leaves the index only by compaction.
+ * All data is stored in chunks of typed arrays (see `key-index-*.ts`: the key arena, generation records, revision
+ * histories and tree nodes). The garbage collector therefore sees a few hundred arrays instead of an object per key,
+ * and growing a large index copies nothing. Keys are passed as (bytes, start, end) and copied. Results are returned in
+ * fields, which are valid until the next call.
+ *
+ * Invariants: a key's revisions are strictly increasing, and only compaction removes a key from the index.
  */
 import { fail } from "../../platform/base/index.js";
 import { KeyArena } from "./key-index-arena.js";
@@ -19,14 +21,17 @@ export { RevisionSet } from "./key-index-revision-set.js";
 export { KeyIndexScan };
 
 export class KeyIndex {
-  /* For cursors and scans only. */
+  /* Public only for use by cursors and scans. */
   arena: KeyArena = new KeyArena();
   records: GenerationTable = new GenerationTable();
   tree: KeyTree = new KeyTree(this.arena, this.records);
   livenessLog: LivenessLog = new LivenessLog();
   remainingCounts: RemainingCountCache = new RemainingCountCache();
 
-  /** Becomes what `other` is, which must not be used any more. Cursors must be paused; scans must begin anew. */
+  /**
+   * Takes over the contents of `other`, which must not be used afterwards. Cursors must be paused, and scans must
+   * restart.
+   */
   adopt(other: KeyIndex): void {
     this.arena = other.arena;
     this.records = other.records;
@@ -48,7 +53,7 @@ export class KeyIndex {
   get version(): number {
     return this.records.version;
   }
-  /** put, tombstone: the revision that was the newest before; 0 and 0 when the key was not alive. */
+  /** After a put or tombstone, the key's previous revision. Both main and sub are 0 if the key did not exist. */
   get previousMain(): number {
     return this.records.previousMain;
   }
@@ -56,20 +61,20 @@ export class KeyIndex {
     return this.records.previousSub;
   }
 
-  /** put, tombstone: bytes of the value that the key had before; −1 when it was not alive. */
+  /** After a put or tombstone, the length of the key's previous value, or −1 if the key did not exist. */
   replacedBytes = -1;
 
-  /** Keys in the index, those that ended with a tombstone included. */
+  /** Number of keys in the index, including deleted ones that have not been compacted. */
   get keys(): number {
     return this.tree.size;
   }
 
-  /** Keys alive at the newest revision. */
+  /** Number of keys that exist at the newest revision. */
   get liveKeys(): number {
     return this.tree.live;
   }
 
-  /** Those of a range; `end` as in `KeyIndexCursor.seek`, but not that of a single key. */
+  /** Returns the number of live keys in a range. The end is as in `KeyIndexCursor.seek`, but must not be empty. */
   liveBetween(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): number {
     const until = isOpenEnd(bytes, endStart, endEnd)
       ? this.tree.live
@@ -77,7 +82,7 @@ export class KeyIndex {
     return Math.max(0, until - this.tree.liveBefore(bytes, keyStart, keyEnd, false));
   }
 
-  /** Bytes of those keys and of their values. */
+  /** Like `liveBetween`, but returns the total size of the keys and their values. */
   liveBytesBetween(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): number {
     const until = isOpenEnd(bytes, endStart, endEnd)
       ? this.tree.liveBytes
@@ -85,12 +90,12 @@ export class KeyIndex {
     return Math.max(0, until - this.tree.liveBytesBefore(bytes, keyStart, keyEnd));
   }
 
-  /** Bytes of the chunks held. */
+  /** Bytes of memory allocated by the index. */
   get memoryBytes(): number {
     return this.arena.memoryBytes + this.records.memoryBytes + this.tree.nodes.memoryBytes;
   }
 
-  /** Bytes of the value that the key has now; −1: it is not alive. */
+  /** Returns the length of the key's current value, or −1 if the key does not exist. */
   valueBytes(bytes: Uint8Array, start: number, end: number): number {
     const record = this.tree.find(bytes, start, end);
     return record === 0 || this.records.isClosed(record) ? -1 : this.records.valueBytes(record);
@@ -101,15 +106,15 @@ export class KeyIndex {
     this.restorePut(bytes, start, end, main, main, sub, 1, valueBytes);
   }
 
-  /** Adds a tombstone. False, and nothing changes, when the key is not alive. */
+  /** Adds a tombstone. Returns false, and changes nothing, if the key does not exist. */
   tombstone(bytes: Uint8Array, start: number, end: number, main: number, sub: number): boolean {
     const leaf = this.tree.descend(bytes, start, end);
     return this.#addTombstone(leaf, this.tree.nodes.find(leaf, bytes, start, end), main, sub);
   }
 
   /**
-   * Finds the key as it was at `atRevision`; false when it was not alive then. Any revision not below the newest one,
-   * Infinity included, reads the present.
+   * Looks up the key as of `atRevision`, and returns false if it did not exist then. Any revision at or above the
+   * newest one, including Infinity, reads the current state.
    */
   get(bytes: Uint8Array, start: number, end: number, atRevision: number): boolean {
     const record = this.tree.find(bytes, start, end);
@@ -117,8 +122,8 @@ export class KeyIndex {
   }
 
   /**
-   * Adds a put record of the `key` bucket; records come in order of revision. What the record says of creation and
-   * version counts only for the key's first one: those before it were compacted away.
+   * Adds a put record from the `key` bucket. Records must be added in revision order. `createMain` and `version` are
+   * used only for a key's first record, whose predecessors may have been compacted.
    */
   restorePut(
     bytes: Uint8Array,
@@ -148,7 +153,7 @@ export class KeyIndex {
     this.records.setValueBytes(record, valueBytes);
   }
 
-  /** Adds a tombstone record of the `key` bucket. One of a key that is not alive is ignored, as etcd does. */
+  /** Adds a tombstone record from the `key` bucket. As in etcd, it is ignored if the key is already deleted. */
   restoreTombstone(bytes: Uint8Array, start: number, end: number, main: number, sub: number): void {
     const leaf = this.tree.descend(bytes, start, end);
     const record = this.tree.nodes.find(leaf, bytes, start, end);
@@ -157,19 +162,19 @@ export class KeyIndex {
   }
 
   /**
-   * Begins a compaction: its steps drop what etcd drops at `atRevision`, and `available` becomes the set of revisions
-   * which the physical compaction keeps among those ≤ atRevision.
+   * Starts a compaction. The scan's steps drop the revisions that etcd drops at `atRevision`, and its `available` set
+   * collects the revisions ≤ `atRevision` that the physical compaction must keep.
    */
   compaction(atRevision: number): KeyIndexScan {
     return new KeyIndexScan(this, atRevision, true);
   }
 
-  /** Begins the search for HashKV's keep set at `atRevision`; it changes nothing. */
+  /** Starts a scan that collects HashKV's keep set at `atRevision` without changing the index. */
   keep(atRevision: number): KeyIndexScan {
     return new KeyIndexScan(this, atRevision, false);
   }
 
-  /** Ends the life of a key in the leaf that was found last; false when it has none. */
+  /** Adds a tombstone to a key in the leaf found by the last `descend`. Returns false if the key does not exist. */
   #addTombstone(leaf: number, record: number, main: number, sub: number): boolean {
     if (record === 0 || !this.records.tombstone(record, main, sub)) return false;
     this.replacedBytes = this.records.valueBytes(record);
@@ -178,7 +183,7 @@ export class KeyIndex {
     return true;
   }
 
-  /** Adds a key; `valueBytes` −1: by its tombstone. */
+  /** Adds a new key. If `valueBytes` is −1, its first revision is a tombstone. */
   #create(
     leaf: number,
     bytes: Uint8Array,

@@ -1,14 +1,17 @@
 /**
- * mvccpb.KeyValue on the hot path: written straight into a record, read in place.
+ * Encodes and decodes mvccpb.KeyValue on the hot path. It is written directly into a record and read in place.
  *
- *   1 key · 2 create_revision · 3 mod_revision · 4 version · 5 value · 6 lease; zero fields are left out,
- *   fields ascend. A tombstone holds field 1 only.
+ * The fields are 1 key, 2 create_revision, 3 mod_revision, 4 version, 5 value and 6 lease. They are written in
+ * ascending order, and zero values are omitted. A tombstone holds only field 1.
  */
 import type { RecordView } from "../backend/index.js";
 
-/** What the fields beside key and value may take. */
+/** Upper bound on the encoded size of everything except the key and value bytes. */
 export const keyValueOverheadMax = 64;
-/** Up to here a loop copies faster than a view is made and its bytes set (24 B: 60–80 ns; 256 B: 100 against 590 ns). */
+/**
+ * Up to this length, a byte loop is faster than `subarray` and `set` (24 bytes: 60–80 ns either way; 256 bytes: 100 ns
+ * against 590 ns for the loop).
+ */
 const loopBytesMax = 24;
 
 /** Copies `source[start, end)` to `target` at `at`; returns the end. */
@@ -33,7 +36,7 @@ function writeVarint(target: Uint8Array, at: number, value: number): number {
   return at;
 }
 
-/** A varint of 64 bits in two halves. */
+/** Writes a 64-bit varint that is given as two 32-bit halves. */
 function writeVarint64(target: Uint8Array, at: number, low: number, high: number): number {
   let lower = low >>> 0;
   let upper = high >>> 0;
@@ -46,14 +49,14 @@ function writeVarint64(target: Uint8Array, at: number, low: number, high: number
   return at;
 }
 
-/** Writes a tombstone's value, the key alone, and returns its end. */
+/** Writes the key field, which is a tombstone's entire value, and returns the end offset. */
 export function writeKeyOnly(target: Uint8Array, at: number, bytes: Uint8Array, start: number, end: number): number {
   if (end === start) return at;
   target[at++] = 0x0a;
   return copyBytes(target, writeVarint(target, at, end - start), bytes, start, end);
 }
 
-/** Writes the revisions and the version behind a key and returns their end. */
+/** Writes the revision and version fields, which follow the key, and returns the end offset. */
 export function writeRevisions(
   target: Uint8Array,
   at: number,
@@ -69,7 +72,7 @@ export function writeRevisions(
   return writeVarint(target, at, version);
 }
 
-/** Writes value and lease behind the version and returns their end. */
+/** Writes the value and lease fields, which follow the version, and returns the end offset. */
 export function writeValueAndLease(
   target: Uint8Array,
   at: number,
@@ -88,7 +91,7 @@ export function writeValueAndLease(
   return writeVarint64(target, at, leaseLow, leaseHigh);
 }
 
-/** Reads the fields of one record in place; one instance is reused. Records are our own, so bad bytes throw. */
+/** Decodes a record in place, so that one instance can be reused. Throws if the record is malformed. */
 export class KeyValueReader {
   bytes: Uint8Array = new Uint8Array(0);
   keyStart = 0;
@@ -98,7 +101,7 @@ export class KeyValueReader {
   version = 0;
   valueStart = 0;
   valueEnd = 0;
-  /** The lease's int64 in two halves, unsigned. */
+  /** The int64 lease ID, as two unsigned halves. */
   leaseLow = 0;
   leaseHigh = 0;
 
@@ -150,7 +153,7 @@ export class KeyValueReader {
   #high = 0;
   #next = 0;
 
-  /** Decodes a varint into 2 × 32 bits. */
+  /** Decodes a varint into `#low` and `#high`, and sets `#next` to the offset after it. */
   #varint(at: number): void {
     let low = 0;
     let high = 0;

@@ -1,4 +1,4 @@
-/** The counts of the pages of lists, while keys come and go. */
+/** Tests the counts of paginated lists while keys are created and deleted. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
@@ -12,7 +12,7 @@ interface Page {
   readonly revision: number;
 }
 
-/** A store, and the keys that live in it. */
+/** A store, together with the set of its live keys. */
 class Harness {
   readonly keys = new Set<string>();
   readonly prng = new SeededPrng(Number(process.env["SEED"] ?? 7));
@@ -42,7 +42,7 @@ class Harness {
     this.#backend.endEntry(++this.#entry, 1);
   }
 
-  /** So many keys come or go. Some are others with a zero behind them, as the beginning of a page is. */
+  /** Creates or deletes `changes` random keys. Some are another key plus a zero byte, like the start key of a page. */
   churn(changes: number): void {
     for (let i = 0; i < changes; i++) {
       const key = `${"abc"[this.prng.below(3)]!}/${this.prng.below(2000)}${"\0".repeat(this.prng.below(2))}`;
@@ -55,7 +55,7 @@ class Harness {
     }
   }
 
-  /** `visited`: the keys that it has looked at. */
+  /** Reads one page. `visited` is the number of keys that the scan visited. */
   read({ from, end, limit, revision }: Page): { count: number; last: string; visited: number } {
     const bytes = Buffer.from(from + end);
     const offsets = { bytes, keyStart: 0, keyEnd: from.length, endStart: from.length, endEnd: bytes.length };
@@ -86,7 +86,7 @@ test("pages at one revision get their counts without a full scan, however much c
   const lists = ["b", "c", "\0", "\0"].flatMap((end) => {
     harness.txn(() => harness.churn(50));
     const list = { from: "a", end, limit, revision: harness.store.currentRevision, keys: [...harness.keys] };
-    // Two clients in step, whose first pages are of the present.
+    // Two clients paginate in lockstep, and read their first page at the current revision.
     return [list, list].map((one) => ({ ...one, from: `${harness.read({ ...one, revision: 0 }).last}\0` }));
   });
   for (let page = 2; page <= 6; page++) {
@@ -94,7 +94,7 @@ test("pages at one revision get their counts without a full scan, however much c
     for (const list of lists) {
       const { count, last, visited } = harness.read(list);
       assert.equal(count, countOf(list.keys, list));
-      // Three in ten of all keys lived then.
+      // About three in ten of the keys in the index existed at that revision.
       assert.ok(count > 5 * limit && visited < 5 * limit, `visited ${visited} keys for a count of ${count}`);
       list.from = `${last}\0`;
       for (const other of [{ from: last }, { from: `${last}\0\0` }, { end: "b/5" }]) {

@@ -1,7 +1,7 @@
 /**
- * A range read in slices at a pinned revision. Puts and deletes may go on between slices: they have higher
- * revisions and are not seen. A compaction takes away what a scan below it reads: whoever holds a suspended scan
- * looks whether `revision` is still at or above the compact revision before it goes on.
+ * Reads a range at a fixed revision, in slices. Puts and deletes may happen between slices; they have higher revisions
+ * and are not seen. A compaction above the scan's revision removes data that it needs, so before resuming a scan, its
+ * owner must check that `revision` is still at or above the compaction revision.
  */
 import { assert, fail } from "../../platform/base/index.js";
 import { emptyRecordView, type Backend } from "../backend/index.js";
@@ -17,10 +17,10 @@ import { cursorEnd, cursorItem, cursorMore, isWithin, KeyIndexCursor, type KeyIn
 import { keyValueOverheadMax, writeKeyOnly, writeRevisions } from "./key-value.js";
 import { readIndexed } from "./indexed-record.js";
 
-/** Keys looked at in one call of the cursor: small, since those that do not live at the revision are not told. */
+/** Keys visited per cursor call. Kept small, because keys that do not exist at the revision are skipped silently. */
 const visitMax = 16;
 
-/** More: as many records as may be were given, and another one within the bounds is looked for. */
+/** Phases of a scan. In `More`, the limit has been reached and the scan looks for one more record within the bounds. */
 const Phase = { Records: 0, More: 1, Count: 2, Done: 3 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
@@ -31,28 +31,28 @@ export class RangeScan {
   readonly #cursor: KeyIndexCursor;
   readonly #view = emptyRecordView();
   #scratch = new Uint8Array(1024);
-  /** Revisions of the records named last. */
+  /** Buffers for the revisions passed to `RangeSink.recordRefs`. */
   readonly #mains = new Float64Array(visitMax);
   readonly #subs = new Uint32Array(visitMax);
   #phase: Phase = Phase.Done;
   #revision = 0;
   #limit = Infinity;
   #bounds: RevisionBounds | null = null;
-  /** With bounds: a record within them lies beyond the limit. */
+  /** Used only with bounds: true if a matching record exists beyond the limit. */
   #hasMore = false;
   #keysOnly = false;
   #returned = 0;
   #count = 0;
   #visitedBefore = 0;
-  /** True: the rest is counted. False: one key more is looked for. */
+  /** If true, all remaining keys are counted. Otherwise the scan only checks whether one more exists. */
   #countsAll = false;
-  /** The count, as the page before has left it; NaN: it is not known. */
+  /** The count that the previous page cached, or NaN if there is none. */
   #knownCount = Number.NaN;
-  /** What the next page would ask for, and how many keys stand before that. */
+  /** Cache key of the range that the next page would request, and the number of keys before that range. */
   #nextPageKey: string | null = null;
   #countBeforeNextPage = 0;
 
-  /** Made by `MvccStore.newRangeScan`. */
+  /** Use `MvccStore.newRangeScan` to create a scan. */
   constructor(revisions: Revisions, index: KeyIndex, backend: Backend) {
     this.#revisions = revisions;
     this.#index = index;
@@ -60,32 +60,34 @@ export class RangeScan {
     this.#cursor = new KeyIndexCursor(index);
   }
 
-  /** The revision that is read. */
+  /** The revision being read. */
   get revision(): number {
     return this.#revision;
   }
-  /** Keys in the range at that revision; right when done, and only if `count` or `countOnly` was asked or no limit was set. */
+  /**
+   * Number of keys in the range. Exact once the scan is done, if `count` or `countOnly` was set or there was no limit.
+   */
   get count(): number {
     return this.#count;
   }
-  /** Records given to the sink so far. */
+  /** Number of records passed to the sink so far. */
   get returned(): number {
     return this.#returned;
   }
-  /** All records are given: what is left is counted. */
+  /** True if all records have been returned and only counting remains. */
   get isCounting(): boolean {
     return this.#phase === Phase.Count;
   }
-  /** Keys that the last `next` has looked at. */
+  /** Number of keys visited by the last `next`. */
   get visited(): number {
     return this.#cursor.visited - this.#visitedBefore;
   }
-  /** True when records beyond the limit exist; right when done. */
+  /** True if records exist beyond the limit. Valid once the scan is done. */
   get more(): boolean {
     return this.#bounds === null ? this.#count > this.#returned && this.#limit !== 0 : this.#hasMore;
   }
 
-  /** Pins the revision. Anything but Ok: nothing to read, and `next` must not be called. */
+  /** Starts a scan at the query's revision. Unless the result is Ok, `next` must not be called. */
   start(query: RangeQuery): RevisionStatus {
     this.#phase = Phase.Done;
     const status = this.#revisions.checkRevision(query.revision);
@@ -108,7 +110,7 @@ export class RangeScan {
     return status;
   }
 
-  /** Reads one slice; true when the range is done. */
+  /** Reads one slice. Returns true when the range is complete. */
   next(sink: RangeSink, limits: SliceLimits): boolean {
     assert(this.#phase !== Phase.Done, "mvcc: next called on a finished range scan");
     const { compactRevision } = this.#revisions;
@@ -135,7 +137,7 @@ export class RangeScan {
     return this.#phase === Phase.Done;
   }
 
-  /** Gives records to the sink; returns how many keys may still be looked at in this slice. */
+  /** Passes records to the sink. Returns the slice's remaining key budget. */
   #nextRecords(sink: RangeSink, keysMax: number, bytesMax: number): number {
     let keys = keysMax;
     let bytes = 0;
@@ -161,7 +163,7 @@ export class RangeScan {
     return 0;
   }
 
-  /** As `#nextRecords`, but tells where the records are. */
+  /** Like `#nextRecords`, but passes only the records' revisions. */
   #nextRecordRefs(sink: RangeSink, keysMax: number, bytesMax: number): number {
     const cursor = this.#cursor;
     let keys = keysMax;
@@ -184,15 +186,18 @@ export class RangeScan {
     return 0;
   }
 
-  /** Whether the record that the cursor stands on is to be given. */
+  /** True if the cursor's current record is within the revision bounds. */
   get #isWithinBounds(): boolean {
     return this.#bounds === null || isWithin(this.#bounds, this.#cursor.modMain, this.#cursor.createMain);
   }
 
-  /** Returns how many keys may still be looked at in this slice. Without bounds the count tells. */
+  /**
+   * Checks whether a matching record exists beyond the limit; without bounds, this is left to the count. Returns the
+   * slice's remaining key budget.
+   */
   #lookForMore(keysMax: number): number {
     if (this.#bounds === null) {
-      // An open transaction may still change what lives at its revision.
+      // Do not cache a count at the revision of an open transaction, which may still change it.
       if (this.#countsAll && this.#revision <= this.#revisions.currentRevision)
         this.#nextPageKey = this.#cursor.remainingRangeKey();
       this.#countBeforeNextPage = this.#cursor.count;
@@ -230,7 +235,7 @@ export class RangeScan {
     return end;
   }
 
-  /** Counts what lies beyond the limit, or only looks whether anything does. */
+  /** Counts the keys beyond the limit, or only checks whether there are any. */
   #countBeyondLimit(keysMax: number): void {
     const cursor = this.#cursor;
     if (!this.#countsAll) {

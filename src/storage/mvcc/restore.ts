@@ -1,6 +1,6 @@
 /**
- * Builds the key index from the records of the `key` bucket, or from a checkpoint and the records since, in slices, and
- * finds the revisions that count.
+ * Restores the key index in slices, either from all records of the `key` bucket or from a checkpoint and the records
+ * after it. Also determines the current and compaction revisions.
  */
 import { Bucket, checksumsModulus, metaKey, RevisionKeyReader, type RecordVisitor } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
@@ -9,7 +9,7 @@ import { CheckpointError, type IndexCheckpoint } from "./index-checkpoint.js";
 import type { KeyIndex } from "./key-index.js";
 import { KeyValueReader } from "./key-value.js";
 
-/** One slice: a few milliseconds. */
+/** Limits for one slice, which takes a few milliseconds. */
 const slice = { records: 1_000, bytes: 4 << 20 } as const;
 
 class IndexBuilder implements RecordVisitor {
@@ -17,7 +17,7 @@ class IndexBuilder implements RecordVisitor {
   readonly #keyLeases: KeyLeases | undefined;
   readonly #record = new KeyValueReader();
   lastMain: number;
-  /** What was visited. */
+  /** Digest of the records visited so far. */
   count = 0;
   sum = 0;
 
@@ -54,12 +54,15 @@ class IndexBuilder implements RecordVisitor {
   }
 }
 
-/** Returns the main revision of the last record, 0 when there is none. */
+/** Builds the index from all records. Returns the main revision of the last record, or 0 if there is none. */
 export async function restoreIndex(index: KeyIndex, options: HistoryOptions): Promise<number> {
   return (await addRecords(index, options, 0)).lastMain;
 }
 
-/** Likewise. Throws CheckpointError when the checkpoint is not this database's; index and leases are of no use then. */
+/**
+ * Like `restoreIndex`, but starts from a checkpoint. Throws `CheckpointError` if it does not match this database, in
+ * which case the index and the lease attachments must be discarded.
+ */
 export async function restoreFrom(
   checkpoint: IndexCheckpoint,
   index: KeyIndex,
@@ -87,22 +90,25 @@ async function addRecords(index: KeyIndex, options: HistoryOptions, after: numbe
   return builder;
 }
 
-/** What a database says of its revisions; −1: there was no compaction. */
+/** The revisions recorded in a database. The compaction revisions are −1 if there was no compaction. */
 interface StoredRevisions {
   readonly currentRevision: number;
-  /** Of the last compaction that was scheduled: nothing below can be read. */
+  /** Revision of the last scheduled compaction. Nothing below it can be read. */
   readonly compactRevision: number;
-  /** Up to where records were removed; below `compactRevision` when a compaction was interrupted. */
+  /** Revision of the last finished compaction. Below `compactRevision` if a compaction was interrupted. */
   readonly finishedCompaction: number;
 }
 
-/** `lastMain` is the last record's, which may have been compacted away: the compactions' revisions count as well. */
+/**
+ * Reads the store's revisions. `lastMain` is the revision of the last record. A compaction may have removed later
+ * records, so the compaction revisions also count toward the current revision.
+ */
 export function readRevisions(backend: HistoryOptions["backend"], lastMain: number): StoredRevisions {
   const finished = readCompactRevision(backend, metaKey.finishedCompactRevision);
   const scheduled = readCompactRevision(backend, metaKey.scheduledCompactRevision);
   return {
     currentRevision: Math.max(1, lastMain, finished, scheduled),
-    // As in etcd one to revision 0, which removes nothing, counts only once it has finished.
+    // As in etcd, a compaction to revision 0, which removes nothing, counts only once it has finished.
     compactRevision: scheduled <= Math.max(0, finished) ? finished : scheduled,
     finishedCompaction: finished,
   };

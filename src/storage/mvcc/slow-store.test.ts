@@ -1,7 +1,6 @@
 /**
- * The store as a list of changes, slow and obvious, against which the real one is checked. The hash
- * follows etcd's sources literally: generations of each key, what a compaction would keep, and
- * CRC-32C by a table.
+ * A simple reference store, kept as a list of changes, against which the real one is tested. Its hash follows etcd's
+ * source literally: per-key generations, the compaction keep set, and a table-driven CRC-32C.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -38,7 +37,7 @@ function varint(value: bigint): number[] {
   }
 }
 
-/** The record's mvccpb.KeyValue. */
+/** Encodes the record as an mvccpb.KeyValue. */
 export function marshal(record: SlowRecord): Buffer {
   const key = Buffer.from(record.key, "latin1");
   const value = Buffer.from(record.value, "latin1");
@@ -62,7 +61,7 @@ function bucketKey(record: SlowRecord): Buffer {
   return bytes;
 }
 
-/** Whether `key` is in etcd's range: empty end = one key, "\0" = open. */
+/** Returns whether `key` is in an etcd range. An empty end selects a single key, and "\0" means no upper bound. */
 function inRange(key: string, from: string, end: string): boolean {
   return end === "" ? key === from : key >= from && (end === "\0" || key < end);
 }
@@ -72,7 +71,7 @@ export class SlowStore {
   revision = 1;
   #subs = 0;
 
-  /** The keys that live at `revision`, in order. */
+  /** Returns the keys that exist at `revision`, in key order. */
   at(revision: number, from = "", end = "\0"): SlowRecord[] {
     const alive = new Map<string, SlowRecord>();
     for (const record of this.records) {
@@ -133,7 +132,7 @@ export class SlowStore {
     return this.#hash(this.#keep(revision), revision, compactRevision);
   }
 
-  /** Compacts at `revision`; returns the hash that the compaction makes, `previous` being the compact revision before. */
+  /** Compacts at `revision` and returns the compaction's hash. `previous` is the previous compaction revision. */
   compact(revision: number, previous: number): number {
     const newest = new Map<string, SlowRecord>();
     for (const record of this.records) if (record.main <= revision) newest.set(record.key, record);

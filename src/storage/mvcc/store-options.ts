@@ -5,6 +5,6 @@ import type { HistoryOptions } from "./contract.js";
 
 export interface MvccStoreOptions extends HistoryOptions {
   readonly backend: Backend;
-  /** The key index as it once was, loaded; without it the store is built from all records. */
+  /** An already loaded checkpoint of the key index. Without it, the index is built from all records. */
   readonly checkpoint?: IndexCheckpoint | undefined;
 }

@@ -1,4 +1,4 @@
-/** The store against the slow one: random histories, old revisions, slices, restarts, hashes. */
+/** Tests the store against the reference store: random histories, old revisions, sliced reads, restarts and hashes. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -26,7 +26,7 @@ function openStore(backend: Backend): Promise<MvccStore> {
   return MvccStore.open({ backend, yield: tick, crc32c: crc32cByTable });
 }
 
-/** Both stores, and the log index of the last entry. */
+/** The real store and the reference store, and the Raft index of the last entry. */
 class Pair {
   readonly slow = new SlowStore();
   readonly prng: SeededPrng;
@@ -90,7 +90,9 @@ class Pair {
     assert.equal(deleted, this.slow.deleteRange(from, end));
   }
 
-  /** One entry with a write transaction, reads in it included; with `putsFirst` no key is put after its delete. */
+  /**
+   * Applies one entry with a write transaction that also reads. With `putsFirst`, no key is put after it was deleted.
+   */
   writeEntry(putsFirst = false): void {
     const before = this.slow.records.length;
     const changes: string[] = [];
@@ -156,7 +158,7 @@ class Pair {
     const query = this.query();
     const expected = this.slow.at(query.revision || Infinity, query.from, query.end);
     assert.equal(scan.start(query), RevisionStatus.Ok);
-    const wrong = query.bytes.fill(0xff); // it has been copied
+    const wrong = query.bytes.fill(0xff); // the scan must have copied the keys
     assert.ok(wrong.length >= 0);
     const found: string[] = [];
     const sink = {
@@ -324,7 +326,7 @@ test("deleting a range in slices equals deleting it at once", async () => {
   assert.equal((await pair.store.hashKv(0)).hash, pair.slow.hash(pair.slow.revision, -1));
 });
 
-/** The history that a real etcd 3.7.4 was given by etcdctl; the hashes below are its answers. */
+/** Replays a history that was written to etcd 3.7.4 with etcdctl. The expected hashes below came from that server. */
 function etcdHistory(store: MvccStore): void {
   const put = (key: string, value: string, leaseLow = 0, leaseHigh = 0): void => {
     const bytes = Buffer.from(key + value);

@@ -1,6 +1,6 @@
 /**
- * The store: the state that writes, ranges, restore and hash share, and the write path.
- * See `index.ts` for how it is used.
+ * The MVCC store: the write path, and the state shared by writes, ranges, restore and hashing. See `index.ts` for
+ * usage.
  */
 import { assert, fail, prefixEnd } from "../../platform/base/index.js";
 import { Bucket, metaKey, revisionKey, type Backend, type RecordView } from "../backend/index.js";
@@ -28,12 +28,12 @@ import { keyValueOverheadMax, writeKeyOnly, writeRevisions, writeValueAndLease }
 import { RangeScan } from "./range-scan.js";
 import { readRevisions, restoreFrom, restoreIndex } from "./restore.js";
 
-/** Keys that a cursor may look at in one call of a delete. */
+/** Maximum number of keys visited per cursor call during a delete. */
 const visitMax = 1024;
-/** A transaction with so many changes is a long one: who is told of them may look at them as they are made. */
+/** In a large transaction, `keysChanging` is called each time this many more changes have been made. */
 const changesPerNotification = 1024;
 
-/** The changes of the transaction just ended, read from the backend's memory. */
+/** The changes of the current or just ended transaction, read from the backend's overlay. */
 class Changes implements TxnChanges {
   readonly #backend: Backend;
   #deletes = new Uint8Array(64);
@@ -71,16 +71,16 @@ export class MvccStore implements Revisions {
   readonly #changes: Changes;
   #currentRevision = 1;
   #compactRevision = -1;
-  /** In order of revision; the first one may be under way. */
+  /** Scheduled compactions in revision order. The first may be in progress. */
   readonly #compactions: ScheduledCompaction[] = [];
   #inTxn = false;
   #epoch = 0;
 
-  /** Hashes made by compactions; HashKV answers from them first. */
+  /** Hashes computed by compactions. HashKV looks here first. */
   readonly compactionHashes = new CompactionHashes();
-  /** The watches (`SyncedWatchers`). */
+  /** Notified of changes on behalf of watches (`SyncedWatchers`). */
   changeListener: ChangeListener | undefined = undefined;
-  /** Quotas by prefix, where there are any (`PrefixQuotas`). */
+  /** Notified of value sizes if prefix quotas are configured (`PrefixQuotas`). */
   valueListener: ValueListener | undefined = undefined;
 
   private constructor(options: MvccStoreOptions) {
@@ -90,8 +90,8 @@ export class MvccStore implements Revisions {
   }
 
   /**
-   * Builds the store from the backend's records, in slices. Throws CheckpointError when it is given a checkpoint that
-   * is not of these records.
+   * Builds the store from the backend's records, in slices. Throws `CheckpointError` if the given checkpoint does not
+   * match them.
    */
   static async open(options: MvccStoreOptions): Promise<MvccStore> {
     const store = new MvccStore(options);
@@ -105,8 +105,9 @@ export class MvccStore implements Revisions {
   }
 
   /**
-   * Becomes what `other` is: the same history, further on, as a snapshot of it has it. The backend has gone over to
-   * it. Ranges under way go on, unless what they read is compacted there; compactions and hashes begin anew.
+   * Takes over the state of `other`, which was built from a snapshot of a later point in the same history. The backend
+   * must already have switched to that snapshot. Ranges in progress continue unless their revision is compacted in the
+   * snapshot. Compactions and hashes restart.
    */
   adopt(other: MvccStore): void {
     assert(!this.#inTxn, "mvcc: snapshot installed during a write transaction");
@@ -129,33 +130,33 @@ export class MvccStore implements Revisions {
   get currentRevision(): number {
     return this.#currentRevision;
   }
-  /** The highest revision compacted away; −1 when there was no compaction. */
+  /** The compaction revision, below which nothing can be read, or −1 if the store was never compacted. */
   get compactRevision(): number {
     return this.#compactRevision;
   }
-  /** Compactions that are scheduled and not finished; after a restart, one that was interrupted. */
+  /** Compactions that are scheduled but not finished, including one that a restart interrupted. */
   get pendingCompactions(): readonly ScheduledCompaction[] {
     return this.#compactions;
   }
   get epoch(): number {
     return this.#epoch;
   }
-  /** Keys that live now. */
+  /** Number of keys that currently exist. */
   get liveKeys(): number {
     return this.#index.liveKeys;
   }
 
-  /** Those of the query's range. */
+  /** Returns the number of keys that currently exist in the query's range. */
   liveKeysIn({ bytes, keyStart, keyEnd, endStart, endEnd }: RangeQuery): number {
     return this.#index.liveBetween(bytes, keyStart, keyEnd, endStart, endEnd);
   }
 
-  /** Bytes of the value that a key has now; −1: it is not there. */
+  /** Returns the length of a key's current value, or −1 if the key does not exist. */
   valueBytesOf(bytes: Uint8Array, keyStart: number, keyEnd: number): number {
     return this.#index.valueBytes(bytes, keyStart, keyEnd);
   }
 
-  /** What lives under `prefix`, read off the index without a walk over its keys. */
+  /** Returns the number and size of the live keys under `prefix`, without visiting them. */
   usageOf(prefix: Uint8Array): LiveUsage {
     const bytes = Buffer.concat([prefix, prefixEnd(prefix)]);
     const range = [bytes, 0, prefix.length, prefix.length, bytes.length] as const;
@@ -175,14 +176,14 @@ export class MvccStore implements Revisions {
     return this.#inTxn ? this.#changes.count : 0;
   }
 
-  /** What a read inside the open transaction sees: the current revision, +1 once something changed. */
+  /** The revision that reads see: the current revision, plus one if the open transaction has changed something. */
   get visibleRevision(): number {
     return this.#inTxn && this.#changes.count > 0 ? this.#changes.revision : this.#currentRevision;
   }
 
   /**
-   * Stores `key` = `bytes[keyStart, keyEnd)` with the value `valueBytes[valueStart, valueEnd)` and the lease
-   * given as the two halves of its int64 (0, 0: none). `valueBytes` may be a view's bytes.
+   * Stores the key `bytes[keyStart, keyEnd)` with the value `valueBytes[valueStart, valueEnd)`. The int64 lease ID is
+   * given as two halves; 0, 0 means no lease. `valueBytes` may be the bytes of a `RecordView`.
    */
   put(
     bytes: Uint8Array,
@@ -214,8 +215,8 @@ export class MvccStore implements Revisions {
   }
 
   /**
-   * Deletes the keys of a range (range_end as in `RangeQuery`) as the transaction sees it, in order of key,
-   * and returns their number. Previous records are to be read before (`RangeScan` at `visibleRevision`).
+   * Deletes the keys that the transaction sees in a range, in key order, and returns how many. The range end is as in
+   * `RangeQuery`. If the previous values are needed, read them first with a `RangeScan` at `visibleRevision`.
    */
   deleteRange(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): number {
     this.beginDeleteRange(bytes, keyStart, keyEnd, endStart, endEnd);
@@ -228,13 +229,13 @@ export class MvccStore implements Revisions {
     return deleted;
   }
 
-  /** As `deleteRange` of one key, without a cursor. */
+  /** Deletes a single key, if it exists, without using a cursor. */
   deleteKey(bytes: Uint8Array, start: number, end: number): void {
     assert(this.#inTxn, "mvcc: delete outside a write transaction");
     if (this.findKey(bytes, start, end, this.visibleRevision)) this.#deleteKey(bytes, start, end);
   }
 
-  /** As `deleteRange`, in slices: `deleteNext` is called until it returns −1. Nothing else may change meanwhile. */
+  /** Starts a `deleteRange` in slices. Call `deleteNext` until it returns −1, and make no other changes until then. */
   beginDeleteRange(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): void {
     assert(this.#inTxn, "mvcc: delete outside a write transaction");
     this.#deleteCursor.seek(bytes, keyStart, keyEnd, bytes, endStart, endEnd, this.visibleRevision);
@@ -273,7 +274,7 @@ export class MvccStore implements Revisions {
     if (this.#changes.count % changesPerNotification === 0) this.changeListener?.keysChanging?.(this.#changes);
   }
 
-  /** Ends the transaction; returns the header's revision (grown by one if something changed). */
+  /** Ends the transaction and returns the revision for the response header, which is one higher if anything changed. */
   end(): number {
     assert(this.#inTxn, "mvcc: no write transaction to end");
     this.#inTxn = false;
@@ -285,8 +286,9 @@ export class MvccStore implements Revisions {
   }
 
   /**
-   * Schedules a compaction, as an effect of the entry in hand: from now on nothing below `revision` can be read.
-   * What is not Ok says why not: there was one at least as high, or the revision has not come yet.
+   * Schedules a compaction as an effect of the current entry. From now on, nothing below `revision` can be read.
+   * Returns Compacted if a compaction at or above `revision` already exists, and Future if the revision does not exist
+   * yet.
    */
   compact(revision: number): RevisionStatus {
     assert(!this.#inTxn, "mvcc: a compaction within a write transaction");
@@ -299,13 +301,16 @@ export class MvccStore implements Revisions {
     return RevisionStatus.Ok;
   }
 
-  /** The physical part of the compaction scheduled first; undefined when there is none. */
+  /** Starts the physical work of the oldest scheduled compaction. Returns undefined if there is none. */
   beginCompaction(): Compaction | undefined {
     const scheduled = this.#compactions[0];
     return scheduled === undefined ? undefined : new Compaction(this.#options, this.#index, scheduled);
   }
 
-  /** After its last record: `finishedCompactRev` goes to the disk with the next commit, the hash is kept. */
+  /**
+   * Completes a compaction after its last step, and stores its hash. `finishedCompactRev` is written with the next
+   * commit.
+   */
   endCompaction(compaction: Compaction): KeyValueHash {
     const first = this.#compactions[0];
     if (compaction.scheduled !== first) {
@@ -318,15 +323,15 @@ export class MvccStore implements Revisions {
     return hash;
   }
 
-  /** Whether `revision` can be read; 0 or negative always can. */
+  /** Returns whether `revision` can be read. Zero and negative revisions always can. */
   checkRevision(revision: number): RevisionStatus {
     if (revision > this.visibleRevision) return RevisionStatus.Future;
     return revision > 0 && revision < this.#compactRevision ? RevisionStatus.Compacted : RevisionStatus.Ok;
   }
 
   /**
-   * Looks a key up at `revision` (≤ 0: the latest visible), which must have passed `checkRevision`;
-   * true when it lives there, and then `found…` tell about it. Costs the index only.
+   * Looks up a key in the index only. `revision` must have passed `checkRevision`; ≤ 0 means the latest visible one.
+   * Returns true if the key exists at that revision, and the `found…` getters then describe it.
    */
   findKey(bytes: Uint8Array, keyStart: number, keyEnd: number, revision: number): boolean {
     return this.#index.get(bytes, keyStart, keyEnd, revision > 0 ? revision : this.visibleRevision);
@@ -345,36 +350,37 @@ export class MvccStore implements Revisions {
     return this.#index.version;
   }
 
-  /** As `findKey`, and points `into` at the marshalled mvccpb.KeyValue, until the next call of store or backend. */
+  /** Like `findKey`, but also points `into` at the marshaled mvccpb.KeyValue, until the next store or backend call. */
   readKey(bytes: Uint8Array, keyStart: number, keyEnd: number, revision: number, into: RecordView): boolean {
     if (!this.findKey(bytes, keyStart, keyEnd, revision)) return false;
     readIndexed(this.#backend, this.#index.modMain, this.#index.modSub, into);
     return true;
   }
 
-  /** Points `into` at the record of a put that the index names, until the next call of store or backend. */
+  /** Points `into` at the put record of a revision obtained from the index, until the next store or backend call. */
   readRevision(main: number, sub: number, into: RecordView): void {
     readIndexed(this.#backend, main, sub, into);
   }
 
   /**
-   * What a checkpoint of this revision has, part by part, in pieces that hold until the next one is asked for. Entries
-   * may go on meanwhile, but no compaction; and once the store has become another, the rest is of no use.
+   * Returns the parts of a checkpoint at this revision, each as a sequence of chunks. A chunk is valid until the next
+   * one is requested. Entries may be applied between chunks, but no compaction may run. If a snapshot is installed, the
+   * remaining chunks are invalid.
    */
   checkpointParts(revision: number): readonly Iterable<Uint8Array>[] {
     const { keyLeases } = this.#options;
     return [imageOf(this.#index, revision), keyLeases === undefined ? [] : attachedKeyChunks(keyLeases)];
   }
 
-  /** Bytes of memory that the key index takes. */
+  /** Bytes of memory used by the key index. */
   get indexBytes(): number {
     return this.#index.memoryBytes;
   }
 
-  /** Whether another store, built in another way, has the same keys with all revisions that can be read. */
+  /** Returns whether another store, built in a different way, has the same keys and the same readable revisions. */
   hasSameKeys(other: MvccStore): boolean {
     for (const store of [this, other]) {
-      // Of what can be read no more, one may have dropped what the other has not.
+      // Compact both indexes first, because only one of them may have dropped its unreadable revisions.
       const compaction = store.#index.compaction(this.#compactRevision);
       while (compaction.step(Infinity));
     }
@@ -386,12 +392,14 @@ export class MvccStore implements Revisions {
     return others.next().done === true;
   }
 
-  /** A scan of ranges; keep it and start it again and again. */
+  /** Creates a range scan. It can be reused for many ranges. */
   newRangeScan(): RangeScan {
     return new RangeScan(this, this.#index, this.#backend);
   }
 
-  /** etcd's HashKV: 0 = the current revision; a negative revision hashes the bucket's name alone. */
+  /**
+   * Computes etcd's HashKV. Revision 0 means the current one, and a negative revision hashes only the bucket's name.
+   */
   hashKv(revision: number): Promise<HashResult> {
     const known = this.compactionHashes.find(revision);
     if (known === undefined) return hashKv(this, this.#index, this.#options, revision);
@@ -399,8 +407,8 @@ export class MvccStore implements Revisions {
   }
 
   /**
-   * etcd's Hash, of all buckets as they are at the call. No compaction may remove records until it resolves, and
-   * everything removed before must be flushed.
+   * Computes etcd's Hash over all buckets as of the call. Earlier deletions must be flushed, and no compaction may
+   * delete records until the promise resolves.
    */
   async hash(): Promise<number> {
     for (;;) {

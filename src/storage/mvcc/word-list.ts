@@ -1,26 +1,26 @@
-/** Words of 32 bits, and bytes that begin and end with a word, in one array that grows. */
+/** A growable array of 32-bit words, to which word-aligned byte strings can also be appended. */
 
 const wordsMin = 1 << 12;
-/** Up to here a loop is faster than a view and its copy. */
+/** Up to this length, a byte loop is faster than creating a subarray and copying it. */
 const loopBytesMax = 128;
 
 export class WordList {
-  /** Those from `length` on hold anything. Another array after each call that adds, maybe. */
+  /** The backing array. Words from `length` on are undefined. Any call that appends may replace it. */
   words = new Uint32Array(wordsMin);
   #bytes = new Uint8Array(this.words.buffer);
   length = 0;
 
-  /** What was written, until more is. */
+  /** A view of the contents, valid until the next write. */
   get written(): Uint8Array {
     return this.#bytes.subarray(0, this.length * 4);
   }
 
-  /** Forgets what comes after the first `length` words. */
+  /** Truncates the list to `length` words. */
   clear(length = 0): void {
     this.length = length;
   }
 
-  /** Adds `count` words, to be filled by the caller, and returns where the first one is. */
+  /** Appends `count` words for the caller to fill, and returns the index of the first. */
   allocate(count: number): number {
     const at = this.length;
     this.length += count;
@@ -28,7 +28,7 @@ export class WordList {
     return at;
   }
 
-  /** Adds bytes, and zeros behind them up to so many words. */
+  /** Appends bytes, padded with zeros to `words` words. */
   addBytes(source: Uint8Array, start: number, end: number, words = (end - start + 3) >>> 2): void {
     const at = this.allocate(words);
     let to = at * 4;

@@ -1,4 +1,4 @@
-/** Records that went straight into LMDB's file, on pages that LMDB itself then changes. */
+/** Tests that LMDB can keep modifying the pages into which native code loaded records directly. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,13 +11,13 @@ import { copyFile, SnapshotFileWriter } from "./index.js";
 
 const seed = Number(process.env["SEED"] ?? 5);
 const records = 6000;
-/** LMDB puts longer nodes on pages of their own. */
+/** LMDB stores larger nodes on overflow pages. */
 const nodeBytesMax = 2034;
 
 const open = (dbPath: string): LmdbBackend =>
   LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
 
-/** Of each record its revision, its length, and a byte of it. */
+/** Returns the revision, length and last byte of each record. */
 function contentsOf(backend: Backend): string[] {
   const found: string[] = [];
   const visit = (main: number, sub: number, dead: boolean, bytes: Uint8Array, start: number, end: number): void =>
@@ -27,14 +27,14 @@ function contentsOf(backend: Backend): string[] {
   return found;
 }
 
-/** Short values, those about as long as a node may be, and a few of many pages. */
+/** Returns a random value length: usually short, often near the node size limit, and occasionally many pages. */
 function lengthOf(prng: SeededPrng): number {
   const kind = prng.below(10);
   if (kind === 0) return 3 + prng.below(20_000);
   return kind < 4 ? nodeBytesMax - 50 + prng.below(60) : 3 + prng.below(300);
 }
 
-/** A KeyValue with a value alone. */
+/** Writes a KeyValue that has only a value field. */
 function put(backend: Backend, main: number, length: number): void {
   const at = backend.beginRecord(main, 0, main % 9 === 0, length + 4);
   backend.recordBlock.set([0x2a, 0x80 | (length & 127), 0x80 | ((length >> 7) & 127), length >> 14], at);
@@ -70,7 +70,7 @@ test("LMDB can keep writing to a copied environment, with records of any length"
   const copy = open(dbPath);
   assert.deepEqual(contentsOf(copy), contentsOf(source));
 
-  // Pages are emptied, merged and split.
+  // Make LMDB empty, merge and split pages.
   for (const backend of [source, copy]) {
     const changePrng = new SeededPrng(seed);
     for (let main = 2; main < records; main++)

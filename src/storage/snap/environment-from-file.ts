@@ -1,6 +1,6 @@
 /**
- * Makes an LMDB environment that holds what a file of etcd's does. The records, which are nearly all of it, are
- * read and written by native code; the few other entries are put one by one.
+ * Creates an LMDB environment with the contents of an etcd bbolt file. The records make up nearly all of it and are
+ * copied by native code. The few other entries are put one by one.
  */
 import type { BoltFile } from "../bolt/index.js";
 import type { LoadedRecords } from "../../platform/native/index.js";
@@ -15,21 +15,27 @@ import { loadFrom, loadNextRecords, validatedEntriesOf } from "./snapshot-file.j
 
 interface FileCopy extends NewEnvironment {
   readonly from: BoltFile;
-  /** Which entries are wanted, but for records; all when not given. */
+  /** Selects the small-bucket entries to copy. Default: all. */
   readonly filter?: (bucket: SmallBucket, key: Uint8Array) => boolean;
-  /** Hears often how many bytes have been read. */
+  /** Called frequently with the number of bytes read so far. */
   readonly onProgress?: ((bytes: number) => void) | undefined;
-  /** Called as often; what it returns is awaited, and what it throws ends the copy. */
+  /** Called as often as `onProgress`, and awaited if it returns a promise. Throwing aborts the copy. */
   readonly maybeYield?: (() => Promise<void> | undefined) | undefined;
 }
 
-/** An environment that others may be added to before the caller's `flush`, and the main revision of its last record. */
+/**
+ * The new environment, to which the caller may add entries before it calls `flush`, and the main revision of its last
+ * record.
+ */
 export interface CopiedFile {
   readonly into: EnvironmentWriter;
   readonly lastMain: number;
 }
 
-/** Throws SnapshotFileError or BoltError for what is damaged, and may leave a part of the environment then. */
+/**
+ * Copies the file. Throws `SnapshotFileError` or `BoltError` if it is corrupt, and may then leave a partial
+ * environment.
+ */
 export async function copyFile(copy: FileCopy): Promise<CopiedFile> {
   const loaded = await copyRecords(copy);
   const { from, filter = () => true } = copy;

@@ -1,8 +1,17 @@
 /**
- * Snapshots of the store in etcd's own form, a bbolt file: written for clients and members of etcd, read and checked.
+ * Writes, reads and verifies snapshots of the store in etcd's format, a bbolt file. They are written for clients and
+ * for peers that run etcd.
  *
- * Thread: any but main and apply, which have no time for it. Invariant: what is written is the store at one commit, which
- * the caller has pinned; it comes in pieces, and the next is made when the caller wants it.
+ * Thread: any except the main and apply threads, which must not block for this long.
+ *
+ * Invariant: a written snapshot is the store as of one commit, which the caller has pinned. It is produced in chunks,
+ * each only when the caller requests it.
+ *
+ *   const read = reader.pin();                                     // a PinnedReader
+ *   const writer = new SnapshotFileWriter(read);
+ *   const layout = runToCompletion(writer.size());
+ *   for (const chunk of writer.write(layout)) if (chunk !== null) send(chunk);
+ *   read.release();
  */
 export { copyFile, type CopiedFile } from "./environment-from-file.js";
 export {

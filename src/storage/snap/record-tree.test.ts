@@ -1,4 +1,4 @@
-/** Native code makes the same file of a store's records as JavaScript does of its entries. */
+/** Tests that native code produces the same bbolt file from a store's records as the JavaScript writer does. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -25,7 +25,7 @@ function fileOf(sources: readonly BucketSource[]): Buffer {
   return Buffer.from(output.bytes.subarray(0, output.length));
 }
 
-/** Of a store that has just been written. */
+/** Asserts that both writers produce the same file for the store at `dbPath`. */
 async function assertSameFile(dbPath: string): Promise<void> {
   const reader = new PinnedReader(dbPath);
   const read = reader.pin();
@@ -43,7 +43,7 @@ function temporaryDir(t: TestContext): string {
   return dir;
 }
 
-/** Begins as a marshalled KeyValue does. */
+/** Returns a record of random length that starts like a marshaled KeyValue. */
 function recordOf(prng: SeededPrng): Buffer {
   const kind = prng.below(20);
   const length = kind === 0 ? prng.below(30_000) : kind < 4 ? 1900 + prng.below(200) : prng.below(200);
@@ -90,7 +90,7 @@ test("native code can still read the pinned records after a later commit", async
   };
   await commit(1);
   const reader = new PinnedReader(dbPath);
-  // Its first look fails, as that does which meets a commit.
+  // Make the first pin attempt fail, as it does when it races with a commit.
   t.mock.getter(reader, "isReplaced", () => true, { times: 1 });
   const read = reader.pin();
   await commit(2);

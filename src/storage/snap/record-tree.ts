@@ -1,9 +1,12 @@
-/** The records' tree in a bbolt file, which is nearly all of it: native code makes it from the pages of LMDB's file. */
+/**
+ * Produces the `key` bucket's tree, which is nearly all of a bbolt file. Native code builds it directly from the pages
+ * of the LMDB file.
+ */
 import { pageBytes, type PageOutput, type TreeSize, type TreeSource } from "../bolt/index.js";
 import type { RecordSnapshot } from "../../platform/native/index.js";
 import { StoreCorruptError } from "../backend/index.js";
 
-/** Made at a time, in less than a millisecond unless a record is longer. */
+/** Pages produced per step. This takes under a millisecond, unless a record is larger. */
 const pagesPerStep = 64;
 
 export class RecordTree implements TreeSource {
@@ -40,7 +43,7 @@ export class RecordTree implements TreeSource {
   }
 }
 
-/** Native code says what is wrong by an error of no class. */
+/** Runs a native read and converts its untyped errors into `StoreCorruptError`. */
 function withCorruptionErrors<T>(read: () => T): T {
   try {
     return read();

@@ -1,6 +1,6 @@
 /**
- * The store at one commit as a bbolt file for another member, in pieces. What the file says of itself (index, term,
- * configuration) is of the same commit, so whoever installs it stands exactly there.
+ * Writes the store as of one commit as a bbolt file for a peer, in chunks. The index, term and configuration in the
+ * file are from the same commit, so a member that installs it is at exactly that point.
  */
 import { copyOf } from "../../platform/base/index.js";
 import { PageOutput, sizeBuckets, writeBuckets, type BoltLayout, type BucketSource } from "../bolt/index.js";
@@ -18,32 +18,32 @@ import {
 } from "../backend/index.js";
 import { RecordTree } from "./record-tree.js";
 
-/** What a file holds. */
+/** Describes the contents of a snapshot file. */
 export interface SnapshotState {
   readonly fileBytes: number;
-  /** Of the last entry. */
+  /** Index of the last applied entry. */
   readonly index: number;
   readonly term: number;
   readonly revision: number;
   /** The configuration as etcd's JSON. */
   readonly confState: Uint8Array;
-  /** Rows of `members`. */
+  /** Values of the `members` bucket. */
   readonly members: readonly Uint8Array[];
-  /** Keys of `members_removed`: IDs in hex. */
+  /** Keys of the `members_removed` bucket, which are member IDs in hex. */
   readonly removedMembers: readonly Uint8Array[];
-  /** null before there is one. */
+  /** Null until a cluster version has been set. */
   readonly clusterVersion: Uint8Array | null;
-  /** There are settings that no etcd follows. */
+  /** True if the store has tenant settings, which etcd would not enforce. */
   readonly hasTenants: boolean;
 }
 
-/** Bytes of a piece. */
+/** Size of the chunks in which a snapshot file is produced. */
 export const snapshotChunkBytes = 512 << 10;
 
 const encoder = new TextEncoder();
 const noBytes = new Uint8Array(0);
 
-/** All buckets of a pinned store, for a file. */
+/** Returns all buckets of a pinned store as sources for the bbolt writer. */
 export function bucketSources(read: PinnedRead): BucketSource[] {
   const { records } = read;
   const tree = records === null ? undefined : new RecordTree(records);
@@ -63,12 +63,12 @@ export class SnapshotFileWriter {
     this.#sources = bucketSources(read);
   }
 
-  /** The sizing pass; it must end before `write`. */
+  /** Runs the sizing pass, which must complete before `write`. */
   size(): Generator<undefined, BoltLayout> {
     return sizeBuckets(this.#sources);
   }
 
-  /** What a file of so many bytes holds. */
+  /** Describes the pinned state, for a file of `fileBytes` bytes. */
   stateOf(fileBytes: number): SnapshotState {
     const meta = (key: Uint8Array): Uint8Array | undefined => this.#read.get(Bucket.Meta, key);
     const number = (key: Uint8Array): number => decodeUint64(meta(key) ?? new Uint8Array(8));
@@ -85,7 +85,7 @@ export class SnapshotFileWriter {
     };
   }
 
-  /** That of the last record, unless a compaction has removed it. */
+  /** Returns the store's revision: that of the last record, or the compaction revision if that is higher. */
   #revision(): number {
     const compactions = [metaKey.scheduledCompactRevision, metaKey.finishedCompactRevision];
     const keys = [this.#read.lastKey(Bucket.Key), ...compactions.map((key) => this.#read.get(Bucket.Meta, key))];
@@ -102,7 +102,7 @@ export class SnapshotFileWriter {
     return stored !== undefined && decodeTenantSettings(stored).settings.length > 0;
   }
 
-  /** Copies of a bucket's few entries. */
+  /** Returns copies of all entries of a small bucket. */
   #rows(bucket: SmallBucket): { readonly key: Uint8Array; readonly value: Uint8Array }[] {
     const cursor = this.#read.open(bucket);
     const rows: { key: Uint8Array; value: Uint8Array }[] = [];
@@ -111,7 +111,7 @@ export class SnapshotFileWriter {
     return rows;
   }
 
-  /** A step yields the next piece, the receiver's own, or null: nothing is complete yet. */
+  /** Writes the file. Each step yields the next chunk, which the caller owns, or null if none is complete yet. */
   *write(layout: BoltLayout): Generator<Uint8Array<ArrayBuffer> | null, void> {
     const output = new PageOutput();
     for (const _ of writeBuckets(this.#sources, layout, output, snapshotChunkBytes)) {
@@ -122,7 +122,7 @@ export class SnapshotFileWriter {
   }
 }
 
-/** Whole pieces of what was written, and at the end the rest. */
+/** Drains the complete chunks from `output`. With `isEnd`, also yields the remainder. */
 function* drainChunks(output: PageOutput, isEnd: boolean): Generator<Uint8Array<ArrayBuffer>, void> {
   let from = 0;
   for (; output.length - from >= snapshotChunkBytes; from += snapshotChunkBytes)

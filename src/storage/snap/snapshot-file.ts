@@ -1,7 +1,7 @@
 /**
- * Snapshots of other members on this one's disk: `member/snap/%016x.snap.db`, named by the index of their last entry,
- * as etcd names them. One is a bbolt file or, of a member of this server, LMDB's. What is in it comes from elsewhere: all of
- * it is checked before anything is changed.
+ * Locates and validates snapshots received from peers. As in etcd, they are stored as `member/snap/%016x.snap.db`,
+ * named after the index of their last entry. Each is a bbolt file, or an LMDB file if the peer runs etcd-ts. The
+ * contents are untrusted, so the whole file is checked before anything is changed.
  */
 import { join } from "node:path";
 import { BoltFile, type BoltEntry } from "../bolt/index.js";
@@ -9,16 +9,16 @@ import { readLmdbPosition, loadRecords, type RecordLoader } from "../../platform
 import { AlarmMemberDescriptor, LeaseDescriptor, validate } from "../../proto/index.js";
 import { Bucket, decodeUint64, isEnvironmentFile, metaKey, smallBuckets, type SmallBucket } from "../backend/index.js";
 
-/** Longer keys of small buckets cannot be stored. */
+/** Maximum key length that the backend can store in a small bucket. */
 const smallKeyBytesMax = 1978;
 const suffix = ".snap.db";
 
-/** The file cannot be installed; the message says what is wrong with it. */
+/** The snapshot file cannot be installed. The message gives the reason. */
 export class SnapshotFileError extends Error {
   override readonly name = "SnapshotFileError";
 }
 
-/** The state that a file should hold: that after the entry at `index`, of `term`. */
+/** The index and term of the last entry that a snapshot includes. */
 export interface SnapshotPosition {
   readonly index: number;
   readonly term: number;
@@ -28,7 +28,7 @@ export function snapshotPath(directory: string, index: number): string {
   return join(directory, `${index.toString(16).padStart(16, "0")}${suffix}`);
 }
 
-/** The index in the name of a snapshot's file; −1: it is none. */
+/** Returns the index in a snapshot's file name, or −1 if it is not a snapshot's name. */
 export function snapshotIndexOf(name: string): number {
   return /^[0-9a-f]{16}\.snap\.db$/.test(name) ? Number.parseInt(name.slice(0, 16), 16) : -1;
 }
@@ -46,7 +46,7 @@ export function checkSnapshotFile(path: string, position: SnapshotPosition): voi
   }
 }
 
-/** Where the state in a file stands, as it says itself, with the configuration there as stored. */
+/** Reads the position and the stored ConfState from a bbolt file's `meta` bucket. */
 export function readSnapshotPosition(path: string): SnapshotPosition & { readonly confState: Uint8Array } {
   const file = BoltFile.open(path);
   try {
@@ -85,14 +85,14 @@ export function valueOf(file: BoltFile, bucket: Bucket, key: Uint8Array): Uint8A
   return undefined;
 }
 
-/** The records of a file, which go into the LMDB file at `into`; null: they are only checked. */
+/** Starts loading a file's records into the LMDB file at `into`. If `into` is null, they are only verified. */
 export function loadFrom(file: BoltFile, into: string | null): RecordLoader {
   const { root = 0, inline = null } = file.bucket(Bucket.Key) ?? {};
   const { pageBytes, highWater: pages } = file.meta;
   return loadRecords({ path: file.path, pageBytes, pages, root, page: inline }, into);
 }
 
-/** Goes on with the records; the bytes read, 0 at the end. Throws SnapshotFileError for what is damaged. */
+/** Loads the next records and returns the bytes read, or 0 at the end. Throws `SnapshotFileError` on corruption. */
 export function loadNextRecords(load: RecordLoader): number {
   try {
     return load.read();
@@ -106,7 +106,7 @@ function checkRecords(file: BoltFile): void {
   while (loadNextRecords(load) > 0);
 }
 
-/** Throws SnapshotFileError when an entry could not be read once it is stored. */
+/** Throws `SnapshotFileError` if an entry could not be stored and read back. */
 function checkEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
   if (key.length === 0 || key.length > smallKeyBytesMax) {
     throw new SnapshotFileError(`the bucket ${bucket} has a key of ${key.length} bytes`);
@@ -115,7 +115,10 @@ function checkEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): vo
   if (problem !== undefined) throw new SnapshotFileError(`an entry of the bucket ${bucket} is corrupt: ${problem}`);
 }
 
-/** What is wrong with an entry, as far as its form goes: once Raft counts on the snapshot, it must be readable. */
+/**
+ * Returns what is wrong with an entry's encoding, if anything. Once Raft has accepted the snapshot, it must be
+ * readable.
+ */
 function entryProblem(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): string | undefined {
   switch (bucket) {
     case Bucket.Lease:
@@ -140,7 +143,7 @@ function jsonProblem(value: Uint8Array): string | undefined {
   }
 }
 
-/** The entries of a bucket, none when it is not there. */
+/** Yields the entries of a bucket, or nothing if the bucket does not exist. */
 export function* entriesOf(file: BoltFile, bucket: Bucket): Generator<BoltEntry> {
   const header = file.bucket(bucket);
   if (header === undefined) return;
@@ -150,7 +153,7 @@ export function* entriesOf(file: BoltFile, bucket: Bucket): Generator<BoltEntry>
   }
 }
 
-/** As `entriesOf`; what is out of order, or could not be read once it is stored, throws SnapshotFileError. */
+/** Like `entriesOf`, but throws `SnapshotFileError` for entries that are out of order or malformed. */
 export function* validatedEntriesOf(file: BoltFile, bucket: Bucket): Generator<BoltEntry> {
   if (bucket === Bucket.Key) {
     checkRecords(file);
@@ -172,7 +175,7 @@ export function* validatedEntriesOf(file: BoltFile, bucket: Bucket): Generator<B
   }
 }
 
-/** Keys are short, and their order shows in their last bytes: a call of Buffer's takes longer. */
+/** Compares keys bytewise. They are short, so this loop is faster than a call of `Buffer.compare`. */
 function compareKeys(a: Uint8Array, b: Uint8Array): number {
   const length = Math.min(a.length, b.length);
   for (let i = 0; i < length; i++) if (a[i] !== b[i]) return a[i]! - b[i]!;

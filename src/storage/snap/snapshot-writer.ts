@@ -1,7 +1,8 @@
 /**
- * One snapshot as Maintenance.Snapshot sends it: the store at one commit as a bbolt file in messages of 32 KiB, then
- * one message with the SHA-256 of all its bytes. Made in steps, a window of messages each; whoever drives it sends a
- * window when the last one has been taken, so memory is bounded by two windows however slow the client is.
+ * Produces the response stream of Maintenance.Snapshot: the store as of one commit as a bbolt file, in 32 KiB messages,
+ * followed by one message with the file's SHA-256. It works in steps of one window of messages. The caller sends a
+ * window only after the client has consumed the previous one, so memory use is bounded by two windows however slow the
+ * client is.
  */
 import { createHash } from "node:crypto";
 import { PageOutput, sizeBuckets, writeBuckets, type BoltLayout, type BucketSource } from "../bolt/index.js";
@@ -10,12 +11,12 @@ import { writeVarint } from "../../proto/index.js";
 import { Bucket, metaKey, type PinnedRead } from "../backend/index.js";
 import { bucketSources } from "./snapshot-file-writer.js";
 
-/** As etcd's: clients show progress by them. */
+/** Same message size as in etcd. Clients report progress per message. */
 const blobBytes = 32 << 10;
-/** Bytes sent before the client must have taken the last ones. */
+/** Bytes sent before waiting for the client to consume them. */
 export const windowBytes = 16 * blobBytes;
 
-/** Of the SHA-256 behind the file. */
+/** Size of the SHA-256 that follows the file. */
 export const digestBytes = 32;
 
 const remainingBytesTag = 0x10;
@@ -37,12 +38,12 @@ export class SnapshotWriter {
     this.#version = read.get(Bucket.Meta, metaKey.storageVersion) ?? new Uint8Array(0);
   }
 
-  /** The schema of what is stored: "3.7.0". */
+  /** The storage version, such as "3.7.0". */
   get version(): string {
     return new TextDecoder().decode(this.#version);
   }
 
-  /** The sizing pass; it must end before `write`. */
+  /** Runs the sizing pass, which must complete before `write`. */
   *size(): Generator<undefined, BoltLayout> {
     const layout = yield* sizeBuckets(this.#sources);
     this.#remaining = layout.fileBytes;
@@ -50,8 +51,8 @@ export class SnapshotWriter {
   }
 
   /**
-   * Writes messages into `replies`. A step that yields true has completed a window, which is to be sent and taken
-   * before the next step; the others yield false. What is in `replies` at the end is the last window.
+   * Writes messages to `replies`. A step yields true when it has completed a window, which must be sent and consumed
+   * before the next step, and false otherwise. When the generator finishes, `replies` holds the last window.
    */
   *write(layout: BoltLayout, replies: ReplyBatchWriter): Generator<boolean, void> {
     for (const _ of writeBuckets(this.#sources, layout, this.#output, windowBytes)) {
@@ -64,7 +65,7 @@ export class SnapshotWriter {
     replies.status(this.#callId, 0, "");
   }
 
-  /** A large value makes several at once. */
+  /** Writes all complete windows. A large value can complete several at once. */
   *#windows(replies: ReplyBatchWriter): Generator<boolean, void> {
     let from = 0;
     for (; this.#output.length - from >= windowBytes; from += windowBytes) {
@@ -74,7 +75,10 @@ export class SnapshotWriter {
     this.#output.drop(from);
   }
 
-  /** Messages of `length` bytes of what has been written; the last may ask to be told when it has been taken. */
+  /**
+   * Writes `length` bytes of the output as messages. With `notifyWhenSent`, the last one requests a notification when
+   * it has been consumed.
+   */
   #blobs(length: number, replies: ReplyBatchWriter, notifyWhenSent: boolean, from = 0): void {
     const end = from + length;
     for (let at = from; at < end; at += blobBytes) {

@@ -1,16 +1,17 @@
 /**
- * The write-ahead log: segments, checksums, group commit, replay. The files are native/core/src/wal's
- * business; here entries become records and durable tokens become calls.
+ * The write-ahead log (WAL), with segments, checksums, group commit and replay. `native/core/src/wal` manages the
+ * files. This module encodes entries as records, and turns durable tokens into callbacks.
  *
- * Thread: main calls; writing, syncing and preparing segments happen on threads of Rust's.
- * Invariants: what `onDurable` tells is on disk; damage that is not a torn last batch is refused with its
- * place, and nothing is deleted; an I/O error is final.
+ * Thread: called from the main thread. Writing, syncing and preparing segments happen on Rust threads.
  *
- *   const wal = await Wal.open({ dir, segmentBytes, onDurable, onFatal, … });  // or Wal.create(options, metadata)
+ * Invariants: everything reported by `onDurable` is on disk. Any corruption other than a torn last batch is rejected
+ * with its location, and nothing is deleted. An I/O error is fatal.
+ *
+ *   const wal = await Wal.open({ dir, segmentBytes, onDurable, onFatal });  // or Wal.create(options, metadata)
  *   await wal.replay({ snapshotMark, hardStateRecord, entriesRecord });
- *   wal.append({ batches, hardState, token });                     // onDurable(token) when all up to it is on disk
- *   wal.appendSnapshotMark({ index, term, confState }, token);
- *   wal.release(index);                                            // entries up to it are in the store
+ *   wal.append({ batches, hardState, token });      // calls onDurable once everything up to the token is on disk
+ *   wal.appendSnapshotMark({ index, term, confState }, token + 1);
+ *   wal.release(index);                             // entries up to the index are now in the store
  */
 export {
   Wal,

@@ -1,26 +1,26 @@
 /**
- * Records of the log, built in place and read back. `native/core/src/wal/codec/` is the twin and
- * describes the bytes; checksums are its business.
+ * Encodes WAL records in place, and decodes them. The Rust counterpart, `native/core/src/wal/codec/`, documents the
+ * format and computes the checksums.
  *
- * Thread: the log's owner. A writer allocates nothing a record once its buffer has grown.
+ * Thread: the one that owns the WAL. Once its buffer has grown, a writer allocates nothing per record.
  */
 import { EntryBatch, fail } from "../../platform/base/index.js";
 import type { HardState } from "../../proto/index.js";
 
-/** Kinds of records that are built or read here. */
+/** The record kinds that this module encodes or decodes. */
 const Kind = { HardState: 4, SnapshotMark: 5, Entries: 6 } as const;
 
 const headerBytes = 24;
 const entriesHeadBytes = 16;
-/** Of a snapshot mark: the log starts anew behind it. */
+/** Snapshot mark flag: the snapshot was installed from a peer, and the WAL restarts after it. */
 const flagInstall = 1;
-/** An append goes to disk as one batch, which is never longer. */
+/** Maximum size of one append, which is written to disk as a single batch. */
 const appendBytesMax = 2 ** 30 - 4096;
 const two32 = 2 ** 32;
 const bufferBytesMin = 16 << 10;
-/** A larger buffer is given up after use. */
+/** A buffer larger than this is released after use. */
 const bufferBytesKept = 4 << 20;
-/** So few ends are copied one by one, without a view for them. */
+/** Up to this many end offsets are copied one by one, which avoids allocating a view. */
 const endsCopiedSingly = 16;
 
 /** Builds the records of one append. */
@@ -29,7 +29,7 @@ export class RecordWriter {
   #view = new DataView(this.bytes.buffer);
   #length = 0;
 
-  /** Bytes of the records so far. */
+  /** Total size of the records so far. */
   get length(): number {
     return this.#length;
   }
@@ -66,7 +66,7 @@ export class RecordWriter {
     this.bytes.set(mark.confState, at + 8);
   }
 
-  /** Starts a record with so much data and returns where the data goes; the padding is zeroed. */
+  /** Starts a record with `dataBytes` of data, zeroes its padding, and returns the offset of the data. */
   #begin(dataBytes: number, kind: number, flags: number, index: number): number {
     const padding = -dataBytes & 7;
     const length = headerBytes + dataBytes + padding;
@@ -107,8 +107,8 @@ export class RecordWriter {
 }
 
 /**
- * Gives each entries record of `chunk` to `visit`, as views of the chunk, which must not be used again
- * for anything else. Rust has checked the records when it read them.
+ * Calls `visit` for each entries record in `chunk`. The batches are views into the chunk, so it must not be reused. The
+ * Rust code has already verified the records.
  */
 export function readEntries(chunk: Uint8Array, visit: (batch: EntryBatch) => void): void {
   const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength);

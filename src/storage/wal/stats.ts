@@ -1,9 +1,7 @@
-/**
- * The log's counters, for etcd_disk_wal_*; they are counted in Rust and read when metrics are asked for.
- */
+/** The WAL's counters for the etcd_disk_wal_* metrics. They are kept in Rust, and read when metrics are collected. */
 import { walBuckets, walStatsNumbers, type WalHandle } from "../../platform/native/index.js";
 
-/** Observations by bucket of `walBuckets`, one more for those above; sums in seconds. */
+/** Histogram counts per bucket of `walBuckets`, plus one overflow bucket, and sums in seconds. */
 export interface WalStats {
   readonly fsyncCounts: Float64Array;
   readonly fsyncSeconds: number;

@@ -35,7 +35,7 @@ afterEach(() => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-/** A log whose durable tokens can be awaited. */
+/** A WAL whose durable tokens can be awaited. */
 class Session {
   wal!: Wal;
   durable = -1;
@@ -90,7 +90,7 @@ class Session {
   }
 }
 
-/** What a replay told. */
+/** Collects the contents of a replay. */
 class ReplayedLog {
   readonly entries = new Map<number, { term: number; type: number; data: string }>();
   hardState: HardState | null = null;
@@ -132,7 +132,7 @@ function oneEntry(index: number, text: string): EntryBatch {
   return EntryBatch.single({ term: 1, index, type: 0, data: Buffer.from(text) });
 }
 
-/** Appends entry after entry, and awaits each. */
+/** Appends entries one at a time, and waits for each to be durable. */
 async function appendEach(session: Session, from: number, to: number, text = "x".repeat(5000)): Promise<void> {
   for (let index = from; index <= to; index++) {
     session.wal.append({
@@ -391,7 +391,7 @@ afterEach(async () => {
   toClose = [];
 });
 
-/** Opens the log again; it is closed after the test. */
+/** Reopens the WAL. It is closed after the test. */
 async function reopened(): Promise<Session> {
   const session = await Session.open();
   toClose.push(session);

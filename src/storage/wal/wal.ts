@@ -1,9 +1,11 @@
 /**
- * The member's write-ahead log: entries, hard state and snapshot marks, durable before they are acted on.
- * Encoding happens here, in one call an append; the disk is the business of Rust threads.
+ * The member's write-ahead log. It makes entries, the HardState and snapshot marks durable before they are acted on.
+ * This file encodes the records, with one native call per append. Rust threads do the disk I/O.
  *
- * Thread: main. Invariants: tokens rise from append to append, and `onDurable(token)` means that all data
- * up to that token has been synced; after `onFatal` nothing is acknowledged any more.
+ * Thread: the main thread.
+ *
+ * Invariants: tokens never decrease from one append to the next, and `onDurable(token)` means that all data up to that
+ * token has been synced. Nothing is acknowledged after `onFatal`.
  */
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -31,27 +33,30 @@ import { readStats, type WalStats } from "./stats.js";
 
 export interface WalOptions {
   readonly dir: string;
-  /** Default 64 MiB. */
+  /** Size of a segment. Default: 64 MiB. */
   readonly segmentBytes?: number;
-  /** --unsafe-no-fsync: acknowledge what the disk does not have yet. */
+  /** --unsafe-no-fsync: acknowledge writes without waiting for them to reach the disk. */
   readonly unsafeNoFsync?: boolean;
-  /** Write past the page cache where the file system allows it; the default. */
+  /** Whether to bypass the page cache (O_DIRECT) if the file system allows it. Default: true. */
   readonly direct?: boolean;
-  /** Between attempts to prepare a segment on a full disk; default 1,000. */
+  /** Interval between attempts to prepare a segment on a full disk. Default: 1,000. */
   readonly spaceRetryMs?: number;
-  /** How long the writer looks for more work before it sleeps; default 0. */
+  /** How long the writer thread spins for more work before it sleeps. Default: 0. */
   readonly spinUs?: number;
-  /** All that was appended with this token or a lower one is durable. Called once for many appends. */
+  /** Called when all appends with this token or a lower one are durable. One call may cover many appends. */
   readonly onDurable: (token: number) => void;
-  /** Writing failed: the member must stop. Called once. */
+  /** Called once if writing fails. The member must stop. */
   readonly onFatal: (error: WalError) => void;
-  /** The file system refuses direct I/O: called once, with the reason, at open. */
+  /** Called once at open, with the reason, if the file system rejects direct I/O. */
   readonly onBuffered?: (reason: string) => void;
-  /** The disk is full (`low`): no further segment could be prepared, while the present one still has room; and its end. */
+  /**
+   * Called with true when the disk is too full to prepare the next segment, while the current one still has space.
+   * Called with false when that condition clears.
+   */
   readonly onSpace?: (low: boolean) => void;
 }
 
-/** Where the log's bytes go: files, by way of Rust, or a simulation's disk. */
+/** Creates or opens the WAL's underlying storage: files written by Rust, or a simulated disk. */
 export interface WalHandleFactory {
   readonly create: typeof createWalDoor;
   readonly open: typeof openWalDoor;
@@ -59,22 +64,24 @@ export interface WalHandleFactory {
 
 const nativeHandleFactory: WalHandleFactory = { create: createWalDoor, open: openWalDoor };
 
-/** What one append holds. */
+/** The contents of one append. */
 export interface WalAppend {
   readonly batches: readonly EntryBatch[];
   readonly hardState: HardState | null;
   readonly token: number;
 }
 
-/** Told what the log holds: the newest mark, the hard state, then the entries behind the mark without gaps. */
+/**
+ * Receives the WAL's contents: the newest snapshot mark, the HardState, then the entries after the mark without gaps.
+ */
 export interface ReplayVisitor {
   snapshotMark(mark: SnapshotMark): void;
   hardStateRecord(state: HardState): void;
-  /** The batch's bytes are its own for good. */
+  /** Called for each batch. Its bytes are never reused, so the visitor may keep it. */
   entriesRecord(batch: EntryBatch): void;
 }
 
-/** A torn batch that was cut at open: the last one, which nobody had been told of. */
+/** Describes a torn, unacknowledged last batch that was truncated when the WAL was opened. */
 export interface WalTruncation {
   readonly segment: string;
   readonly offset: number;
@@ -89,7 +96,7 @@ export class Wal {
   readonly #progress = new Float64Array(2);
   #handle: WalHandle | null = null;
   #recovered: WalRecovered = { metadata: new Uint8Array(0), lastIndex: 0, direct: true };
-  /** Entries may be appended: a new log, or one that has been replayed. */
+  /** True once appends are allowed: the WAL is new or has been replayed. */
   #ready = false;
   #lastToken = -1;
   #durableToken = -1;
@@ -100,7 +107,7 @@ export class Wal {
     this.#options = options;
   }
 
-  /** Makes a log that begins at entry 1; `metadata` is kept with it. Throws WalError. */
+  /** Creates a WAL that starts at entry 1, and stores `metadata` in it. Throws `WalError`. */
   static async create(
     options: WalOptions,
     metadata: Uint8Array,
@@ -112,42 +119,44 @@ export class Wal {
     return wal;
   }
 
-  /** Opens a log; `replay` must follow. Throws WalError, WalCorruptError with the place among them. */
+  /**
+   * Opens a WAL. `replay` must be called next. Throws `WalError`; on corruption, a `WalCorruptError` with the location.
+   */
   static async open(options: WalOptions, factory: WalHandleFactory = nativeHandleFactory): Promise<Wal> {
     const wal = new Wal(options);
     wal.#attach(await factory.open(toNativeOptions(options), () => wal.#poll()));
     return wal;
   }
 
-  /** Whether the folder holds a log of ours. */
+  /** Returns whether the directory contains an etcd-ts WAL. */
   static exists(dir: string): boolean {
     return existsSync(dir) && readdirSync(dir).some((name) => segmentFile.test(name) && name.endsWith(".seg"));
   }
 
-  /** Removes a log that nobody was ever told of, and leaves the folder's other files. */
+  /** Removes a WAL from which nothing was ever acknowledged. Other files in the directory are kept. */
   static removeAll(dir: string): void {
     if (!existsSync(dir)) return;
-    // The newest first: what a crash leaves begins with the first segment.
+    // Remove the newest first, so that whatever a crash leaves behind still starts with the first segment.
     const names = readdirSync(dir).filter((name) => segmentFile.test(name));
     for (const name of names.sort().reverse()) rmSync(join(dir, name));
   }
 
-  /** What `create` was given. */
+  /** The metadata that was passed to `create`. */
   get metadata(): Uint8Array {
     return this.#recovered.metadata;
   }
 
-  /** The torn batch that opening the log has cut. */
+  /** The torn batch that was truncated at open, or null if there was none. */
   get truncation(): WalTruncation | null {
     return this.#recovered.cut ?? null;
   }
 
-  /** Index of the last entry when the log was opened, or of the mark if there is none. */
+  /** Index of the last entry when the WAL was opened, or of the snapshot mark if it had no entries. */
   get recoveredLastIndex(): number {
     return this.#recovered.lastIndex;
   }
 
-  /** Gives the log to `visitor`, reading piece by piece on another thread. Throws WalError. */
+  /** Replays the WAL into `visitor`, reading it in chunks on another thread. Throws `WalError`. */
   async replay(visitor: ReplayVisitor): Promise<void> {
     assert(!this.#ready, "wal: replay must be called once, right after open");
     const { mark, hardState } = this.#recovered;
@@ -162,9 +171,8 @@ export class Wal {
   }
 
   /**
-   * Queues entries and hard state for the disk, as one: after a crash all of it is there or nothing.
-   * Entries at or below the last index replace what was there from their first index on.
-   * Returns the number of queued bytes.
+   * Queues entries and the HardState as one atomic write: after a crash, either all of it is present or none. Entries
+   * at or below the last index replace the existing ones from their first index on. Returns the number of queued bytes.
    */
   append(work: WalAppend): number {
     this.#encode(work);
@@ -172,8 +180,9 @@ export class Wal {
   }
 
   /**
-   * Like `append`, but where the log rests and its disk has been quick lately, this thread itself writes and waits for
-   * the disk, some 0.1 ms. True: all is durable up to the token, and `onDurable` is not called for it.
+   * Like `append`, but if the WAL is idle and the disk has been fast recently, writes and syncs on the calling thread,
+   * which takes about 0.1 ms. Returns true if it did: everything up to the token is then durable, and `onDurable` is
+   * not called for it.
    */
   appendInline(work: WalAppend): boolean {
     this.#encode(work);
@@ -185,13 +194,15 @@ export class Wal {
     return isDurable;
   }
 
-  /** Notes that entries up to the mark are durable in the store. */
+  /** Appends a snapshot mark, which records that the entries up to it are durable in the store. */
   appendSnapshotMark(mark: SnapshotMark, token: number): number {
     this.#writer.snapshotMark({ ...mark, install: false, confState: encodeRaftConfState(mark.confState) });
     return this.#send(token);
   }
 
-  /** Notes a snapshot from another member: all earlier entries are void, the log starts anew behind it. */
+  /**
+   * Records the installation of a peer's snapshot. All earlier entries are discarded, and the WAL restarts after it.
+   */
   appendInstall(mark: SnapshotMark, hardState: HardState, token: number): number {
     this.#writer.snapshotMark({ ...mark, install: true, confState: encodeRaftConfState(mark.confState) });
     this.#writer.hardState(hardState);
@@ -218,17 +229,17 @@ export class Wal {
     return waiting;
   }
 
-  /** Entries up to `index` are not needed any more; those behind the newest mark are kept all the same. */
+  /** Allows entries up to `index` to be removed. Entries after the newest snapshot mark are always kept. */
   release(index: number): void {
     this.#opened().release(index);
   }
 
-  /** Counters of the log since it was opened. */
+  /** Returns the WAL's counters since it was opened. */
   stats(): WalStats {
     return readStats(this.#opened());
   }
 
-  /** Writes what is queued, tells of it, and gives everything back. */
+  /** Writes everything that is queued, reports it through `onDurable`, and releases all resources. */
   async close(): Promise<void> {
     const handle = this.#opened();
     await handle.close();
@@ -246,11 +257,11 @@ export class Wal {
     this.#recovered = recovered;
     this.#handle = handle;
     if (!recovered.direct && (this.#options.direct ?? true)) this.#options.onBuffered?.("O_DIRECT: invalid argument");
-    // A wake-up may have come before there was anything to poll.
+    // A wakeup may have arrived before the handle was set.
     this.#poll();
   }
 
-  /** Looks how far the log is, and tells it. */
+  /** Reads the writer's progress and invokes the callbacks. */
   #poll(): void {
     if (this.#handle === null) return;
     this.#handle.poll(this.#progress);

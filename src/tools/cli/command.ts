@@ -1,65 +1,70 @@
 /**
- * Commands and their finding, as Go's cobra package does it: names may be shortened, flags stand anywhere, and what
- * goes wrong is said in its words.
+ * Command definitions and lookup, compatible with Go's cobra package: command names may be abbreviated, flags may
+ * appear anywhere on the command line, and error messages match cobra's.
  */
 import { isTypoOf, type Environment } from "../../platform/base/index.js";
 import { boolFlag, FlagSet, type Flags, type Values } from "./flags.js";
 
-/** A command that was found, with its flags read. */
+/** One invocation of a command, with its parsed flags and arguments. */
 export interface Invocation<F extends Flags = Flags> {
   readonly args: readonly string[];
   readonly flags: Values<F>;
-  /** All that followed the command's name, flags and "--" included. */
+  /** All arguments except the command's name, including flags and "--". */
   readonly rawArgs: readonly string[];
-  /** All flags, those of the commands above it, too. */
+  /** All flags, including those inherited from parent commands. */
   readonly flagSet: FlagSet;
   readonly command: Command;
   readonly environment: Environment;
-  /** Called when it is done, however it ended. */
+  /** Functions to call when the command finishes, whether it succeeded or failed. */
   readonly cleanups: (() => void)[];
 }
 
 interface CommandSpec<F extends Flags, P extends Flags> {
-  /** The name, and what follows it. */
+  /** Usage line: the command's name followed by its arguments. */
   readonly use: string;
   readonly short: string;
   readonly long?: string;
   readonly example?: string;
-  /** Under which title of the parent's help it stands. */
+  /** Key of the group under which the parent's help lists this command. */
   readonly group?: string;
   readonly flags?: F;
   /** Flags that etcd's command of the same name lacks. The help lists them in a section of their own. */
   readonly extensionFlags?: Flags;
-  /** Known to the commands below it, too. */
+  /** Flags that subcommands inherit. */
   readonly persistentFlags?: P;
   readonly commands?: readonly Command[];
-  /** The words that may follow, and only one of them. */
+  /** If set, the command requires exactly one argument, which must be one of these. */
   readonly choices?: readonly string[];
-  /** Its line in the help says nothing of flags. */
+  /** Omit "[flags]" from the usage line. */
   readonly omitsFlagsInUseLine?: boolean;
   readonly run?: (invocation: Invocation<F & P>) => Promise<void> | void;
-  /** Flags that must be given. */
+  /** Names of the required flags. */
   readonly required?: readonly string[];
-  /** Its flags are not read here: `args` has them all. */
+  /** Do not parse flags; pass them to `run` in `args`. */
   readonly skipsFlagParsing?: boolean;
-  /** It is run when it is named, but no list has it. */
+  /** The command can be run, but is not listed in help or completions. */
   readonly isHidden?: boolean;
   /** etcd lacks this command. The help lists it in a section of its own, and its name cannot be abbreviated. */
   readonly isExtension?: boolean;
-  /** Of a root: how helps and errors of all its commands look. */
+  /** Root command only: the format of help and error output for all commands. */
   readonly style?: Style;
 }
 
 interface Style {
-  /** Titles under which a root's commands stand, in their order; without them there is one list. */
+  /**
+   * Titles of the groups in the root's help, by group key, in display order. If absent, commands form a single list.
+   */
   readonly groups?: Readonly<Record<string, string>>;
-  /** What ends each help. */
+  /** Text appended to every help page. */
   readonly footer?: string;
-  /** Helps do not show the flags of all commands. */
+  /** Hide the global flags in help pages. */
   readonly hidesGlobalFlags?: boolean;
-  /** Helps say nothing but how a command is used. */
+  /** Help pages show only the usage, without the command's description. */
   readonly isBrief?: boolean;
-  /** An error of the command line is printed again behind its explanation, or the bare text of it at the very end. */
+  /**
+   * Print a command-line error a second time after the usage text. With "bare", repeat it without the "Error: " prefix
+   * and the newline.
+   */
   readonly repeatsErrors?: boolean | "bare";
 }
 
@@ -98,7 +103,7 @@ export class Command {
     return this.commands.filter(({ spec }) => spec.isHidden !== true && spec.isExtension !== true);
   }
 
-  /** What is its own; with `help`, which a command gets when it is run. */
+  /** Returns the flags that this command declares, plus `help`, which cobra adds when a command is run. */
   ownFlags(): FlagSet {
     const set = new FlagSet();
     const isHidden = this.parent === undefined && this.style.hidesGlobalFlags === true;
@@ -109,7 +114,9 @@ export class Command {
     return set;
   }
 
-  /** What it has from the commands above; a root's are hidden in all helps. */
+  /**
+   * Returns the flags inherited from parent commands. The root's flags are hidden if the style sets `hidesGlobalFlags`.
+   */
   inheritedFlags(): FlagSet {
     const set = new FlagSet();
     for (let ancestor = this.parent; ancestor !== undefined; ancestor = ancestor.parent)
@@ -131,7 +138,7 @@ export class Command {
     return set;
   }
 
-  /** The command that `args` name, and the arguments without its name. */
+  /** Returns the command that `args` select, and the arguments with the command names removed. */
   find(args: readonly string[]): { command: Command; rest: readonly string[] } {
     const set = this.allFlags();
     const at = firstPositionalIndex(args, set);
@@ -141,7 +148,7 @@ export class Command {
       : next.find([...args.slice(0, at), ...args.slice(at + 1)]);
   }
 
-  /** By its name, or by the beginning of it that no other has. */
+  /** Returns the subcommand with this exact name, or the only listed one whose name starts with `word`. */
   #findSubcommand(word: string): Command | undefined {
     const exact = this.commands.find(({ name }) => name === word);
     const abbreviated = this.listedCommands.filter(({ name }) => name.startsWith(word));
@@ -162,12 +169,12 @@ export class Command {
   }
 }
 
-/** Declares a command; its flags give the types of what `run` gets. */
+/** Declares a command. The types of the flag values that `run` receives are inferred from its flags. */
 export function command<F extends Flags = Flags, P extends Flags = Flags>(spec: CommandSpec<F, P>): Command {
   return new Command(spec as unknown as CommandSpec<Flags, Flags>);
 }
 
-/** Where the first argument is that is neither a flag nor a flag's value; -1 if there is none. */
+/** Returns the index of the first argument that is neither a flag nor a flag's value, or -1 if there is none. */
 export function firstPositionalIndex(args: readonly string[], set: FlagSet): number {
   for (let at = 0; at < args.length; at++) {
     const arg = args[at]!;

@@ -1,16 +1,16 @@
 /**
- * Completion of command lines. A shell's script asks the tool itself, by the hidden command `__complete`, in the
- * protocol of Go's cobra package: a candidate a line with its description, then a number that says what else fits.
+ * Shell completion. The shell's script calls the tool's hidden `__complete` command, which uses the protocol of Go's
+ * cobra package: one candidate per line with its description, followed by a numeric directive for the shell.
  */
 import { command, firstPositionalIndex, type Command } from "./command.js";
 import { FlagSet } from "./flags.js";
 import { print, printError } from "./output.js";
 
-/** What the shell may offer besides: files, or nothing. */
+/** cobra's completion directives: whether the shell may fall back to completing file names. */
 const Directive = { Default: 0, NoFiles: 4 } as const;
 
 interface Candidates {
-  /** With a tab and a description behind some. */
+  /** One candidate per line, optionally followed by a tab and a description. */
   readonly lines: readonly string[];
   readonly directive: number;
 }
@@ -31,7 +31,10 @@ function flagNames(found: Command, typed: string): string[] {
 
 const visible = (set: FlagSet): ReturnType<FlagSet["entries"]> => set.entries().filter(({ isHidden }) => !isHidden);
 
-/** `typed` is the word that is being written, perhaps empty; `before` are those before it. */
+/**
+ * Returns the completion candidates. `typed` is the word being completed, possibly empty; `before` holds the preceding
+ * words.
+ */
 export function candidates(root: Command, before: readonly string[], typed: string): Candidates {
   const { command: found, rest } = root.find(before);
   const all = found.allFlags();
@@ -41,7 +44,7 @@ export function candidates(root: Command, before: readonly string[], typed: stri
   if (isValue || /^--[^=]+=/.test(typed)) {
     const name = (isValue ? last : typed).replace(/^--?/, "").replace(/=.*$/s, "");
     const flag = all.entries().find((entry) => entry.name === name || entry.flag.short === name)?.flag;
-    // The shell leaves out what does not begin as typed.
+    // The shell filters out choices that do not start with the typed text.
     return { lines: flag?.choices ?? [], directive: Directive.Default };
   }
   if (typed.startsWith("-")) return { lines: flagNames(found, typed), directive: Directive.NoFiles };
@@ -56,7 +59,7 @@ export function candidates(root: Command, before: readonly string[], typed: stri
   return { lines, directive: parent.commands.length > 0 ? Directive.NoFiles : Directive.Default };
 }
 
-/** Answers `__complete WORD…`; false when `args` are something else. */
+/** Handles `__complete WORD…`. Returns false if `args` are not a completion request. */
 export function complete(root: Command, args: readonly string[]): boolean {
   const [name, ...words] = args;
   if (name !== "__complete" && name !== "__completeNoDesc") return false;
@@ -137,7 +140,7 @@ Register-ArgumentCompleter -Native -CommandName '${tool}' -ScriptBlock {
 `,
 };
 
-/** The `completion` command of a tool. */
+/** Returns a tool's `completion` command, which prints the script for a shell. */
 export function completionCommand(tool: string, group?: string): Command {
   return command({
     use: "completion [bash|zsh|fish|powershell]",

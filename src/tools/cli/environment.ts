@@ -1,12 +1,12 @@
-/** Variables that stand for flags: ETCDCTL_DIAL_TIMEOUT is --dial-timeout. */
+/** Reads flags from environment variables. For example, ETCDCTL_DIAL_TIMEOUT sets --dial-timeout. */
 import type { Environment } from "../../platform/base/index.js";
 import { FlagError, type FlagSet } from "./flags.js";
 import { log } from "./log.js";
 import { CommandError, ExitCode } from "./output.js";
 
 /**
- * Sets the flags `names` of `set` from variables. One that is given both ways ends the command, as in etcd; a value
- * that cannot be read is passed over, as there.
+ * Sets the flags listed in `names` from environment variables. As in etcd, the command fails if a flag is given both on
+ * the command line and in a variable, and a value that cannot be parsed is ignored.
  */
 export function readEnvironment(
   set: FlagSet,

@@ -23,7 +23,7 @@ function helpCommand(root: Command, group: string): Command {
   });
 }
 
-/** Adds `help` to a tool's commands, under a title of its help. */
+/** Adds the `help` command to a root command, listed under `group`. */
 export function withHelp(root: Command, group = ""): Command {
   const help = helpCommand(root, group);
   help.parent = root;
@@ -31,7 +31,7 @@ export function withHelp(root: Command, group = ""): Command {
   return root;
 }
 
-/** Runs what `args` say. The result is the process's exit code. */
+/** Runs the command that `args` select and returns the process's exit code. */
 export async function execute(root: Command, args: readonly string[], environment: Environment): Promise<number> {
   const { command: found, rest } = root.find(args);
   const flagSet = found.allFlags();

@@ -1,8 +1,8 @@
-/** Flags as Go's pflag package reads and shows them. */
+/** Flag parsing and usage text, compatible with Go's pflag package. */
 import { parseGoDuration, parseGoInteger } from "../../platform/base/index.js";
 import { quoted } from "./text.js";
 
-/** A flag that cannot be read: printed with the command's usage. */
+/** An invalid flag or argument. It is printed together with the command's usage. */
 export class FlagError extends Error {
   override readonly name = "FlagError";
 }
@@ -17,17 +17,19 @@ export class UnknownFlagError extends FlagError {
 }
 
 interface Flag<T> {
-  /** Behind the name in the help: "string", "int", …; empty for a truth value. */
+  /** Type name shown after the flag's name in the help, such as "string" or "int". Empty for a boolean. */
   readonly type: string;
   readonly usage: string;
   readonly default: T;
-  /** One letter, or "". */
+  /** Single-letter shorthand, or "" if there is none. */
   readonly short: string;
-  /** Throws FlagError with the cause alone. */
+  /**
+   * Parses one occurrence of the flag. Throws a FlagError that gives only the cause; `FlagSet` adds the flag's name.
+   */
   parse(text: string, previous: T, isFirst: boolean): T;
-  /** The default as the help shows it; "" when it is nothing. */
+  /** Default value as shown in the help, or "" for a zero value, which is not shown. */
   readonly defaultText: string;
-  /** What completion offers. */
+  /** Values offered by shell completion. */
   readonly choices: readonly string[];
 }
 
@@ -74,7 +76,7 @@ export function stringFlag(usage: string, value = "", options: FlagOptions = {})
 const int64Min = -(2n ** 63n);
 const int64Max = 2n ** 63n - 1n;
 
-/** Reads an integer as Go's strconv does, or throws its error. */
+/** Parses an integer as Go's strconv does. Throws FlagError with strconv's message. */
 export function parseInteger(input: string, radix: 0 | 10 | 16, isUnsigned = false): bigint {
   const name = isUnsigned ? "ParseUint" : "ParseInt";
   const parsed = radix === 0 ? parseGoInteger(input) : parsePlainInteger(input, radix);
@@ -93,7 +95,9 @@ function parsePlainInteger(input: string, radix: 10 | 16): bigint | undefined {
   return match[1] === "-" ? -magnitude : magnitude;
 }
 
-/** Servers compare such numbers and no more: beyond 2^53 they are saturated. */
+/**
+ * Clamps a value to the safe integer range of ±(2^53 − 1). This is harmless because servers only compare such numbers.
+ */
 export function clampToSafeInteger(value: bigint): number {
   const bound = BigInt(Number.MAX_SAFE_INTEGER);
   return Number(value > bound ? bound : value < -bound ? -bound : value);
@@ -130,7 +134,7 @@ export function sizeFlag(usage: string): Flag<number> {
   return flag("size", 0, "", usage, parse, {});
 }
 
-/** In milliseconds; `shown` as Go prints it. */
+/** A Go duration, converted to milliseconds. `defaultText` is the default value as Go prints it. */
 export function durationFlag(
   usage: string,
   value: number,
@@ -146,7 +150,7 @@ export function durationFlag(
   return flag("duration", value, defaultText, usage, parse, options);
 }
 
-/** Between commas; given again, the flag adds to what it had. */
+/** A comma-separated list. Repeating the flag appends to the list. */
 export function stringListFlag(
   usage: string,
   value: readonly string[],
@@ -167,7 +171,7 @@ interface Entry {
   isChanged: boolean;
 }
 
-/** The flags that a command knows, and what they have been set to. */
+/** The flags that a command accepts, with their current values. */
 export class FlagSet {
   readonly #entries = new Map<string, Entry>();
   readonly #byShort = new Map<string, Entry>();
@@ -181,7 +185,7 @@ export class FlagSet {
     }
   }
 
-  /** By name, as Go visits them. */
+  /** Returns the flags sorted by name, which is the order in which pflag visits them. */
   entries(): Entry[] {
     return [...this.#entries.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
@@ -206,7 +210,7 @@ export class FlagSet {
     return arg.startsWith("-") && arg.length === 2 && !isBoolFlag(this.#byShort.get(arg[1]!));
   }
 
-  /** Sets what `args` hold; gives what are no flags. Throws FlagError. */
+  /** Sets the flags found in `args` and returns the positional arguments. Throws FlagError. */
   parse(args: readonly string[]): string[] {
     const rest: string[] = [];
     for (let at = 0; at < args.length;) {
@@ -218,7 +222,7 @@ export class FlagSet {
     return rest;
   }
 
-  /** How many of the following arguments were taken. */
+  /** Parses a long flag. Returns the number of following arguments that it consumed. */
   #parseLong(arg: string, next: string | undefined): 0 | 1 {
     if (/^--[-=]/.test(arg)) throw new FlagError(`bad flag syntax: ${arg}`);
     const [, name, , value] = /^--([^=]*)(=(.*))?$/s.exec(arg)!;
@@ -267,7 +271,7 @@ function isBoolFlag(entry: Entry | undefined): boolean {
   return typeof entry?.flag.default === "boolean";
 }
 
-/** The lines of a help, one a flag. */
+/** Formats the flags for a help page, one per line. */
 export function flagUsages(entries: readonly Entry[]): string {
   const rows = entries.map(({ name, flag: { type, usage, short, defaultText } }) => {
     const head = `${short === "" ? "      " : `  -${short}, `}--${name}${type === "" ? "" : ` ${type}`}`;

@@ -1,12 +1,18 @@
 /**
- * The frame of the command line tools: flags, commands, helps, errors and exit codes as etcdctl's users know them.
+ * The framework for the command-line tools. Its flags, commands, help output, errors and exit codes behave like
+ * etcdctl's.
  *
- * Main thread. Invariants: what a command prints is written when it ends; bytes of arguments and inputs pass unchanged.
+ * Thread: the main thread.
  *
- *   const get = command({ use: "get <key>", short: "Gets it", flags: { limit: integer("How many") }, run });
+ * Invariants: all of a command's output has been written by the time it exits. The bytes of arguments and input are
+ * passed through unchanged.
+ *
+ *   const get = command({ use: "get <key>", short: "Gets a key", flags, run });
  *   const root = withHelp(command({ use: "etcdctl", short: "A client", commands: [get] }));
  *   await runTool(root, process.argv.slice(2), process.env);
- *   throw new CommandError(ExitCode.BadArgs, "get needs a key");        // in run: "Error: …" and the code
+ *
+ *   // In `run`: prints "Error: …" and exits with the code.
+ *   throw new CommandError(ExitCode.BadArgs, "get needs a key");
  */
 export { painter, type Paint } from "./color.js";
 export { Command, command, type Invocation } from "./command.js";

@@ -1,4 +1,4 @@
-/** What a command reads: its whole input, lines, and passwords that nobody sees. */
+/** Synchronous input for commands: all of standard input, single lines, and passwords without echo. */
 import { readFileSync, readSync } from "node:fs";
 import { print } from "./output.js";
 import { standardFiles } from "./standard.js";
@@ -10,7 +10,7 @@ export function readInput(): string {
 
 const sleepCell = new Int32Array(new SharedArrayBuffer(4));
 
-/** The next line with its end; undefined when the input ends before one. */
+/** Returns the next line including its newline, or undefined if the input ends before a newline. */
 export function readLine(): string | undefined {
   const chunk = Buffer.alloc(1 << 16);
   for (;;) {
@@ -40,7 +40,7 @@ export function* readChunks(file: number): Generator<Buffer, void, undefined> {
   }
 }
 
-/** The next line without its end; the last one may have none. */
+/** Returns the next line without its line terminator. At the end of the input, returns whatever remains. */
 export function readLineOrRest(): string {
   const line = readLine();
   if (line !== undefined) return line.replace(/\r?\n$/, "");
@@ -65,7 +65,7 @@ function readSome(file: number, chunk: Buffer): number {
 /** Reads a password without echoing it. Like etcdctl, it prompts on standard output unless `write` says otherwise. */
 export function promptPassword(prompt: string, write: (text: string) => void = print): string {
   write(prompt);
-  // Loading it takes longer than most commands do.
+  // Imported lazily, because loading this module takes longer than most commands do.
   const { spawnSync } = process.getBuiltinModule("node:child_process");
   const echo = (mode: string): void => void spawnSync("stty", [mode], { stdio: ["inherit", "ignore", "ignore"] });
   echo("-echo");

@@ -1,4 +1,4 @@
-/** Lines as etcd's tools log them on stderr, one JSON object each. */
+/** Writes log lines to stderr in the format of etcd's tools: one JSON object per line. */
 import { clockText, nowMs } from "../../platform/base/index.js";
 import { printError } from "./output.js";
 

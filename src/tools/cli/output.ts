@@ -1,13 +1,13 @@
 /**
- * What a command prints, and how it ends. Written at once and in order: a command may end right after it, and what
- * follows it in a pipe may have closed it.
+ * Command output and exit codes. Output is written synchronously, because the process may exit right afterwards. The
+ * reader of a pipe may have closed it already.
  */
 import { writeSync } from "node:fs";
 import { systemErrorText } from "../../platform/base/index.js";
 import { standardFiles } from "./standard.js";
 import { bytesOf } from "./text.js";
 
-/** etcd's codes, for both tools. */
+/** etcd's exit codes, shared by etcdctl and etcdutl. */
 export const ExitCode = {
   Error: 1,
   BadConnection: 2,
@@ -18,7 +18,10 @@ export const ExitCode = {
   BadArgs: 128,
 } as const;
 
-/** Ends the command: with "Error: " and the text on stderr, or silently where there is none. */
+/**
+ * Fails the command with an exit code. The message is printed to stderr after "Error: "; if it is empty, nothing is
+ * printed.
+ */
 export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly code: number;
@@ -46,7 +49,10 @@ function write(descriptor: number, content: string | Uint8Array): void {
   }
 }
 
-/** As a C program ends whose reader has gone: Node ignores the signal until somebody has listened to it. */
+/**
+ * Terminates by SIGPIPE, as a C program does when its pipe is closed. Node ignores that signal by default; adding and
+ * removing a listener restores the default action.
+ */
 function exitBySigpipe(): never {
   const ignore = (): void => {};
   process.on("SIGPIPE", ignore).off("SIGPIPE", ignore);

@@ -1,7 +1,10 @@
-/** Tables as the tablewriter package of Go draws them: titles in the middle, values to the right. */
+/** Draws tables like Go's tablewriter package, with centered titles and right-aligned values. */
 import { stripVTControlCharacters } from "node:util";
 
-/** How many columns of a terminal a text takes: East Asian characters two, marks and colours none. */
+/**
+ * Returns the width of a string in terminal columns. East Asian characters occupy two; combining marks and color codes
+ * occupy none.
+ */
 function widthOf(text: string): number {
   let width = 0;
   for (const char of stripVTControlCharacters(text)) {
@@ -31,7 +34,7 @@ export function tableText(titles: readonly string[], rows: readonly (readonly st
   return rule(["┌", "┬", "┐"]) + line(centered) + between + body.join("") + rule(["└", "┴", "┘"]);
 }
 
-/** Shortens uncoloured text to `width` columns by replacing its middle, since hosts and keys differ at either end. */
+/** Shortens uncolored text to `width` columns by replacing its middle, since hosts and keys differ at either end. */
 export function shortened(text: string, width: number): string {
   if (widthOf(text) <= width) return text;
   const fitting = (chars: readonly string[], widthMax: number): string[] => {

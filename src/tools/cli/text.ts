@@ -1,12 +1,13 @@
 /**
- * Command lines and inputs hold bytes, JavaScript's strings hold characters. A byte that is no UTF-8 becomes one of
- * U+DC80…U+DCFF, which no text has otherwise, and becomes that byte again: keys and values pass as they are.
+ * Lossless conversion between bytes and strings. Arguments and input are arbitrary bytes, but JavaScript strings hold
+ * characters. A byte that is not valid UTF-8 is decoded as a lone surrogate in U+DC80…U+DCFF, which valid text never
+ * contains, and is encoded back to the same byte. Binary keys and values therefore pass through unchanged.
  */
 import { readFileSync } from "node:fs";
 import { quoteBytes, runeLength } from "../../platform/base/index.js";
 
 const escapeBase = 0xdc00;
-/** By code points: half of a pair is no escaped byte. */
+/** Matches by code point, so that half of a surrogate pair is not mistaken for an escaped byte. */
 const escaped = /[\udc80-\udcff]+/gu;
 
 export function textOf(bytes: Uint8Array): string {
@@ -28,7 +29,7 @@ export function textOf(bytes: Uint8Array): string {
 }
 
 export function bytesOf(text: string): Buffer {
-  // An escaped byte counts as three.
+  // `byteLength` counts an escaped byte as three bytes, so the buffer is large enough.
   const bytes = Buffer.allocUnsafe(Buffer.byteLength(text));
   let length = 0;
   let from = 0;
@@ -51,12 +52,15 @@ export function printable(text: string, kept = ""): string {
   );
 }
 
-/** As Go's %q writes it. */
+/** Quotes a string like Go's %q. */
 export function quoted(text: string): string {
   return quoteBytes(bytesOf(text));
 }
 
-/** A command's arguments. Node has replaced what is no UTF-8: then they are read where the kernel has them. */
+/**
+ * Returns the arguments with their original bytes. Node replaces invalid UTF-8 with U+FFFD; in that case the arguments
+ * are reread from /proc/self/cmdline.
+ */
 export function exactArguments(args: readonly string[]): readonly string[] {
   if (args.length === 0 || !args.some((arg) => arg.includes("\ufffd"))) return args;
   try {

@@ -1,4 +1,4 @@
-/** Helps, as Go's cobra package lays them out. */
+/** Formats help and usage text with the same layout as Go's cobra package. */
 import type { Command } from "./command.js";
 import { flagUsages, FlagSet } from "./flags.js";
 

@@ -1,4 +1,4 @@
-/** auth, user and role: who may do what. */
+/** etcdctl auth, user and role: authentication and access control. */
 import { prefixEnd, quoteBytes, quoteText } from "../../platform/base/index.js";
 import type { EtcdClient } from "../../client/index.js";
 import {
@@ -45,7 +45,7 @@ async function callAuth<T extends WithHeader>(
   return { response: decode(responseBytes), responseBytes };
 }
 
-/** Calls, and prints what came; without `fields` there is only the header to print. */
+/** Calls an Auth method and prints its response. If `fields` is omitted, the "fields" format prints only the header. */
 async function callAndPrint<T extends WithHeader>(
   invocation: Invocation<Flags>,
   method: Method<T>,
@@ -147,7 +147,7 @@ const userAddFlags = {
   "no-password": boolFlag("Create a user without password (CN based auth only)"),
 };
 
-/** The new password, typed twice at a terminal, or the first word of the input. */
+/** Reads a new password: interactively with confirmation, or as the first word of standard input. */
 function readNewPassword(name: string, isInteractive: boolean): string {
   if (!isInteractive) return readLineOrRest().trim().split(/\s/)[0]!;
   const password = promptPassword(`Password of ${name}: `);
@@ -408,7 +408,7 @@ const rangeFlags = (
   ),
 });
 
-/** The keys of a permission. Zero as its end stands for the end of all keys. */
+/** Returns the key range of a permission. A range end of "\0" means all keys from `key` onward. */
 function permissionRange(
   args: readonly string[],
   flags: Values<ReturnType<typeof rangeFlags>>,

@@ -1,4 +1,4 @@
-/** check perf and check datascale: whether a cluster bears a load. They write to it. */
+/** etcdctl check perf and check datascale: test whether a cluster can sustain a load. Both write to the cluster. */
 import { quoteText } from "../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../client/index.js";
 import { command, CommandError, ExitCode, print, printError, stringFlag, boolFlag } from "../cli/index.js";
@@ -93,7 +93,10 @@ interface CleanupFlags {
   readonly "auto-defrag": boolean;
 }
 
-/** Many connections, as many clients would have; the first Ctrl-C ends the load and cleans up, the second all. */
+/**
+ * Opens `count` connections to simulate that many clients. The first Ctrl-C aborts the returned signal, which stops the
+ * load and lets the cleanup run; the second exits immediately.
+ */
 async function prepare(invocation: Invocation<Flags>, count: number): Promise<[Session, EtcdClient[], AbortSignal]> {
   const session = await Session.of(invocation);
   const clients = await Promise.all(Array.from({ length: count }, () => session.connect()));
@@ -110,7 +113,10 @@ function printErrors({ errors }: LoadResult): void {
   for (const [error, count] of errors) print(`FAIL: ERROR(${error}) -> ${count}\n`);
 }
 
-/** Metrics help to say why; a member that has none is checked all the same. */
+/**
+ * Returns the first endpoint's metrics, or undefined if they are unavailable. They only serve to explain the result, so
+ * the check runs without them.
+ */
 async function tryReadMetrics(session: Session): Promise<Metrics | undefined> {
   try {
     return await readMetrics(session.endpoints[0]!, session.security.tls);
@@ -119,7 +125,10 @@ async function tryReadMetrics(session: Session): Promise<Metrics | undefined> {
   }
 }
 
-/** Which part took most of the time, as far as the member tells. */
+/**
+ * Describes the bottleneck: the component that accounts for most of the write latency, as far as the member's metrics
+ * show.
+ */
 export function bottleneckText(
   result: LoadResult,
   before: Metrics | undefined,
@@ -138,7 +147,7 @@ export function bottleneckText(
   return `the CPU: neither the disk (${ms(flushS)} per fsync) nor the network (${ms(roundTripS)}) accounts for most of ${ms(meanS)} per write`;
 }
 
-/** The time to a member and back, without a disk or a quorum in it. */
+/** Measures the round-trip time to a member with serializable reads, which involve neither the disk nor a quorum. */
 async function measureRoundTripSeconds(client: EtcdClient): Promise<number> {
   let best = Infinity;
   for (let i = 0; i < 5; i++) {
@@ -205,7 +214,7 @@ function showVerdict(result: LoadResult, rate: number): boolean {
   return errors.size === 0 && isFast && slowestS <= 0.5 && deviationS <= 0.1;
 }
 
-/** What the member tells, which must have the memory that it takes. */
+/** Returns the member's metrics. Fails the command unless they include its resident memory. */
 async function requireMemoryMetrics(session: Session, when: string): Promise<Metrics> {
   const metrics = await tryReadMetrics(session);
   if (metrics !== undefined && memoryOf(metrics) > 0) return metrics;

@@ -1,4 +1,4 @@
-/** etcdctl compaction. */
+/** etcdctl compaction: discards the key-value history before a revision. */
 import {
   command,
   CommandError,

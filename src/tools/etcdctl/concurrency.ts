@@ -1,4 +1,7 @@
-/** lock and elect: the first key of a prefix has it, each key lives as long as its owner's lease. */
+/**
+ * etcdctl lock and elect. Each contender creates a key under a prefix, attached to its own lease. The contender whose
+ * key has the lowest create revision holds the lock or is the leader.
+ */
 import { prefixEnd, type Environment } from "../../platform/base/index.js";
 import { clientText, LeaseSession, type EtcdClient } from "../../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, intFlag, textOf, boolFlag } from "../cli/index.js";
@@ -21,16 +24,19 @@ async function range(client: EtcdClient, request: RangeRequestInit): Promise<Ran
   return decodeRangeResponse(responseBytes);
 }
 
-/** The keys of a prefix, the first or the last created alone. */
+/**
+ * Builds a request for the oldest (ascending order) or newest (descending order) key under a prefix, by create
+ * revision.
+ */
 function firstByCreateRevision(prefix: string, sortOrder: number, maxCreateRevision = 0): RangeRequestInit {
   const key = bytesOf(prefix);
   return { key, rangeEnd: prefixEnd(key), sortOrder, sortTarget: SortTarget.CREATE, limit: 1, maxCreateRevision };
 }
 
-/** A place in the line for a prefix, held by a lease that is kept alive. */
+/** One contender in the queue for a lock or election: a key attached to a lease that is kept alive. */
 class Contender {
   readonly key: string;
-  /** Settles when the lease has ended, whatever we did. */
+  /** Resolves when the lease ends, for any reason. */
   readonly leaseEnded: Promise<void>;
   readonly #client: EtcdClient;
   readonly #prefix: string;
@@ -49,7 +55,10 @@ class Contender {
     return new Contender(client, `${name}/`, await LeaseSession.open(client, ttl));
   }
 
-  /** Stands in line, with `value`, until all before it have gone. The header is that of the moment it had its turn. */
+  /**
+   * Creates the contender's key with `value` and waits until all earlier keys are deleted. Returns the response header
+   * from the moment of acquisition.
+   */
   async acquire(value: string): Promise<ResponseHeader | undefined> {
     const key = bytesOf(this.key);
     const put = { key, value: bytesOf(value), lease: this.#lease };
@@ -71,7 +80,7 @@ class Contender {
     await this.#txn(this.#revision, [{ request: { case: "requestDeleteRange", value: { key: bytesOf(this.key) } } }]);
   }
 
-  /** `success`, if the place's key was created at `revision`. */
+  /** Executes `success` if the create revision of the contender's key equals `revision`. */
   async #txn(revision: number, success: Parameters<typeof encodeTxnRequest>[0]["success"]): Promise<TxnResponse> {
     const { EQUAL } = CompareResult;
     const targetUnion = { case: "createRevision", value: revision } as const;
@@ -80,7 +89,7 @@ class Contender {
   }
 }
 
-/** Waits until a key is deleted, from `revision` on. */
+/** Waits until `key` is deleted, watching from `revision`. */
 async function waitForDeletion(client: EtcdClient, key: string, revision: number): Promise<void> {
   for await (const { events, canceled, cancelReason } of keyWatch(client, key, revision).responses()) {
     if (events.some(({ type }) => type === EventType.DELETE)) return;
@@ -88,14 +97,14 @@ async function waitForDeletion(client: EtcdClient, key: string, revision: number
   }
 }
 
-/** Settles at the first SIGINT or SIGTERM; a command that holds something gives it back then. */
+/** Resolves on the first SIGINT or SIGTERM, so that the command can release its lock or resign before it exits. */
 function waitForInterrupt(): Promise<"interrupted"> {
   return new Promise((resolve) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve("interrupted"));
   });
 }
 
-/** An error of the server ends the command with its text. */
+/** Runs `body` and converts an EtcdError into a CommandError with the same message. */
 async function withCommandErrors<T>(body: () => Promise<T>): Promise<T> {
   try {
     return await body();
@@ -105,14 +114,17 @@ async function withCommandErrors<T>(body: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Runs a program while the lock is held; the command ends as it did. */
+/**
+ * Runs a program while holding the lock, then releases the lock. If the program failed, the command exits with its
+ * code.
+ */
 async function runLocked(program: readonly string[], contender: Contender, environment: Environment): Promise<void> {
   const failure = await runProgram(program, environment);
   await contender.release();
   if (failure !== null) throw new CommandError(failure.code, failure.text);
 }
 
-/** Prints the place's key, and holds it until a signal comes. */
+/** Prints the contender's key. Fails with `lostText` if the key no longer exists. */
 async function printHeldKey(
   session: Session,
   client: EtcdClient,
@@ -157,7 +169,7 @@ export const lockCommand = command({
   },
 });
 
-/** Each new leader of an election, and each value that it proclaims. */
+/** Yields each new leader of an election, and each value that the leader proclaims. */
 async function* leaders(client: EtcdClient, name: string): AsyncGenerator<RangeResponse, void, undefined> {
   const prefix = `${name}/`;
   const toRangeResponse = (header: ResponseHeader | undefined, kv: KeyValue): RangeResponse => ({

@@ -1,4 +1,4 @@
-/** etcdctl del, and its line in a transaction. */
+/** etcdctl del. The txn command reuses its argument parsing and output. */
 import { command, CommandError, ExitCode, printError, quoted, boolFlag } from "../cli/index.js";
 import type { Values } from "../cli/index.js";
 import {

@@ -1,4 +1,4 @@
-/** Endpoints from a domain's SRV records: --discovery-srv. */
+/** Discovers endpoints from a domain's DNS SRV records (--discovery-srv). */
 import { srvEndpoints, type SrvEndpoint } from "../../client/index.js";
 import { CommandError, ExitCode, printError, quoted } from "../cli/index.js";
 

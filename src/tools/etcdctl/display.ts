@@ -1,4 +1,4 @@
-/** The forms in which answers are printed: --write-out. */
+/** Prints responses in the output format selected by --write-out. */
 import { goJsonString, quoteBytes } from "../../platform/base/index.js";
 import { CommandError, ExitCode, print, tableText, textOf } from "../cli/index.js";
 import type { FieldDescriptor, KeyValue, MessageDescriptor, ResponseHeader } from "../../proto/index.js";
@@ -6,7 +6,7 @@ import type { FieldDescriptor, KeyValue, MessageDescriptor, ResponseHeader } fro
 const outputFormats = ["fields", "json", "protobuf", "simple", "table"] as const;
 type OutputFormat = (typeof outputFormats)[number];
 
-/** One answer; a form without an entry is refused. */
+/** Formatters for one response, by output format. Selecting a format that has no formatter is an error. */
 export interface Formatters {
   readonly simple?: (() => string) | undefined;
   readonly fields?: (() => string) | undefined;
@@ -42,7 +42,7 @@ export class Display {
     print(formatter());
   }
 
-  /** Lines that begin the `fields` of an answer. */
+  /** Formats a response header for the "fields" format. */
   header(header: ResponseHeader | undefined): string {
     const id = (value: bigint): string => (this.isHex ? value.toString(16) : String(value));
     const { clusterId = 0n, memberId = 0n, revision = 0, raftTerm = 0 } = header ?? {};
@@ -50,12 +50,12 @@ export class Display {
     return `"ClusterID" : ${id(clusterId)}\n"MemberID" : ${id(memberId)}\n${revisionLine}"RaftTerm" : ${raftTerm}\n`;
   }
 
-  /** A member's ID in `fields`. */
+  /** Formats a member ID for the "fields" format. */
   memberId(id: bigint): string {
     return this.isHex ? id.toString(16) : String(id);
   }
 
-  /** A lease's ID in `fields`. */
+  /** Formats a lease ID for the "fields" format. */
   leaseId(id: bigint): string {
     return this.isHex ? leaseText(id) : String(id);
   }
@@ -68,7 +68,7 @@ export class Display {
     );
   }
 
-  /** A key and its value, a line each. */
+  /** Formats a key and its value, each on its own line. */
   keyLines(kv: KeyValue, isValueOnly = false): string {
     const render = (bytes: Uint8Array): string => (this.isHex ? hexText(bytes) : textOf(bytes));
     return `${isValueOnly ? "" : `${render(kv.key)}\n`}${render(kv.value)}\n`;
@@ -81,17 +81,20 @@ function hexText(bytes: Uint8Array): string {
     .replace(/../g, (two) => `\\x${two}`);
 }
 
-/** As %016x prints a lease's ID, which may be negative. */
+/** Formats a lease ID, which may be negative, like Go's %016x. */
 export function leaseText(id: bigint): string {
   return id < 0n ? `-${(-id).toString(16).padStart(15, "0")}` : id.toString(16).padStart(16, "0");
 }
 
-/** A message as Go's encoding/json writes the struct of it: names as declared, 64-bit numbers as numbers, no zeros. */
+/**
+ * Encodes a message as Go's encoding/json encodes its struct: with the declared field names, 64-bit integers as JSON
+ * numbers, and zero values omitted.
+ */
 export function messageJson(descriptor: MessageDescriptor, message: object): string {
   return `{${fieldsJson(descriptor, message)}}`;
 }
 
-/** The same without its braces, for answers that have these fields among others. */
+/** Like `messageJson` but without the braces, for embedding the fields in another object. */
 export function fieldsJson(descriptor: MessageDescriptor, message: object): string {
   const values = message as Readonly<Record<string, unknown>>;
   const parts: string[] = [];
@@ -121,7 +124,7 @@ export function base64(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
 }
 
-/** `json` and `protobuf` of an answer that is one message of the protocol. */
+/** Returns the `json` and `protobuf` formatters for a response that is a single protobuf message. */
 export function messageFormatters(
   descriptor: MessageDescriptor,
   message: object,

@@ -1,4 +1,4 @@
-/** etcdctl endpoint: each endpoint is asked by itself. */
+/** etcdctl endpoint health, status and hashkv, which query each endpoint separately. */
 import { bytesText, durationText, goJsonString, quoteText } from "../../platform/base/index.js";
 import { clientText } from "../../client/index.js";
 import { command, CommandError, ExitCode, intFlag, print, printError } from "../cli/index.js";
@@ -15,7 +15,7 @@ import { targetEndpoints, Session } from "./session.js";
 interface Health {
   readonly endpoint: string;
   readonly took: string;
-  /** Empty: it is healthy. */
+  /** Empty if the endpoint is healthy. */
   readonly error: string;
 }
 
@@ -30,7 +30,7 @@ async function healthOf(session: Session, endpoint: string): Promise<Health> {
     try {
       await client.call("/etcdserverpb.KV/Range", encodeRangeRequest({ key: Buffer.from("health") }), options);
     } catch (error) {
-      // Being refused the key is an answer of the cluster, too.
+      // A permission error still proves that the cluster responds.
       if (!(error instanceof ErrPermissionDenied)) throw error;
     } finally {
       took = durationText(performance.now() - startMs);
@@ -98,7 +98,7 @@ interface EndpointResponse<T> {
   readonly response: T;
 }
 
-/** Asks each endpoint by itself; those that fail are told of on stderr. */
+/** Queries each endpoint in turn. Failures are reported on stderr. */
 async function queryEachEndpoint<T>(
   session: Session,
   invocation: Invocation<Flags>,

@@ -1,4 +1,4 @@
-/** etcdctl get, and its line in a transaction. */
+/** etcdctl get. The txn command reuses its argument parsing and output. */
 import { command, CommandError, ExitCode, intFlag, stringFlag, boolFlag } from "../cli/index.js";
 import type { Invocation, Values } from "../cli/index.js";
 import {
@@ -43,7 +43,7 @@ export const getFlags = {
   stream: boolFlag("Use the RangeStream RPC"),
 };
 
-/** Whether a read need not ask a quorum. */
+/** Parses --consistency. Returns true for a serializable read, which does not need a quorum. */
 export function isSerializable(consistency: string): boolean {
   if (consistency === "s" || consistency === "l") return consistency === "s";
   throw new CommandError(ExitCode.BadFeature, `unknown consistency flag ${JSON.stringify(consistency)}`);
@@ -69,7 +69,8 @@ export function getRequest(args: readonly string[], flags: Values<typeof getFlag
   ] as const) {
     if (max > 0 && min > max) fail(`getMin${what}Rev(=${min}) > getMax${what}Rev(=${max})`, ExitCode.BadFeature);
   }
-  // Keys come in this order anyway; asked for it, a server would read them all before it applies the limit.
+  // Keys are returned in this order anyway. Requesting it explicitly would make a server read all keys before applying
+  // the limit.
   const isByKey = target === SortTarget.KEY && order === SortOrder.ASCEND;
   return {
     ...keyRange(key, rangeEnd, flags),
@@ -101,7 +102,7 @@ export function getFieldLines(display: Display, { header, kvs, more, count }: Ra
   return `${display.header(header)}${kvs.map((kv) => display.keyFields("", kv)).join("")}"More" : ${more}\n"Count" : ${count}\n`;
 }
 
-/** The usual forms of keys that were read. */
+/** Prints a range response in the selected output format. */
 export function showKeys(
   display: Display,
   response: RangeResponse,
@@ -115,7 +116,7 @@ export function showKeys(
   });
 }
 
-/** The pieces of a RangeStream as one answer. */
+/** Calls RangeStream and merges its chunks into one encoded RangeResponse. */
 async function readRangeStream(session: Session, request: Uint8Array): Promise<Uint8Array> {
   const client = await session.connect();
   const { deadline } = session;

@@ -1,7 +1,7 @@
-/** Flags that more than one command has. */
+/** Flags shared by several commands. */
 import { durationFlag, intFlag, stringFlag, stringListFlag, boolFlag } from "../cli/index.js";
 
-/** Flags of every command, each with its variable: --dial-timeout is ETCDCTL_DIAL_TIMEOUT. */
+/** Flags that every command accepts. Each has an environment variable: ETCDCTL_DIAL_TIMEOUT sets --dial-timeout. */
 export const globalFlags = {
   endpoints: stringListFlag("gRPC endpoints", ["127.0.0.1:2379"]),
   debug: boolFlag("enable client-side debug logging"),
@@ -37,5 +37,5 @@ export const globalFlags = {
   "discovery-srv-name": stringFlag("service name to query when using DNS discovery"),
 };
 
-/** Of `endpoint` and `defrag`. */
+/** The --cluster flag of `endpoint`, `defrag` and `top`. */
 export const clusterFlag = { cluster: boolFlag("use all endpoints from the cluster member list") };

@@ -1,4 +1,4 @@
-/** From the bytes of an import to its key-value pairs. */
+/** Tests the parsing of import input, from raw bytes to key-value pairs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";

@@ -1,8 +1,8 @@
 /**
- * etcdctl: the client of etcd's command line, one file a command or group of them.
+ * etcdctl, the command-line client. Each command or group of commands has its own file.
  *
- * Main thread. Invariants: commands, flags, variables, outputs and exit codes are those of etcd's own etcdctl; where
- * there is a choice, its sources decide (go.etcd.io/etcd/etcdctl/v3).
+ * Runs on the main thread. Invariant: commands, flags, environment variables, output and exit codes match etcd's
+ * etcdctl. When in doubt, follow its source (go.etcd.io/etcd/etcdctl/v3).
  *
  *   process.exit(await execute(etcdctl(), ["get", "--prefix", "a"], process.env));
  */

@@ -1,4 +1,4 @@
-/** etcdctl lease. */
+/** etcdctl lease: grant, revoke, timetolive, list and keep-alive. */
 import {
   command,
   CommandError,
@@ -31,7 +31,10 @@ import { orFail, Session } from "./session.js";
 
 const badId = "bad lease ID arg";
 
-/** The client's own structs have the header's fields among theirs; as protobuf they are their header. */
+/**
+ * Returns formatters for the Go client's own lease structs, which embed the response header. As JSON, the header's
+ * fields appear inline; as protobuf, only the header is encoded.
+ */
 function withHeader(header: ResponseHeader | undefined, rest: string): Pick<Formatters, "json" | "protobuf"> {
   const fields = header === undefined ? "" : fieldsJson(ResponseHeaderDescriptor, header);
   return {

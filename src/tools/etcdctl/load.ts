@@ -1,4 +1,4 @@
-/** Puts from many clients at once, and how long they took: for `check`. */
+/** Load generator for `etcdctl check`: sends puts from many concurrent clients and measures their latency. */
 import { clientText, type EtcdClient } from "../../client/index.js";
 import { isTerminal, printError, standardFiles } from "../cli/index.js";
 import { encodePutRequest } from "../../proto/index.js";
@@ -8,9 +8,9 @@ export interface LoadResult {
   readonly slowestS: number;
   readonly meanS: number;
   readonly deviationS: number;
-  /** How often each error came. */
+  /** Number of occurrences of each error message. */
   readonly errors: ReadonlyMap<string, number>;
-  /** How much of one processor this process took. */
+  /** CPU usage of this process, as a fraction of one core. */
   readonly clientCpu: number;
 }
 
@@ -19,9 +19,9 @@ interface LoadPlan {
   readonly keyBytes: number;
   readonly valueBytes: number;
   readonly prefix: string;
-  /** Puts a second at most; undefined: as many as there can be. */
+  /** Maximum number of puts per second; unlimited if undefined. */
   readonly rate?: number;
-  /** Ends after so many puts, or so many seconds. */
+  /** The load stops after `puts` requests or after `seconds`, whichever comes first. */
   readonly puts?: number;
   readonly seconds?: number;
   readonly signal: AbortSignal;
@@ -37,7 +37,7 @@ function keyOf(prefix: Buffer, bytes: number): Buffer {
   return key;
 }
 
-/** Runs the plan to its end. */
+/** Runs the load to completion and returns its statistics. */
 export async function runLoad(plan: LoadPlan): Promise<LoadResult> {
   const prefix = Buffer.from(plan.prefix);
   const value = Buffer.alloc(plan.valueBytes);
@@ -49,12 +49,12 @@ export async function runLoad(plan: LoadPlan): Promise<LoadResult> {
   let startedCount = 0;
   const intervalMs = plan.rate === undefined ? 0 : 1000 / plan.rate;
   let nextMs = startMs;
-  /** Whether another put may begin; with a rate, when its time has come. */
+  /** Waits until the rate limit allows another put. Returns false when the load should stop. */
   const waitForNextPut = async (): Promise<boolean> => {
     if (plan.signal.aborted || startedCount >= (plan.puts ?? Infinity)) return false;
     startedCount++;
     const atMs = nextMs;
-    // What was missed is not made up for: the rate is a limit.
+    // Do not catch up on missed puts with a burst: the rate is an upper limit.
     nextMs = Math.max(nextMs + intervalMs, performance.now() - intervalMs * plan.clients.length);
     if (intervalMs > 0 && atMs > performance.now())
       await new Promise((resolve) => setTimeout(resolve, atMs - performance.now()));
@@ -95,7 +95,7 @@ function statistics(latencies: readonly number[], tookS: number): Omit<LoadResul
 
 const barWidth = 40;
 
-/** A bar on stderr: it moves at a terminal, and is drawn once elsewhere. */
+/** A progress bar on stderr. On a terminal it updates continuously; otherwise it is printed once, at the end. */
 export class ProgressBar {
   readonly #total: number;
   readonly #isLive = isTerminal(standardFiles.error);

@@ -1,4 +1,4 @@
-/** Single commands on the members: alarm, defrag, move-leader, downgrade. */
+/** The cluster maintenance commands of etcdctl: alarm, defrag, move-leader and downgrade. */
 import { durationText } from "../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../client/index.js";
 import { command, CommandError, ExitCode, FlagError, parseInteger, print, printError } from "../cli/index.js";

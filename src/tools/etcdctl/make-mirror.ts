@@ -1,4 +1,4 @@
-/** etcdctl make-mirror. */
+/** etcdctl make-mirror: continuously copies keys to another cluster. */
 import { clientText, type EtcdClient } from "../../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, intFlag, isTerminal, print, standardFiles } from "../cli/index.js";
 import { stringFlag, textOf, boolFlag, uintFlag } from "../cli/index.js";
@@ -12,7 +12,7 @@ import { Session, tlsFrom, userOf } from "./session.js";
 import { keyWatch } from "./watch.js";
 
 const reportMs = 30_000;
-/** Keys are copied many at a time, or so many bytes; one that is larger goes alone. */
+/** Maximum size of a transaction during the initial copy. A larger key-value pair gets a transaction of its own. */
 const copyBytesMax = 1 << 18;
 
 const mirrorFlags = {
@@ -31,7 +31,7 @@ const mirrorFlags = {
   ),
 };
 
-/** Copies keys from one cluster to another, and then each change of them. */
+/** Copies keys from one cluster to another, then replicates every change to them. */
 class Mirror {
   total = 0;
   readonly #from: EtcdClient;
@@ -48,7 +48,7 @@ class Mirror {
     this.#opsMax = opsMax;
   }
 
-  /** All keys as they are at one revision, which is the result; with a bar for those who look on. */
+  /** Copies all keys at a single revision and returns that revision. Shows a progress bar if stderr is a terminal. */
   async copyAll(): Promise<number> {
     const all = keyRange(textOf(this.#prefix), undefined, { prefix: true, "from-key": false });
     let bar: ProgressBar | undefined;
@@ -75,7 +75,10 @@ class Mirror {
     return revision;
   }
 
-  /** What changes after `revision`; what was one transaction is one again, as far as its size allows. */
+  /**
+   * Replicates the changes after `revision`. Changes from one source transaction are applied in one transaction, as far
+   * as --max-txn-ops allows.
+   */
   async follow(revision: number): Promise<void> {
     for await (const response of keyWatch(this.#from, textOf(this.#prefix), revision + 1, true).responses()) {
       if (response.compactRevision !== 0) throw new CommandError(ExitCode.Error, clientText(new ErrCompacted()));

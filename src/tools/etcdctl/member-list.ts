@@ -1,4 +1,4 @@
-/** Who is in the cluster: for `member list`, and for commands about all members. */
+/** The MemberList call, shared by `member list` and by the commands that address all members. */
 import type { EtcdClient } from "../../client/index.js";
 import { decodeMemberListResponse, encodeMemberListRequest, type MemberListResponse } from "../../proto/index.js";
 

@@ -1,4 +1,4 @@
-/** etcdctl member. */
+/** etcdctl member: add, remove, update, list and promote. */
 import { goJsonString, quoteText } from "../../platform/base/index.js";
 import { command, CommandError, ExitCode, FlagError, parseInteger, print, stringFlag, boolFlag } from "../cli/index.js";
 import { parseUrls } from "../../platform/config/index.js";
@@ -21,7 +21,10 @@ import { orFail, Session } from "./session.js";
 const peerUrlsFlag = (adjective: string): ReturnType<typeof stringFlag> =>
   stringFlag(`comma separated peer URLs for the ${adjective} member.`);
 
-/** The URLs of --peer-urls as they were typed; like etcd's client, it asks nobody about wrong ones. */
+/**
+ * Returns the URLs of --peer-urls unchanged. Like etcd's client, it rejects invalid URLs without contacting the
+ * cluster.
+ */
 function peerUrlsOf(given: string): string[] {
   if (given === "") throw new CommandError(ExitCode.BadArgs, "member peer urls not provided");
   try {
@@ -38,7 +41,10 @@ interface MembershipResponse {
   readonly member?: Member | undefined;
 }
 
-/** With --hex the IDs in JSON are texts, and what is empty is there. */
+/**
+ * Returns the `json` and `protobuf` formatters. With --hex, the JSON has IDs as hexadecimal strings, and includes the
+ * header's IDs and the member list even if they are empty.
+ */
 function memberFormatters(
   display: Display,
   descriptor: MessageDescriptor,
@@ -69,7 +75,7 @@ function hexMember({ ID, name, peerURLs, clientURLs, isLearner }: Member): strin
   return `{${fields.join(",")}}`;
 }
 
-/** As %16x prints an ID: with spaces before a short one. */
+/** Formats an ID like Go's %16x, padded on the left with spaces. */
 const padded = (id: bigint): string => id.toString(16).padStart(16);
 
 const memberAddCommand = command({
@@ -100,7 +106,7 @@ const memberAddCommand = command({
   },
 });
 
-/** What the new member is to be started with. */
+/** Returns the environment variables with which to start the new member. */
 function newMemberSettings({ member, members }: MemberAddResponse, name: string, peerUrls: string): string {
   const cluster = members.flatMap((one) =>
     one.peerURLs.map((url) => `${one.ID === member?.ID ? name : one.name}=${url}`),
@@ -126,7 +132,7 @@ interface MemberChange {
   readonly request: Uint8Array;
   readonly decode: (bytes: Uint8Array) => MembershipResponse;
   readonly descriptor: MessageDescriptor;
-  /** What has become of the member. */
+  /** Phrase for the confirmation message, such as "removed from". */
   readonly outcome: string;
 }
 

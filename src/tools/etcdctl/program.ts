@@ -1,15 +1,15 @@
-/** Programs that watch and lock run. What they print goes where the command's own output goes. */
+/** Runs the external programs that `watch` and `lock` execute. They share the command's stdout and stderr. */
 import { systemReason, type Environment } from "../../platform/base/index.js";
 import { standardFiles } from "../cli/index.js";
 
-/** Why a program did not end well, in the words of Go's os/exec. */
+/** Describes why a program failed, using the messages of Go's os/exec. */
 interface ProgramFailure {
   readonly text: string;
-  /** What a shell would see; 255 when a signal ended it. */
+  /** The program's exit code, or 255 if a signal terminated it. */
   readonly code: number;
 }
 
-/** As Go names the signals of Linux. */
+/** Go's descriptions of Linux signals. */
 const signalDescriptions: Readonly<Partial<Record<NodeJS.Signals, string>>> = {
   SIGABRT: "aborted",
   SIGALRM: "alarm clock",
@@ -32,12 +32,15 @@ function spawnErrorText(program: string, { code = "", message }: NodeJS.ErrnoExc
   return `fork/exec ${program}: ${systemReason(code, message)}`;
 }
 
-/** With the variables that our own Node was not to see (scripts/setup.mjs). */
+/**
+ * Returns the caller's original environment. The launcher (scripts/setup.mjs) hides some variables from our Node
+ * process by prefixing them with CALLERS_; this restores their names.
+ */
 export function callerEnvironment(env: Environment): Environment {
   return Object.fromEntries(Object.entries(env).map(([name, value]) => [name.replace(/^CALLERS_/, ""), value]));
 }
 
-/** Runs a program to its end; null when that was a good one. */
+/** Runs a program and waits for it to exit. Returns null on success. */
 export async function runProgram(program: readonly string[], env: Environment): Promise<ProgramFailure | null> {
   const { spawn } = await import("node:child_process");
   const [name = "", ...args] = program;

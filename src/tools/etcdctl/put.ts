@@ -1,4 +1,4 @@
-/** etcdctl put, and its line in a transaction. */
+/** etcdctl put. The txn command reuses its argument parsing and output. */
 import {
   bytesOf,
   command,
@@ -43,7 +43,7 @@ export function putRequest(args: readonly string[], flags: Values<typeof putFlag
   };
 }
 
-/** A lease's ID as it is typed. */
+/** Parses a hexadecimal lease ID. `what` starts the error message. */
 export function leaseArgument(given: string, what: string): bigint {
   try {
     return parseInteger(given, 16);

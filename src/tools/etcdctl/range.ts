@@ -1,4 +1,4 @@
-/** Ranges of keys as the flags --prefix and --from-key mean them. */
+/** Builds key ranges from the arguments and the --prefix and --from-key flags. */
 import { prefixEnd } from "../../platform/base/index.js";
 import { bytesOf } from "../cli/index.js";
 

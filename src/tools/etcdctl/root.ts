@@ -1,4 +1,4 @@
-/** All commands, with what stands in none of them: options and version. */
+/** The root command of etcdctl, and the small `options` and `version` commands. */
 import { command, completionCommand, flagUsages, FlagSet, print, withHelp, type Command } from "../cli/index.js";
 import { authCommand, roleCommand, userCommand } from "./auth.js";
 import { checkCommand } from "./check.js";
@@ -23,7 +23,7 @@ import { topCommand } from "./top.js";
 import { txnCommand } from "./txn.js";
 import { watchCommand } from "./watch.js";
 
-/** The etcdctl whose commands, flags and outputs these are. */
+/** Version of etcd's etcdctl that this tool is compatible with. */
 const version = "3.7.5";
 const apiVersion = "3.7";
 

@@ -1,10 +1,10 @@
-/** What a member tells of itself at /metrics, for `check` and `top`. */
+/** Fetches and parses a member's /metrics, for `check` and `top`. */
 import { fetchText, type TlsOptions } from "../../client/index.js";
 
-/** By name; those of gRPC's methods also by "name method". Where there are several series, their sum. */
+/** Metric values by name, summed over all series. gRPC metrics also appear per method, under the key "name method". */
 export type Metrics = ReadonlyMap<string, number>;
 
-/** Throws when there is no answer. */
+/** Fetches the endpoint's metrics. Throws if the request fails. */
 export async function readMetrics(endpoint: string, tls: TlsOptions | undefined): Promise<Metrics> {
   const url = /^https?:\/\//.test(endpoint) ? endpoint : `http${tls === undefined ? "" : "s"}://${endpoint}`;
   const metrics = new Map<string, number>();

@@ -1,4 +1,4 @@
-/** What a command works with: the flags of all commands, the form of its output, and clients of the cluster. */
+/** State shared by etcdctl's commands: the global flags, the output format, and connections to the cluster. */
 import { readFileSync } from "node:fs";
 import { openErrorText } from "../../platform/base/index.js";
 import {
@@ -19,7 +19,7 @@ import { memberList } from "./member-list.js";
 
 const watchVariables = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
-/** Where to connect to, and as whom. */
+/** TLS settings and credentials for a connection. */
 interface ConnectionSecurity {
   readonly tls: TlsOptions | undefined;
   readonly user: EtcdClientOptions["user"];
@@ -31,7 +31,7 @@ export class Session {
   readonly display: Display;
   readonly endpoints: readonly string[];
   readonly security: ConnectionSecurity;
-  /** --command-timeout was given: also commands that may take long end then. */
+  /** Whether --command-timeout was set explicitly. If so, it also applies to long-running commands. */
   readonly isTimeoutGiven: boolean;
   readonly #startMs = performance.now();
   readonly #cleanups: (() => void)[];
@@ -49,7 +49,7 @@ export class Session {
     this.display = new Display(flags["write-out"], flags.hex);
   }
 
-  /** Reads variables and checks what the flags say. */
+  /** Creates a session: applies environment variables and validates the global flags. */
   static async of({ flagSet, command, environment, cleanups }: Invocation<Flags>): Promise<Session> {
     const inherited = command.inheritedFlags().entries();
     const names = inherited.map(({ name }) => name);
@@ -68,18 +68,18 @@ export class Session {
     );
   }
 
-  /** When a short command has to be done; the time runs from its start. */
+  /** Deadline for a short-running command, measured from the creation of the session. */
   get deadline(): number {
     return this.#startMs + this.flags["command-timeout"];
   }
 
-  /** Makes the call of a command that makes no other. Throws EtcdError. */
+  /** Connects and makes one call, for commands that make no other. Throws EtcdError. */
   async callOnce(method: string, request: Uint8Array, isRepeatable = false): Promise<Uint8Array> {
     const client = await this.connect();
     return client.call(method, request, { deadline: this.deadline, isRepeatable, mayBlock: true });
   }
 
-  /** A client of these endpoints, with the user's token. */
+  /** Returns an authenticated client for the endpoints. It is closed when the command finishes. */
   async connect(
     endpoints = this.endpoints,
     security: ConnectionSecurity = this.security,
@@ -113,7 +113,7 @@ function variableLine(name: string, flags: Readonly<Record<string, unknown>>): s
   return `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}=${Array.isArray(value) ? `[${value.join(" ")}]` : String(value)}`;
 }
 
-/** Why an attempt has failed is in no other place when the next one, or the time's end, hides it. */
+/** Logs a failed attempt. Otherwise its cause would be lost when a retry or the deadline replaces the error. */
 function logFailure({ method, endpoint, attempt, error }: Failure): void {
   const fields = { logger: "etcd-client", peer: endpoint, method, attempt, error: rpcText(error) };
   log("warn", "retrying of unary invoker failed", fields);
@@ -150,7 +150,7 @@ interface TlsFiles {
   readonly skipVerify: boolean;
 }
 
-/** Undefined: without TLS, but for endpoints that ask for it by https://. */
+/** Builds the TLS options. Returns undefined if the flags do not enable TLS; https:// endpoints then still use it. */
 export function tlsFrom({ cert, key, cacert, serverName, isInsecure, skipVerify }: TlsFiles): TlsOptions | undefined {
   if (cert + key + cacert + serverName === "" && isInsecure && !skipVerify) return undefined;
   if ((cert === "") !== (key === ""))
@@ -179,7 +179,9 @@ function credentialsOf(
   };
 }
 
-/** "name:password", or a name whose password is given elsewhere or asked for. */
+/**
+ * Parses "name:password", or a bare name. For a bare name, it uses `password` or, if that is empty, prompts for one.
+ */
 export function userOf(
   user: string,
   password: string,
@@ -193,7 +195,10 @@ export function userOf(
   return { name: user.slice(0, colon), password: user.slice(colon + 1) };
 }
 
-/** Runs `body`; an error of the server or of the connection ends the command with `code`, behind `what`. */
+/**
+ * Awaits `body` and converts an EtcdError (from the server or the connection) into a CommandError with exit code
+ * `code`. If `what` is given, the message is "what (error)".
+ */
 export async function orFail<T>(body: Promise<T>, code: number = ExitCode.Error, what = ""): Promise<T> {
   try {
     return await body;
@@ -204,7 +209,10 @@ export async function orFail<T>(body: Promise<T>, code: number = ExitCode.Error,
   }
 }
 
-/** The endpoints that a command is about, one after the other: those given, or with --cluster those of all members. */
+/**
+ * Returns the endpoints that a per-endpoint command addresses: those in --endpoints or, with --cluster, the client URLs
+ * of all members.
+ */
 export async function targetEndpoints(session: Session, invocation: Invocation<Flags>): Promise<readonly string[]> {
   if (!invocation.flagSet.values(clusterFlag).cluster) return session.flags.endpoints;
   const client = await session.connect();

@@ -1,4 +1,4 @@
-/** etcdctl snapshot. */
+/** etcdctl snapshot save, and the deprecated status and restore subcommands, which run etcdutl. */
 import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { bytesText, durationText, openErrorText, packageRoot } from "../../platform/base/index.js";
@@ -32,11 +32,11 @@ const digestBytes = 32;
 
 interface SavedSnapshot {
   readonly bytes: number;
-  /** The version of the storage; servers before 3.6 do not tell it. */
+  /** Storage version. Empty for servers before 3.6, which do not report it. */
   readonly version: string;
 }
 
-/** Writes what the member sends to an open file, and checks the digest that ends it. */
+/** Streams the member's snapshot into an open file and verifies its trailing SHA-256 digest. */
 async function receive(client: EtcdClient, file: number, deadline: number): Promise<SavedSnapshot> {
   const stream = await client.open("/etcdserverpb.Maintenance/Snapshot", { deadline });
   stream.send(new Uint8Array());
@@ -63,7 +63,10 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   return { bytes, version };
 }
 
-/** Under another name until it is whole and flushed: no half of a backup is ever taken for one. */
+/**
+ * Saves a snapshot. The file has a temporary name until it is complete and synced, so that a partial file is never
+ * mistaken for a backup.
+ */
 async function save(session: Session, path: string): Promise<SavedSnapshot> {
   const { endpoints } = session;
   if (endpoints.length !== 1)
@@ -118,7 +121,10 @@ const saveCommand = command({
   },
 });
 
-/** What etcdutl knows of a command line: older guides name endpoints and certificates even where a file is read. */
+/**
+ * Removes etcdctl's connection flags, which etcdutl does not accept. Older guides pass endpoints and certificates even
+ * to commands that only read a file.
+ */
 function withoutClientFlags(args: readonly string[], set: FlagSet): string[] {
   const kept: string[] = [];
   for (let at = 0; at < args.length; at++) {
@@ -130,7 +136,10 @@ function withoutClientFlags(args: readonly string[], set: FlagSet): string[] {
   return kept;
 }
 
-/** What etcdutl does today and etcdctl did before: older guides and scripts call it here. */
+/**
+ * Defines a hidden subcommand that runs etcdutl. These commands moved there, but older guides and scripts still call
+ * them on etcdctl.
+ */
 const forwardToEtcdutl = (name: string): Command =>
   command({
     use: name,

@@ -36,7 +36,7 @@ const lagHighlighted = 1000;
 const unknown = "-";
 const defaultWidth = 80;
 
-/** One member at one moment. */
+/** The state of one member at one poll. */
 interface Sample {
   readonly atMs: number;
   readonly status: StatusResponse;

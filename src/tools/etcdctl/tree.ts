@@ -67,9 +67,9 @@ function newNodes(key: Uint8Array, segments: readonly string[], previous: readon
 }
 
 export interface TreeOptions {
-  /** 0: the current revision. */
+  /** Revision to read at, or 0 for the current revision. */
   readonly revision: number;
-  /** 0: no limit. */
+  /** Maximum number of keys, or 0 for no limit. */
   readonly limit: number;
   readonly serializable: boolean;
 }

@@ -1,4 +1,4 @@
-/** etcdctl txn: conditions and requests from lines of the input. */
+/** etcdctl txn: reads compares and requests from standard input, one per line. */
 import {
   command,
   CommandError,
@@ -29,7 +29,7 @@ import { scanQuoted, splitWords } from "./words.js";
 
 const invalid = (text: string): CommandError => new CommandError(ExitCode.InvalidInput, text);
 
-/** The lines up to an empty one. */
+/** Reads and parses lines up to the next empty line. */
 async function readBlock<T>(prompt: string, parse: (line: string) => T | Promise<T>): Promise<T[]> {
   if (prompt !== "") print(`${prompt}\n`);
   const parsed: T[] = [];
@@ -48,7 +48,7 @@ const results: Readonly<Record<string, number>> = {
   "<": CompareResult.LESS,
 };
 
-/** One condition: `mod("key") > "0"`. */
+/** Parses one compare, such as `mod("key") > "0"`. */
 function parseCompare(line: string): CompareInit {
   const open = line.indexOf("(");
   if (open === -1) throw invalid(`malformed comparison: ${line}`);
@@ -102,7 +102,7 @@ function readFlags<F extends Flags>(line: readonly string[], flags: F): { args: 
   return { args: set.parse(line), flags: set.values(flags) };
 }
 
-/** One request, written as the command of that name. */
+/** Parses one request, which has the syntax of the put, get or del command. */
 async function parseRequest(line: string): Promise<RequestOpInit> {
   const [name, ...rest] = splitWords(line);
   if (rest.length === 0) throw invalid(`invalid txn compare request: ${line}`);
@@ -159,7 +159,7 @@ function txnFieldLines(display: Display, { header, succeeded, responses }: TxnRe
   return `${display.header(header)}"Succeeded" : ${succeeded}\n${parts.join("")}`;
 }
 
-/** Go's struct of an answer has the kind of each part as a field within a field. */
+/** Encodes a TxnResponse as Go does, where the oneof of each response is nested in a "Response" field. */
 function txnJson({ header, succeeded, responses }: TxnResponse): string {
   const parts = responses.map(({ response }) => {
     switch (response?.case) {

@@ -1,4 +1,4 @@
-/** etcdctl watch. */
+/** etcdctl watch, including its interactive mode and running a program for each event. */
 import { quoteBytes, type Environment } from "../../platform/base/index.js";
 import { clientText, Watch, type EtcdClient } from "../../client/index.js";
 import {
@@ -40,11 +40,11 @@ const watchFlags = {
 
 interface WatchSpec {
   readonly request: WatchCreateRequestInit;
-  /** Run for each event; empty: nothing is. */
+  /** Program and arguments to run for each event. Empty if there is none. */
   readonly program: readonly string[];
 }
 
-/** At a prompt it is said, and the next line read. */
+/** Both a range end and --prefix were given. In interactive mode, this error is printed and reading continues. */
 class RangeFlagsError extends CommandError {
   constructor() {
     super(ExitCode.BadArgs, "`range_end` and `--prefix` are mutually exclusive");
@@ -53,7 +53,10 @@ class RangeFlagsError extends CommandError {
 
 const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
 
-/** `line` is what followed the word "watch"; the variables may have given the key already. */
+/**
+ * Parses the arguments of a watch. `rawArgs` is everything after the word "watch". The key may also come from
+ * environment variables.
+ */
 function parseWatchSpec(
   { rawArgs, args, environment }: Pick<Invocation, "rawArgs" | "args" | "environment">,
   flags: Values<typeof watchFlags>,
@@ -69,7 +72,7 @@ function parseWatchSpec(
   const words = fromKey === "" ? typed : [fromKey, ...(fromEnd === "" ? [] : [fromEnd])];
   const [key] = words;
   if (key === undefined) throw badArguments("bad number of arguments");
-  // With more words than two etcd takes the first alone.
+  // Given more than two arguments, etcd uses only the first.
   const rangeEnd = words.length === 2 ? words[1] : undefined;
   if (rangeEnd !== undefined && flags.prefix) throw new RangeFlagsError();
   const request = {
@@ -93,7 +96,7 @@ function eventFieldLines(display: Display, { type, prevKv, kv }: Event): string 
   return `"Type" : ${typeName(type)}\n${before}${kv === undefined ? "" : display.keyFields("", kv)}`;
 }
 
-/** The struct of Go's client has names of its own. */
+/** Encodes a response like the Go client's WatchResponse struct, whose field names differ from the protobuf's. */
 function watchJson({ header, events, compactRevision, canceled, created, cancelReason }: WatchResponse): string {
   const head = header === undefined ? "null" : messageJson(ResponseHeaderDescriptor, header);
   const list =
@@ -129,7 +132,7 @@ interface Program {
   readonly environment: Environment;
 }
 
-/** Runs the program for one event; one that fails ends the watch. */
+/** Runs the program for one event. If the program fails, the command fails. */
 async function runForEvent({ type, kv }: Event, revision: number, { program, environment }: Program): Promise<void> {
   const env = {
     ...environment,
@@ -158,7 +161,7 @@ async function follow(display: Display, watch: Watch, forEach: Program): Promise
   }
 }
 
-/** Watches that lines of input ask for. */
+/** Interactive mode: starts watches and requests progress as input lines arrive. */
 class InteractiveWatches {
   readonly #session: Session;
   readonly #client: EtcdClient;
@@ -196,7 +199,7 @@ class InteractiveWatches {
   }
 }
 
-/** Reads `watch …` and `progress` from lines until the input ends. */
+/** Reads `watch …` and `progress` commands, one per line, until the input ends. */
 function interact(session: Session, client: EtcdClient, environment: Environment): Promise<never> {
   return new Promise((_, reject) => {
     const watches = new InteractiveWatches(session, client, environment, reject);
@@ -242,7 +245,7 @@ export const watchCommand = command({
   },
 });
 
-/** Without the escapes of the command line: for keys that other commands wait for. */
+/** Creates a watch on a key or prefix, for other commands that wait for changes. */
 export function keyWatch(client: EtcdClient, key: string, startRevision: number, isPrefix = false): Watch {
   const range = keyRange(key, undefined, { prefix: isPrefix, "from-key": false });
   return new Watch(client, { ...range, key: range.key.length === 0 ? bytesOf(key) : range.key, startRevision });

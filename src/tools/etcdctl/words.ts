@@ -1,9 +1,9 @@
-/** Words and quoted texts in the lines that txn and watch read. */
+/** Splits the input lines of txn and watch into words and quoted strings. */
 import { CommandError, ExitCode, textOf } from "../cli/index.js";
 
 const words = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?/gs;
 
-/** The words of a line; "double quotes" have Go's escapes, 'single ones' none. */
+/** Splits a line into words. Double-quoted strings support Go's escape sequences; single-quoted strings are literal. */
 export function splitWords(line: string): string[] {
   return (line.match(words) ?? []).map((word) => {
     if (word.startsWith("'")) return word.slice(1, -1);
@@ -27,7 +27,10 @@ const simpleEscapes: Readonly<Record<string, number>> = {
 };
 const escape = /^\\(?:([abtnvfr\\"])|x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8}))/;
 
-/** Reads a Go string, "…" or `…`, after any spaces at `from`; undefined when there is none. */
+/**
+ * Scans a Go string literal ("…" or `…`) at `from`, skipping leading whitespace. Returns undefined if there is no valid
+ * literal.
+ */
 export function scanQuoted(line: string, from: number): { text: string; end: number } | undefined {
   const start = from + /^\s*/.exec(line.slice(from))![0].length;
   if (line[start] === "`") {

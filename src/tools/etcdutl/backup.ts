@@ -84,7 +84,7 @@ function timeOf(given: string): number {
 
 interface Location {
   readonly store: BackupStore;
-  /** At least one. */
+  /** Never empty. */
   readonly histories: readonly History[];
 }
 

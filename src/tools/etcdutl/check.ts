@@ -1,6 +1,6 @@
 /**
- * etcdutl check: reads all that a stopped member keeps, of this server or of etcd, and says what is wrong, where, and what
- * to do. It is no command of etcd's own.
+ * etcdutl check (an etcd-ts extension): reads all data of a stopped etcd-ts or etcd member, and reports what is
+ * corrupt, where, and how to recover.
  */
 import { checkBolt } from "../../storage/bolt/index.js";
 import { command, CommandError, ExitCode, print, stringFlag } from "../cli/index.js";
@@ -23,11 +23,14 @@ import { openDatabase, requireFile } from "./database.js";
 import { globalFlags } from "./show.js";
 import { isEtcdTsMember, openLmdbDatabase, readBolt, storedMember, type StoredDatabase } from "./stored-database.js";
 
-/** Faults, and what is sound, part by part as they are found. */
+/** Prints the result for each part of the data as soon as it has been checked. */
 class Report {
   #failureCount = 0;
 
-  /** `read` returns what it has found to be sound; null: it cannot be read, and a line says why. */
+  /**
+   * Checks one part by calling `read`, and prints a status line. Returns the value that `read` found, or null if the
+   * check failed.
+   */
   async checkPart<T>(name: string, read: () => Promise<{ text: string; found: T }>): Promise<T | null> {
     try {
       const { text: line, found } = await read();
@@ -46,7 +49,7 @@ class Report {
     print(`${name.padEnd(9)} ${state.padEnd(8)} ${line.replaceAll("\n", `\n${" ".repeat(19)}`)}\n`);
   }
 
-  /** Ends the command with what to do. */
+  /** Fails the command with recovery instructions if any part was corrupt. */
   end(): void {
     if (this.#failureCount === 0) return;
     throw new CommandError(
@@ -154,7 +157,7 @@ function positionOf(database: StoredDatabase): { consistentIndex: number; term: 
   return { consistentIndex: numbers.get(names[0]!) ?? 0, term: numbers.get(names[1]!) ?? 0 };
 }
 
-/** Index and HashKV, unless the database cannot be read at all. */
+/** Checks the key index and computes HashKV. Does nothing if the database could not be read. */
 async function checkHistory(database: StoredDatabase | null, report: Report): Promise<void> {
   if (database === null) return;
   try {

@@ -1,4 +1,7 @@
-/** The file of a database, as `snapshot save` writes it, with a digest at its end, or as etcd keeps it, without. */
+/**
+ * Opens bbolt database files: snapshots written by `snapshot save`, which end with a digest, and etcd's own database
+ * files, which do not.
+ */
 import { statSync } from "node:fs";
 import { BoltFile, checkBolt } from "../../storage/bolt/index.js";
 import { CommandError, ExitCode } from "../cli/index.js";
@@ -6,13 +9,13 @@ import { checkDigest, databaseBytes } from "../../storage/snap/index.js";
 
 export { checkDigest, databaseBytes };
 
-/** The command ends, with what is wrong, unless there is such a file. */
+/** Throws CommandError if the file does not exist. */
 export function requireFile(path: string): void {
   const found = statSync(path, { throwIfNoEntry: false });
   if (found === undefined) throw new CommandError(ExitCode.Error, `stat ${path}: no such file or directory`);
 }
 
-/** Opens the file, and checks each page of it as bbolt does. */
+/** Opens the file and runs bbolt's consistency check on every page. */
 export function openChecked(path: string): BoltFile {
   const file = openDatabase(path);
   const findings = checkBolt(file);
@@ -25,7 +28,7 @@ export function openChecked(path: string): BoltFile {
   );
 }
 
-/** Opens the file as it is. */
+/** Opens the file without checking its consistency. */
 export function openDatabase(path: string): BoltFile {
   try {
     return BoltFile.open(path, databaseBytes(path));

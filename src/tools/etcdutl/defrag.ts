@@ -1,4 +1,4 @@
-/** etcdutl defrag: a stopped member's database without its free pages. */
+/** etcdutl defrag: rewrites a stopped member's database without its free pages. */
 import { command, CommandError, ExitCode, log, stringFlag } from "../cli/index.js";
 import { toCommandError } from "./failure.js";
 import { globalFlags } from "./show.js";

@@ -1,4 +1,7 @@
-/** What went wrong with files, as a command's error; a fault of this program stays what it is. */
+/**
+ * Converts errors caused by bad files or by the system into command errors. Other errors are bugs and pass through
+ * unchanged.
+ */
 import { BackupError } from "../../backup/index.js";
 import { BoltError } from "../../storage/bolt/index.js";
 import { CommandError, ExitCode } from "../cli/index.js";
@@ -30,7 +33,7 @@ export function toCommandError(error: unknown): unknown {
   return new CommandError(ExitCode.Error, (error as Error).message);
 }
 
-/** Does a command's work on files; what is wrong with them becomes its error. */
+/** Runs `work` and converts expected file errors into a CommandError. */
 export async function withCommandErrors(work: () => void | Promise<void>): Promise<void> {
   try {
     await work();

@@ -1,4 +1,7 @@
-/** etcdutl hashkv: the hash of a stopped member's history, which members with the same data share. */
+/**
+ * etcdutl hashkv: prints the hash of a stopped member's key-value history. Members with the same data have the same
+ * hash.
+ */
 import { statSync } from "node:fs";
 import type { BackupKey } from "../../backup/index.js";
 import { command, CommandError, ExitCode, FlagError, intFlag } from "../cli/index.js";

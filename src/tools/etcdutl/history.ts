@@ -1,4 +1,4 @@
-/** The history that a stopped member's database holds. */
+/** Opens the MVCC history in a stopped member's database. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { crc32c } from "../../platform/native/index.js";
 import {
@@ -11,7 +11,10 @@ import {
 import { History, type HistoryOptions } from "../../storage/mvcc/index.js";
 import type { Entry, StoredDatabase } from "./stored-database.js";
 
-/** Reads a stopped member's records from the first to the last, again and again. */
+/**
+ * Adapts a `StoredDatabase` to the backend interface that the history reads. It supports only sequential scans from the
+ * first record, which may be repeated.
+ */
 class SequentialRecords {
   readonly #database: StoredDatabase;
   readonly #key = new RevisionKeyReader();
@@ -27,7 +30,10 @@ class SequentialRecords {
     return undefined;
   }
 
-  /** As a backend's; a scan begins at the first record and goes on where it stopped. */
+  /**
+   * Like the backend's method, except that a scan must start at the first record or resume where the previous call
+   * stopped.
+   */
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean {
     if (position.main === 0 || this.#entries === null)
       this.#entries = this.#database.entries(Bucket.Key)[Symbol.iterator]();
@@ -54,5 +60,5 @@ export const historyOptions = (database: StoredDatabase): HistoryOptions => ({
   crc32c,
 });
 
-/** The history in a database, its index built. */
+/** Opens the history in a database and builds its key index. */
 export const openHistory = (database: StoredDatabase): Promise<History> => History.open(historyOptions(database));

@@ -1,8 +1,8 @@
 /**
- * etcdutl: what is done to files while no server uses them.
+ * etcdutl, the tool for offline operations on snapshots, backups and the data directories of stopped members.
  *
- * Main thread. Invariants: commands, flags, outputs and exit codes are those of etcd's own etcdutl; what is cut short
- * leaves nothing that could be taken for whole.
+ * Runs on the main thread. Invariants: commands, flags, output and exit codes match etcd's etcdutl, and an interrupted
+ * command leaves no partial result that could be mistaken for a complete one.
  *
  *   process.exit(await execute(etcdutl(), ["snapshot", "status", "backup.db"], process.env));
  */

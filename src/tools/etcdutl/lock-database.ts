@@ -1,14 +1,17 @@
-/** The lock that etcd has on its database while it runs. */
+/** Acquires the file lock that a running etcd holds on its database. */
 import { existsSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { CommandError } from "../cli/index.js";
 import { DirLock } from "../../platform/native/index.js";
 
 const retryMs = 50;
-/** etcd's tools end by a panic where the lock is not to be had. */
+/** Exit code of a Go panic. etcd's tools panic when they cannot acquire the lock. */
 const panicCode = 2;
 
-/** Waits up to `timeoutMs` (0: for ever) for the lock; null: there is no such file. The command ends without it. */
+/**
+ * Waits up to `timeoutMs` (0 means indefinitely) for the lock. Returns null if the file does not exist. Throws
+ * CommandError on timeout.
+ */
 export async function lockDatabase(path: string, timeoutMs: number): Promise<DirLock | null> {
   const startMs = performance.now();
   while (existsSync(path)) {

@@ -1,6 +1,6 @@
 /**
- * etcdutl migrate: marks a stopped member's data as that of another minor version of etcd, 3.5 to 3.7. All that differs is
- * the key `storageVersion`, which 3.5 has not (etcd's storage/schema).
+ * etcdutl migrate: changes the storage version of a stopped member's data to another minor version of etcd, from 3.5 to
+ * 3.7. The versions differ only in the `storageVersion` key, which 3.5 lacks (see etcd's storage/schema).
  */
 import type { EntryBatch } from "../../platform/base/index.js";
 import { command, CommandError, ExitCode, log, stringFlag, boolFlag } from "../cli/index.js";
@@ -19,7 +19,7 @@ interface Version {
 }
 
 const minorMin = 5;
-/** The first one that keeps its storage version. */
+/** First minor version that records its storage version. */
 const minorStored = 6;
 const minorMax = 7;
 const versionText = ({ major, minor }: Version): string => `${major}.${minor}`;
@@ -39,7 +39,7 @@ function parseTarget(given: string): Version {
   return { major, minor };
 }
 
-/** As etcd finds it: 3.5 has no mark of its own. Throws CommandError. */
+/** Detects the storage version as etcd does. Data without a `storageVersion` key is from 3.5. Throws CommandError. */
 function currentVersion(meta: ReadonlyMap<string, Uint8Array>): Version {
   const stored = /^(\d+)\.(\d+)\.\d+/.exec(Buffer.from(meta.get(storageVersion) ?? []).toString());
   if (stored !== null) return { major: Number(stored[1]), minor: Number(stored[2]) };
@@ -58,7 +58,7 @@ function currentVersion(meta: ReadonlyMap<string, Uint8Array>): Version {
 const nameOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
 const storageVersion = nameOf(metaKey.storageVersion);
 
-/** Why etcd would not go from one version to the other; null: it does. */
+/** Returns the reason why etcd would reject this migration, or null if it is supported. */
 function migrationPlanError(current: Version, target: Version): string | null {
   if (current.major !== target.major) return "changing major storage version is not supported";
   const highest = Math.max(current.minor, target.minor);
@@ -67,7 +67,10 @@ function migrationPlanError(current: Version, target: Version): string | null {
   return `version "${current.major}.${missing}.0" is not supported`;
 }
 
-/** The lowest minor version that can read the log: a request that etcd's own tests make names one. */
+/**
+ * Returns the lowest minor version that can read these WAL entries. Only DowngradeVersionTest, a request used by etcd's
+ * own tests, requires a particular version.
+ */
 function requiredMinorVersion(batches: Iterable<EntryBatch>): number {
   const entry = new RaftRequestFields();
   let needed = 0;
@@ -83,7 +86,7 @@ function requiredMinorVersion(batches: Iterable<EntryBatch>): number {
   return needed;
 }
 
-/** The log's entries behind its newest snapshot. */
+/** Returns the WAL's entries after its latest snapshot. */
 async function readWalBatches(member: MemberPaths): Promise<Iterable<EntryBatch>> {
   const dir = member.walDir;
   if (!isEtcdTsMember(member)) return entriesAfter(dir, readEtcdLog(dir).snapshots.at(-1)?.index ?? 0);

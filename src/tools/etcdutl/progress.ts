@@ -1,4 +1,7 @@
-/** How far a long step is, on stderr: a line that changes on a terminal, else a log line now and then. */
+/**
+ * Reports the progress of a long operation on stderr: as a line that updates in place on a terminal, otherwise as
+ * periodic log lines.
+ */
 import { bytesText } from "../../platform/base/index.js";
 import { isTerminal, log, printError, standardFiles } from "../cli/index.js";
 
@@ -13,7 +16,10 @@ export class Progress {
   #lastShownMs = performance.now();
   #hasLine = false;
 
-  /** `what` is done, as in "converting the database"; `amount` says how much, bytes when not given. */
+  /**
+   * `label` names the operation, such as "converting the database". `formatAmount` formats a quantity; the default
+   * treats it as bytes.
+   */
   constructor(label: string, formatAmount: (done: number) => string = bytesText) {
     this.#label = label;
     this.#formatAmount = formatAmount;
@@ -30,7 +36,7 @@ export class Progress {
     printError(`\r${this.#label}: ${percent} % of ${this.#formatAmount(total)}, ${rate}\x1b[K`);
   };
 
-  /** Takes the changing line away. */
+  /** Erases the progress line from the terminal. */
   end(): void {
     if (this.#hasLine) printError("\r\x1b[K");
     this.#hasLine = false;

@@ -1,4 +1,4 @@
-/** All commands of etcdutl. */
+/** The root command of etcdutl, which lists all of its subcommands. */
 import { command, completionCommand, print, withHelp, type Command } from "../cli/index.js";
 import { checkCommand } from "./check.js";
 import { convertCommand } from "./convert.js";
@@ -8,7 +8,7 @@ import { migrateCommand } from "./migrate.js";
 import { globalFlags } from "./show.js";
 import { snapshotCommand } from "./snapshot.js";
 
-/** The etcdutl whose commands, flags and outputs these are. */
+/** Version of etcd's etcdutl that this tool is compatible with. */
 const version = "3.7.5";
 const apiVersion = "3.7";
 

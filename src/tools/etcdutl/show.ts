@@ -1,4 +1,4 @@
-/** The forms in which etcdutl prints: --write-out. */
+/** etcdutl's global flags, and printing in the output format selected by --write-out. */
 import {
   CommandError,
   durationFlag,

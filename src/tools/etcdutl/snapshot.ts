@@ -1,4 +1,4 @@
-/** etcdutl snapshot: what is in a file, and a member's data made from it. */
+/** etcdutl snapshot: `status` describes a snapshot file, and `restore` creates a member's data directory from one. */
 import type { BackupKey } from "../../backup/index.js";
 import { bytesText, quoteText } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
@@ -33,7 +33,7 @@ interface Status {
   readonly version: string;
 }
 
-/** Reads all of the file once. The hash is over all names, keys and values in their order, as etcd's. */
+/** Reads the whole file once. As in etcd, the hash covers all bucket names, keys and values in order. */
 function statusOf(file: BoltFile): Status {
   const reader = new RevisionKeyReader();
   const keys = new Set<string>();
@@ -93,8 +93,8 @@ The items in the lists are hash, revision, total keys, total size.
 });
 
 /**
- * Members of the old cluster, and hosts that have restored another state, are not let into a cluster that was made with
- * this token.
+ * Derives the cluster token for a restore from a backup. It keeps members of the old cluster, and hosts that restored a
+ * different state, from joining the new cluster.
  */
 const restoredClusterToken = (state: string, history: string): string =>
   `${history} ${readSnapshotPosition(state).index}`;
@@ -113,7 +113,7 @@ async function verifiedSnapshot(
   return boltPath;
 }
 
-/** Of etcd's file; here it changes nothing. */
+/** etcd's default for --initial-memory-map-size. The flag has no effect in etcd-ts. */
 const mapBytes = 10_737_418_240;
 
 const restoreCommand = command({

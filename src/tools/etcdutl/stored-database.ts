@@ -1,6 +1,6 @@
 /**
- * The database of a member that is stopped, of this server or of an etcd: read bucket by bucket, and made anew without
- * what is free in it. A new one takes the old one's place by a rename.
+ * Access to the database of a stopped etcd-ts or etcd member. It can be read bucket by bucket, or rewritten without its
+ * free pages. The rewritten file replaces the old one by a rename.
  */
 import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
 import { dirname, resolve } from "node:path";
@@ -43,17 +43,20 @@ import { toCommandError } from "./failure.js";
 import { lockDatabase } from "./lock-database.js";
 
 export interface Entry {
-  /** Both are valid until the next one. */
+  /** `key` and `value` are valid only until the iterator advances. */
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** New values of the bucket meta, by key in latin1; null: it goes. */
+/** Changes to the meta bucket, by latin1 key. A null value deletes the key. */
 export type MetaChanges = ReadonlyMap<string, Uint8Array | null>;
 
 export interface StoredDatabase {
   entries(bucket: Bucket): Iterable<Entry>;
-  /** Nothing may be read any more. Throws without a change when there is no room for a copy. */
+  /**
+   * Rewrites the database with `changes` applied. It must not be read afterwards. Throws, leaving the database
+   * unchanged, if there is not enough disk space for a copy.
+   */
   rewrite(changes: MetaChanges): Promise<void>;
   close(): Promise<void>;
 }
@@ -105,10 +108,10 @@ export async function openBolt(path: string, timeoutMs: number): Promise<StoredD
   return BoltDatabase.open(path, await lockDatabase(path, timeoutMs));
 }
 
-/** Opens an environment of this server that has been checked, and that nobody else can open. */
+/** Opens an etcd-ts LMDB database. The caller must already have checked it and must hold its lock. */
 export const openLmdbDatabase = (dbPath: string): StoredDatabase => new LmdbDatabase(dbPath, null);
 
-/** The database in a bbolt file that is open. */
+/** Wraps an open bbolt file as a `StoredDatabase`. */
 export const readBolt = (path: string, file: BoltFile): StoredDatabase => new BoltDatabase(path, file, null);
 
 function requireFreeSpace(dir: string, bytes: number): void {
@@ -145,7 +148,7 @@ class BoltDatabase implements StoredDatabase {
   rewrite(changes: MetaChanges): Promise<void> {
     const dir = dirname(this.#path);
     requireFreeSpace(dir, databaseBytes(this.#path));
-    // A start of etcd clears away what has such a name.
+    // etcd removes leftover files with this name pattern at startup.
     const temporary = `${this.#path}.tmp.${process.pid}`;
     try {
       this.#write(temporary, changes);
@@ -189,7 +192,7 @@ class BoltDatabase implements StoredDatabase {
 
 const writeBytes = 1 << 20;
 
-/** The few entries of meta as they will be, in order. */
+/** Returns the entries of the small meta bucket with `changes` applied, in key order. */
 function applyMetaChanges(entries: Iterable<Entry>, changes: MetaChanges): readonly Entry[] {
   const values = new Map<string, Uint8Array>();
   for (const { key, value } of entries) values.set(Buffer.from(key).toString("latin1"), Uint8Array.from(value));
@@ -235,7 +238,7 @@ class Cursor implements EntryCursor {
   }
 }
 
-/** Of a write transaction. */
+/** Size at which a write transaction is committed. */
 const transactionBytes = 8 << 20;
 
 class LmdbDatabase implements StoredDatabase {
@@ -249,7 +252,7 @@ class LmdbDatabase implements StoredDatabase {
     this.#lock = lock;
     this.#reader = new PinnedReader(dbPath);
     this.#read = this.#reader.pin();
-    // LMDB may just have created it, as another user than the server's.
+    // LMDB may have just created the lock file, owned by a different user than the server's.
     keepOwner(dbPath, environmentLockPath(dbPath));
   }
 

@@ -1,4 +1,4 @@
-/** Endpoints that a proxy finds by SRV records: --discovery-srv. */
+/** Discovers a proxy's endpoints from DNS SRV records (--discovery-srv). */
 import { connect } from "node:net";
 import type { LogFields, Logger } from "../../platform/base/index.js";
 import { srvEndpoints, type SrvEndpoint } from "../../client/index.js";
@@ -6,14 +6,14 @@ import { quoted } from "../cli/index.js";
 import { ProxyStartError } from "./proxy-dependencies.js";
 
 interface DiscoveryOptions {
-  /** Empty: nothing is looked up. */
+  /** Domain to query. If empty, discovery is disabled. */
   readonly domain: string;
   readonly service: string;
-  /** Endpoints without TLS are taken, too, and none is tried. */
+  /** Also accept endpoints without TLS, and skip the connection check. */
   readonly isInsecure: boolean;
 }
 
-/** Those that can be used; none when there is no domain. */
+/** Returns the usable endpoints, or an empty list if no domain is set. */
 export async function discoverEndpoints(
   { domain, service, isInsecure }: DiscoveryOptions,
   logger: Logger,

@@ -1,10 +1,10 @@
-/** Addresses as Go's net.SplitHostPort reads them. */
+/** Parses addresses like Go's net.SplitHostPort. */
 export interface HostPort {
   readonly host: string;
   readonly port: number;
 }
 
-/** "host:port", "[::1]:port" or ":port"; undefined for what is none. */
+/** Parses "host:port", "[::1]:port" or ":port". Returns undefined for anything else. */
 export function splitHostPort(address: string): HostPort | undefined {
   const match = /^(?:\[([^\]]*)\]|([^:[\]]*)):(\d*)$/.exec(address);
   return match === null ? undefined : { host: match[1] ?? match[2]!, port: Number(match[3]) };

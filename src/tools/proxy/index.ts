@@ -1,17 +1,18 @@
 /**
- * etcd's proxies, which stand before a cluster of ours or of etcd's: `gateway` passes TCP connections on,
- * `grpc-proxy` speaks etcd's API itself, and so can answer ranges again and share watches.
+ * etcd's proxies, which run in front of an etcd-ts or etcd cluster. `gateway` forwards TCP connections. `grpc-proxy`
+ * implements etcd's API itself, so it can cache range responses and coalesce watches.
  *
- * Main thread of a process of its own. Invariant: a proxy keeps nothing that a cluster has to keep.
+ * Runs on the main thread of its own process. Invariant: a proxy holds no state that has to be durable.
  *
- *   process.exit(await execute(proxies({ commandLine, openLogger, ready }), ["gateway", "start"], process.env));
+ *   const root = proxies({ commandLine, openLogger, ready, stopped });
+ *   process.exit(await execute(root, ["gateway", "start"], process.env));
  */
 import { command, type Command } from "../cli/index.js";
 import { gatewayCommand } from "./gateway/command.js";
 import { grpcProxyCommand } from "./grpc/command.js";
 import type { ProxyDependencies } from "./proxy-dependencies.js";
 
-/** The commands of `etcd` that are no server. */
+/** Returns the root command for the proxy subcommands of `etcd`. */
 export function proxies(dependencies: ProxyDependencies): Command {
   return command({
     use: "etcd",

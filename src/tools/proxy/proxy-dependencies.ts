@@ -1,8 +1,8 @@
-/** What a proxy has from the process that it runs in. */
+/** What a proxy needs from the process that hosts it, and the error with which it fails to start. */
 import type { LogLevel, RootLogger } from "../../platform/base/index.js";
 import { CommandError, ExitCode, printError } from "../cli/index.js";
 
-/** Ends the command with a text on stderr that has no "Error: " before it. */
+/** Fails the command. The constructor prints the message to stderr, without an "Error: " prefix. */
 export class ProxyStartError extends CommandError {
   constructor(message: string) {
     printError(`${message}\n`);
@@ -11,11 +11,11 @@ export class ProxyStartError extends CommandError {
 }
 
 export interface ProxyDependencies {
-  /** As it was typed, for the log. */
+  /** The original command line, for log output. */
   readonly commandLine: readonly string[];
   readonly openLogger: (level: LogLevel) => RootLogger;
-  /** Clients are served: tells the service manager. */
+  /** Called once the proxy serves clients. Notifies the service manager. */
   readonly ready: (logger: RootLogger) => void;
-  /** Settles when the proxy is to end. */
+  /** Resolves when the proxy should shut down. */
   readonly stopped: Promise<void>;
 }

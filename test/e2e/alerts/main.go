@@ -1,11 +1,11 @@
-// Command alerts does as Prometheus does, with Prometheus' own parser, rules and queries: it scrapes members and tells which
-// alerts fire.
+// Command alerts mimics Prometheus, using Prometheus' own parser, rules and query engine. It scrapes members and
+// reports which alerts fire.
 //
-//	alerts RULES.yml JOB/INSTANCE=HOST:PORT …
+// Usage: alerts RULES.yml JOB/INSTANCE=HOST:PORT …
 //
-// It prints a line for each scrape of all members, which is the minute that it is then, and one for each alert that fires,
-// with its severity. Its clock goes by scrapes, half a minute for each, though they are less than a second apart: so nobody waits
-// for ten minutes, and a busy machine changes nothing.
+// It prints the simulated minute after each scrape of all members, and the name and severity of each alert that fires.
+// The simulated clock advances half a minute per scrape, although scrapes are less than a second apart. Tests therefore
+// need not wait ten minutes for an alert, and a busy machine does not affect the result.
 package main
 
 import (
@@ -73,7 +73,7 @@ func main() {
 	}
 }
 
-// An alert fires once its expression has had a value with the same labels for as long as its rule says.
+// An alert fires once its expression has returned a series with the same labels for the rule's "for" duration.
 type alert struct {
 	rule  rulefmt.Rule
 	since map[uint64]time.Time
@@ -105,7 +105,7 @@ func (a *alert) evaluate(engine *promql.Engine, from storage.Queryable, now time
 	a.since = since
 }
 
-// A target is a member and all that was read of it.
+// A target is a member together with all samples scraped from it.
 type target struct {
 	job, instance, address string
 	series                 map[uint64]*series
@@ -124,7 +124,7 @@ func (t *target) scrape(now time.Time) {
 		up = 0
 	}
 	t.note(labels.FromStrings(labels.MetricName, "up"), now, up)
-	// What is no longer told has ended, and is not what it last was.
+	// Mark series that are no longer exported as stale, so that queries do not see their last value.
 	for _, each := range t.series {
 		if each.scraped != now {
 			each.appender.Append(0, now.UnixMilli(), math.Float64frombits(value.StaleNaN))

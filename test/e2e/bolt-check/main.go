@@ -1,6 +1,6 @@
-// Command bolt-check judges bbolt files: it runs bbolt's own consistency check on each, compares its size with that of
-// the file that etcd's defrag makes of it, and then writes to a copy, key by key, so that the pages prove fit for bbolt's
-// rebalancing and splitting too.
+// Command bolt-check validates bbolt files. For each file it runs bbolt's own consistency check and compares the size
+// with what etcd's defrag would produce. It then modifies a copy key by key, to check that bbolt can also rebalance and
+// split the pages.
 package main
 
 import (
@@ -62,7 +62,8 @@ func check(path string) error {
 	})
 }
 
-// compareSize fails when the file is longer than one that is filled as by etcd's defrag, but for the ends of buckets.
+// compareSize fails if the file is larger than one produced by etcd's defrag, allowing some slack for the last pages of
+// buckets.
 func compareSize(path string) error {
 	db, err := bolt.Open(path, 0o600, &bolt.Options{ReadOnly: true})
 	if err != nil {
@@ -92,7 +93,7 @@ func compareSize(path string) error {
 	})
 }
 
-// defrag copies all buckets in order, in transactions of so many keys as etcd's.
+// defrag copies all buckets in order, with the same number of keys per transaction as etcd's defrag.
 func defrag(from *bolt.Tx, to *bolt.DB) error {
 	const keysPerTransaction = 10_000
 	tx, err := to.Begin(true)
@@ -127,7 +128,7 @@ func defrag(from *bolt.Tx, to *bolt.DB) error {
 	return tx.Commit()
 }
 
-// rewrite deletes two keys of three and adds as many, in several transactions.
+// rewrite deletes two of every three keys and adds the same number, in several transactions.
 func rewrite(path string) error {
 	db, err := bolt.Open(path, 0o600, &bolt.Options{NoFreelistSync: true, NoSync: true})
 	if err != nil {

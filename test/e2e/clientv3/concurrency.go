@@ -1,7 +1,7 @@
 package main
 
-// Sessions, mutexes, elections and software transactional memory, as clientv3/concurrency makes them of leases,
-// transactions and watches.
+// Exercises sessions, mutexes, elections and software transactional memory, which clientv3/concurrency builds from
+// leases, transactions and watches.
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// fatal ends the probe: the steps after this one would mean nothing.
+// fatal exits the probe if err is not nil, because the remaining steps would be meaningless.
 func fatal(name string, err error) {
 	if err == nil {
 		return
@@ -31,7 +31,8 @@ func session(client *clientv3.Client, seconds int) *concurrency.Session {
 	return s
 }
 
-// mutexes: whoever asks first gets it first, one holds it at a time, and who gives up leaves nothing behind.
+// mutexes checks that waiters acquire the lock in order, that only one holds it at a time, and that a canceled waiter
+// leaves no key behind.
 func mutexes(ctx context.Context, client *clientv3.Client) {
 	const count = 5
 	first := concurrency.NewMutex(session(client, 30), "lock")
@@ -80,7 +81,7 @@ func mutexes(ctx context.Context, client *clientv3.Client) {
 	fmt.Println("unlock twice", errText(other.Unlock(ctx)))
 }
 
-// A lock whose session ends is free.
+// endedSessions checks that a lock is released when its session is closed or expires.
 func endedSessions(ctx context.Context, client *clientv3.Client) {
 	closed := session(client, 30)
 	fatal("lock", concurrency.NewMutex(closed, "ended").Lock(ctx))
@@ -141,7 +142,7 @@ func elections(ctx context.Context, client *clientv3.Client) {
 	fmt.Println("leader after all resigned", errText(err))
 }
 
-// transactions: counters that many add to at once come out right under every isolation.
+// transactions checks that concurrently incremented counters are correct at every isolation level.
 func transactions(ctx context.Context, client *clientv3.Client) {
 	for name, isolation := range map[string]concurrency.Isolation{
 		"serializable snapshot": concurrency.SerializableSnapshot,

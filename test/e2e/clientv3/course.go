@@ -1,6 +1,6 @@
 package main
 
-// A fixed course of puts, gets, ranges, transactions, deletes and errors.
+// The kv scenario: a fixed sequence of puts, gets, ranges, transactions, deletes and errors.
 
 import (
 	"context"
@@ -224,7 +224,7 @@ func (p probe) cluster() {
 	fmt.Println("alarms", len(alarms.Alarms))
 }
 
-// concurrently checks that many requests on one connection each get their own answer.
+// concurrently checks that many concurrent requests on one connection each get their own response.
 func (p probe) concurrently() {
 	const workers, each = 20, 25
 	failures := make(chan string, workers*each)

@@ -1,7 +1,7 @@
 package main
 
-// What a kube-apiserver asks of etcd, call by call and option by option, in the shapes of
-// k8s.io/apiserver/pkg/storage/etcd3 and the kubernetes package of clientv3 that it uses.
+// Replays the requests that kube-apiserver sends to etcd, with the same calls and options as
+// k8s.io/apiserver/pkg/storage/etcd3 and the clientv3 kubernetes package that it uses.
 
 import (
 	"context"
@@ -52,7 +52,7 @@ func (a apiserver) count(name, prefix string) {
 	fmt.Println(name, count, errText(err))
 }
 
-// writes are Create, GuaranteedUpdate and Delete, with their conflicts.
+// writes mimics Create, GuaranteedUpdate and Delete, including conflicts.
 func (a apiserver) writes() {
 	first := a.put("create", "/registry/pods/ns/a", "a1", 0, kubernetes.PutOptions{})
 	a.put("create again", "/registry/pods/ns/a", "a2", 0, kubernetes.PutOptions{})
@@ -69,7 +69,7 @@ func (a apiserver) writes() {
 	a.remove("delete of a deleted key", "/registry/pods/ns/a", second, kubernetes.DeleteOptions{GetOnFailure: true})
 }
 
-// leases are shared by the objects that end at about the same time, as events do.
+// leases mimics objects that share a lease because they expire at about the same time, as events do.
 func (a apiserver) leases() {
 	lease, err := a.client.Client.Grant(a.ctx, 3600)
 	if err != nil {
@@ -92,7 +92,7 @@ func (a apiserver) leases() {
 	a.count("events after the revoke", "/registry/events/")
 }
 
-// lists are whole, in pages pinned to the first one's revision, counted, of keys alone, and streamed.
+// lists covers complete lists, pages pinned to the first page's revision, counts, keys-only lists and streamed lists.
 func (a apiserver) lists() {
 	for i := range 7 {
 		a.put("create", fmt.Sprintf("/registry/configmaps/ns/c%d", i), strconv.Itoa(i), 0, kubernetes.PutOptions{})
@@ -143,7 +143,7 @@ func (a apiserver) stream(name, key string, opts ...clientv3.OpOption) {
 	}
 }
 
-// compact is one turn of the apiserver's compactor; it returns the logical time and the revision to compact next.
+// compact is one iteration of the apiserver's compactor. It returns the logical time and the revision to compact next.
 func (a apiserver) compact(name string, version, revision int64) (int64, int64) {
 	resp, err := a.client.KV.Txn(a.ctx).If(
 		clientv3.Compare(clientv3.Version(compactRevKey), "=", version),
@@ -190,7 +190,7 @@ func (a apiserver) compactions() {
 	fmt.Println("compaction in the future", errText(err))
 }
 
-// watch prints responses until `events` events have come, or the watch has ended.
+// watch prints responses until `events` events have arrived or the watch has ended.
 func (a apiserver) watch(name string, revision int64, events int, opts ...clientv3.OpOption) {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(a.ctx))
 	defer cancel()
@@ -221,7 +221,8 @@ func (a apiserver) watches() {
 	a.bookmarks(from)
 }
 
-// bookmarks are made of answers to progress requests: no event up to such an answer's revision may come after it.
+// bookmarks mimics watch bookmarks, which are built from progress notifications. No event at or below a notification's
+// revision may arrive after it.
 func (a apiserver) bookmarks(from int64) {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(a.ctx))
 	defer cancel()
@@ -246,7 +247,7 @@ func (a apiserver) bookmarks(from int64) {
 			revision = resp.Header.Revision
 		}
 		for notified < revision {
-			// An answer comes only once the watch has all there is: it may have to be asked for again.
+			// The server responds only once the watch is synced, so the request may have to be repeated.
 			if err := a.client.Client.RequestProgress(ctx); err != nil {
 				fmt.Println("bookmarks", errText(err))
 				return
@@ -276,7 +277,7 @@ func (a apiserver) bookmarks(from int64) {
 	fmt.Println("bookmarks", "rev", notified, "events", got)
 }
 
-// probes are what health checks and monitoring ask.
+// probes sends the requests that health checks and monitoring use.
 func (a apiserver) probes() {
 	a.get("health check", "/registry/health", kubernetes.GetOptions{})
 	status, err := a.client.Client.Status(a.ctx, a.client.Endpoints()[0])

@@ -1,8 +1,8 @@
-// A plain user of clientv3: it runs a fixed course of calls against one endpoint and prints what the
-// library handed it, one line a step, without what differs from run to run. The test runs it against
-// etcd and against ours and compares.
+// This probe is an ordinary user of clientv3. It runs a fixed scenario of calls against one endpoint and prints what
+// the library returned, one line per step, omitting values that vary between runs. The test runs it against etcd and
+// etcd-ts and compares the output.
 //
-//	probe COURSE ENDPOINT
+// Usage: probe SCENARIO ENDPOINT
 package main
 
 import (
@@ -23,7 +23,7 @@ var scenarios = map[string]func(context.Context, *clientv3.Client){
 	"restarts":    restartsScenario,
 }
 
-// The test ends a program that takes longer than five minutes, and then does not hear what it has printed.
+// The test kills a program that runs longer than five minutes and then loses its output, so time out before that.
 const timeout = 280 * time.Second
 
 func main() {

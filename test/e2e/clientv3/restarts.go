@@ -1,7 +1,7 @@
 package main
 
-// What outlives the server's death: watches, leases that are kept alive, sessions with their locks and elections.
-// The probe asks for a restart by a line, and is told by a line on its input when the server is back.
+// Checks what survives a server restart: watches, leases that are kept alive, and sessions with their locks and
+// elections. The probe prints a line to request a restart, and reads a line from stdin when the server is back.
 
 import (
 	"bufio"
@@ -15,14 +15,14 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// seen is what one watch was told.
+// seen records what one watch has received.
 type seen struct {
 	events atomic.Int64
 	last   int64
 	done   chan struct{}
 }
 
-// follow checks that revisions only grow, and that previous values are those told before.
+// follow checks that revisions only increase and that each previous value matches the one received earlier.
 func (s *seen) follow(name string, watch clientv3.WatchChan) {
 	defer close(s.done)
 	values := map[string]string{}
@@ -51,7 +51,7 @@ func (s *seen) follow(name string, watch clientv3.WatchChan) {
 	fmt.Println(name, "was closed")
 }
 
-// write puts until it is stopped; a put whose fate is unknown may be made twice.
+// write puts until ctx is canceled. A put whose outcome is unknown may be applied twice.
 func write(ctx context.Context, client *clientv3.Client, name string) (acknowledged int) {
 	for i := 0; ctx.Err() == nil; i++ {
 		if _, err := client.Put(ctx, "watched/"+name, fmt.Sprint(i)); err == nil {
@@ -119,7 +119,8 @@ func restartsScenario(ctx context.Context, client *clientv3.Client) {
 	fatal("last put", err)
 	<-watched.done
 	<-fragments.done
-	// A put that was given up when the writers stopped may still be made, behind the last one.
+	// A put that was canceled when the writers stopped may still be applied after the last one, so read at a fixed
+	// revision.
 	resp, err := client.Get(ctx, "watched/", clientv3.WithPrefix(), clientv3.WithRev(last.Header.Revision))
 	fatal("get", err)
 	versions := int64(0)

@@ -1,7 +1,7 @@
 package main
 
-// clientv3's wrappers: key spaces of their own, answers that never go back, keys that are cached under a lease,
-// mirrors, and snapshots.
+// Exercises clientv3's wrappers: namespaces, ordering (responses never go back in revision), leasing (keys cached under
+// a lease), mirrors and snapshots.
 
 import (
 	"context"
@@ -63,7 +63,7 @@ func leasings(ctx context.Context, client *clientv3.Client) {
 		fatal("get", err)
 		fmt.Println("leasing", string(resp.Kvs[0].Value))
 	}
-	// Who holds the key's lease has to give it back first.
+	// The client that holds the key's lease must release it first.
 	_, err = two.Put(ctx, "cached", "2")
 	fatal("put", err)
 	resp, err := one.Get(ctx, "cached")

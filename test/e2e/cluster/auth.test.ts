@@ -1,7 +1,7 @@
 /**
- * Users and roles of one log: members of ours and of etcd's take random changes and calls in turn, and judge by the same
- * store. Afterwards all hold the same keys, users and roles, byte for byte.
- * SEED=<n> replays the choices, OPERATIONS=<n> sets how many calls are made.
+ * Tests authentication in clusters. In a mixed cluster, etcd-ts and etcd members handle random auth changes and calls,
+ * and must authorize them from the same state. Afterwards all must hold the same keys, users and roles, byte for byte.
+ * SEED=<n> replays a run, and OPERATIONS=<n> sets the number of calls.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -50,7 +50,7 @@ async function logIn(client: GrpcClient, name: string): Promise<string | undefin
   return messages[0] && String(messages[0]["token"]);
 }
 
-/** What a member's snapshot holds of users and roles. */
+/** Returns the auth buckets (state, users and roles) of a member's snapshot. */
 async function authBuckets(client: GrpcClient, token: string | undefined, file: string): Promise<unknown> {
   const { messages } = await call(client, token, "Maintenance/Snapshot", {});
   const bytes = Buffer.concat(messages.map(({ blob }) => Buffer.from(String(blob ?? ""), "base64")));
@@ -87,7 +87,7 @@ etcdTest("a mixed cluster authorizes consistently, and its members stay identica
   const isUsable = ({ method, request }: AuthCall): boolean =>
     !["AuthDisable", "Watch", "Defragment", "Snapshot", "Downgrade"].includes(method) &&
     !(request["name"] === "root" && method === "UserChangePassword");
-  // A token of one member is good at all of them.
+  // A token issued by one member is valid on all of them.
   let root = await logIn(first, "root");
   for (let step = 0; step < operations; step++) {
     const next = calls.next();
@@ -101,7 +101,7 @@ etcdTest("a mixed cluster authorizes consistently, and its members stay identica
   const hashes: JsonObject[] = [];
   const authStates: unknown[] = [];
   for (const [i, client] of clients.entries()) {
-    // A linearizable read returns when all that is committed is applied there.
+    // A linearizable read returns only after that member has applied everything that is committed.
     assert.equal((await call(client, root, "KV/Range", { key: base64("a") })).status, 0);
     const { messages } = await call(client, root, "Maintenance/HashKV", {});
     const { header: _, ...hash } = messages[0]!;
@@ -140,7 +140,7 @@ test("a member enforces the auth state from a received snapshot, also after --fo
   await change("Auth/UserRevokeRole", { name: "former", role: "app" }, root);
   await change("Auth/UserAdd", { name: "new", password: "one" }, root);
   await change("Auth/UserGrantRole", { user: "new", role: "app" }, root);
-  // The others' logs no longer hold what it lacks.
+  // Write enough that the peers' Raft logs no longer hold the entries that the killed member lacks.
   for (let i = 0; i < 200; i++) await change("KV/Put", { key, value: base64(`${i}`) }, root);
   await late.relaunch().ready();
   await late.member!.waitForLog("received and saved database snapshot");

@@ -1,4 +1,4 @@
-/** That the check of a cluster's calls sees what must not be; without this, a run that passes would prove little. */
+/** Tests that `checkCalls` detects violations. Without this, a passing cluster test would prove little. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { History, type Change, type HistoryEvent, type KeyState } from "../history.js";
@@ -8,7 +8,7 @@ import type { CallResponse, Call } from "./load.js";
 const put = (key: string, value: string): Change => ({ kind: "put", key, value });
 const idle = { changes: [], guard: null, reads: null, isSerializable: false, port: 1 };
 
-/** Calls one after the other, each from `begin` to `begin + 1`. */
+/** Builds a write that lasts from `begin` to `begin + 1`. A null `revision` means that it got no response. */
 const write = (id: string, begin: number, changes: readonly Change[], revision: number | null): Call => ({
   ...idle,
   id,

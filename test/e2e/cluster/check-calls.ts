@@ -1,9 +1,9 @@
 /**
- * Holds all calls of a load against what the store went through, as a watch has told it: etcd numbers its changes, so
- * every answer names its place in their order, and nothing has to be searched for. Then
- * - each revision was made by one write, whole, and each write made one revision at most;
- * - each answer is what a single copy of the data would have given at its place;
- * - what ended before another call began has its place before it: with the former, this is linearizability.
+ * Checks all calls of a load against the store's history, as reported by a watch. etcd numbers its changes, so every
+ * response identifies its position in the total order and no search is needed. The checker verifies that:
+ * - each revision was made by exactly one complete write, and each write made at most one revision;
+ * - each response is what a single copy of the data would have returned at that position;
+ * - a call that ended before another began is positioned before it. Together with the above, this is linearizability.
  */
 import assert from "node:assert/strict";
 import { History, type HistoryEvent } from "../history.js";
@@ -11,7 +11,7 @@ import type { CallResponse, Call } from "./load.js";
 
 interface CheckResult {
   readonly history: History;
-  /** HashKV of the model at each revision, which is a member's where nothing was compacted. */
+  /** HashKV of the model at each revision. It equals a member's as long as nothing was compacted. */
   readonly hashes: readonly number[];
   readonly stats: Readonly<Record<string, number>>;
 }
@@ -29,18 +29,23 @@ const eventsByRevision = (events: readonly HistoryEvent[]): HistoryEvent[][] => 
   return groups;
 };
 
-/** By what an event shows of the write that made it. */
+/** Returns a signature that matches an event to the write that caused it. */
 const signatureOf = (key: string, value: string | undefined): string => `${key}=${value ?? ""}`;
 
 class Replay {
   readonly history = new History();
   readonly hashes: number[] = [0, this.history.hash];
-  /** The write of revision r is at r, what was answered from that state at r + ½. */
+  /**
+   * Position of each call in the total order. The write of revision r is at r, and reads of that state are at r + ½.
+   */
   readonly positions = new Map<Call, number>();
   readonly #writes = new Map<number, CompletedCall>();
-  /** Answered with a revision that they have not made. */
+  /** Calls that made no change, by the revision in their response. */
   readonly #reads = new Map<number, CompletedCall[]>();
-  /** Writes without an answer, by the first event that they would make; deletes of one key are alike. */
+  /**
+   * Writes without a response, by the signature of the first event that they would cause. Deletes of the same key are
+   * indistinguishable.
+   */
   readonly #indeterminate = new Map<string, Call[]>();
   unansweredButDone = 0;
 
@@ -53,7 +58,7 @@ class Replay {
     this.#checkReads();
   }
 
-  /** Applies the next revision, of which a watch was told `events`. */
+  /** Applies the next revision, for which a watch reported `events`. */
   apply(events: readonly HistoryEvent[]): void {
     const { history } = this;
     const { revision } = events[0]!;
@@ -70,7 +75,7 @@ class Replay {
     this.#checkReads();
   }
 
-  /** No answer may tell of a revision that is not there. */
+  /** Fails if any response refers to a revision that is not in the history. */
   checkNoneLost(): void {
     for (const { id, port, response } of [...this.#writes.values(), ...[...this.#reads.values()].flat()]) {
       const what = response.hasChanged ? "a write" : "a read";
@@ -118,7 +123,10 @@ class Replay {
     this.#reads.delete(revision);
   }
 
-  /** What was answered from the state that is now: a read, a write whose guard did not hold, a delete of nothing. */
+  /**
+   * Checks a call that was served from the current state: a read, a write whose guard failed, or a delete of a missing
+   * key.
+   */
   #checkRead({ id, port, guard, changes, reads, response }: CompletedCall): void {
     const { history } = this;
     const where = `${id}, served by ${port} at revision ${response.revision}`;
@@ -131,7 +139,7 @@ class Replay {
   }
 }
 
-/** No call has its place before that of one which had ended when it began. */
+/** Checks real-time order: no call is positioned before one that had already ended when it began. */
 const checkRealTimeOrder = (positions: ReadonlyMap<Call, number>): void => {
   const byBegin = [...positions].toSorted(([a], [b]) => a.begin - b.begin);
   const byEnd = [...positions].filter(([{ response }]) => response !== null).toSorted(([a], [b]) => a.end - b.end);
@@ -150,7 +158,10 @@ const checkRealTimeOrder = (positions: ReadonlyMap<Call, number>): void => {
   }
 };
 
-/** `told`: every event since the store was new. */
+/**
+ * Throws unless `calls` are linearizable and consistent with `watchedEvents`, which must hold every event since the
+ * store was created.
+ */
 export function checkCalls(calls: readonly Call[], watchedEvents: readonly HistoryEvent[]): CheckResult {
   const replay = new Replay(calls);
   for (const events of eventsByRevision(watchedEvents)) replay.apply(events);

@@ -1,7 +1,7 @@
 /**
- * What must hold of a cluster, whatever is done to it: clients write, read and watch by all of its members, and in the
- * end no acknowledged write is missing, the calls are linearizable, each watch was told each event once and in order,
- * and HashKV is the model's on all members.
+ * Checks the guarantees that a cluster must keep under any fault. Clients write, read and watch through all members. At
+ * the end, no acknowledged write may be missing, the calls must be linearizable, each watch must have received each
+ * event exactly once and in order, and HashKV on all members must match the model.
  */
 import assert from "node:assert/strict";
 import { Prng, type Cluster, type ClusterMember } from "../../support/index.js";
@@ -25,12 +25,12 @@ export class ConsistencyChecker {
   readonly #cluster: Cluster;
   readonly #watchers = watched.map((options) => new CrashWatcher(options));
   readonly #watching: Promise<unknown>;
-  /** HashKV on which all members agreed while the load went on. */
+  /** HashKV values, by revision, on which all members agreed during the load. */
   readonly #agreedHashes = new Map<number, number>();
 
   constructor(cluster: Cluster, options: CheckerOptions) {
     this.#cluster = cluster;
-    // While nobody runs, the clients go on trying.
+    // While no member is running, the clients keep trying all of them.
     const ports = (): number[] => {
       const running = this.#runningMembers;
       return (running.length > 0 ? running : cluster.members).map(({ clientPort }) => clientPort);
@@ -38,7 +38,7 @@ export class ConsistencyChecker {
     this.load = new ClusterLoad({ ...options, ports });
     const prng = new Prng(options.seed);
     this.#watching = Promise.all(this.#watchers.map((watcher) => watcher.follow(() => prng.pick(ports()))));
-    // Its failure is told by `finish`.
+    // `finish` reports this failure.
     this.#watching.catch(() => {});
     cluster.onStop(() => {
       this.load.stop().catch(() => {});
@@ -46,7 +46,7 @@ export class ConsistencyChecker {
     });
   }
 
-  /** Compares HashKV of all members at what is now the newest revision, and returns that. */
+  /** Compares HashKV of all members at the current revision, and returns that revision. */
   async compareHashes(): Promise<number> {
     const { header } = await this.#runningMembers[0]!.callWithRetry("KV/Range", { key: "eA==" });
     const revision = Number((header as { revision: string }).revision);
@@ -61,12 +61,12 @@ export class ConsistencyChecker {
     return revision;
   }
 
-  /** HashKV at `revision`, as somebody else was told it, must be the model's. */
+  /** Records a HashKV at `revision` that was obtained elsewhere. `finish` checks it against the model. */
   expectHash(revision: number, hash: number): void {
     this.#agreedHashes.set(revision, hash);
   }
 
-  /** Ends the load and checks all that it has seen; returns figures to print. */
+  /** Stops the load and checks everything that it observed. Returns statistics to print. */
   async finish(): Promise<Readonly<Record<string, number>>> {
     await this.load.stop();
     for (const watcher of this.#watchers) watcher.unfollow();
@@ -83,7 +83,7 @@ export class ConsistencyChecker {
     return { ...stats, events };
   }
 
-  /** Those that run. */
+  /** The members that are running. */
   get #runningMembers(): readonly ClusterMember[] {
     return this.#cluster.members.filter(({ member }) => member !== null);
   }

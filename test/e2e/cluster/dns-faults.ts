@@ -1,6 +1,6 @@
 /**
- * A cluster under load whose peer URLs have names, while DNS fails in several ways. dns-faults.test.ts runs this in a
- * network namespace, where it is the system's DNS server. Argument: the scheme of the peer URLs.
+ * Runs a cluster with host names in its peer URLs under load while DNS fails in several ways. dns-faults.test.ts runs
+ * this script in a network namespace, where it is the system's DNS server. The argument is the scheme of the peer URLs.
  */
 import assert from "node:assert/strict";
 import {

@@ -1,4 +1,7 @@
-/** The failures that docs/failures.md describes, one test a section: clients see what it says, and nothing is lost. */
+/**
+ * Tests the failures described in docs/failures.md, one test per section. Clients must see what the page says, and no
+ * data may be lost.
+ */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdir } from "node:fs/promises";
@@ -63,7 +66,7 @@ describe("a cluster", () => {
     const cluster = await startThree(t);
     const slow = await follower(cluster);
     await killMember(slow);
-    // The first writes are fast, so that it starts and comes to lead.
+    // The first fsyncs are fast, so that the member can start and become leader.
     const command = underStrace(ours, "-e", "inject=fdatasync:delay_enter=4000000:when=30+");
     await slow.launch(command, "").ready();
     await cluster.moveLeader(slow);
@@ -113,7 +116,7 @@ describe("a cluster", () => {
     if (member.disk === null) return t.skip("cannot mount a disk on this machine");
     const checker = new ConsistencyChecker(cluster, { ...load, pauseMsMax: 0, largeBytesMax: 500_000 });
     await checker.load.progress(20, "before");
-    // With this much free it takes writes; the load uses it up.
+    // With this much free space the member still accepts writes, until the load uses it up.
     member.disk.setFreeSpace(20);
     const id = await member.id();
     const alarms = async (): Promise<string> =>
@@ -125,7 +128,7 @@ describe("a cluster", () => {
       () => `the full disk is noticed; alarms: ${raised}; log output:\n${member.member!.log.slice(-15).join("\n")}`,
     );
     await assert.rejects(other.call("KV/Put", { key: base64("a") }), /database space exceeded/);
-    // The next run knows as well what its alarm was for.
+    // The member must remember the cause of its alarm across a restart.
     await killMember(member);
     member.disk.resize(1_000);
     await member.relaunch().ready();
@@ -141,7 +144,7 @@ describe("a cluster", () => {
     const megabytes = process.env["LONG"] === undefined ? 25 : 1_000;
     for (let i = 0; i < megabytes; i++)
       await cluster.members[0]!.callWithRetry("KV/Put", { key: base64(`large/${i}`), value });
-    // Then the log is cut, and no longer holds what a new member lacks.
+    // These writes truncate the Raft log, so that a new member needs a snapshot.
     for (let i = 0; i < 300; i++) await cluster.members[0]!.callWithRetry("KV/Put", { key: base64(`medium/${i}`) });
     const existing = cluster.members[0]!;
     let writes = 0;
@@ -149,7 +152,8 @@ describe("a cluster", () => {
     const writing = (async () => {
       for (; isJoining; writes++) await existing.callWithRetry("KV/Put", { key: base64(`small/${writes}`) });
     })();
-    // At most a megabyte is under way at a time: the snapshot takes 5 s, several election timeouts, whatever its size.
+    // At most a megabyte is in flight at a time, so the snapshot takes 5 s (several election timeouts) whatever its
+    // size.
     network.delayMs = 5_000 / megabytes;
     const added = await cluster.add(ours, { isLearner: true });
     network.heal();
@@ -244,7 +248,7 @@ describe("a cluster", () => {
     const revision = Number((header as JsonObject)["revision"]);
     const [hash] = await restored.hashes(String(revision));
     checker.expectHash(revision, Number(hash));
-    // From there it grows by members of ours.
+    // The restored cluster can grow by etcd-ts members.
     await restored.add(ours);
     assert.equal(new Set(await restored.hashes(String(revision))).size, 1);
     t.diagnostic(JSON.stringify(await checker.finish()));

@@ -1,6 +1,6 @@
 /**
- * Members of ours under load while processes, disks and the network fail: see faults.ts.
- * SEED=<n> replays the choices, ROUNDS=<n> sets the number of faults.
+ * Runs etcd-ts members under load while processes, disks and the network fail (see faults.ts).
+ * SEED=<n> replays a run, and ROUNDS=<n> sets the number of faults.
  */
 import { test } from "node:test";
 import { chooseSeed, ourCommand } from "../../support/index.js";

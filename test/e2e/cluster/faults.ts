@@ -1,7 +1,7 @@
 /**
- * Whatever goes wrong with the machines of a cluster, in an order that the seed decides, under load: members killed,
- * paused, stopped and replaced, cut off in one direction or both, with slow, full and failing disks. After each fault all
- * is mended and the cluster must take writes again; in the end proof.ts checks what the clients have seen.
+ * Injects machine faults into a cluster under load, in an order determined by the seed. Members are killed, paused,
+ * stopped, replaced, partitioned in one or both directions, and given slow, full or failing disks. Each fault is then
+ * repaired, and the cluster must accept writes again. At the end, `ConsistencyChecker` verifies what the clients saw.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import {
@@ -18,10 +18,10 @@ import { ConsistencyChecker } from "./consistency-checker.js";
 
 interface FaultsOptions {
   readonly seed: number;
-  /** How each member is started. */
+  /** The command that starts each member. */
   readonly commands: readonly (readonly string[])[];
   readonly rounds: number;
-  /** Told of each fault, for reports. */
+  /** Called with a description of each fault, for reports. */
   readonly log: (line: string) => void;
 }
 
@@ -49,17 +49,17 @@ const faults = {
 
 type Fault = keyof typeof faults;
 
-/** Of each member, when something has failed. */
+/** Number of log lines shown per member after a failure. */
 const logLinesShown = 40;
 
-/** What is left of a disk that runs full: little enough that the load writes as much at once. */
+/** Free space left on a disk that is to fill up. It is small enough that the load uses it up almost immediately. */
 const megabytesLeft = 2;
 const megabytesAfterRepair = 1_000;
 
-/** Short, so that members which were away often need a snapshot. */
+/** Keeps the Raft log short, so that members that were down often need a snapshot. */
 const flags = ["--snapshot-count=200", "--snapshot-catchup-entries=50"];
 
-/** Below strace the member is the process that was started, and strace its child's child. */
+/** Wraps `command` in strace. With -D the member remains the spawned process, and strace runs as its grandchild. */
 export const underStrace = (command: readonly string[], ...injected: readonly string[]): readonly string[] => {
   const calls = "trace=fdatasync,fsync,msync";
   return ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", calls, ...injected, ...command];
@@ -78,7 +78,7 @@ class FaultInjector {
     for (const [i, member] of cluster.members.entries()) this.#commands.set(member, commands[i]!);
   }
 
-  /** Lets one thing go wrong for a while, and mends it; returns what it was. */
+  /** Injects one fault for a while, then repairs it. Returns its description. */
   async next(): Promise<string> {
     const prng = this.#prng;
     const fault = prng.weighted(faults);
@@ -119,7 +119,8 @@ class FaultInjector {
         return this.#fillDisk();
       case "replace": {
         const command = this.#commands.get(member)!;
-        // A member that is replaced as its disk is gone leaves first; one that is moved goes last.
+        // A member that lost its disk is removed before its replacement is added; one that is being moved is removed
+        // afterwards.
         if (this.#prng.oneIn(2)) await this.#cluster.remove(member);
         const added = await this.#cluster.add(command, { isLearner: this.#prng.oneIn(2) });
         this.#commands.set(added, command);
@@ -129,14 +130,14 @@ class FaultInjector {
       case "moveLeader": {
         const leader = await this.#leader();
         if (leader === null || leader === member) return;
-        // It may have lost the lead meanwhile.
+        // It may have lost leadership by now.
         await leader.call("Maintenance/MoveLeader", { targetID: await member.id() }).catch(() => {});
         return;
       }
     }
   }
 
-  /** Ends processes, and starts them again after a while. */
+  /** Stops the members' processes with `end`, and starts them again after `ms`. */
   async #restartAfter(
     members: readonly ClusterMember[],
     end: (running: Member) => Promise<unknown>,
@@ -172,19 +173,19 @@ class FaultInjector {
     this.#network.heal();
   }
 
-  /** Lets a member go on with a disk that is slow or fails, and then with a good one. */
+  /** Restarts a member with a slow or failing disk, and then again with a healthy one. */
   async #disruptDisk(member: ClusterMember, injection: string, durationMs: number): Promise<void> {
     const command = this.#commands.get(member)!;
     if (!hasStrace) return;
     await member.member!.kill();
     const disturbed = member.launch(underStrace(command, "-e", injection), "");
-    // On a disk that fails it may end before it serves.
+    // With a failing disk it may exit before it is ready.
     await disturbed.ready().catch(() => {});
     await Promise.race([disturbed.exited, delay(durationMs)]);
     await this.#restartAfter([member], (running) => running.kill(), 0);
   }
 
-  /** Lets the disk of a member run full under load, if one has a disk of its own, and makes room once that is noticed. */
+  /** Fills a member's disk under load, if some member has its own disk, and frees space once the member has noticed. */
   async #fillDisk(): Promise<void> {
     const member = this.#cluster.members.find(({ disk }) => disk !== null);
     if (member === undefined) return;
@@ -193,7 +194,7 @@ class FaultInjector {
     void running.exited.then(() => (hasExited = true));
     const id = await member.id();
     member.disk!.setFreeSpace(megabytesLeft);
-    // It may be full in the midst of a write: that ends the member.
+    // If the disk fills up in the middle of a write, the member exits.
     await until(async () => hasExited || (await this.#isOutOfSpace(id)), `${member.name} notices its full disk`);
     member.disk!.resize(megabytesAfterRepair);
     if (hasExited) await this.#restartAfter([member], () => running.exited, 0);
@@ -205,7 +206,7 @@ class FaultInjector {
     return ((alarms ?? []) as JsonObject[]).some((each) => each["memberID"] === memberID);
   }
 
-  /** null: nobody says so within a moment. */
+  /** Returns the member that currently reports itself as leader, or null if none does. */
   async #leader(): Promise<ClusterMember | null> {
     const statuses = await Promise.all(this.#cluster.members.map((member) => member.status().catch(() => null)));
     const leads = (i: number): boolean => {
@@ -216,7 +217,7 @@ class FaultInjector {
   }
 }
 
-/** Runs so many faults under load; returns figures to print, and throws when a promise was broken. */
+/** Injects `options.rounds` faults under load. Returns statistics to print, and throws if a guarantee was violated. */
 export async function runFaults(options: FaultsOptions): Promise<Readonly<Record<string, number>>> {
   const network = new FaultyNetwork();
   const cluster = await Cluster.start(options.commands, flags, { network, hasSmallDisk: true });

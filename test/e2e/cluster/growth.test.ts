@@ -1,4 +1,4 @@
-/** A cluster that grows from one member to five and shrinks to one again, while clients write, read and watch. */
+/** Tests a cluster that grows from one member to five and shrinks back to one, while clients write, read and watch. */
 import { test } from "node:test";
 import { Cluster, ourCommand } from "../../support/index.js";
 import { ConsistencyChecker } from "./consistency-checker.js";
@@ -10,13 +10,13 @@ test("loses nothing when growing from one member to five and shrinking back", as
   t.after(() => cluster.stop());
   const checker = new ConsistencyChecker(cluster, { seed: 5, workers: 6, pauseMsMax: 20 });
   for (let count = 2; count <= 5; count++) {
-    // Every other one learns first.
+    // Every second member joins as a learner.
     await cluster.add(ours, { isLearner: count % 2 === 0 });
     await checker.load.progress(20, `with ${count} members`);
   }
   await checker.compareHashes();
   while (cluster.members.length > 1) {
-    // The leader goes as well, and the one that founded the cluster.
+    // Always remove the leader, which at some point is also the founding member.
     await cluster.remove(await cluster.leader());
     await checker.load.progress(20, `with ${cluster.members.length} members left`);
   }

@@ -1,6 +1,6 @@
 /**
- * Clients of a whole cluster: each call goes to whichever member comes next, so that what one member has acknowledged
- * must show at the others. Every call is kept with its times and its answer, for check-calls.ts.
+ * Generates client load on a whole cluster. Each call goes to a random member, so a write acknowledged by one member
+ * must be visible on the others. Every call is recorded with its times and response, for check-calls.ts.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { base64, decodeMessage, encodeMessage, frame, GrpcClient, hangMs, Prng } from "../../support/index.js";
@@ -8,44 +8,44 @@ import type { Json, JsonObject } from "../../support/index.js";
 import type { Change, KeyState } from "../history.js";
 
 export interface CallResponse {
-  /** The store's, as it answered. */
+  /** The store revision in the response header. */
   readonly revision: number;
-  /** It has made this revision. */
+  /** Whether this call created that revision. */
   readonly hasChanged: boolean;
-  /** What it found under `reads`, if it was asked to read and did. */
+  /** The keys found for the call's `reads`, or null if it did not read. */
   readonly found: readonly KeyState[] | null;
 }
 
-/** One call. Times come from one clock. */
+/** One recorded call. All times come from the same clock. */
 export interface Call {
   readonly id: string;
-  /** Done if the guard holds; none: the call only reads. */
+  /** Changes to apply if the guard holds. Empty for a read-only call. */
   readonly changes: readonly Change[];
-  /** Holds if the key was changed last at this revision; 0: it is not there. */
+  /** Holds if the key's mod revision equals `revision`. 0 means that the key does not exist. */
   readonly guard: { readonly key: string; readonly revision: number } | null;
-  /** Read when there are no changes, or the guard does not hold: one key, or all that begin so. */
+  /** The key or prefix to read when there are no changes or the guard fails. */
   readonly reads: { readonly key: string; readonly isPrefix: boolean } | null;
-  /** It may be answered from the past. */
+  /** Whether the call may be served from stale state. */
   readonly isSerializable: boolean;
   readonly port: number;
   readonly begin: number;
   end: number;
-  /** null: none came, or an error, which leaves open whether it has acted. */
+  /** Null if there was no response or an error. In both cases it is unknown whether the call took effect. */
   response: CallResponse | null;
 }
 
 export interface LoadOptions {
-  /** Client ports of the members that may be asked now. */
+  /** Returns the client ports of the members that can currently be called. */
   readonly ports: () => readonly number[];
   readonly seed: number;
   readonly workers: number;
-  /** Between two calls of one worker; 0: none. */
+  /** Maximum pause between two calls of one worker. 0 means no pause. */
   readonly pauseMsMax?: number;
-  /** Of the few values that are large. */
+  /** Maximum size of the occasional large values. */
   readonly largeBytesMax?: number;
 }
 
-/** A call that is not answered by then is given up, and its outcome unknown: its member may be cut off. */
+/** Timeout of a call, whose member may be partitioned. The outcome of a call that times out is unknown. */
 const callTimeoutMs = 8_000;
 
 const keys = Array.from({ length: 24 }, (_, i) => `shared/${String(i).padStart(2, "0")}`);
@@ -60,7 +60,7 @@ const keyStateOf = (kv: JsonObject): KeyState => ({
   version: Number(kv["version"]),
 });
 
-/** The end of the range of all keys that begin with `prefix`, which ends in a plain character. */
+/** Returns the range end for all keys that start with `prefix`, whose last character must be plain ASCII. */
 const prefixEnd = (prefix: string): string =>
   prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
 
@@ -109,7 +109,7 @@ export class ClusterLoad {
   readonly calls: Call[] = [];
   readonly #options: LoadOptions;
   readonly #clients = new Map<number, GrpcClient>();
-  /** Where keys were changed last, as far as the workers have heard: guards are chosen so that some hold. */
+  /** The last mod revision that the workers have seen for each key. Guards use it, so that some of them hold. */
   readonly #knownModRevisions = new Map<string, number>();
   readonly #running: Promise<unknown>;
   #acknowledgedWrites = 0;
@@ -125,7 +125,7 @@ export class ClusterLoad {
     return this.#acknowledgedWrites;
   }
 
-  /** Returns when so many more writes were acknowledged. */
+  /** Waits until `count` more writes have been acknowledged. `during` describes the phase, for the timeout error. */
   async progress(count: number, during: string): Promise<void> {
     const goal = this.#acknowledgedWrites + count;
     const end = performance.now() + hangMs;
@@ -138,7 +138,7 @@ export class ClusterLoad {
     }
   }
 
-  /** Returns when no call is under way any more. */
+  /** Stops the workers and waits until no call is in flight. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#running;
@@ -153,7 +153,7 @@ export class ClusterLoad {
       const call: Call = { ...this.#choose(prng, `${worker}-${n}`), port, begin: performance.now() };
       this.calls.push(call);
       await this.#send(call);
-      // Where nobody listens, the next call would fail at once as well.
+      // Back off after a failure: if the member is down, the next call would fail immediately too.
       await delay(call.response === null ? 20 : prng.below(pauseMsMax + 1));
     }
   }

@@ -1,4 +1,7 @@
-/** Thousands of watches, on all members, while the leader ends: each is told of each change of its key once, in order. */
+/**
+ * Tests thousands of watches, spread over all members, while the leader is killed. Each must receive every change of
+ * its key exactly once, in order.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -18,9 +21,9 @@ const watchesPerStream = 100;
 const keyOf = (stream: number, watch: number): string => `watched/${stream}/${watch}`;
 const keysPerTxn = 100;
 
-/** One client with a stream of many watches, which goes on at another member when its own ends. */
+/** A client with many watches on one stream. It resumes them on another member when the stream ends. */
 class Watcher {
-  /** By key, the revisions that it was told. */
+  /** The revisions received so far, by key. */
   readonly received = new Map<string, number[]>();
   #isStopped = false;
 
@@ -57,7 +60,7 @@ class Watcher {
   }
 }
 
-/** Changes every key once; a txn that is not answered is made again, and may then have acted twice. */
+/** Changes every key once. A txn that fails is retried, and may then be applied twice. */
 async function changeAll(member: () => ClusterMember): Promise<void> {
   const keys = Array.from({ length: streams * watchesPerStream }, (_, i) =>
     keyOf(Math.floor(i / watchesPerStream), i % watchesPerStream),

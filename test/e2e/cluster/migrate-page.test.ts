@@ -1,6 +1,6 @@
 /**
- * docs/migrate.md as an operator follows it: its commands, as they stand there, take each of three members over to ours
- * and back to etcd.
+ * Follows docs/migrate.md as an operator would. Its commands, exactly as written, switch each of three members to
+ * etcd-ts and back to etcd.
  */
 import assert from "node:assert/strict";
 import { dirname } from "node:path";
@@ -9,7 +9,10 @@ import { etcdBinaries, ourCommand, temporaryDir, until } from "../../support/ind
 import { etcdutl } from "../data-dir/harness.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
-/** The variables of one host's turn: as the page says, its name and address, and the other two as endpoints. */
+/**
+ * Adapts the page's variables to one host. As the page says, they hold its name and address, and the other two hosts as
+ * endpoints.
+ */
 const variablesFor = (host: Host, variables: string): string => {
   const others = hosts.filter((each) => each !== host).map((each) => `http://10.0.0.${each}:2379`);
   return variables

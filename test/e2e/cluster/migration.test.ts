@@ -1,6 +1,7 @@
 /**
- * The whole way of a migration: three etcd members are replaced by ours, one at a time, and ours by etcd's, while clients
- * write, read and watch. The log is kept short, so that each new member starts from a snapshot of whoever leads.
+ * Tests a complete migration while clients write, read and watch. Three etcd members are replaced by etcd-ts members,
+ * one at a time, and then the reverse. The Raft log is kept short, so that each new member starts from the leader's
+ * snapshot.
  */
 import { test } from "node:test";
 import { chooseSeed, Cluster, etcdBinaries, ourCommand, Prng } from "../../support/index.js";

@@ -1,7 +1,7 @@
 /**
- * One log, two implementations: members of ours and of etcd's in one cluster take the conformance suite's random requests,
- * spread over all of them, while either kind leads and members come and go. Then all of them hold the same.
- * SEED=<n> replays the choices, OPERATIONS=<n> sets how many requests each round has.
+ * Tests a cluster that mixes etcd-ts and etcd members. The conformance suite's random requests are spread over all
+ * members while each kind leads in turn and members join and leave. Afterwards all members must have the same state.
+ * SEED=<n> replays a run, and OPERATIONS=<n> sets the number of requests per round.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -23,7 +23,10 @@ import {
 
 const operationsPerRound = Number(process.env["OPERATIONS"] ?? 400);
 const workers = 4;
-/** A log so short that members need snapshots, and a token by which both kinds must find the same IDs. */
+/**
+ * A Raft log short enough that members need snapshots, and a non-default token from which both implementations must
+ * derive the same IDs.
+ */
 const flags = [
   "--snapshot-count=100",
   "--snapshot-catchup-entries=20",
@@ -36,23 +39,23 @@ const revisionOf = ({ body }: Outcome): number => {
   return isJsonObject(header) ? Number(header["revision"] ?? 0) : 0;
 };
 
-/** Watches that stay are for one server. */
+/** Excludes long-lived watches and restarts, which only make sense against a single server. */
 const isForAnyMember = ({ kind }: Operation): boolean => kind !== "live" && kind !== "restart";
 
-/** Random requests at once from several clients, each to any of the members. */
+/** Sends random requests from several concurrent clients, each request to a random member. */
 async function runRound(cluster: Cluster, prng: Prng): Promise<void> {
   const memberIds = await Promise.all(cluster.members.map((member) => member.id()));
   let current = 1;
   const work = async (seed: number): Promise<void> => {
     const workerPrng = new Prng(seed);
-    // Each client has connections of its own: some requests end theirs.
+    // Each client has its own connections, because some requests close theirs.
     const targets = cluster.members.map(({ clientPort }) => new Target(clientPort));
     const generator = new Generator(seed, workerPrng.pick(memberIds), defaultLimits);
     for (let n = 0; n < operationsPerRound / workers;) {
       const operation = generator.next(current);
       if (!isForAnyMember(operation)) continue;
       n++;
-      // Answers are the conformance suite's business: here some depend on what the others do.
+      // The conformance suite checks responses. Here some of them depend on the other clients, so they are not checked.
       const outcome = await workerPrng
         .pick(targets)
         .run(operation as Parameters<Target["run"]>[0])
@@ -64,14 +67,14 @@ async function runRound(cluster: Cluster, prng: Prng): Promise<void> {
   await Promise.all(Array.from({ length: workers }, () => work(prng.u32())));
 }
 
-/** Alarms that the requests have raised: under one of them nothing can be read. */
+/** Disarms the alarms that the requests have raised, because one of them (CORRUPT) blocks all reads. */
 async function disarm(member: ClusterMember): Promise<void> {
   const { alarms = [] } = await member.call("Maintenance/Alarm", {});
   for (const { memberID = "0", alarm } of alarms as JsonObject[])
     await member.call("Maintenance/Alarm", { action: 2, memberID, alarm: alarm! });
 }
 
-/** What a member knows, apart from what is its own. */
+/** Returns the replicated state of a member, without anything specific to that member. */
 async function stateOf(member: ClusterMember, revision: string): Promise<JsonObject> {
   const [hash, leases, members, alarms] = await Promise.all([
     member.call("Maintenance/HashKV", { revision }),
@@ -91,7 +94,7 @@ async function stateOf(member: ClusterMember, revision: string): Promise<JsonObj
 async function compareMembers(cluster: Cluster, when: string): Promise<void> {
   const [first, ...others] = cluster.members as [ClusterMember, ...ClusterMember[]];
   await disarm(first);
-  // A linearizable read returns when all that is committed is applied there.
+  // A linearizable read returns only after that member has applied everything that is committed.
   const responses = await Promise.all(cluster.members.map((each) => each.call("KV/Range", { key: base64("x") })));
   const revision = String((responses[0]!["header"] as JsonObject)["revision"]);
   const expected = await stateOf(first, revision);

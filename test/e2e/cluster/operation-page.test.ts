@@ -1,11 +1,13 @@
-/** docs/operation.md as an operator follows it: three hosts, one of which loses its disk and gets a new member. */
+/**
+ * Follows docs/operation.md as an operator would, with three hosts. One of them loses its disk and gets a new member.
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
-/** The first host's file for another one: as the page says, only its name and address differ. */
+/** Adapts the first host's config file to another host. As the page says, only the name and address differ. */
 const fileFor = (host: Host, file: string): string =>
   file.replaceAll(/^(?!initial-cluster:).*$/gm, (line) =>
     line.replace("name: n1", `name: n${host}`).replaceAll("10.0.0.1", `10.0.0.${host}`),

@@ -1,4 +1,6 @@
-/** Types the commands of a page in docs/ as they stand there. Each host is an address of this machine's own. */
+/**
+ * Runs the commands of a page in docs/ exactly as written. Each of the page's hosts is mapped to a loopback address.
+ */
 import { execFile } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -12,7 +14,10 @@ export type Host = (typeof hosts)[number];
 
 const net = `127.${1 + (process.pid % 250)}.${1 + (Math.floor(process.pid / 250) % 250)}`;
 
-/** The page's blocks of that language, in their order and without the indentation of a list; `heading`: only below it. */
+/**
+ * Returns the page's code blocks in `language`, in order and without list indentation. With `heading`, returns only
+ * those in that section.
+ */
 export async function blocksOf(page: string, language: "sh" | "yaml", heading?: string): Promise<readonly string[]> {
   const text = await readFile(join(packageRoot, "docs", page), "utf8");
   const [, section = ""] = heading === undefined ? ["", text] : text.split(new RegExp(`^#+ ${heading}$`, "m"));
@@ -27,13 +32,13 @@ export class Operator {
   readonly #rootDir: string;
   readonly #toolsDir: string;
 
-  /** Of the hosts' files, and of the `etcdctl` that they have. */
+  /** `rootDir` holds the hosts' files, and `toolsDir` holds the `etcdctl` that they use. */
   constructor(rootDir: string, toolsDir: string) {
     this.#rootDir = rootDir;
     this.#toolsDir = toolsDir;
   }
 
-  /** What a page says, on that host. */
+  /** Rewrites the addresses and paths in text from a page for the given host. */
   #onHost(host: Host, text: string): string {
     return text
       .replaceAll("127.0.0.1", `${net}.${100 + host}`)
@@ -49,7 +54,7 @@ export class Operator {
     return stdout;
   }
 
-  /** Types it again for as long as the cluster says that it is not healthy yet, or has no leader. */
+  /** Runs the commands, and retries as long as the cluster reports that it is unhealthy or has no leader. */
   async runWithRetry(host: Host, ...commands: readonly string[]): Promise<void> {
     const isDone = (): Promise<boolean> =>
       this.runCommands(host, ...commands).then(
@@ -66,7 +71,7 @@ export class Operator {
     await writeFile(this.#onHost(host, path), this.#onHost(host, text));
   }
 
-  /** Types commands of which the last one starts a member; `server` is what `dist/bin/etcd` stands for. */
+  /** Runs commands of which the last starts a member. `server` replaces `dist/bin/etcd` in them. */
   async serve(host: Host, server: string, ...commands: readonly string[]): Promise<void> {
     const typed = commands.map((command) => this.#onHost(host, command)).join("\n");
     const script = typed.replaceAll("dist/bin/etcd ", `exec ${server} `);

@@ -1,4 +1,4 @@
-/** What a caller that is not a member can do on the peer port, with authentication enabled. */
+/** Tests what a caller that is not a member can do on the peer port, with authentication enabled. */
 import assert from "node:assert/strict";
 import { request } from "node:http";
 import { request as secureRequest } from "node:https";

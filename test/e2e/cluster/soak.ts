@@ -1,6 +1,7 @@
 /**
- * The first half of `npm run soak`: clusters under load and faults, one seed after another, for HOURS (1), until one fails. Each has three
- * to five members, of ours or mixed with etcd's. SEED=<n> begins with that one, ROUNDS=<n> sets the faults of each.
+ * The first half of `npm run soak`. Runs clusters under load and faults, one seed after another, for HOURS hours
+ * (default 1) or until one fails. Each cluster has three to five members, either all etcd-ts or mixed with etcd.
+ * SEED=<n> sets the first seed, and ROUNDS=<n> the number of faults per cluster.
  */
 import { etcdBinaries, newSeed, ourCommand, Prng } from "../../support/index.js";
 import { runFaults } from "./faults.js";
@@ -23,5 +24,5 @@ async function main(): Promise<void> {
 }
 
 await main();
-// Clients that were given up may still wait for an answer.
+// Abandoned clients may still be waiting for a response, which would keep the process alive.
 process.exit();

@@ -1,6 +1,6 @@
 /**
- * "Stop, replace the binary, start" on each member of a cluster, while clients write, read and watch. No acknowledged
- * write may be lost, and every member keeps its ID.
+ * Tests the "stop, replace the binary, start" procedure on each member of a cluster, while clients write, read and
+ * watch. No acknowledged write may be lost, and every member must keep its ID.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -23,7 +23,7 @@ import { ConsistencyChecker } from "./consistency-checker.js";
 
 type Command = readonly string[];
 
-/** Short enough that a stopped member falls behind the log, and catches up by a snapshot from either kind of leader. */
+/** Keeps the Raft log so short that a stopped member must catch up from a snapshot, sent by either kind of leader. */
 const shortLog = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
 
 /** A row of `etcdutl snapshot list`. */

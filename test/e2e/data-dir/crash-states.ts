@@ -7,7 +7,7 @@ import { mock } from "node:test";
 
 const mutations = ["renameSync", "linkSync", "rmSync", "rmdirSync", "mkdirSync", "writeFileSync"] as const;
 
-/** Names and inodes. What is inside a staging directory matters only in whether it has a database. */
+/** Returns the names and inodes under `root`. Inside a staging directory, only the presence of a database matters. */
 function fingerprint(root: string): string {
   const names = fs.readdirSync(root, { recursive: true, encoding: "utf8" });
   return names
@@ -25,8 +25,8 @@ function copyTree(from: string, to: string): void {
 }
 
 /**
- * Runs `operation` and copies `root` into `store` after each file system call that has changed it. Returns functions that
- * put each of these states back at `root`; the last is that of the finished operation.
+ * Runs `operation` and copies `root` into `store` after each file system call that changed it. Returns one function per
+ * state, which restores that state at `root`. The last state is that of the finished operation.
  */
 export async function crashStates(root: string, store: string, operation: () => unknown): Promise<(() => void)[]> {
   const copies: string[] = [];

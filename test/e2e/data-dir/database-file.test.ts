@@ -1,4 +1,4 @@
-/** `member/snap/db` as scripts and runbooks use it, and conversions that need no etcd. */
+/** Tests `member/snap/db` as scripts and runbooks use it, and conversions that need no etcd. */
 import assert from "node:assert/strict";
 import {
   chmodSync,

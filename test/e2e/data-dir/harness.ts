@@ -1,4 +1,4 @@
-/** A single member's directories, and servers and tools of either kind run on them. */
+/** Test harness that manages a single member's directories and runs etcd-ts or etcd servers and tools on them. */
 import assert from "node:assert/strict";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -28,7 +28,7 @@ export const asMember = [`--initial-cluster=default=${peerUrl}`, `--initial-adve
 /** Keeps recent writes out of the database, so that they survive only if the WAL does. */
 const laggingDatabase = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"];
 
-/** What must survive a change of server or format. */
+/** The state that must survive a change of server or format. */
 export interface Summary {
   readonly memberId: string;
   readonly revision: string;
@@ -56,7 +56,7 @@ export async function succeed(program: string, ...args: readonly string[]): Prom
   return result;
 }
 
-/** Runs our etcdutl, which must fail with a message and no stack trace. Returns its standard error. */
+/** Runs our etcdutl, which must fail with a message and no stack trace. Returns its stderr. */
 export async function etcdutlError(...args: readonly string[]): Promise<string> {
   const { code, stderr } = await runProgram(etcdutl, args);
   assert.notEqual(code, 0, `${args.join(" ")} succeeded`);
@@ -64,7 +64,7 @@ export async function etcdutlError(...args: readonly string[]): Promise<string> 
   return stderr;
 }
 
-/** A temporary directory with a member's data directory and, if wanted, a separate WAL directory. */
+/** A temporary directory with a member's data directory and, optionally, a separate WAL directory. */
 export class Site {
   readonly root: string;
   readonly dataDir: string;
@@ -96,7 +96,7 @@ export class Site {
   }
 
   async launch(command: readonly string[], ...flags: readonly string[]): Promise<Member> {
-    // A lone member of etcd waits for most of an election timeout before it campaigns.
+    // A single etcd member waits for most of an election timeout before it campaigns.
     const quick = ["--heartbeat-interval=20", "--election-timeout=200"];
     const all = [...this.flags, ...(command === ours ? [] : quick), ...flags];
     const member = Member.launch(await optionsWithFixedIds(command, this.dataDir, all));
@@ -116,7 +116,7 @@ export class Site {
     return member;
   }
 
-  /** Starts a server that must exit with an error, and returns its log. */
+  /** Starts a server that must exit with an error, and returns its log output. */
   async startAndFail(command: readonly string[], ...flags: readonly string[]): Promise<string> {
     const member = await this.launch(command, ...flags);
     assert.equal(await serves(member), false, "the server started");
@@ -183,7 +183,7 @@ export async function readAndKill(member: Member): Promise<Summary> {
   return summary;
 }
 
-/** Every version of etcd logs this line. */
+/** Returns whether the member becomes ready. Every version of etcd logs this line. */
 function serves(member: Member): Promise<boolean> {
   return member.waitForLog("ready to serve client requests").then(
     () => true,

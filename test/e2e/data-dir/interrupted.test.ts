@@ -32,7 +32,7 @@ interface Scenario {
   readonly prepare: (site: Site) => Promise<{ summary: Summary; operation: () => Promise<unknown> }>;
   /** Flags with which the operator starts etcd-ts afterwards. */
   readonly flags?: readonly string[];
-  /** Whether etcd may run on the intermediate states. The old layout had no protection against it. */
+  /** Whether to also start etcd on the intermediate states. The old layout had no protection against that. */
   readonly withstandsEtcd?: boolean;
 }
 
@@ -94,7 +94,7 @@ const scenarios: readonly Scenario[] = [
       copyFileSync(path, site.paths.dbPath);
       return { summary, operation: () => prepareAsServer(site, true) };
     },
-    // On a snapshot without a WAL, etcd bootstraps a cluster of its own; that is not ours to prevent.
+    // On a snapshot without a WAL, etcd bootstraps its own cluster, which we cannot prevent.
     withstandsEtcd: false,
   },
 ];
@@ -153,7 +153,10 @@ for (const { name, hasWalDir, prepare, flags = [], withstandsEtcd = true } of sc
   );
 }
 
-/** A restore can only be noticed once it has created something inside the data directory. */
+/**
+ * Returns the crash states of a restore in which `marker` exists. An interrupted restore can only be detected once it
+ * has created something in the data directory.
+ */
 async function restoreStates(t: TestContext, site: Site, path: string, marker: string): Promise<(() => void)[]> {
   return (await statesOf(t, site, () => restore(site, path))).filter(
     (restoreState) => (restoreState(), existsSync(marker)),

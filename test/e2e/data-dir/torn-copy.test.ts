@@ -1,4 +1,6 @@
-/** A copy of `member/snap/db` that is taken while the member writes is either a state that existed, or rejected. */
+/**
+ * Tests that a copy of `member/snap/db` taken while the member writes either holds a state that existed or is rejected.
+ */
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +30,7 @@ async function successiveFiles(site: Site, prng: Prng): Promise<readonly Buffer[
   return files;
 }
 
-/** Reads page after page, as `cp` does, while the file goes from one state to later ones. */
+/** Reads page by page, as `cp` does, while the file advances from one state to later ones. */
 function tornCopy(files: readonly Buffer[], prng: Prng): Buffer {
   const pages: Buffer[] = [];
   const rarity = prng.pick([2, 5, 20, 60]);

@@ -1,4 +1,4 @@
-/** etcd 3.4 to 3.7 and etcd-ts started on each other's data directories. */
+/** Tests etcd 3.4 to 3.7 and etcd-ts on each other's data directories. */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { copyFileSync, existsSync, readdirSync, readFileSync, renameSync, statSync } from "node:fs";

@@ -101,7 +101,7 @@ async def restarts(client, input_lines):
             break
         except aetcd.ClientError:
             await asyncio.sleep(0.05)
-    # aetcd itself opens no stream anew: whoever uses it has to watch again from where it was.
+    # aetcd does not reopen streams itself, so the caller must watch again from its last revision.
     try:
         event = await asyncio.wait_for(before.__aiter__().__anext__(), 3)
         print("watch from before the restart", event.kv.value)

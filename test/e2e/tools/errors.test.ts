@@ -1,4 +1,4 @@
-/** Every command of etcdctl and etcdutl under I/O errors: none may print a stack trace or a raw error of Node's. */
+/** Runs every etcdctl and etcdutl command under I/O errors. None may print a stack trace or a raw Node error. */
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -31,8 +31,8 @@ await harness.restart();
 const lease = (await harness.ctl("lease", "grant", "100000")).split(" ")[1]!;
 
 /**
- * Arguments for the commands that need some. `<name>` is a path in the temporary directory. Commands that would run
- * for a minute or more, or would lock the others out, get arguments that the server's state makes them reject.
+ * Arguments for the commands that need some. `<name>` is a path in the temporary directory. Commands that would run for
+ * a minute or more, or would lock out the other commands, get arguments that they reject given the server's state.
  */
 const argumentsOf: Readonly<Record<string, string>> = {
   "etcdctl get": "k",
@@ -99,7 +99,7 @@ const runnable = (command: Command): Command[] => [
 ];
 const commands = [etcdctl(), etcdutl()].flatMap(runnable);
 
-/** The command line, starting with the tool's name. `pathOf` resolves `<name>`. */
+/** Returns the command line, starting with the tool's name. `pathOf` resolves `<name>`. */
 function lineOf({ path }: Command, pathOf: (name: string) => string = tempPath): string[] {
   const words = `${path} ${argumentsOf[path] ?? ""}`.trim().split(" ");
   const endpoints = path.startsWith("etcdctl") ? [`--endpoints=${harness.endpoint}`] : [];
@@ -127,7 +127,7 @@ async function runProcess(
   return { stderr, end: child.exitCode ?? child.signalCode };
 }
 
-/** In this process, which is cheaper. */
+/** Runs the command in this process, which is cheaper than spawning one. Returns its exit code. */
 async function runHere(line: readonly string[]): Promise<number> {
   const [tool, ...args] = line;
   const { stderr, code } = await runInProcess("", () =>
@@ -137,7 +137,9 @@ async function runHere(line: readonly string[]): Promise<number> {
   return code;
 }
 
-/** Lock and election names are not reused, because a command that fails leaves its key until the lease expires. */
+/**
+ * Gives locks and elections fresh names, because a command that fails leaves its key behind until the lease expires.
+ */
 const withNames = (line: readonly string[], suffix: string): string[] =>
   line.map((word, i) => (i > 1 && /^(lock|election)$/.test(word) ? word + suffix : word));
 

@@ -1,4 +1,4 @@
-/** The extension commands of etcdctl, and how users find the extensions of all three programs. */
+/** Tests the extension commands of etcdctl, and how users discover the extensions of all three programs. */
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ after(() => harness.stop());
 const put = (key: string, value: string): Promise<unknown> =>
   callAt(harness.member.port, "KV/Put", { key: base64(key), value: base64(value) });
 
-/** Runs `top` while `key` is being written, until the key's prefix shows. */
+/** Runs `top` while writing `key`, until the output shows the key's prefix. Returns that output. */
 async function topWhileWriting(key: string, endpoints: string): Promise<string> {
   for (let attempt = 0; attempt < 100; attempt++) {
     const top = { isRunning: true };
@@ -122,7 +122,7 @@ test("quota set prints the resulting limits, and warns when it removes one", asy
   assert.equal(await harness.ctl("quota", "list"), '"/q/", 0 keys, 0 of 27 bytes\n');
 });
 
-/** By tool and parent command. */
+/** The expected extensions, by tool and parent command. */
 const extensions: readonly (readonly [() => Command, string, readonly string[]])[] = [
   [etcdctl, "", ["diff", "edit", "export", "import", "quota", "rate", "top"]],
   [etcdctl, "role", ["anonymous", "exclude", "include", "inclusions"]],

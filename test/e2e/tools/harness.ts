@@ -1,4 +1,4 @@
-/** A member of ours in a temporary directory, for tests of the command-line tools. */
+/** Test harness for the command-line tools. It runs an etcd-ts member in a temporary directory. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
@@ -18,7 +18,7 @@ export class ToolHarness {
     this.#remove = remove;
   }
 
-  /** `flagsIn` receives the temporary directory. */
+  /** Starts a member. `flagsIn` receives the temporary directory and returns additional flags. */
   static async start(flagsIn: (directory: string) => readonly string[] = () => []): Promise<ToolHarness> {
     const { path, remove } = await temporaryDir();
     const flags = ["--unsafe-no-fsync", ...flagsIn(path)];

@@ -1,4 +1,4 @@
-/** etcdctl export and import, against a member with tight limits. */
+/** Tests etcdctl export and import against a member with tight limits. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -24,7 +24,7 @@ const record = (key: string, value: string): string =>
 const records = (prefix: string, count: number, value = "v"): string =>
   Array.from({ length: count }, (_, i) => record(`${prefix}${String(i).padStart(4, "0")}`, value)).join("");
 
-/** The keys and values of a prefix, in the form of `records`. */
+/** Returns the keys and values under a prefix, in the format of `records`. */
 const exported = async (prefix: string): Promise<string> =>
   (await harness.ctl("export", prefix)).replace(/"(create_revision|mod_revision|version)":\d+,/g, "");
 
@@ -66,7 +66,7 @@ test("adapts to a small --max-request-bytes", async (t) => {
 });
 
 test("waits for a rate limit", async () => {
-  // This leaves a debt of more than a second, so that the server rejects the import's first transaction.
+  // This put overdraws the rate limit by more than a second, so the server rejects the import's first transaction.
   await harness.ctl("put", "/slow/0000", "v".repeat(170_000));
   assert.equal((await harness.run(["import"], records("/slow/", 2))).stderr, "imported 2 keys\n");
 });

@@ -1,4 +1,4 @@
-/** Every JWT algorithm, checked in both directions against jose, an independent implementation. */
+/** Checks every JWT algorithm in both directions against jose, an independent implementation. */
 import assert from "node:assert/strict";
 import { constants, createSecretKey, generateKeyPairSync, randomBytes, sign, type KeyObject } from "node:crypto";
 import { test } from "node:test";

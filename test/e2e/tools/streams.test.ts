@@ -1,4 +1,4 @@
-/** Long-lived streams of etcdctl, directly and through the gRPC proxy, when their auth tokens expire. */
+/** Tests etcdctl's long-lived streams, directly and through the gRPC proxy, when their auth tokens expire. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
@@ -42,7 +42,7 @@ function launch(
   };
 }
 
-/** Returns the proxy's address, as logged for port 0. */
+/** Starts a proxy on port 0 and returns the address that it logs. */
 async function startProxy(t: TestContext, kind: "grpc-proxy" | "gateway"): Promise<string> {
   const waitForOutput = launch(t, "etcd", [
     kind,

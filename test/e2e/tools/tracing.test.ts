@@ -1,4 +1,4 @@
-/** A member exports spans to a collector that requires mutual TLS, configured only by OTEL_* variables. */
+/** Tests that a member exports spans to a collector that requires mutual TLS, configured only by OTEL_* variables. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Changes to one certificate, which may be the leaf, an intermediate or the root. */
+/** Variations of a single certificate, which may be the leaf, an intermediate or the root. */
 import { ECDH } from "node:crypto";
 import { der, tag } from "../../../src/platform/tls/x509.test-support.js";
 import { inDays, integer, isTrue, name, oid, sequence, text } from "./certificate.js";
@@ -23,7 +23,7 @@ const withExtension =
     draft.extensions.push(extension);
   };
 
-/** An extension of the arc 2.5.29. */
+/** Sets the standard extension with OID 2.5.29.`arc`. */
 const standard = (arc: number, value: Buffer, isCritical = false): Change =>
   withExtension({ id: `2.5.29.${arc}`, value, isCritical });
 const names = (...list: readonly Buffer[]): Change => withExtension(altNames(...list));
@@ -75,10 +75,11 @@ const keyTypes: readonly KeyType[] = [
   "ed448",
 ];
 
-/** Its signatures are too slow for random combinations. */
+/** Changes whose signatures are too slow to use in random combinations. */
 export const slowChanges: Readonly<Record<string, Change>> = { "key rsa-8192": set({ keyType: "rsa-8192" }) };
 
-// Any DNS name but localhost comes with the loopback address or is a wildcard, so that no peer check queries DNS.
+// Every DNS name except localhost is either a wildcard or accompanied by the loopback address, so that the peer check
+// never queries DNS.
 export const certificateChanges: Readonly<Record<string, Change>> = {
   ...Object.fromEntries(keyTypes.map((keyType) => [`key ${keyType}`, set({ keyType })])),
   "compressed point": set({ publicKey: compressed }),

@@ -22,7 +22,10 @@ export interface Draft {
   owner: string;
   keyType: KeyType;
   subject: Buffer;
-  /** Overrides the issuer's subject, and the encoding of the key. */
+  /**
+   * Overrides the issuer name, which is normally the issuer's subject. `publicKey` likewise overrides the encoding of
+   * the key.
+   */
   issuer?: Buffer;
   publicKey?: (spki: Buffer) => Buffer;
   version: number;
@@ -36,7 +39,7 @@ export interface Draft {
   isForged?: boolean;
 }
 
-/** The last arcs of each hash's OID: with RSA, with ECDSA, and alone. */
+/** The last arcs of each hash's OIDs: for RSA signatures, for ECDSA signatures, and for the hash itself. */
 const hashes = {
   sha1: ["5", "1", "4"],
   sha224: ["14", "3.1", "4"],
@@ -106,7 +109,7 @@ export function signed(
   wanted: Pick<Draft, "hash" | "saltBytes" | "isForged">,
   fields: (algorithm: Buffer) => readonly Buffer[],
 ): Buffer {
-  // The smallest keys have no room for the largest hashes.
+  // The smallest RSA keys are too short for the largest hashes.
   const options =
     /^rsa-(512|1024)$/.test(issuer.keyType) && wanted.hash !== "sha1" ? { hash: "sha256" as const } : wanted;
   const algorithm = algorithmOf(issuer, options);

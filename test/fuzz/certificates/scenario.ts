@@ -1,4 +1,7 @@
-/** A PKI and the options that go with it, and the files that result. Variations modify a valid default. */
+/**
+ * Describes a test scenario (a PKI and its TLS options) and generates its files. Variations modify a valid default
+ * scenario.
+ */
 import type { KeyObject } from "node:crypto";
 import { der, pem, tag } from "../../../src/platform/tls/x509.test-support.js";
 import { encodeCertificate, inDays, integer, isTrue, keyOf, name, sequence, signed, text } from "./certificate.js";
@@ -8,9 +11,9 @@ import type { Draft, Extension } from "./certificate.js";
 export type Link = readonly [subject: Draft, issuer: Draft];
 
 export interface Scenario {
-  /** From the leaf to the root. */
+  /** The certificate path, from the leaf to the root. */
   readonly path: Draft[];
-  /** Select the certificates of the two files from the links of the path. */
+  /** `presented` selects the links that go into the certificate file, and `trusted` those that go into the CA file. */
   presented: (path: readonly Link[]) => readonly Link[];
   trusted: (path: readonly Link[]) => readonly Link[];
   encodeKey: (key: KeyObject) => string;
@@ -31,7 +34,7 @@ export interface Files
     Readonly<Record<FileName | "ownCertificate" | "ownKey", Buffer>>,
     Pick<Scenario, "serverName" | "allowedHostnames" | "allowedCommonNames" | "isTls12"> {
   readonly crl: Buffer | null;
-  /** The same list in the only format that etcd reads (docs/security.md). */
+  /** The same CRL in the only format that etcd reads (see docs/security.md). */
   readonly crlForEtcd: Buffer | null;
 }
 

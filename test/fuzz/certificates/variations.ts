@@ -1,4 +1,4 @@
-/** All the ways in which a scenario can differ from the default, and the seeded generator that combines them. */
+/** Lists all the ways in which a scenario can differ from the default, and combines them with a seeded generator. */
 import type { KeyObject } from "node:crypto";
 import { der, pem, tag } from "../../../src/platform/tls/x509.test-support.js";
 import type { Prng } from "../../support/index.js";
@@ -22,7 +22,7 @@ const set =
 const selfSigned = (one: Draft): Link => [one, one];
 const unrelatedCa = (): Draft => draft("stranger", 30, true);
 
-/** Adds certificates to a file, after the first `position` of those in it. */
+/** Inserts certificates into a file, after its first `position` certificates. */
 const insert =
   (file: "presented" | "trusted", position: number, more: Selection): Change =>
   (scenario) => {
@@ -30,7 +30,7 @@ const insert =
     scenario[file] = (path) => before(path).toSpliced(position, 0, ...more(path));
   };
 
-/** Returns a variant of the leaf's issuer, or of the root, as a renewal or rotation leaves behind. */
+/** Returns a variant of the leaf's issuer or of the root, such as a renewal or key rotation leaves behind. */
 const variantOf =
   (index: 1 | -1, fields: Partial<Draft>): Selection =>
   (path) => {
@@ -199,7 +199,7 @@ const groups = [
 ];
 const all = new Map([...groups.flat(), ...atEachPosition(slowChanges)]);
 
-/** Combinations that occur in practice, or that were once judged wrongly. */
+/** Combinations that occur in practice, and regression cases. */
 const knownCombinations: readonly (readonly string[])[] = [
   ["trusts only the issuer", "issuer: CA:FALSE"],
   ["trusts only the issuer", "issuer: expired"],
@@ -241,7 +241,7 @@ function caseOf(names: readonly string[], intermediates: number): Case {
   return { name: [...depth, ...names].join(" + ") || "default", files: filesOf(scenario) };
 }
 
-/** The default, each variation alone, and the known combinations. */
+/** Yields the default, each variation alone, and the known combinations. */
 export function* fixedCases(): Generator<Case> {
   for (const names of [[], ...[...all.keys()].map((name) => [name]), ...knownCombinations]) yield caseOf(names, 1);
 }

@@ -17,7 +17,7 @@ import { anonymousDialConfig } from "../../../src/platform/tls/index.js";
 import { temporaryDir } from "../../support/index.js";
 import type { Files } from "./scenario.js";
 
-/** Who verifies the chain: a member's two listeners, and a client such as etcdctl. */
+/** The roles in which a chain is verified: a member's two listeners, and a client such as etcdctl. */
 export const roles = ["clientPort", "peerPort", "client"] as const;
 
 /** The error in each role; "" if the chain is accepted. */
@@ -110,7 +110,7 @@ export class OurVerdicts {
       await once(socket, "data");
       return "";
     } finally {
-      // The server's report must not be taken for that of the next scenario.
+      // Wait for the server's verdict, so that it is not mistaken for the next scenario's.
       await served;
       socket.destroy();
     }
@@ -127,7 +127,7 @@ export class OurVerdicts {
   }
 }
 
-/** `oracle` is the program in oracle/. */
+/** Returns etcd's verdicts on the scenarios. `oracle` is the path of the program built from oracle/. */
 export async function etcdVerdicts(oracle: string, scenarios: readonly Files[]): Promise<Verdicts[]> {
   const lines = scenarios.map((files) => {
     const fields = Object.entries({ ...files, crl: files.crlForEtcd });

@@ -1,12 +1,13 @@
-// The judge of the fuzz tests: Go's own protobuf and JSON parsers, as etcd 3.7.5 links them.
+// The oracle for the fuzz tests: Go's own protobuf and JSON parsers, in the versions that etcd 3.7.5 links.
 //
-// Reads requests from stdin and writes one answer each to stdout, lengths little-endian:
+// It reads requests from stdin and writes one response for each to stdout. Lengths are little-endian.
 //
-//	request:  u32 length of the rest, u8 operation, u8 length of the name, name, data
-//	answer:   u32 length of the rest, u8 1 (accepted) or 0 (refused), data or error text
+// - request: u32 length of the rest, u8 operation, u8 length of the name, name, data
+// - response: u32 length of the rest, u8 1 (accepted) or 0 (rejected), data or error text
 //
-// Operations: 'p' parses data as the named message and gives it back as Go writes it, without unknown fields;
-// 'j' reads JSON as etcd's gateway reads a body, and gives the message; 'e' writes a message as the gateway does.
+// Operation 'p' parses data as the named message and returns Go's encoding of it, without unknown fields. 'j' decodes
+// JSON as etcd's gateway decodes a request body, and returns the message. 'e' encodes a message as JSON, as the gateway
+// does.
 package main
 
 import (

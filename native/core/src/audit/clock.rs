@@ -12,7 +12,7 @@ pub struct Clock {
     is_cached: bool,
     /// The second that `text` represents.
     second: u64,
-    /// "2026-12-20T05:23:46.123456Z"
+    /// The formatted time, such as "2026-12-20T05:23:46.123456Z".
     text: Vec<u8>,
 }
 
@@ -43,18 +43,18 @@ impl Clock {
     }
 }
 
-/// "2026-12-20T05-23-46.123", for use in file names.
+/// Formats a time for use in a file name, such as "2026-12-20T05-23-46.123".
 pub fn file_name_timestamp(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let second = format_seconds(since.as_secs()).replace(':', "-");
     format!("{second}.{:03}", since.subsec_millis())
 }
 
-/// Seconds since 1970 as "2026-12-20T05:23:46".
+/// Formats seconds since the Unix epoch, such as "2026-12-20T05:23:46".
 fn format_seconds(seconds: u64) -> String {
     let (days, second) = (seconds / 86_400, seconds % 86_400);
-    // Years begin in March here, so that the day that some have more is their last (Hinnant, "chrono-compatible
-    // low-level date algorithms").
+    // This algorithm starts the year in March, so that the leap day comes last (Hinnant, "chrono-compatible low-level
+    // date algorithms").
     let days = days + 719_468;
     let (era, day_of_era) = (days / 146_097, days % 146_097);
     let year_of_era =

@@ -7,12 +7,12 @@ use super::users::user_of;
 /// A finished call, or one message of a client's stream.
 pub struct Call<'a> {
     pub method: u16,
-    /// "ip:port"
+    /// The client's address, as "ip:port".
     pub remote: &'a str,
     /// Common name of the client's certificate, if certificates identify users.
     pub certificate: &'a str,
     pub token: &'a [u8],
-    /// The result of `Rules::summarize`. Empty if the request could not be read or retained.
+    /// The result of `AuditPolicy::summarize`. Empty if the request could not be read or retained.
     pub summary: &'a [u8],
     /// gRPC status. `None` for a message of a stream.
     pub code: Option<u8>,

@@ -1,8 +1,8 @@
 //! The audit log: one JSON line per client request (docs/audit.md).
 //!
-//! * `summary.rs` selects requests and extracts their logged fields, when a request arrives.
-//! * `line.rs` formats the line, when the call ends.
-//! * `writer.rs` queues lines and writes them on its own thread, to a destination of `output.rs`.
+//! * `summary.rs` selects requests and extracts their logged fields when a request arrives.
+//! * `line.rs` formats the line when the call ends.
+//! * `writer.rs` queues lines and writes them on its own thread, to a destination from `output.rs`.
 //! * `users.rs` maps tokens to user names.
 //!
 //! Invariant: every audited request produces a line or increments the drop counter. No caller waits for the output.
@@ -100,7 +100,7 @@ impl Lines {
         }
     }
 
-    /// Passes the lines to the writer. Lines added between two calls have the same timestamp.
+    /// Passes the buffered lines to the writer. All lines added between two calls to this method share a timestamp.
     pub fn submit(&mut self) {
         self.clock.expire();
         if self.count > 0 {

@@ -118,7 +118,7 @@ impl Output {
     }
 }
 
-/// Returns a duplicate of the standard stream that `path` names or leads to, as /dev/stdout does. Opening that path
+/// Returns a duplicate of the standard stream that `path` names or resolves to, as /dev/stdout does. Opening that path
 /// would fail if the stream is a socket, as it is under systemd.
 fn standard_stream(path: &Path) -> Option<File> {
     let stdout = io::stdout()

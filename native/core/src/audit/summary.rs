@@ -1,6 +1,6 @@
 //! Summarizes a request as a JSON object, and matches its keys against the audited prefixes.
 //!
-//! Only the fields that the rules list appear, so values and passwords never do. The whole request is examined. If
+//! Only the fields that the policy lists appear, so values and passwords never do. The whole request is examined. If
 //! any part of it cannot be interpreted with certainty, the request counts as matching.
 
 use super::json::{put_name, put_number, put_string, put_text};
@@ -41,7 +41,7 @@ impl FieldSpec {
     }
 }
 
-/// Which requests are audited, and which of their fields are logged.
+/// Defines which requests are audited, and which of their fields are logged.
 pub struct AuditPolicy {
     /// Name and request shape, by method index. `None` if the method is not audited.
     pub methods: Vec<Option<(String, usize)>>,
@@ -282,7 +282,7 @@ mod tests {
         }
     }
 
-    /// Empty if the request is not audited.
+    /// Returns the request's summary, or an empty string if it is not audited.
     fn summary(prefixes: &[&str], method: u16, request: &[u8]) -> String {
         let mut out = b"before".to_vec();
         let is_audited = policy(prefixes).summarize(method, request, &mut out);

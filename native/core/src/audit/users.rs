@@ -1,9 +1,10 @@
-//! Whose a token is. JavaScript knows it, and tells of each token when it first sees it, before its call is answered.
+//! Maps auth tokens to user names for the audit log. JavaScript resolves tokens, and registers each one when it first
+//! sees it, before it responds to the call.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
-/// Tokens that are known at least; those that were used least lately are forgotten.
+/// Minimum number of tokens that are remembered. Beyond it, the least recently used ones are evicted.
 const TOKENS_MIN: usize = 32 << 10;
 
 type Names = HashMap<Box<[u8]>, Arc<str>>;
@@ -11,7 +12,7 @@ type Names = HashMap<Box<[u8]>, Arc<str>>;
 #[derive(Default)]
 struct Users {
     recent: Names,
-    /// Those not used since `recent` was begun.
+    /// The previous generation: tokens that have not been used since `recent` was last reset.
     previous: Names,
 }
 
@@ -39,7 +40,7 @@ impl Users {
     }
 }
 
-/// The token is this user's.
+/// Records that `token` belongs to the user `name`.
 pub fn note_user(token: &[u8], name: &str) {
     users().note(token, name.into());
 }

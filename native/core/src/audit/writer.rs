@@ -14,7 +14,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// How long lines are kept for a pipe without a reader, so that a log collector can restart.
 const NO_READER_GRACE: Duration = Duration::from_secs(5);
 
-/// Numbers of lines since the start.
+/// Line counts since the writer started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub written: u64,
@@ -28,7 +28,7 @@ struct State {
     pending: u64,
     counts: Counts,
     is_closed: bool,
-    /// The thread waits for lines, and must be notified.
+    /// Whether the writer thread is waiting for lines and must be notified.
     is_idle: bool,
 }
 
@@ -121,7 +121,7 @@ impl Writer {
 struct WriterThread {
     shared: Arc<Shared>,
     output: Output,
-    /// The output ends with part of a line, which must be terminated before the next line.
+    /// Whether the output ends with a partial line, which must be terminated before the next line.
     is_within_line: bool,
     no_reader_since: Option<Instant>,
 }

@@ -1,8 +1,9 @@
-//! Who is let in: accepting connections as far as file descriptors go.
+//! Accepts client connections, within a budget of file descriptors.
 //!
-//! The process keeps some descriptors for its own files: a log that cannot open its next segment ends the member. So,
-//! as in etcd, clients beyond a number wait in the listener's backlog until others go. A client of HTTP/1.1 takes three
-//! (its socket, and both ends of the one to the HTTP server), and each counts as one until it is known to be none.
+//! The process reserves some descriptors for its own files, because the member exits if the WAL cannot open its next
+//! segment. As in etcd, clients beyond the limit wait in the listen backlog until other clients disconnect. An HTTP/1.1
+//! client uses three descriptors: its own socket and both ends of the connection to the HTTP server. Every client
+//! counts as HTTP/1.1 until it is known to use HTTP/2.
 
 use super::Tls;
 use super::batch::{call_kind, put_metadata, tag};
@@ -12,24 +13,25 @@ use super::socket::Socket;
 use super::socket_io::Client;
 use crate::tls::{AcceptedConnection, HandshakeOutcome, HandshakePool, Rejected};
 
-/// Accepted at once; more wait a turn.
+/// Maximum number of connections accepted from a listener at a time. The rest are accepted on the next retry.
 const ACCEPTS_MAX: usize = 256;
-/// When the process has no file descriptor left, or the HTTP server's backlog is full, this is tried again
-/// after so long.
+/// Microseconds to wait before retrying when the process is out of file descriptors or the HTTP server's backlog is
+/// full.
 const RETRY_DELAY_US: u64 = 20_000;
-/// Descriptors of a client that may speak HTTP/1.1, and of one that speaks HTTP/2.
+/// File descriptors counted for a client that may use HTTP/1.1, and for one that is known to use HTTP/2.
 pub(super) const DESCRIPTORS_HTTP: usize = 3;
 const DESCRIPTORS_HTTP2: usize = 1;
 
 impl Server {
-    /// Descriptors that the clients take, or may take at any moment.
+    /// Returns the number of file descriptors that clients use or could start to use at any moment.
     pub(super) fn descriptors(&self) -> usize {
         let handshaking = self.handshakes.as_ref().map_or(0, |pool| pool.pending);
         let all = self.live_clients() + handshaking;
         (all - self.http2_clients) * DESCRIPTORS_HTTP + self.http2_clients * DESCRIPTORS_HTTP2
     }
 
-    /// A client has gone, or takes less than it might have.
+    /// Called when a client disconnects or turns out to need fewer descriptors. Resumes accepting if the limit had been
+    /// reached.
     pub(super) fn on_descriptors_freed(&mut self) {
         if std::mem::take(&mut self.at_descriptor_limit) {
             self.retry_at = Some(self.context.now);
@@ -45,7 +47,8 @@ impl Server {
         self.shared.counters.set_connections(connections);
     }
 
-    /// Tries again what could not be done for want of descriptors or of room in a backlog.
+    /// When the retry time has come, retries the accepts and connects that failed for lack of descriptors or backlog
+    /// space.
     pub(super) fn retry(&mut self) {
         if self.retry_at.is_none_or(|at| self.context.now < at) {
             return;
@@ -77,7 +80,7 @@ impl Server {
                 Err(error) => match error.kind() {
                     std::io::ErrorKind::WouldBlock => return,
                     std::io::ErrorKind::Interrupted | std::io::ErrorKind::ConnectionAborted => {}
-                    // No file descriptor or memory: clients in the backlog wait until there is.
+                    // Out of file descriptors or memory. Clients wait in the backlog until the retry.
                     _ => break,
                 },
             }
@@ -101,7 +104,7 @@ impl Server {
         }
     }
 
-    /// Lets those in that have shaken hands, and tells of those that may not.
+    /// Admits clients whose TLS handshake succeeded, and reports the rejected ones to JavaScript.
     pub(super) fn process_handshake_results(&mut self) {
         let outcomes = self.handshakes.as_mut().map(HandshakePool::take_outcomes);
         for outcome in outcomes.into_iter().flatten() {
@@ -144,7 +147,7 @@ impl Server {
             .put_connection_record(0, call_kind::REJECTED, &metadata);
     }
 
-    /// A place for a new client.
+    /// Returns an unused slot in `clients`.
     pub(super) fn allocate_slot(&mut self) -> u32 {
         self.free.pop().unwrap_or_else(|| {
             self.clients.push(None);
@@ -160,7 +163,7 @@ impl Server {
         {
             return self.free.push(slot);
         }
-        // What came with the end of a handshake has been read already: no event tells of it.
+        // Data that arrived with the end of the TLS handshake is already buffered, so no poll event will announce it.
         let may_have_buffered_data = matches!(socket, Socket::Tls(_));
         self.clients[slot as usize] = Some(Client {
             common_name,

@@ -1,8 +1,8 @@
 //! Reports gRPC calls to the audit log.
 //!
-//! A request is summarized when it arrives, and the summary is kept in its call. A call with one request gets its line
-//! when it ends. The messages of a client's stream get theirs with the next response, because JavaScript has resolved
-//! the stream's token to a user by then.
+//! A request is summarized when it arrives, and the summary is stored in its call. A call with a single request is
+//! logged when it ends. The messages of a client stream are logged with the next response, because by then JavaScript
+//! has resolved the stream's token to a user.
 
 use super::batch::{ReplyRecord, tag};
 use super::call_stats::revision_of;
@@ -21,7 +21,8 @@ const SUMMARY_BYTES_TOTAL_MAX: usize = 64 << 20;
 const STREAM_SUMMARY_BYTES_MAX: usize = 4096;
 
 impl Server {
-    /// Loads the data for these replies' lines into the CPU cache. In one loop the cache misses overlap.
+    /// Prefetches the data for these replies' audit lines into the CPU cache. Doing this in one loop lets the cache
+    /// misses overlap.
     pub(super) fn prefetch_audit_data(&mut self, mut replies: &[u8]) {
         if self.context.audit.is_none() {
             return;
@@ -44,7 +45,7 @@ impl Server {
 }
 
 impl Connection {
-    /// A whole request message has arrived.
+    /// Called when a complete request message has arrived. Stores its summary in the call.
     pub(super) fn audit_message(&self, id: u32, message: &[u8], context: &mut Context) {
         let Some(lines) = &context.audit else {
             return;
@@ -72,7 +73,7 @@ impl Connection {
         }
     }
 
-    /// Writes the lines of the messages that a client's stream has sent since the last call.
+    /// Logs the messages that a client stream has sent since this method last ran.
     pub(super) fn audit_stream_messages(&self, id: u32, context: &mut Context) {
         let Some(lines) = &mut context.audit else {
             return;
@@ -89,7 +90,7 @@ impl Connection {
         call.audit_summaries.shrink_to(STREAM_SUMMARY_BYTES_MAX);
     }
 
-    /// A unary call is answered with `response`, or its last part, or any call has ended.
+    /// Logs a call when it ends. For a unary call, `response` is the response or its last part.
     pub(super) fn audit_end(&self, id: u32, response: &[u8], code: u8, context: &mut Context) {
         self.audit_stream_messages(id, context);
         let Some(lines) = &mut context.audit else {
@@ -104,7 +105,7 @@ impl Connection {
         {
             return;
         }
-        // The header of a long response was in its first part.
+        // If the response was sent in parts, its header was in the first part.
         let [.., revision] = call.part_stats;
         lines.add(&audit::Call {
             code: Some(code),
@@ -118,7 +119,7 @@ impl Connection {
         call.audit_summaries.clear();
     }
 
-    /// The request whose headers are in `context.head` was rejected before it became a call.
+    /// Logs a request that was rejected before it became a call. Its headers are in `context.head`.
     pub(super) fn audit_rejection(&self, code: u8, context: &mut Context) {
         let Some(lines) = &mut context.audit else {
             return;
@@ -154,7 +155,7 @@ impl Connection {
     }
 }
 
-/// The token among a call's metadata; empty without one.
+/// Returns the auth token in a call's metadata, or an empty slice if there is none.
 fn token_of(metadata: &[u8]) -> &[u8] {
     let mut rest = metadata;
     while let [found, _, low, high, after @ ..] = rest {

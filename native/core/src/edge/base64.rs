@@ -1,11 +1,11 @@
-//! Whether a `-bin` header field is base64 as Go's decoder takes it: padded when its length is a multiple of
-//! four, else without padding. Nothing reads such a field here, but grpc-go refuses the request.
+//! Validates the base64 value of a `-bin` header as grpc-go does: padded if its length is a multiple of four, and
+//! unpadded otherwise. The edge never uses these values, but grpc-go rejects a request with an invalid one.
 
-/// The place of the byte that the decoder stumbles over.
+/// Offset of the first byte that Go's decoder rejects.
 #[derive(Debug, PartialEq, Eq)]
 pub struct IllegalAt(pub usize);
 
-/// Checks one value.
+/// Validates one header value.
 pub fn check(value: &[u8]) -> Result<(), IllegalAt> {
     let padded = value.len().is_multiple_of(4);
     for (quantum, digits) in value.chunks(4).enumerate() {
@@ -19,7 +19,7 @@ pub fn check(value: &[u8]) -> Result<(), IllegalAt> {
             }
             return check_padding(value, start + place);
         }
-        // A single digit holds less than a byte.
+        // A single base64 digit encodes less than one byte.
         if digits.len() == 1 {
             return Err(IllegalAt(start));
         }
@@ -27,7 +27,8 @@ pub fn check(value: &[u8]) -> Result<(), IllegalAt> {
     Ok(())
 }
 
-/// The first `=` is at `at`, third or fourth of its quantum; the value's length is a multiple of four.
+/// Validates the padding. The first `=` is at offset `at`, third or fourth in its group of four, and the value's length
+/// is a multiple of four.
 fn check_padding(value: &[u8], at: usize) -> Result<(), IllegalAt> {
     let mut next = at + 1;
     if at % 4 == 2 {

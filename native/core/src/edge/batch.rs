@@ -1,7 +1,7 @@
-//! The binary batches that cross to and from JavaScript; twin of `src/platform/native/call-batch.ts` and
-//! `src/platform/native/reply-batch.ts`, which describe the layout.
+//! The binary format of the call batches and reply batches exchanged with JavaScript. This is the counterpart of
+//! `src/platform/native/call-batch.ts` and `src/platform/native/reply-batch.ts`, which describe the layout.
 
-/// What a call record says.
+/// Kinds of call records.
 pub mod call_kind {
     pub const CALL: u8 = 1;
     pub const MESSAGE: u8 = 2;
@@ -37,12 +37,12 @@ pub mod tag {
     pub const TOKEN_NUMBER: u8 = 10;
 }
 
-/// What a reply record says.
+/// Kinds of reply records.
 pub mod reply_kind {
     pub const MESSAGE: u8 = 1;
     pub const END: u8 = 2;
     pub const MESSAGE_AND_END: u8 = 3;
-    /// Whole fields of a message, of which more follow.
+    /// A part of a message that contains only complete protobuf fields. More parts follow.
     pub const PART: u8 = 4;
     pub const LAST_PART: u8 = 5;
 }
@@ -52,7 +52,7 @@ pub const REPLY_HEADER_BYTES: usize = 16;
 /// Call IDs with this bit belong to the JSON gateway.
 pub const GATEWAY_CALL_BIT: u32 = 0x8000_0000;
 
-/// One record on its way to JavaScript.
+/// A record that the edge sends to JavaScript.
 #[derive(Default)]
 pub struct CallRecord<'a> {
     pub call_id: u32,
@@ -67,7 +67,7 @@ pub struct CallRecord<'a> {
 }
 
 impl CallRecord<'_> {
-    /// Appends the record.
+    /// Appends the encoded record to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
         let length = (CALL_HEADER_BYTES + self.metadata.len() + self.message.len() + 7) & !7;
         let end = out.len() + length;
@@ -89,7 +89,7 @@ impl CallRecord<'_> {
     }
 }
 
-/// Appends one metadata value; what is longer than 65,535 bytes is cut.
+/// Appends one metadata value, truncated to 65,535 bytes.
 pub fn put_metadata(metadata: &mut Vec<u8>, tag: u8, value: &[u8]) {
     let value = &value[..value.len().min(usize::from(u16::MAX))];
     let [low, high] = (value.len() as u16).to_le_bytes();
@@ -97,22 +97,22 @@ pub fn put_metadata(metadata: &mut Vec<u8>, tag: u8, value: &[u8]) {
     metadata.extend_from_slice(value);
 }
 
-/// One record from JavaScript.
+/// A record that JavaScript sends to the edge.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ReplyRecord<'a> {
     pub call_id: u32,
     pub kind: u8,
-    /// gRPC status of an end; of a message, or its last part: 1 asks for a Writable record; of a part: 1 drops those
-    /// before.
+    /// For a record that ends the call, the gRPC status. For `MESSAGE` and `LAST_PART`, 1 requests a `WRITABLE` record.
+    /// For `PART`, 1 discards the earlier parts.
     pub code: u8,
     pub message: &'a [u8],
     pub status: &'a [u8],
-    /// Where the next record starts.
+    /// Total length of the record, which is the offset of the next one.
     pub length: usize,
 }
 
 impl ReplyRecord<'_> {
-    /// More follows, at once or when the client has taken this.
+    /// Returns whether the sender will send more replies, either immediately or after a `WRITABLE` record.
     pub fn expects_more(&self) -> bool {
         match self.kind {
             reply_kind::PART => self.code == 0,
@@ -121,7 +121,7 @@ impl ReplyRecord<'_> {
         }
     }
 
-    /// Reads the record at the start of `bytes`; `None` when the lengths in it do not add up.
+    /// Parses the record at the start of `bytes`. Returns `None` if its lengths are inconsistent.
     pub fn read(bytes: &[u8]) -> Option<ReplyRecord<'_>> {
         let header = bytes.get(..REPLY_HEADER_BYTES)?;
         let length = read_u32(header) as usize;
@@ -140,7 +140,8 @@ impl ReplyRecord<'_> {
     }
 }
 
-/// Makes a reply record of what stands in `bytes` from `start` on: room for its header, then the message.
+/// Turns `bytes[start..]` into a reply record by filling in the header and padding. That range must contain space for
+/// the header, followed by the message.
 pub fn seal_reply(bytes: &mut Vec<u8>, start: usize, call_id: u32, kind: u8) {
     let message_length = (bytes.len() - start - REPLY_HEADER_BYTES) as u32;
     let length = (bytes.len() - start).next_multiple_of(8);
@@ -152,7 +153,8 @@ pub fn seal_reply(bytes: &mut Vec<u8>, start: usize, call_id: u32, kind: u8) {
     header[12..].copy_from_slice(&message_length.to_le_bytes());
 }
 
-/// Length and call ID at the start of a record of either kind; `None` at the end or when it is cut short.
+/// Returns the length and call ID of the call or reply record at the start of `bytes`, or `None` if there is no
+/// complete record.
 pub fn peek(bytes: &[u8]) -> Option<(usize, u32)> {
     let header = bytes.get(..8)?;
     let length = read_u32(header) as usize;

@@ -1,19 +1,21 @@
-//! What JavaScript is told of a unary call that took long, for its line in the log.
+//! Builds the `SLOW` record, which gives JavaScript the details needed to log a slow unary call or to trace a sampled
+//! one.
 
 use super::batch::call_flag;
 use super::call_table::{Call, MethodKind};
 use super::context::Context;
 use crate::protobuf::{Field, Fields};
 
-/// So much of a request is kept for the log; what is longer is shown in part.
+/// Maximum number of bytes of a request that are retained for logging. A longer request is truncated.
 const REQUEST_BYTES_KEPT: usize = 16 << 10;
-/// And so much of all requests under way; beyond, a request is not shown.
+/// Maximum total bytes retained for all calls in flight. Beyond it, calls are logged without their request.
 const KEPT_BYTES_TOTAL_MAX: usize = 16 << 20;
 
-/// Where the request begins in the record's payload.
+/// Length of the fixed statistics at the start of the record's payload. The retained request follows them.
 const STATS_BYTES: usize = 64;
 
-/// Keeps what the log may have to show of a call's whole message.
+/// Records the arrival time and size of a complete request message, and retains a prefix of it in case the call is
+/// slow.
 pub fn record_request(id: u32, message: &[u8], context: &mut Context) {
     let now = context.now;
     let budget = KEPT_BYTES_TOTAL_MAX - context.request_prefix_bytes;
@@ -31,15 +33,17 @@ pub fn record_request(id: u32, message: &[u8], context: &mut Context) {
     }
 }
 
-/// The payload of the record about a call that is answered with `response`, or its last part, nothing for an error, and
-/// `code`; `None` when the call was quick and is not traced, or was told of before.
+/// Returns the payload of the `SLOW` record for a call that completes with status `code`. `response` is the response or
+/// its last part, and is empty for an error. Returns `None` if the call was neither slow nor traced, or was already
+/// reported.
 pub fn slow_record(
     call: &mut Call,
     (response, code): (&[u8], u8),
     now: u64,
     slow_after: u64,
 ) -> Option<Vec<u8>> {
-    // The clock is read once a turn, and a call may come and be answered in one.
+    // The clock is read once per loop iteration, and a call can start and finish within one. Count at least 1
+    // microsecond.
     let took = now.saturating_sub(call.received).max(1);
     let is_traced = call.flags & call_flag::TRACED != 0;
     if (took < slow_after && !is_traced)
@@ -64,11 +68,12 @@ pub fn slow_record(
     Some(payload)
 }
 
-/// What an answer of KV says, all found by the numbers of its fields: fields 2 and 4 where they are varints (a count, or
-/// whether the Txn succeeded), how often 2 and 3 are there as messages, and the revision in the header.
+/// Statistics about a KV response, extracted by field number: the values of fields 2 and 4 if they are varints (a
+/// count, or whether a Txn succeeded), the number of occurrences of fields 2 and 3 as messages, and the revision in the
+/// header.
 pub type ResponseStats = [u64; 5];
 
-/// Reads on in an answer: its next fields.
+/// Updates `stats` with the next fields of a response.
 pub fn add_response_stats(stats: &mut ResponseStats, fields: &[u8]) {
     for field in Fields(fields) {
         match field.tag {
@@ -82,7 +87,7 @@ pub fn add_response_stats(stats: &mut ResponseStats, fields: &[u8]) {
     }
 }
 
-/// The revision in the header of an answer, which comes first; 0 without one.
+/// Returns the revision in a response's header, which must be the first field. Returns 0 if there is no header.
 pub fn revision_of(message: &[u8]) -> u64 {
     match Fields(message).next() {
         Some(Field {

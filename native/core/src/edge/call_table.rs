@@ -1,8 +1,8 @@
-//! All calls under way, found by their ID, which JavaScript gives back with each reply.
+//! The table of calls in flight, indexed by the call ID that JavaScript returns with each reply.
 //!
-//! An ID is a slot's index and its generation. Slots are reused oldest first, so that an ID comes back only
-//! after two million calls, and those whose calls may still be answered rest longer: a late reply to a call that is gone
-//! meets no other call.
+//! An ID combines a slot index and the slot's generation. Slots are reused oldest first, so an ID repeats only after
+//! two million calls. The slot of a call that may still get a reply is held back longer. A late reply to a finished
+//! call therefore never matches another call.
 
 use super::call_stats::ResponseStats;
 use super::send_buffer::SendBuffer;
@@ -11,24 +11,25 @@ use std::collections::VecDeque;
 const INDEX_BITS: u32 = 20;
 const INDEX_MASK: u32 = (1 << INDEX_BITS) - 1;
 const GENERATION_MAX: u32 = (1 << (31 - INDEX_BITS)) - 1;
-/// Calls under way at once, of all connections.
+/// Maximum number of calls in flight across all connections.
 pub const CALLS_MAX: usize = 1 << INDEX_BITS;
-/// So many slots rest before one is used again.
+/// Number of free slots that must accumulate before one is reused.
 const FREE_SLOTS_MIN: usize = 1024;
-/// Slots rest longer, until there are more than so many of them, if their calls went before JavaScript had answered: it may
-/// do so after minutes.
+/// Maximum number of quarantined slots. A slot is quarantined if its call ended before JavaScript replied, because the
+/// reply can arrive minutes later.
 const QUARANTINED_MAX: usize = 16 << 10;
-/// A call's buffers keep this much memory when its slot is freed, in the first `WARM_SLOTS` slots.
+/// Maximum capacity that each buffer of a freed call retains. Applies to the first `WARM_SLOTS` slots.
 const BUFFER_BYTES_KEPT: usize = 1024;
-/// A burst of calls leaves no more memory behind than their slots.
+/// Number of slots that retain their buffers when freed, so that a burst of calls leaves only empty slots behind.
 const WARM_SLOTS: u32 = 16 << 10;
-/// What a call holds by being there: its slot, its places in lists.
+/// Estimated fixed memory cost of a call: its slot and its entries in lists.
 const CALL_BYTES: usize = 512;
 
-/// A long answer counts for so much: its client may go on with short calls while it takes it.
+/// Maximum number of bytes that one unary response counts toward `Limits::pending_bytes_max`. The cap lets a client
+/// keep making small calls while it reads a large response.
 pub const LARGE_RESPONSE_BYTES: usize = 1 << 20;
 
-/// How many messages go each way.
+/// The streaming mode of a gRPC method.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MethodKind {
     #[default]
@@ -39,25 +40,25 @@ pub enum MethodKind {
 }
 
 impl MethodKind {
-    /// The client sends any number of messages.
+    /// Returns whether the client can send any number of messages.
     pub fn client_streams(self) -> bool {
         matches!(self, MethodKind::ClientStream | MethodKind::Bidi)
     }
 }
 
-/// Where a call with reply bytes waits.
+/// The state of a call's outgoing data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SendState {
-    /// It has nothing that waits.
+    /// No data is waiting to be sent.
     #[default]
     Idle,
-    /// In its connection's turn.
+    /// The call is in its connection's round-robin send queue.
     Queued,
-    /// Its client must open its window first.
+    /// The stream's flow-control window is exhausted.
     Blocked,
 }
 
-/// How a call ends.
+/// The final gRPC status of a call.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CallStatus {
     pub code: u8,
@@ -73,74 +74,75 @@ pub struct Call {
     pub kind: MethodKind,
     pub flags: u8,
     pub arrival: u32,
-    /// Bytes of its one message.
+    /// Size of the request message in bytes.
     pub request_bytes: u32,
-    /// When that message was whole, in microseconds of the edge's clock.
+    /// Time at which the request message was complete, in microseconds on the edge's clock.
     pub received: u64,
-    /// JavaScript was told that it is slow.
+    /// Whether the call has been reported to JavaScript as slow or traced.
     pub is_reported: bool,
-    /// Its audit line has been written, or it needs none.
+    /// Whether the call's audit line has been written or is not needed.
     pub is_audit_done: bool,
-    /// The summary of its request for the audit log. For a client's stream, one line per message not yet logged.
+    /// The request's summary for the audit log. For a client stream, one line per message that has not been logged yet.
     pub audit_summaries: Vec<u8>,
-    /// What of its message the log may show.
+    /// A prefix of the request, retained for logging if the call is slow.
     pub request_prefix: Vec<u8>,
-    /// When its header fields came, in microseconds of the edge's clock.
+    /// Time at which the request headers arrived, in microseconds on the edge's clock.
     pub started_at: u64,
-    /// It is a request of plain HTTP, see `http1/relay.rs`.
+    /// Whether this is a non-gRPC HTTP request. See `http1/relay.rs`.
     pub is_http: bool,
-    /// The client has ended its side.
+    /// Whether the client has half-closed the stream.
     pub remote_closed: bool,
-    /// JavaScript knows of it, and is told when it is gone; not of a unary call that it has answered.
+    /// Whether JavaScript knows about the call and must be notified when it ends. Cleared once JavaScript has replied
+    /// to a unary call.
     pub dispatched: bool,
-    /// The one message of a call whose client does not stream is whole.
+    /// Whether the single request message of a non-client-streaming call is complete.
     pub message_complete: bool,
-    /// It counts among its connection's calls that wait for a reply.
+    /// Whether the call counts toward its connection's `in_flight`.
     pub in_flight: bool,
-    /// Metrics count it as started, so they must count its end.
+    /// Whether metrics have counted the call as started, and so must count its end.
     pub started: bool,
     pub headers_sent: bool,
     pub send_state: SendState,
-    /// JavaScript wants a Writable record once little is left to send.
+    /// Whether JavaScript wants a `WRITABLE` record once the send buffer has nearly drained.
     pub wants_writable: bool,
-    /// Bytes that the client may still send.
+    /// Number of bytes that the client may still send on this stream.
     pub receive_window: i64,
-    /// Bytes to give back to `receive_window`.
+    /// Consumed bytes that have not yet been returned to `receive_window` by a WINDOW_UPDATE.
     pub receive_credit: u32,
-    /// Bytes given beyond the usual window, for one large message.
+    /// Bytes granted beyond the normal stream window for one large message.
     pub granted: u32,
-    /// It waits until its connection may grant it a large message.
+    /// Whether the call is waiting for its connection to grant extra window for a large message.
     pub awaits_grant: bool,
-    /// It is in its connection's `window_blocked`, if only still.
+    /// Whether the call is in its connection's `window_blocked` list, even if it is no longer blocked.
     pub listed_as_blocked: bool,
-    /// What the client lets us send, less its initial window.
+    /// The stream's send window minus the client's initial window size.
     pub send_offset: i64,
-    /// The client compresses its messages with gzip.
+    /// Whether the client compresses its messages with gzip.
     pub gzip: bool,
-    /// A whole message that waits until the call may be dispatched.
+    /// A complete request message, held until the call can be dispatched.
     pub deferred_message: Vec<u8>,
-    /// Bytes of a message received so far, gRPC prefix included.
+    /// The partially received message, including its gRPC prefix.
     pub assembly: Vec<u8>,
-    /// Encoded for the call record.
+    /// Metadata, encoded for the call record.
     pub metadata: Vec<u8>,
-    /// Reply bytes with their gRPC prefixes that are not yet sent.
+    /// Reply bytes, including their gRPC prefixes, that have not been sent yet.
     pub pending: SendBuffer,
-    /// A message that comes in parts, as far as it has come, and what they say.
+    /// The parts of a multipart message received so far. `part_stats` holds the statistics extracted from them.
     pub parts: SendBuffer,
     pub part_stats: ResponseStats,
     /// The final status, to be sent once `pending` has drained.
     pub end: Option<CallStatus>,
-    /// What follows "application/grpc+" in the content type and is sent back; usually nothing.
+    /// The content subtype after "application/grpc+", which the response echoes. Usually `None`.
     pub subtype: Option<Box<[u8]>>,
 }
 
 impl Call {
-    /// Reply bytes that wait to be sent.
+    /// Returns the number of reply bytes waiting to be sent.
     pub fn pending_bytes(&self) -> usize {
         self.pending.len()
     }
 
-    /// What `pending` bytes of it count for among the answers that its client has not taken.
+    /// Returns how much `pending` unsent bytes of this call count toward `Limits::pending_bytes_max`.
     pub fn response_bytes(&self, pending: usize) -> usize {
         if self.kind == MethodKind::Unary && !self.is_http {
             pending.min(LARGE_RESPONSE_BYTES)
@@ -149,7 +151,7 @@ impl Call {
         }
     }
 
-    /// What it holds beside messages; does not change once it has begun.
+    /// Returns the call's memory use excluding messages. The value does not change after the call is opened.
     pub fn overhead_bytes(&self) -> usize {
         CALL_BYTES + self.metadata.len() + self.subtype.as_ref().map_or(0, |subtype| subtype.len())
     }
@@ -196,7 +198,7 @@ struct Slot {
     call: Call,
 }
 
-/// See the module.
+/// A slab of calls with generational IDs.
 #[derive(Default)]
 pub struct CallTable {
     slots: Vec<Slot>,
@@ -206,12 +208,12 @@ pub struct CallTable {
 }
 
 impl CallTable {
-    /// Calls under way.
+    /// Returns the number of calls in flight.
     pub fn live(&self) -> usize {
         self.live
     }
 
-    /// A slot for a new call, with empty buffers, and its ID, which is never 0; `None` when all are taken.
+    /// Allocates an empty call and returns it with its ID, which is never 0. Returns `None` if the table is full.
     pub fn insert(&mut self) -> Option<(u32, &mut Call)> {
         let index = if self.free.len() < FREE_SLOTS_MIN && self.slots.len() < CALLS_MAX {
             self.slots.push(Slot {
@@ -230,13 +232,13 @@ impl CallTable {
         Some((slot.generation << INDEX_BITS | index as u32, &mut slot.call))
     }
 
-    /// The call named `id`, unless it is gone.
+    /// Returns the call with this ID, or `None` if it has ended.
     pub fn get(&mut self, id: u32) -> Option<&mut Call> {
         let slot = self.slots.get_mut((id & INDEX_MASK) as usize)?;
         (slot.used && slot.generation == id >> INDEX_BITS).then_some(&mut slot.call)
     }
 
-    /// The call named `id`, which the caller knows to be there.
+    /// Returns the call with this ID. Panics if it has ended.
     pub fn at(&mut self, id: u32) -> &mut Call {
         self.get(id)
             .expect("every stream of a connection refers to a live call")

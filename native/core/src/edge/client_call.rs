@@ -1,8 +1,7 @@
-//! The client's side of gRPC, for one call with one message each way: on a connection of its own, and on the calling
-//! thread.
+//! A minimal blocking gRPC client that makes one unary call on its own connection, on the calling thread.
 //!
-//! For commands that make one call and end: Node takes longer to load its HTTP/2 than they do for all else. The request
-//! is one that a server with any settings takes.
+//! It is for commands that make one call and exit, where loading Node's HTTP/2 module would take longer than everything
+//! else. The request stays within the HTTP/2 defaults, so a server accepts it whatever its settings are.
 
 use super::connection::unpadded;
 use super::frame::{
@@ -16,18 +15,18 @@ use std::io::{BufReader, Error, ErrorKind, Read, Result, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-/// The longest message that fits the window of a new stream.
+/// Largest message that fits in the default window of a new stream.
 const MESSAGE_BYTES_MAX: usize = WINDOW_DEFAULT as usize - grpc::PREFIX_BYTES;
 const STREAM: u32 = 1;
 const INPUT_BYTES: usize = 64 << 10;
 
-/// What a server has answered.
+/// The server's response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Response {
-    /// gRPC's; none if the stream or the connection ended before it came.
+    /// The gRPC status, or `None` if the stream or connection ended before it arrived.
     pub status: Option<String>,
     pub status_text: String,
-    /// All messages, each behind its prefix.
+    /// All response messages, each preceded by its gRPC prefix.
     pub messages: Vec<u8>,
 }
 
@@ -46,8 +45,10 @@ impl Sink for Response {
     }
 }
 
-/// Calls the server at `address` ("host:port"); `head` has names and values in turn. None: the message is too long for
-/// this, or no server has spoken within `patience`, and the call was not sent. The deadline's passing is a status.
+/// Calls the server at `address` ("host:port"). `headers` alternates names and values.
+///
+/// Returns `None` if the request was not sent, because the message is too large or no HTTP/2 server responded within
+/// `connect_timeout`. If the deadline passes after that, the response has the status DeadlineExceeded.
 pub fn call(
     address: &str,
     headers: &[String],
@@ -71,7 +72,8 @@ pub fn call(
         decoder: Decoder::new(),
         response: Response::default(),
     };
-    // A process that hangs, or a balancer with nobody behind it, takes connections, too.
+    // A hung process, or a load balancer without backends, also accepts connections. Wait for the server's SETTINGS
+    // before sending the request.
     session.handshake().ok()?;
     session.deadline = deadline;
     if let Err(error) = session.run(&request(headers, message))
@@ -82,7 +84,7 @@ pub fn call(
     Some(session.response)
 }
 
-/// What a client says first.
+/// Returns the client's connection preface and initial settings.
 fn client_preface() -> Vec<u8> {
     let mut out = PREFACE.to_vec();
     let window = i32::MAX as u32;
@@ -95,7 +97,7 @@ fn client_preface() -> Vec<u8> {
     out
 }
 
-/// The whole call.
+/// Encodes the frames of the whole request.
 fn request(headers: &[String], message: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut block = HeaderBlock::default();
@@ -111,16 +113,16 @@ fn request(headers: &[String], message: &[u8]) -> Vec<u8> {
 struct Session {
     connection: BufReader<TcpStream>,
     deadline: Option<Instant>,
-    /// Of the frame at hand.
+    /// Payload of the current frame.
     payload: Vec<u8>,
-    /// The beginning of a header block that goes on in the next frame.
+    /// The start of a header block that continues in the next frame.
     block: Vec<u8>,
     decoder: Decoder,
     response: Response,
 }
 
 impl Session {
-    /// Fails unless a server of HTTP/2 answers.
+    /// Exchanges the HTTP/2 prefaces. Fails unless an HTTP/2 server responds.
     fn handshake(&mut self) -> Result<()> {
         self.connection.get_ref().set_nodelay(true)?;
         self.write(&client_preface())?;
@@ -132,7 +134,8 @@ impl Session {
         Ok(())
     }
 
-    /// Fails if the connection ends before the answer does, and by `WouldBlock` when the deadline passes.
+    /// Sends the request and reads the response. Fails if the connection ends first, or with `WouldBlock` if the
+    /// deadline passes.
     fn run(&mut self, request: &[u8]) -> Result<()> {
         self.write(request)?;
         let mut has_ended = false;
@@ -143,7 +146,7 @@ impl Session {
         Ok(())
     }
 
-    /// Whether this is the last frame, but for the rest of its header block.
+    /// Handles one frame. Returns whether it ends the stream, in which case only CONTINUATION frames may follow.
     fn handle_frame(&mut self, header: Header) -> Result<bool> {
         let content = unpadded(header, &self.payload).map_err(|_| invalid())?;
         match header.kind {
@@ -174,7 +177,7 @@ impl Session {
         Ok(may_end && header.has(flag::END_STREAM))
     }
 
-    /// Reads a frame, its payload into `payload`.
+    /// Reads one frame. Returns its header and stores its payload in `payload`.
     fn read(&mut self) -> Result<Header> {
         let left = self.time_left();
         self.connection.get_ref().set_read_timeout(left)?;
@@ -196,14 +199,14 @@ impl Session {
         stream.write_all(bytes)
     }
 
-    /// A timeout of 0 would be refused.
+    /// Returns the time until the deadline, but at least 1 ms, because a zero socket timeout is invalid.
     fn time_left(&self) -> Option<Duration> {
         let left = self.deadline?.saturating_duration_since(Instant::now());
         Some(left.max(Duration::from_millis(1)))
     }
 }
 
-/// What has come is not HTTP/2, or not as this side has asked for.
+/// Returns the error for input that is not HTTP/2 or that violates this client's settings.
 fn invalid() -> Error {
     ErrorKind::InvalidData.into()
 }
@@ -217,7 +220,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// What a client gets from a server that writes `frames` and, unless it `stays`, closes.
+    /// Calls a server that writes `frames` and then closes the connection, unless `stays_open` is set.
     fn call_mock_server(frames: Vec<u8>, stays_open: bool, wait: Duration) -> Option<Response> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("local address").to_string();
@@ -230,7 +233,7 @@ mod tests {
             if !stays_open {
                 stream.shutdown(Shutdown::Write).expect("a connection");
             }
-            // Until the client has gone.
+            // Read until the client disconnects.
             let _ = std::io::copy(&mut stream, &mut std::io::sink());
         });
         let deadline = Some(Instant::now() + wait);
@@ -272,7 +275,7 @@ mod tests {
         assert_eq!(call_mock_server(frames, true, TIMEOUT), Some(expected));
     }
 
-    /// What a server says first.
+    /// Returns the server's initial SETTINGS frame.
     fn settings() -> Vec<u8> {
         let mut frames = Vec::new();
         frame::put_settings(&mut frames, &[]);
@@ -302,7 +305,7 @@ mod tests {
 
     #[test]
     fn returns_deadline_exceeded_if_the_server_never_responds() {
-        // On a slow machine the server may speak only after the first ones.
+        // On a slow machine, the first deadlines may pass before the server sends its SETTINGS.
         let waits = (0..).map(|doubled| Duration::from_millis(10 << doubled));
         let response = waits
             .filter_map(|wait| call_mock_server(settings(), true, wait))

@@ -1,14 +1,19 @@
-//! One HTTP/2 connection, as a server (RFC 9113), without I/O: `receive` takes what the socket gave, `out`
-//! holds what the socket shall take.
+//! The server side of one HTTP/2 connection (RFC 9113), without I/O. `receive` consumes bytes read from the socket, and
+//! `out` holds the bytes to write to it.
 //!
-//! The parts: frames (here), settings and windows (`settings.rs`), requests (`request.rs`), messages coming in (`receive.rs`), replies going out
-//! (`send.rs`), pings and the way to the end (`keepalive.rs`).
+//! This file dispatches frames. Other files add methods for settings and windows (`settings.rs`), request headers
+//! (`request.rs`), incoming messages (`receive.rs`), outgoing replies (`send.rs`), and pings and graceful shutdown
+//! (`keepalive.rs`).
 //!
-//! Invariants: `streams` holds exactly the calls under way of this connection. Whatever a client does, this
-//! holds at most `assembly_bytes_max` of messages that are not whole, `deferred_bytes_max` and a window of whole ones
-//! that wait, `held_bytes_max` of all else about its calls, `block` at most `BLOCK_BYTES_MAX`, and per call in flight
-//! one reply; a client that does not take its replies is not given more work. What it sends is taken a part at a time
-//! where it makes much of little (`Taken::paused`), so that no client holds up the others.
+//! Invariants:
+//!
+//! * `streams` contains exactly this connection's calls in flight.
+//! * Memory is bounded whatever the client does: `assembly_bytes_max` for incomplete messages, `deferred_bytes_max`
+//!   plus one window for complete messages awaiting dispatch, `overhead_bytes_max` for other call state,
+//!   `BLOCK_BYTES_MAX` for `block`, and one reply per call in flight.
+//! * No more calls are dispatched for a client that does not read its replies.
+//! * If small input causes a lot of work or output, processing pauses (`Consumed::paused`), so that one client cannot
+//!   starve other clients.
 
 use super::batch::call_kind;
 use super::call_stats;
@@ -23,19 +28,19 @@ use super::keepalive::Keepalive;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
-/// Bytes of one header block, continuations included.
+/// Maximum size of one header block, including its CONTINUATION frames.
 const BLOCK_BYTES_MAX: usize = 128 << 10;
-/// Work that one connection may cause before others have their turn, in bytes that were copied or looked at beyond
-/// those that came: about a millisecond.
+/// Maximum work that one connection may cause before yielding to other connections, about a millisecond. It is measured
+/// in bytes copied or examined beyond the bytes received.
 const WORK_BYTES_MAX: usize = 512 << 10;
-/// Records that may gather before they are handed over.
+/// Size at which accumulated call records are flushed to JavaScript.
 pub(super) const RECORDS_BYTES_MAX: usize = 256 << 10;
-/// What `out` keeps while it is filled again and again; `Limits::out_bytes_max` and a frame fit in.
+/// Maximum capacity that `out` retains while the connection is busy. It fits `Limits::out_bytes_max` plus one frame.
 const BUSY_OUT_BYTES_KEPT: usize = 512 << 10;
-/// What an idle connection's `out` keeps.
+/// Capacity that `out` retains while the connection is idle.
 const IDLE_OUT_BYTES_KEPT: usize = 4 << 10;
 
-/// Stream IDs are numbers in sequence; spreading their bits is all the hashing they need.
+/// A cheap hasher for stream IDs. They are sequential, so one multiplication spreads them well enough.
 #[derive(Default)]
 pub struct StreamHasher(u64);
 
@@ -53,27 +58,27 @@ impl Hasher for StreamHasher {
 
 type StreamMap = HashMap<u32, u32, BuildHasherDefault<StreamHasher>>;
 
-/// Bytes on their way to the socket.
+/// Framed bytes waiting to be written to the socket.
 #[derive(Default)]
 pub struct OutBuffer {
     pub bytes: Vec<u8>,
-    /// Up to here the socket has taken them.
+    /// Offset of the first byte that has not been written.
     pub start: usize,
 }
 
 impl OutBuffer {
-    /// Bytes that the socket has not taken.
+    /// Returns the number of bytes that have not been written.
     pub fn remaining(&self) -> usize {
         self.bytes.len() - self.start
     }
 
-    /// The socket has taken `count` bytes.
+    /// Marks `count` bytes as written.
     pub fn consume(&mut self, count: usize) {
         self.start += count;
         if self.start < self.remaining() {
             return;
         }
-        // A slow network may never take all that waits: what it has taken must not pile up.
+        // On a slow network the buffer may never drain completely, so discard the written prefix before it piles up.
         self.bytes.drain(..self.start);
         self.start = 0;
         if self.bytes.is_empty() && self.bytes.capacity() > BUSY_OUT_BYTES_KEPT {
@@ -81,7 +86,7 @@ impl OutBuffer {
         }
     }
 
-    /// Gives back memory that a busy moment has left behind, so that thousands of idle connections hold little.
+    /// Releases the memory left over from a burst, so that thousands of idle connections stay small.
     fn shrink(&mut self) {
         if self.bytes.is_empty() {
             self.bytes.shrink_to(IDLE_OUT_BYTES_KEPT);
@@ -89,22 +94,22 @@ impl OutBuffer {
     }
 }
 
-/// What `receive` has done with the bytes that it was given.
+/// The result of `Connection::receive`: how much of the input it consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Consumed {
     pub bytes: usize,
-    /// It has stopped before the last whole frame: more of them would make too much of little. What is left is to be
-    /// given again once others have had their turn and `out` has been written.
+    /// Whether processing stopped early because the input caused too much work or output. The caller must pass the
+    /// remaining bytes again after it has served other connections and written `out`.
     pub paused: bool,
 }
 
-/// See the module.
+/// The protocol state of one HTTP/2 client connection.
 pub struct Connection {
-    /// Its place among the server's connections; calls lead back to it.
+    /// Index of the connection in `Server::clients`. Calls use it to find their connection.
     pub slot: u32,
-    /// Its number for JavaScript.
+    /// The connection ID that JavaScript sees.
     pub id: u32,
-    /// "ip:port", and whom its certificate names, for the audit log.
+    /// The client's "ip:port" and, below, its certificate's common name. Both are for the audit log.
     pub remote: String,
     pub common_name: String,
     pub protocols: ServedProtocols,
@@ -113,72 +118,75 @@ pub struct Connection {
     pub streams: StreamMap,
     pub last_stream: u32,
     pub(super) decoder: Decoder,
-    /// The last token that a call has brought, and its number for JavaScript, which no other token has; 0: none has.
+    /// The most recent auth token on this connection and, below, a number that uniquely identifies it to JavaScript. 0
+    /// means that the token has no number.
     pub(super) token: Vec<u8>,
     pub(super) token_number: u32,
-    /// What the frames of this turn have cost so far, see `WORK_BYTES_MAX`.
+    /// Work done in the current `receive` call. See `WORK_BYTES_MAX`.
     pub(super) work_bytes: usize,
     pub(super) settings_seen: bool,
     pub(super) settings_count: u32,
-    /// The header block being continued, its stream (0: none) and whether it ends the stream.
+    /// The incomplete header block and, below, its stream (0 if there is none) and whether it ends that stream.
     block: Vec<u8>,
     block_stream: u32,
     block_ends_stream: bool,
 
     pub(super) receive_window: i64,
     pub(super) receive_credit: u32,
-    /// Bytes of messages not yet whole.
+    /// Total size of incomplete messages.
     pub(super) assembly_bytes: usize,
-    /// Whole messages of server streams whose client has not ended its side.
+    /// Total size of the complete requests of server-streaming calls whose client has not half-closed yet.
     pub(super) awaiting_half_close_bytes: usize,
-    /// Whole messages of the calls in `deferred`.
+    /// Total size of the request messages of the calls in `deferred`.
     pub(super) deferred_bytes: usize,
-    /// What calls hold by being there: their slots, metadata and content types.
+    /// Total memory of the calls excluding messages: slots, metadata and content subtypes.
     pub(super) overhead_bytes: usize,
     pub(super) granted_bytes: usize,
-    /// Here, too, calls that have ended stay listed.
+    /// Calls waiting for extra window for a large message. As in `sending`, ended calls are removed lazily.
     pub(super) awaiting_grant: VecDeque<u32>,
 
     pub(super) send_window: i64,
     pub(super) peer_initial_window: i64,
     pub(super) encoder: Encoder,
-    /// Calls with something to send and a window for it, in turn. Here and below, calls that have ended or moved
-    /// on stay listed until their turn comes; `list_max` bounds that.
+    /// Round-robin queue of calls that have data to send and an open stream window. In this list and the following
+    /// ones, entries for calls that have ended or changed state are skipped when reached. `list_max` bounds their
+    /// number.
     pub(super) sending: VecDeque<u32>,
-    /// Calls whose own window is used up.
+    /// Calls whose stream window is exhausted.
     pub(super) window_blocked: Vec<u32>,
-    /// See `Limits::pending_bytes_max`.
+    /// Unsent bytes of unary responses, as counted toward `Limits::pending_bytes_max`.
     pub(super) response_bytes: usize,
     pub(super) pending_bytes: usize,
-    /// Of those, what the client has taken since `taken_since`.
+    /// Pending reply bytes that have been framed since `progress_since`. Used to detect a stalled client.
     pub(super) progress_bytes: usize,
     progress_since: u64,
-    /// Calls under way that count, and those that are gone and still count.
+    /// Number of calls that count toward `Limits::in_flight_max`, including orphans.
     pub(super) in_flight: usize,
-    /// The latter, by when they count no more; also such as count no more already.
+    /// Expiry time and ID of each orphan, in order. An orphan is a canceled call that JavaScript may still be working
+    /// on. The list can include orphans that have already been replied to.
     orphans: VecDeque<(u64, u32)>,
-    /// Whole unary calls that wait until the client takes its replies.
+    /// Complete unary calls that are held back until the client reads its replies or earlier calls finish.
     pub(super) deferred: VecDeque<u32>,
     pub(super) keepalive: Keepalive,
 }
 
-/// What the client's HPACK table holds of our header fields.
+/// The state of the HPACK encoder: which response headers the client's dynamic table contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoder {
-    /// Nothing yet.
+    /// The table is empty.
     Empty,
     /// `content-type: application/grpc` at index 62.
     ContentType,
-    /// That at 64, `grpc-status: 0` at 63, an empty `grpc-message` at 62.
+    /// The content type at index 64, `grpc-status: 0` at 63, and an empty `grpc-message` at 62.
     Full,
-    /// The client keeps a smaller table than the default and must yet be told that we use none.
+    /// The client's table is smaller than the default, and the size update that disables it has not been sent yet.
     Disabling,
-    /// Only literals.
+    /// The table is not used, and all headers are sent as literals.
     Disabled,
 }
 
 impl Connection {
-    /// A connection whose preface has been read.
+    /// Creates a connection whose client preface has already been read.
     pub fn new(slot: u32, id: u32, context: &Context) -> Connection {
         let limits = &context.limits;
         let mut out = OutBuffer::default();
@@ -236,8 +244,8 @@ impl Connection {
         }
     }
 
-    /// Takes the whole frames of `bytes`, at least one if there is one. After `Fatal`, a GOAWAY is in `out`, no call is
-    /// left, and only `out` matters.
+    /// Processes the complete frames in `bytes`, and always at least one if there is one. After a `Fatal` error, `out`
+    /// ends with a GOAWAY, all calls have been released, and the caller only needs to flush `out`.
     pub fn receive(&mut self, bytes: &[u8], context: &mut Context) -> Result<Consumed, Fatal> {
         self.keepalive.received(context.now);
         self.work_bytes = 0;
@@ -268,7 +276,7 @@ impl Connection {
         })
     }
 
-    /// Whether little has made much: answers and calls that wait to be handed over, or work.
+    /// Returns whether the input has produced enough output, call records or work that the connection must yield.
     fn should_yield(&self, context: &Context) -> bool {
         self.out.remaining() >= context.limits.out_bytes_max
             || context.records.len() >= RECORDS_BYTES_MAX
@@ -347,7 +355,7 @@ impl Connection {
         if self.block_stream == 0 {
             return Err(Fatal::new(Reason::Protocol, "CONTINUATION without HEADERS"));
         }
-        // An empty one that ends nothing costs the client nothing and could come forever.
+        // An empty CONTINUATION that does not end the block costs the client nothing and could be repeated forever.
         let idle = payload.is_empty() && !header.has(flag::END_HEADERS);
         if idle || self.block.len() + payload.len() > BLOCK_BYTES_MAX {
             return Err(Fatal::new(
@@ -402,7 +410,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Ends one stream with RST_STREAM, and its call if there is one.
+    /// Resets a stream with RST_STREAM, and releases its call if there is one.
     pub(super) fn reset(&mut self, stream: u32, reason: Reason, context: &mut Context) {
         frame::put_reset(&mut self.out.bytes, stream, reason);
         if let Some(&id) = self.streams.get(&stream) {
@@ -410,7 +418,8 @@ impl Connection {
         }
     }
 
-    /// Tells JavaScript that a call is gone. What is under way for it goes on counting.
+    /// Notifies JavaScript that a call has ended. If JavaScript is still working on it, the call becomes an orphan and
+    /// keeps counting toward `in_flight`.
     fn notify_canceled(&mut self, id: u32, context: &mut Context) {
         if !context.calls.at(id).dispatched {
             return;
@@ -423,16 +432,17 @@ impl Connection {
         }
     }
 
-    /// JavaScript has answered a call that is gone, or has had its time.
+    /// Called when JavaScript has replied to an orphaned call, or when the orphan has expired.
     pub fn orphan_ended(&mut self, context: &mut Context) {
         self.in_flight -= 1;
         self.dispatch_deferred(context);
     }
 
-    /// Frees all that a call holds, whoever has ended it. `ended_as` is its gRPC status for metrics.
+    /// Releases everything that a call holds, regardless of which side ended it. `status` is its gRPC status for
+    /// metrics.
     pub(super) fn release(&mut self, id: u32, status: u8, context: &mut Context) {
         self.notify_canceled(id, context);
-        // What lists it still name it; it is passed over there.
+        // The call's ID may remain in the connection's lists, where it is skipped later.
         let call = context.calls.at(id);
         if call.started {
             count_end(call, status, context.now, &context.counters);
@@ -459,7 +469,8 @@ impl Connection {
         self.dispatch_deferred(context);
     }
 
-    /// Tells JavaScript of a unary call that took long, with its answer if it has one, and the audit log of any call.
+    /// Reports a completed call to the audit log, and to JavaScript if it is a slow or traced unary call. `response` is
+    /// empty if there is none.
     pub(super) fn report_completion(
         &self,
         id: u32,
@@ -475,7 +486,7 @@ impl Connection {
         }
     }
 
-    /// Ends all calls without an answer: the client is gone.
+    /// Cancels all calls without sending responses, because the client has disconnected.
     pub fn cancel_all_calls(&mut self, context: &mut Context) {
         self.deferred.clear();
         self.sending.clear();
@@ -504,7 +515,7 @@ impl Connection {
         }
     }
 
-    /// Says why and leaves no call behind.
+    /// Handles a connection error: cancels all calls and sends a GOAWAY with the reason.
     pub(super) fn fatal(&mut self, fatal: Fatal, context: &mut Context) -> Fatal {
         self.cancel_all_calls(context);
         frame::put_goaway(
@@ -516,7 +527,7 @@ impl Connection {
         fatal
     }
 
-    /// Whether the client leaves lying what others could use the memory for.
+    /// Returns whether the client has read too little of its replies for too long while reply memory is scarce.
     pub fn is_stalled(&mut self, context: &Context) -> bool {
         let limits = &context.limits;
         let is_under_pressure = context.pending_bytes >= limits.pending_bytes_total_max;
@@ -530,12 +541,12 @@ impl Connection {
         context.now - self.progress_since >= limits.stall_time
     }
 
-    /// Of replies, those that wait for a window among them.
+    /// Returns the number of unsent reply bytes, including those blocked by flow control.
     pub fn unsent_bytes(&self) -> usize {
         self.out.remaining() + self.pending_bytes
     }
 
-    /// A second has passed.
+    /// Called once per second. Resets the SETTINGS rate limit, shrinks the output buffer and expires orphans.
     pub fn on_second_tick(&mut self, context: &mut Context) {
         self.settings_count = 0;
         self.out.shrink();
@@ -550,8 +561,8 @@ impl Connection {
     }
 }
 
-/// What metrics are told of a call's end; one that still waits for a message gets the error as one, as in Go's
-/// middleware.
+/// Records the end of a call in the metrics. As in Go's gRPC middleware, a stream that was still waiting for a client
+/// message counts the error as one received message.
 fn count_end(call: &Call, status: u8, now: u64, counters: &Counters) {
     if call.kind.client_streams() && !call.remote_closed {
         counters.received(call.method, 0);
@@ -559,7 +570,7 @@ fn count_end(call: &Call, status: u8, now: u64, counters: &Counters) {
     counters.ended(call.method, status, now - call.started_at);
 }
 
-/// The payload without its padding.
+/// Returns the frame's payload without its padding.
 pub(super) fn unpadded(header: Header, payload: &[u8]) -> Result<&[u8], Fatal> {
     if !header.has(flag::PADDED) {
         return Ok(payload);

@@ -1,4 +1,4 @@
-//! What all connections of the edge share. Owned by the edge's thread.
+//! State and limits that all connections share. Only the edge thread accesses them.
 
 use super::batch::{CallRecord, call_kind};
 use super::call_table::{Call, CallTable, MethodKind};
@@ -11,100 +11,104 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// One served method.
+/// An RPC method that the edge serves.
 #[derive(Clone, Debug)]
 pub struct Method {
-    /// "/etcdserverpb.KV/Put"
+    /// The method's HTTP/2 path, such as "/etcdserverpb.KV/Put".
     pub path: String,
     pub kind: MethodKind,
-    /// A unary call that may wait for other calls (Lock, Campaign): it does not count among the calls that a
-    /// connection may have in flight, or those would wait for it forever.
+    /// Whether this is a unary method that can wait for other calls (Lock, Campaign). Such calls do not count toward
+    /// `Limits::in_flight_max`, because they could otherwise block the calls that they are waiting for.
     pub blocking: bool,
 }
 
-/// Limits and times; all times in microseconds.
+/// Resource limits and timeouts. All times are in microseconds.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Bytes of one received message.
+    /// Maximum size of one request message.
     pub receive_bytes_max: usize,
-    /// Streams a connection; `u32::MAX`: no limit is told to clients.
+    /// Maximum number of concurrent streams per connection. With `u32::MAX`, no limit is advertised.
     pub concurrent_streams_max: u32,
-    /// A stream's receive window.
+    /// Size of a stream's receive window.
     pub stream_window: u32,
-    /// A connection's receive window. Its bytes are given back as they are taken from the socket; what bounds
-    /// memory is that sockets are not read while JavaScript is behind.
+    /// Size of a connection's receive window. It is replenished as bytes are read from the socket. Memory is bounded
+    /// instead by not reading sockets while JavaScript is falling behind.
     pub connection_window: u32,
-    /// Bytes beyond `stream_window` that a connection's large messages are granted together.
+    /// Maximum total window beyond `stream_window` that a connection grants to its large messages.
     pub granted_bytes_max: usize,
-    /// Bytes that a connection may hold of messages not yet whole, and of those that wait for the client's end of a
-    /// server stream; beyond, calls fail.
+    /// Maximum bytes per connection in incomplete messages, and in server-streaming requests that are waiting for the
+    /// client to half-close. Beyond it, calls fail.
     pub assembly_bytes_max: usize,
-    /// Bytes of whole unary messages that wait until the client takes its replies; beyond, its window stays closed.
+    /// Maximum bytes per connection in deferred unary requests. Beyond it, the connection's receive window is not
+    /// replenished.
     pub deferred_bytes_max: usize,
-    /// What a connection's calls may hold beside messages; beyond, streams are refused.
+    /// Maximum memory of a connection's calls, excluding messages. Beyond it, new streams are reset with
+    /// REFUSED_STREAM.
     pub overhead_bytes_max: usize,
-    /// Unary calls of a connection that wait for their reply; further ones wait in the edge. A call that its client has
-    /// reset, or whose deadline has passed, counts until its reply comes all the same, or for `orphan_time`: it is
-    /// worked for, and a client that resets what it asks for would otherwise have no bound.
+    /// Maximum number of unary calls per connection that are waiting for a reply. Further calls are deferred in the
+    /// edge. A call that was reset or timed out still counts until its reply arrives or `orphan_time` passes, because
+    /// the server is still working on it. Otherwise a client could cause unbounded work by resetting its calls.
     pub in_flight_max: usize,
     pub orphan_time: u64,
-    /// Answers of a connection's unary calls that wait for the client, in bytes, of which a long answer counts
-    /// `LONG_ANSWER_BYTES`; with more, further calls wait in the edge. What streams send waits for nobody here: a client
-    /// may ask for something before it reads on.
+    /// Maximum unsent bytes of a connection's unary responses, each counted up to `LARGE_RESPONSE_BYTES`. Beyond it,
+    /// further calls are deferred in the edge. Streamed responses do not count, because a client may need to make
+    /// another call before it continues reading a stream.
     pub pending_bytes_max: usize,
-    /// Reply bytes of all connections that wait for their clients; with more, a connection that has answers waiting gets
-    /// no further unary calls dispatched, and one that hardly takes any is closed.
+    /// Maximum unsent reply bytes across all connections. Beyond it, unary calls are deferred on connections that have
+    /// responses waiting, and stalled connections are closed.
     pub pending_bytes_total_max: usize,
-    /// A connection must have taken `stall_bytes_min` within this time while the total is above its bound.
+    /// While `pending_bytes_total_max` is exceeded, a connection is stalled if it reads less than `stall_bytes_min`
+    /// within this time.
     pub stall_time: u64,
     pub stall_bytes_min: usize,
-    /// Framed bytes that a connection hands to the socket at a time.
+    /// Maximum number of framed bytes that a connection prepares for its socket at a time.
     pub out_bytes_max: usize,
-    /// A stream with fewer reply bytes waiting than this is writable.
+    /// A stream is writable when it has fewer unsent reply bytes than this.
     pub writable_bytes: usize,
-    /// Pings more often than this are a nuisance.
+    /// Minimum interval between client pings. More frequent pings count as strikes.
     pub ping_interval_min: u64,
     pub ping_without_stream: bool,
-    /// An idle connection is probed after this, and closed when it has not answered for the timeout.
+    /// Idle time after which the edge pings a connection. It closes the connection if nothing arrives within
+    /// `probe_timeout`.
     pub probe_after: u64,
     pub probe_timeout: u64,
-    /// A unary call that took so long, or longer, is told of when it is answered.
+    /// A unary call that takes at least this long is reported to JavaScript as slow when it completes.
     pub slow_after: u64,
-    /// Of unary calls whose client does not say, so many are traced; `None`: none at all.
+    /// Number of unary calls per million to trace when the client makes no sampling decision. `None` disables tracing.
     pub traced_per_million: Option<u32>,
-    /// File descriptors that clients may take together, see `admission.rs`.
+    /// Maximum number of file descriptors for all clients together. See `admission.rs`.
     pub descriptors_max: usize,
 }
 
-/// See the module.
+/// The state that all connections share, passed to every `Connection` method that needs it.
 pub struct Context {
     pub limits: Limits,
     pub methods: Vec<Method>,
     pub paths: Paths,
     pub calls: CallTable,
     pub deadlines: Deadlines,
-    /// Calls that are gone and that JavaScript may still work for, by ID, and the slots of their connections.
+    /// Canceled calls that JavaScript may still be working on. Maps the call ID to its connection's slot.
     pub orphans: HashMap<u32, u32>,
     pub counters: Arc<Counters>,
-    /// The audit lines of this turn.
+    /// Audit lines buffered in this loop iteration.
     pub audit: Option<Lines>,
-    /// The number given last to a token.
+    /// The number most recently assigned to an auth token.
     pub last_token_number: u32,
-    /// Decides which calls are traced.
+    /// State of the random number generator for trace sampling.
     pub prng: u64,
-    /// Call records made in this turn.
+    /// Call records produced in this loop iteration.
     pub records: Vec<u8>,
-    /// Requests of plain HTTP for which there is something to do, see `http1/relay.rs`.
+    /// IDs of non-gRPC HTTP requests that have work pending. See `http1/relay.rs`.
     pub relayed: Vec<u32>,
-    /// The head of the request being read.
+    /// Headers of the request that is being parsed.
     pub head: RequestHead,
-    /// Reply bytes that wait for their clients, of all connections.
+    /// Unsent reply bytes across all connections.
     pub pending_bytes: usize,
-    /// Bytes of requests that are kept for the log.
+    /// Total size of all calls' `request_prefix`.
     pub request_prefix_bytes: usize,
     /// Total size of all calls' `audit_summaries`.
     pub audit_summary_bytes: usize,
-    /// Microseconds since the process started, as of this turn.
+    /// Microseconds since the process started, read once per loop iteration.
     pub now: u64,
 }
 
@@ -131,7 +135,7 @@ impl Context {
         }
     }
 
-    /// Appends a record about a call. `connection` is the number that JavaScript knows it by.
+    /// Appends a record about a call. `connection` is the connection ID that JavaScript sees.
     pub fn put_record(&mut self, id: u32, connection: u32, kind: u8, message: &[u8]) {
         let call: &Call = self.calls.at(id);
         let metadata: &[u8] = if kind == call_kind::CALL {
@@ -153,7 +157,7 @@ impl Context {
         record.put(&mut self.records);
     }
 
-    /// Tells JavaScript again that a call is gone, of which the method is not known any more.
+    /// Appends another `CANCEL` record for a call that has already been freed, and whose method is therefore unknown.
     pub fn put_late_cancel_record(&mut self, id: u32) {
         let record = CallRecord {
             call_id: id,
@@ -176,7 +180,7 @@ impl Context {
     }
 }
 
-/// Different at each start, and not 0.
+/// Returns a nonzero seed that differs on each start.
 fn seed() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(1, |since| since.as_nanos() as u64 | 1)

@@ -1,20 +1,21 @@
-//! What the edge counts for metrics. Only the edge's thread writes; any thread reads.
+//! The edge's counters for metrics. Only the edge thread writes them, and any thread may read them.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Numbers kept for each method: started, messages received, messages sent, ended by code 0 to 16, ended by how
-/// long they took (`HANDLING_BOUNDS` and beyond), and how long they took together, in microseconds.
+/// Number of counters per method. In order: calls started, messages received, messages sent, calls ended with each
+/// status from 0 to 16, the duration histogram (`HANDLING_BOUNDS` plus an overflow bucket), and the total duration in
+/// microseconds.
 pub const PER_METHOD: usize = 33;
-/// Upper bounds, in microseconds, of the counts of how long calls took.
+/// Upper bounds of the buckets of the call duration histogram, in microseconds.
 const HANDLING_BOUNDS: [u64; 11] = [
     5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
     10_000_000,
 ];
-/// Numbers kept for all: message bytes received, message bytes sent, connections, calls under way.
+/// Number of global counters. In order: message bytes received, message bytes sent, connections, and calls in flight.
 pub const TOTALS: usize = 4;
-/// Different client API versions that are told apart; further ones count as "other".
+/// Maximum number of distinct client API versions that are counted. Further ones count as "other".
 const VERSIONS_MAX: usize = 32;
 const VERSION_BYTES_MAX: usize = 64;
 
@@ -25,7 +26,7 @@ const ENDED: usize = 3;
 const HANDLING: usize = 20;
 const HANDLING_SUM: usize = 32;
 
-/// Calls of clients that sent the same `client-api-version`.
+/// Call counts for one value of the `client-api-version` header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionCount {
     pub version: String,
@@ -33,14 +34,14 @@ pub struct VersionCount {
     pub stream: u64,
 }
 
-/// See the module.
+/// Per-method and global counters, written by the edge thread and readable from any thread.
 pub struct Counters {
     methods: Box<[AtomicU64]>,
     bytes_received: AtomicU64,
     bytes_sent: AtomicU64,
     connections: AtomicU64,
     calls: AtomicU64,
-    /// Not among the totals: see `pending`.
+    /// Unsent reply bytes. Not included in `read`; see `pending`.
     pending: AtomicU64,
     versions: Mutex<Vec<VersionCount>>,
 }
@@ -74,7 +75,7 @@ impl Counters {
         add(&self.bytes_sent, bytes as u64);
     }
 
-    /// `took`: microseconds since the call's header fields came.
+    /// Counts a finished call. `duration_us` is the time since its headers arrived.
     pub fn ended(&self, method: u16, code: u8, duration_us: u64) {
         self.add(method, ENDED + usize::from(code.min(16)));
         let bounds = HANDLING_BOUNDS.iter();
@@ -96,12 +97,13 @@ impl Counters {
         self.pending.store(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Of replies that the edge has in hand, until its turn ends.
+    /// Adds reply bytes that the edge has just dequeued. They count until the next `set_pending`, later in the loop
+    /// iteration.
     pub fn add_pending(&self, bytes: usize) {
         add(&self.pending, bytes as u64);
     }
 
-    /// Reply bytes that wait for their clients, as of the edge's last turn.
+    /// Returns the number of unsent reply bytes as of the edge's last loop iteration.
     pub fn pending(&self) -> u64 {
         self.pending.load(Ordering::Relaxed)
     }
@@ -110,7 +112,8 @@ impl Counters {
         self.calls.store(count as u64, Ordering::Relaxed);
     }
 
-    /// One more call of a client with this version. The list is short and its order is kept by use.
+    /// Counts one call from a client with this API version. The list is short and in order of first use, so a linear
+    /// search is enough.
     pub fn count_version(&self, version: &str, unary: bool) {
         let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
         let index = versions
@@ -139,7 +142,7 @@ impl Counters {
         }
     }
 
-    /// The counts by client API version.
+    /// Returns the call counts by client API version.
     pub fn versions(&self) -> Vec<VersionCount> {
         self.versions
             .lock()
@@ -147,7 +150,8 @@ impl Counters {
             .clone()
     }
 
-    /// Copies all numbers: methods in order, then the totals. `into` may be shorter.
+    /// Copies the counters into `into`: those of each method in order, and then the totals. `into` may be too short for
+    /// all of them.
     pub fn read(&self, into: &mut [f64]) {
         let totals = [
             &self.bytes_received,
@@ -165,7 +169,7 @@ impl Counters {
     }
 }
 
-/// There is one writer, so no atomic addition is needed.
+/// Adds to a counter. There is only one writer, so an atomic read-modify-write is unnecessary.
 fn add(counter: &AtomicU64, count: u64) {
     counter.store(counter.load(Ordering::Relaxed) + count, Ordering::Relaxed);
 }

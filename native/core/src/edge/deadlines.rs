@@ -1,5 +1,5 @@
-//! When calls end by themselves. A call that has ended leaves its entry behind, to be skipped later; when such
-//! entries are most of the heap it is rebuilt, so memory follows the calls under way.
+//! The deadlines of calls, in a min-heap. The entry of a call that has ended stays in the heap and is skipped later.
+//! The heap is rebuilt when most entries are stale, so its size stays proportional to the number of calls in flight.
 
 use super::call_table::CallTable;
 use std::cmp::Reverse;
@@ -7,12 +7,12 @@ use std::collections::BinaryHeap;
 
 const REBUILD_MIN: usize = 1024;
 
-/// See the module. Times are microseconds of the edge's clock.
+/// A min-heap of deadlines and call IDs. Times are in microseconds on the edge's clock.
 #[derive(Default)]
 pub struct Deadlines(BinaryHeap<Reverse<(u64, u32)>>);
 
 impl Deadlines {
-    /// Call `id` ends at `at`.
+    /// Registers the deadline `at` for call `id`.
     pub fn add(&mut self, at: u64, id: u32, calls: &mut CallTable) {
         self.0.push(Reverse((at, id)));
         if self.0.len() > REBUILD_MIN + 2 * calls.live() {
@@ -20,7 +20,7 @@ impl Deadlines {
         }
     }
 
-    /// A call whose time has come.
+    /// Removes and returns a call whose deadline has passed, if there is one.
     pub fn pop_due(&mut self, now: u64, calls: &mut CallTable) -> Option<u32> {
         while let Some(&Reverse((at, id))) = self.0.peek() {
             let live = calls.get(id).is_some();
@@ -35,7 +35,7 @@ impl Deadlines {
         None
     }
 
-    /// When `pop_due` is to be asked next. Call that first: it removes the entries of calls that have ended.
+    /// Returns the earliest deadline. Call `pop_due` first, because it removes the entries of calls that have ended.
     pub fn next(&self) -> Option<u64> {
         self.0.peek().map(|Reverse((at, _))| *at)
     }

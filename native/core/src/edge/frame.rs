@@ -1,14 +1,14 @@
-//! HTTP/2 frames (RFC 9113 §4, §6): their header, their names, and the writing of the short ones.
+//! HTTP/2 frames (RFC 9113 §4, §6): the frame header, protocol constants, and encoders for control frames.
 
-/// Bytes of a frame's header.
+/// Size of a frame header.
 pub const HEADER_BYTES: usize = 9;
-/// The largest payload that we take, and the largest that we send.
+/// Maximum frame payload size, for both receiving and sending.
 pub const PAYLOAD_BYTES_MAX: usize = 16_384;
-/// A flow-control window may never pass this.
+/// Maximum size of a flow-control window.
 pub const WINDOW_MAX: i64 = 0x7fff_ffff;
-/// Both windows before any SETTINGS.
+/// Initial size of the connection window and of stream windows, before any SETTINGS.
 pub const WINDOW_DEFAULT: u32 = 65_535;
-/// What a client with prior knowledge sends first.
+/// The client connection preface.
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Frame types.
@@ -58,7 +58,7 @@ pub enum Reason {
     EnhanceYourCalm = 11,
 }
 
-/// Why a connection must end: the code and the debug text of its GOAWAY.
+/// A connection error: the error code and debug text for the GOAWAY frame.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Fatal {
     pub reason: Reason,
@@ -98,7 +98,7 @@ impl Header {
     }
 }
 
-/// A big-endian number at the start of `bytes`.
+/// Reads a big-endian `u32` from the start of `bytes`.
 pub fn read_u32(bytes: &[u8]) -> u32 {
     u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])
 }
@@ -110,7 +110,7 @@ pub fn put_header(out: &mut Vec<u8>, length: usize, kind: u8, flags: u8, stream:
     out.extend_from_slice(&[a, b, c, kind, flags, d, e, f, g]);
 }
 
-/// Appends a frame whose payload is one number.
+/// Appends a frame whose payload is a single `u32`.
 fn put_number(out: &mut Vec<u8>, kind: u8, stream: u32, number: u32) {
     put_header(out, 4, kind, 0, stream);
     out.extend_from_slice(&number.to_be_bytes());

@@ -1,8 +1,9 @@
-//! The small rules of gRPC over HTTP/2 that a client can see, as grpc-go 1.82 has them.
+//! Client-visible details of gRPC over HTTP/2, matching grpc-go 1.82: status codes, message prefixes, timeouts and text
+//! encodings.
 
 use std::fmt::Write;
 
-/// gRPC status codes that the edge itself answers with.
+/// gRPC status codes that the edge itself returns.
 pub mod code {
     pub const OK: u8 = 0;
     pub const CANCELED: u8 = 1;
@@ -15,16 +16,16 @@ pub mod code {
     pub const UNAVAILABLE: u8 = 14;
 }
 
-/// Bytes before each message: a flag for compression and the length.
+/// Size of the prefix before each message: a compression flag and the length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// The prefix of a message that is not compressed.
+/// Returns the prefix for an uncompressed message.
 pub fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
     let [a, b, c, d] = (length as u32).to_be_bytes();
     [0, a, b, c, d]
 }
 
-/// Why `grpc-timeout` is malformed.
+/// The reason why a `grpc-timeout` value is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeoutError {
     Short,
@@ -33,7 +34,7 @@ pub enum TimeoutError {
     Digits,
 }
 
-/// Nanoseconds of a `grpc-timeout`.
+/// Parses a `grpc-timeout` value into nanoseconds.
 pub fn parse_timeout(text: &[u8]) -> Result<u64, TimeoutError> {
     if text.len() < 2 {
         return Err(TimeoutError::Short);
@@ -60,7 +61,7 @@ pub fn parse_timeout(text: &[u8]) -> Result<u64, TimeoutError> {
     Ok(count.saturating_mul(unit))
 }
 
-/// The status message for a malformed `grpc-timeout`.
+/// Returns the status message for a malformed `grpc-timeout`.
 pub fn timeout_error_text(error: TimeoutError, text: &[u8]) -> String {
     let reason = match error {
         TimeoutError::Short => format!(
@@ -82,7 +83,7 @@ pub fn timeout_error_text(error: TimeoutError, text: &[u8]) -> String {
     format!("malformed grpc-timeout: {reason}")
 }
 
-/// What follows "application/grpc" and its separator; `None` when it is another content type.
+/// Returns the subtype that follows "application/grpc" and its separator, or `None` if the content type is not gRPC.
 pub fn content_subtype(content_type: &[u8]) -> Option<&[u8]> {
     match content_type.strip_prefix(b"application/grpc")? {
         [] => Some(&[]),
@@ -91,7 +92,8 @@ pub fn content_subtype(content_type: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// Appends a status message as `grpc-message` carries it: printable ASCII, all else as %XX.
+/// Appends a status message encoded for `grpc-message`. Printable ASCII other than `%` is kept, and every other byte
+/// becomes %XX.
 pub fn percent_encode(message: &[u8], into: &mut Vec<u8>) {
     let plain = |byte: &u8| (b' '..=b'~').contains(byte) && *byte != b'%';
     if message.iter().all(plain) {
@@ -106,7 +108,7 @@ pub fn percent_encode(message: &[u8], into: &mut Vec<u8>) {
     }
 }
 
-/// The text as Go's `%q` prints it.
+/// Quotes the text as Go's `%q` does.
 pub fn go_quoted(text: &[u8]) -> String {
     let mut quoted = String::from("\"");
     for chunk in text.utf8_chunks() {

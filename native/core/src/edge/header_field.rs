@@ -1,28 +1,28 @@
-//! What each header field means to the edge.
+//! Classifies request header fields by their meaning to the edge.
 
 use super::base64;
 use super::grpc::{self, TimeoutError};
 use std::collections::HashMap;
 
-/// What one header field means. Small, so that HPACK's table can keep it with each entry.
+/// The classification of one header field. It is small, so that the HPACK dynamic table can cache it with each entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Field {
-    /// Of no interest.
+    /// A field that the edge ignores.
     Other,
     Method {
         post: bool,
     },
-    /// `:path`; the method's index, or `UNKNOWN_METHOD`.
+    /// `:path`, with the method's index or `UNKNOWN_METHOD`.
     Path(u16),
     Scheme,
     Authority,
     Host,
     ContentType {
         grpc: bool,
-        /// It is "application/grpc" and nothing more.
+        /// Whether the value is exactly "application/grpc".
         plain: bool,
     },
-    /// Nanoseconds.
+    /// `grpc-timeout`, in nanoseconds.
     Timeout(Result<u64, TimeoutError>),
     Encoding(Coding),
     /// `connection`, which makes a request malformed.
@@ -37,11 +37,11 @@ pub enum Field {
     TraceParent,
     /// The value of a `-bin` field is not base64.
     BadBinary,
-    /// A name or a value that HTTP/2 forbids, or a pseudo-header that no request has.
+    /// A name or value that HTTP/2 forbids, or a pseudo-header that is not valid in a request.
     Malformed,
 }
 
-/// How a client says it compresses messages.
+/// The message compression that the client declares in `grpc-encoding`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coding {
     Identity,
@@ -49,10 +49,10 @@ pub enum Coding {
     Unknown,
 }
 
-/// The path names no method of the table.
+/// The method index for a path that is not in the method table.
 pub const UNKNOWN_METHOD: u16 = u16::MAX;
 
-/// The paths that are served, and where each is in the method table.
+/// Maps each served path to its index in the method table.
 pub struct Paths(HashMap<Box<[u8]>, u16>);
 
 impl Paths {
@@ -69,7 +69,7 @@ impl Paths {
         self.0.get(path).copied().unwrap_or(UNKNOWN_METHOD)
     }
 
-    /// The status message for a path that is not in the table.
+    /// Returns the status message for a path that is not in the table.
     pub fn unknown_text(&self, path: &[u8]) -> String {
         let split = path.strip_prefix(b"/").and_then(|name| {
             let slash = name.iter().rposition(|&byte| byte == b'/')?;
@@ -91,7 +91,7 @@ impl Paths {
     }
 }
 
-/// Tells what a field means.
+/// Classifies one header field.
 pub fn classify(paths: &Paths, name: &[u8], value: &[u8]) -> Field {
     if !valid_value(value) {
         return Field::Malformed;
@@ -133,7 +133,7 @@ fn coding(value: &[u8]) -> Coding {
     }
 }
 
-/// A token in lower case (RFC 9113 §8.2.1).
+/// Returns whether the name is a lowercase token (RFC 9113 §8.2.1).
 fn valid_name(name: &[u8]) -> bool {
     let token = |byte: &u8| {
         byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"!#$%&'*+-.^_`|~".contains(byte)

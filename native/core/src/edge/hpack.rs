@@ -1,42 +1,42 @@
-//! HPACK decoding (RFC 7541): one decoder a connection.
+//! HPACK decoding (RFC 7541), with one decoder per connection.
 //!
-//! Every entry of the dynamic table carries what `classify` made of it, so that a field which a client repeats
-//! by its index costs a table look-up and neither an allocation nor a comparison.
+//! Each entry of the dynamic table caches the result of `classify`. A field that a client repeats by index therefore
+//! costs one table lookup, with no allocation or string comparison.
 
 use super::header_field::Field;
 use super::huffman;
 use std::collections::VecDeque;
 
-/// The dynamic table's size; the default, which we never change.
+/// Size of the dynamic table. This is the protocol default, and the edge never changes it.
 pub const TABLE_BYTES_MAX: usize = 4096;
-/// What an entry counts beyond its name and value (RFC 7541 §4.1).
+/// Size that an entry counts in addition to its name and value (RFC 7541 §4.1).
 const ENTRY_OVERHEAD: usize = 32;
 
 /// Receives the decoded fields.
 pub trait Sink {
-    /// What a field means; asked once for every field that is not yet in a table.
+    /// Classifies a field. Called for every field that does not come from the dynamic table.
     fn classify(&self, name: &[u8], value: &[u8]) -> Field;
-    /// The next field of the block.
+    /// Receives the next field of the block.
     fn field(&mut self, field: Field, name: &[u8], value: &[u8]);
 }
 
-/// Bytes of names and values that one block may spell out. A name is spelled out by two bytes where the table has
-/// it, so a small block could otherwise cost a second; a block of ordinary literals stays below this.
+/// Maximum total size of the literal names and values in one block. Two bytes can copy a long name from the table, so a
+/// small block could otherwise take a second to decode. A block of ordinary literals stays below this limit.
 const LITERAL_BYTES_MAX: usize = 256 << 10;
 
-/// Why a block cannot be decoded; the connection cannot go on.
+/// The reason why a block cannot be decoded. Either one is a connection error.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DecodeError {
-    /// It is not valid HPACK.
+    /// The block is not valid HPACK.
     Invalid,
-    /// It spells out more than `LITERAL_BYTES_MAX`.
+    /// The block's literals exceed `LITERAL_BYTES_MAX`.
     TooLarge,
 }
 
 struct Entry {
     field: Field,
     name_length: usize,
-    /// Name, then value.
+    /// The name followed by the value.
     text: Box<[u8]>,
 }
 
@@ -46,19 +46,19 @@ impl Entry {
     }
 }
 
-/// See the module.
+/// An HPACK decoder with its dynamic table.
 pub struct Decoder {
-    /// Newest first.
+    /// The dynamic table, newest entry first.
     table: VecDeque<Entry>,
     table_bytes: usize,
     table_bytes_max: usize,
     name: Vec<u8>,
     value: Vec<u8>,
-    /// Bytes that the block under way has spelled out.
+    /// Total size of the literals decoded in the current block.
     literal_bytes: usize,
 }
 
-/// How a literal is kept.
+/// Whether a literal is added to the dynamic table.
 #[derive(PartialEq, Eq)]
 enum Indexing {
     Add,
@@ -77,12 +77,12 @@ impl Decoder {
         }
     }
 
-    /// Bytes that the last block has spelled out.
+    /// Returns the total size of the literals in the last block.
     pub fn literal_bytes(&self) -> usize {
         self.literal_bytes
     }
 
-    /// Decodes one whole header block.
+    /// Decodes one complete header block.
     pub fn decode(&mut self, block: &[u8], sink: &mut impl Sink) -> Result<(), DecodeError> {
         let mut rest = block;
         let mut updates_allowed = true;
@@ -180,7 +180,7 @@ impl Decoder {
         });
     }
 
-    /// Makes room for `size` bytes; a size beyond the table's empties it.
+    /// Evicts entries until `size` bytes fit. A size larger than the table empties it.
     fn evict(&mut self, size: usize) {
         while self.table_bytes + size > self.table_bytes_max {
             match self.table.pop_back() {
@@ -191,7 +191,7 @@ impl Decoder {
     }
 }
 
-/// A number with a prefix of `bits` bits (RFC 7541 §5.1).
+/// Decodes an integer with a prefix of `bits` bits (RFC 7541 §5.1).
 fn integer(rest: &mut &[u8], bits: u32) -> Result<usize, DecodeError> {
     let (&first, mut tail) = rest.split_first().ok_or(DecodeError::Invalid)?;
     let mask = (1u8 << bits) - 1;
@@ -215,7 +215,7 @@ fn integer(rest: &mut &[u8], bits: u32) -> Result<usize, DecodeError> {
     Ok(number)
 }
 
-/// A string literal (RFC 7541 §5.2), appended to `into`.
+/// Decodes a string literal (RFC 7541 §5.2) and appends it to `into`.
 fn string(rest: &mut &[u8], into: &mut Vec<u8>) -> Result<(), DecodeError> {
     let coded = rest.first().ok_or(DecodeError::Invalid)? & 0x80 != 0;
     let length = integer(rest, 7)?;

@@ -1,11 +1,12 @@
-//! The Huffman code of HPACK (RFC 7541 §5.2, Appendix B), decoding only: we never send Huffman codes.
+//! The Huffman code of HPACK (RFC 7541 §5.2, Appendix B). Only decoding is implemented, because the edge never sends
+//! Huffman-coded strings.
 //!
-//! The code is canonical: sorted by length and then by symbol, each code is its predecessor plus one. So the
-//! lengths alone define it.
+//! The code is canonical: when sorted by length and then by symbol, each code is its predecessor plus one. The code
+//! lengths alone therefore define it.
 
 use std::sync::LazyLock;
 
-/// Bits of each byte's code.
+/// Code length in bits for each byte value.
 #[rustfmt::skip]
 const LENGTHS: [u8; 256] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28,
@@ -20,16 +21,16 @@ const LENGTHS: [u8; 256] = [
     22, 25, 25, 24, 24, 26, 23, 26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26,
 ];
 
-/// Codes up to this long are found by one look-up.
+/// Codes of up to this many bits are decoded with a single table lookup.
 const FAST_BITS: u32 = 9;
 const LENGTH_MAX: usize = 30;
 
 struct Tables {
-    /// By the next FAST_BITS bits: symbol and length; length 0 when the code is longer.
+    /// Symbol and code length, indexed by the next `FAST_BITS` bits of input. The length is 0 if the code is longer.
     fast: [(u8, u8); 1 << FAST_BITS],
-    /// By length: the first code of a greater length, left-aligned in 32 bits.
+    /// For each code length, the first code of a greater length, left-aligned in 32 bits.
     limit: [u64; LENGTH_MAX + 1],
-    /// By length: what to add to a code of that length to find its place in `symbols`.
+    /// For each code length, the value to add to a code to get its index in `symbols`.
     offset: [i64; LENGTH_MAX + 1],
     /// All symbols, ordered by code.
     symbols: [u8; 256],
@@ -65,8 +66,8 @@ fn build() -> Tables {
     tables
 }
 
-/// Appends the decoded form of `coded` to `into`. False when it is no valid code: a bit string that no symbol
-/// has, the end-of-string symbol, or padding that is longer than 7 bits or not all ones.
+/// Decodes `coded` and appends the result to `into`. Returns false if the input is invalid: it contains an unknown code
+/// or the end-of-string symbol, or its padding is longer than 7 bits or not all ones.
 pub fn decode(coded: &[u8], into: &mut Vec<u8>) -> bool {
     let tables = &*TABLES;
     let mut bits = 0u64;
@@ -108,7 +109,7 @@ fn long_code(tables: &Tables, next: u64) -> Option<(u8, u8)> {
     Some((tables.symbols[index as usize], length as u8))
 }
 
-/// What is left after the last symbol must be fewer than 8 bits, all ones.
+/// Returns whether the bits after the last symbol are valid padding: fewer than 8 bits, all ones.
 fn is_padding(bits: u64, count: u32) -> bool {
     count < 8 && bits >> (64 - count) == (1 << count) - 1
 }

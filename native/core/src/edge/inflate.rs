@@ -1,23 +1,23 @@
-//! Compressed messages. etcd takes gzip, so this does; answers go out uncompressed, which every client takes:
-//! compressing a large one would hold up all other connections.
+//! Decompresses gzip request messages, which etcd also accepts. Responses are always sent uncompressed. Every client
+//! accepts that, and compressing a large response would stall all other connections.
 
 use flate2::bufread::GzDecoder;
 use std::io::Read;
 
-/// A gzip stream is any number of members one after the other. An empty one takes 20 bytes and some microseconds, so
-/// their number has a bound; compressors make one.
+/// Maximum number of concatenated gzip members in one message. An empty member is only 20 bytes long but takes
+/// microseconds to decode, so the count must be limited. Real compressors produce a single member.
 const MEMBERS_MAX: usize = 64;
 
-/// Why a message cannot be decompressed: the text of grpc-go's status.
+/// The reason why a message cannot be decompressed, with grpc-go's status message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum InflateError {
-    /// Its status is ResourceExhausted.
+    /// Reported with the status ResourceExhausted.
     TooLarge(String),
-    /// Its status is Internal.
+    /// Reported with the status Internal.
     Corrupt(String),
 }
 
-/// Decompresses one message; the result has at most `max` bytes.
+/// Decompresses one message. Fails if the result would exceed `max` bytes.
 pub fn gunzip(coded: &[u8], max: usize) -> Result<Vec<u8>, InflateError> {
     check_header(coded)?;
     let mut message = Vec::new();

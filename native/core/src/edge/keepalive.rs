@@ -1,45 +1,48 @@
-//! Pings in both directions, and a connection's way to its end; the rules are grpc-go's.
+//! Keepalive pings in both directions, and graceful shutdown of a connection. The behavior matches grpc-go.
 
 use super::connection::Connection;
 use super::context::{Context, Limits};
 use super::frame::{self, Fatal, Header, Reason, flag};
 
-/// The ping that follows the first GOAWAY; its answer shows that the client has seen that.
+/// Payload of the ping that follows the first GOAWAY. Its ACK proves that the client has seen the GOAWAY.
 const GOAWAY_PING: [u8; 8] = [1, 6, 1, 8, 0, 3, 3, 9];
 const PROBE_PING: [u8; 8] = *b"etcd-ts\0";
-/// A client may be early so many times before it is cut off.
+/// Number of too-frequent pings that are tolerated before the client is disconnected.
 const STRIKES_MAX: u8 = 2;
-/// Without a stream, pings are expected this rarely at most unless they are permitted.
+/// Minimum interval between pings, in microseconds, on a connection without streams. Does not apply if
+/// `Limits::ping_without_stream` is set.
 const IDLE_PING_INTERVAL: u64 = 2 * 3600 * 1_000_000;
-/// A client that does not answer the first GOAWAY's ping gets the second after this.
+/// Microseconds after which the second GOAWAY is sent even if the client has not acknowledged the ping.
 const SECOND_GOAWAY_AFTER: u64 = 5_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Open,
-    /// The first GOAWAY has gone; new streams are still served, for they may have crossed it.
+    /// The first GOAWAY was sent at this time. New streams are still accepted, because the client may have opened them
+    /// before it saw the GOAWAY.
     GoawaySent(u64),
-    /// The second has gone: new streams are ignored, and the end comes with the last call's.
+    /// The second GOAWAY has been sent. New streams are ignored, and the connection closes when its last call ends.
     Draining,
 }
 
-/// What `tick` wants done.
+/// The result of `tick`: whether to keep the connection open.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TickAction {
     Keep,
-    /// The client is gone.
+    /// The client did not respond to a keepalive ping.
     Close,
 }
 
-/// See the module.
+/// The keepalive and shutdown state of one connection.
 pub struct Keepalive {
     last_received: u64,
     probe_sent: Option<u64>,
     last_ping: Option<u64>,
     strikes: u8,
-    /// Header or data frames went out since the last ping: clients measure the network by pings when they get data.
+    /// Whether HEADERS or DATA frames were sent since the client's last ping. Such a ping is not a strike, because
+    /// clients ping to estimate bandwidth when they receive data.
     sent: bool,
-    /// Such frames wait for the socket.
+    /// Whether HEADERS or DATA frames are still waiting to be written to the socket.
     waiting: bool,
     stage: Stage,
 }
@@ -62,7 +65,7 @@ impl Keepalive {
         self.probe_sent = None;
     }
 
-    /// Header or data frames have been framed.
+    /// Called when HEADERS or DATA frames have been added to the output buffer.
     pub fn sent(&mut self) {
         self.sent = true;
         self.waiting = true;
@@ -72,7 +75,7 @@ impl Keepalive {
         self.stage == Stage::Draining
     }
 
-    /// Counts a client's ping; false when it has pinged too often.
+    /// Counts a ping from the client. Returns false if the client has pinged too often.
     fn ping_allowed(&mut self, now: u64, streams: usize, limits: &Limits) -> bool {
         let last = self.last_ping.replace(now);
         if std::mem::take(&mut self.sent) {
@@ -91,7 +94,7 @@ impl Keepalive {
         self.strikes <= STRIKES_MAX
     }
 
-    /// What to do for a client that may be gone; `probe` is set when it must be asked.
+    /// Checks whether the client is still alive. Returns the action to take, and whether to send a keepalive ping now.
     fn probe(&mut self, now: u64, limits: &Limits) -> (TickAction, bool) {
         match self.probe_sent {
             Some(sent) if now >= sent + limits.probe_timeout => (TickAction::Close, false),
@@ -105,7 +108,7 @@ impl Keepalive {
 }
 
 impl Connection {
-    /// A PING frame.
+    /// Handles a PING frame.
     pub(super) fn handle_ping(
         &mut self,
         header: Header,
@@ -135,7 +138,7 @@ impl Connection {
         }
     }
 
-    /// Looks after a connection from time to time.
+    /// Called periodically. Sends the second GOAWAY and keepalive pings when they are due.
     pub fn tick(&mut self, context: &mut Context) -> TickAction {
         if let Stage::GoawaySent(at) = self.keepalive.stage
             && context.now >= at + SECOND_GOAWAY_AFTER
@@ -149,13 +152,13 @@ impl Connection {
         action
     }
 
-    /// The socket has taken some of what waited; as long as data is among it the client has reason to ping.
+    /// Called after a socket write. As long as response data is being written, the client's pings are legitimate.
     pub fn on_written(&mut self) {
         self.keepalive.sent |= self.keepalive.waiting;
         self.keepalive.waiting &= self.out.remaining() > 0;
     }
 
-    /// Asks the client to go elsewhere; its calls are finished.
+    /// Starts a graceful shutdown by sending the first GOAWAY. Calls in flight are allowed to finish.
     pub fn start_shutdown(&mut self, context: &Context) {
         if self.keepalive.stage == Stage::Open {
             frame::put_goaway(&mut self.out.bytes, 0x7fff_ffff, Reason::NoError, "");
@@ -169,7 +172,7 @@ impl Connection {
         self.keepalive.stage = Stage::Draining;
     }
 
-    /// The client has been sent away and its last call has ended.
+    /// Returns whether the second GOAWAY has been sent and the last call has ended.
     pub fn is_drained(&self) -> bool {
         self.keepalive.stage == Stage::Draining && self.streams.is_empty()
     }

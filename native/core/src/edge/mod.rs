@@ -1,17 +1,24 @@
-//! The gRPC edge: HTTP/2 with prior knowledge and gRPC's framing on one thread of its own.
+//! The edge: the client-facing server, which implements HTTP/2 and gRPC framing on one dedicated thread.
 //!
-//! Calls leave it in batches for JavaScript (`batch.rs`), replies come back in batches from any JavaScript
-//! thread. Anything that is not HTTP/2 on the same port is spliced to the HTTP server (`http1/splice.rs`).
+//! The edge passes calls to JavaScript in batches (`batch.rs`), and any JavaScript thread can send reply batches back.
+//! Connections on the same port that are not HTTP/2 are proxied to the HTTP server (`http1/splice.rs`). HTTP/2
+//! connections negotiated by ALPN can also carry non-gRPC requests (`http1/relay.rs`).
 //!
-//! HTTP/2 by ALPN carries plain HTTP as well (`http1/relay.rs`).
+//! The layers, from the outside in:
 //!
-//! From the outside in: `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs` (the loop over sockets) → `connection.rs` with
-//! `settings.rs`, `request.rs`, `receive.rs`, `send.rs` and `keepalive.rs` (HTTP/2 and gRPC without I/O) → `hpack.rs`,
-//! `frame.rs`, `grpc.rs` (formats).
-//! `shared.rs` is all that JavaScript's threads touch. `client_call.rs` speaks the same protocol from the other side.
+//! * The event loop and socket I/O: `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs`.
+//! * HTTP/2 and gRPC state, without I/O: `connection.rs`, `settings.rs`, `request.rs`, `receive.rs`, `send.rs` and
+//!   `keepalive.rs`.
+//! * Wire formats: `hpack.rs`, `frame.rs` and `grpc.rs`.
 //!
-//! Bounds: calls for JavaScript wait in a queue of 8 MiB, beyond which no socket is read; see `context::Limits`
-//! for what one connection may hold.
+//! `shared.rs` holds the only state that JavaScript threads access. `client_call.rs` is a minimal client for the same
+//! protocol.
+//!
+//! Usage: call [`Edge::start`] with a wake-up function. After each wake-up, call [`Edge::drain`] until it returns 0,
+//! and respond with [`reply_batch`]. [`Edge::close`] shuts down gracefully.
+//!
+//! Invariant: memory is bounded. Calls wait for JavaScript in an 8 MiB queue, and no socket is read while it is full.
+//! [`Limits`] bounds what one connection may hold.
 
 mod admission;
 mod audit_events;
@@ -71,43 +78,44 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 const HANDSHAKE_THREADS_MAX: usize = 4;
-/// By ALPN.
+/// Protocols offered through ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// How an edge is started.
+/// Options for [`Edge::start`].
 pub struct Options {
     pub listeners: Vec<ListenerConfig>,
-    /// There are some if a door has TLS.
+    /// TLS settings. Required if any listener uses TLS.
     pub tls: Option<TlsSettings>,
-    /// Paths of HTTP/1.1 whose calls may wait for ever: they end as soon as their client ends its side.
+    /// HTTP paths whose requests can block indefinitely. Such a request is canceled as soon as its client half-closes
+    /// the connection.
     pub long_running_paths: Vec<String>,
     pub methods: Vec<Method>,
     pub limits: Limits,
-    /// Who is told of calls, if anybody.
+    /// The audit log, if auditing is enabled.
     pub audit: Option<Arc<Audit>>,
     /// Microseconds since the process started.
     pub clock_offset: u64,
 }
 
-/// Where clients come in.
+/// Configuration of one client listener.
 pub struct ListenerConfig {
     pub address: Address,
-    /// Other processes may listen there, too (SO_REUSEPORT).
+    /// Whether other processes may listen on the same address (SO_REUSEPORT).
     pub shared: bool,
     pub tls: Tls,
-    /// HTTP/2 is spoken here; otherwise all connections are the HTTP server's.
+    /// Whether this listener serves gRPC. If not, all requests go to the HTTP server.
     pub grpc: bool,
-    /// The Unix socket that connections of HTTP/1 are given to; without one they are closed.
+    /// The HTTP server's Unix socket, to which HTTP/1 connections are proxied. If `None`, they are closed.
     pub http_path: Option<PathBuf>,
-    /// With TLS: a client's certificate must be good for where it comes from.
+    /// With TLS, whether a client's certificate must be valid for the address that it connects from.
     pub checks_hosts: bool,
 }
 
-/// Whether clients speak TLS.
+/// Whether a listener uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tls {
     None,
-    /// As each client likes.
+    /// Accepts both TLS and plaintext connections.
     Optional,
     Required,
 }
@@ -115,14 +123,14 @@ pub enum Tls {
 /// A running edge.
 pub struct Edge {
     shared: Arc<Shared>,
-    /// There is one if some door has TLS.
+    /// Handle for replacing the TLS configuration. Present if any listener uses TLS.
     tls_config: Option<TlsConfigHandle>,
     addresses: Vec<String>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Limits {
-    /// The limits that etcd's flags do not set.
+    /// Returns the default limits, given the maximum size of a request message.
     pub fn new(receive_bytes_max: usize) -> Limits {
         let (stream_window, granted_bytes_max, in_flight_max) = (256 << 10, 16 << 20, 1024);
         Limits {
@@ -131,7 +139,8 @@ impl Limits {
             stream_window,
             connection_window: 16 << 20,
             granted_bytes_max,
-            // Clients send some of each message in turn: all that may be in flight can be nearly whole at once.
+            // Clients interleave their messages, so every call that may be in flight can have a nearly complete message
+            // buffered at the same time.
             assembly_bytes_max: in_flight_max * stream_window as usize
                 + granted_bytes_max
                 + receive_bytes_max,
@@ -157,7 +166,7 @@ impl Limits {
 }
 
 impl Edge {
-    /// Opens the listeners and starts the thread. `wake` is called when calls wait and none did before.
+    /// Opens the listeners and starts the edge thread. `wake` is called when the call queue becomes non-empty.
     pub fn start(options: Options, wake: Box<dyn Fn() + Send>) -> Result<Edge, ListenError> {
         let start_error = |cause: io::Error| ListenError {
             what: "start the edge".into(),
@@ -215,24 +224,25 @@ impl Edge {
         })
     }
 
-    /// What the listeners are bound to, in the order of the options.
+    /// Returns the addresses that the listeners are bound to, in the order of `Options::listeners`.
     pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
-    /// Copies whole call records into `into`; 0 when none is left, and then the next one wakes.
+    /// Copies complete call records into `into` and returns the number of bytes copied. After this returns 0, the next
+    /// record triggers a wake-up.
     pub fn drain(&self, into: &mut [u8]) -> Result<usize, BufferTooSmall> {
         let filled = self.shared.calls.receive(into)?;
         self.shared.on_calls_drained();
         Ok(filled)
     }
 
-    /// See `Counters`.
+    /// Returns the counters for metrics.
     pub fn counters(&self) -> &Counters {
         &self.shared.counters
     }
 
-    /// What handshakes go by from now on. Where an error is returned, all stays as it was.
+    /// Replaces the TLS configuration for future handshakes. On error, the previous configuration stays in effect.
     pub fn set_tls(&self, settings: &TlsSettings) -> Result<(), String> {
         let config = TlsConfig::new(settings, &PROTOCOLS)?;
         if let Some(handle) = &self.tls_config {
@@ -241,17 +251,18 @@ impl Edge {
         Ok(())
     }
 
-    /// Unary calls that take so many microseconds, or more, are told of from now on.
+    /// Sets the duration at which a unary call is reported as slow.
     pub fn set_slow_after(&self, microseconds: u64) {
         self.shared.set_slow_after(microseconds);
     }
 
-    /// No wake-up is made after this.
+    /// Drops the wake-up function. It is not called after this returns.
     pub fn clear_wake(&self) {
         self.shared.calls.clear_wake();
     }
 
-    /// Sends clients away, waits for their calls up to `grace` milliseconds, and ends the thread.
+    /// Shuts down gracefully: sends GOAWAY to clients, waits up to `grace` milliseconds for their calls, and joins the
+    /// edge thread.
     pub fn close(&self, grace: u32) {
         self.shared.close(grace);
         let thread = self

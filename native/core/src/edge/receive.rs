@@ -1,7 +1,9 @@
-//! Messages coming in: DATA frames, gRPC's message frames in them, and the windows for both.
+//! Receives request messages: handles DATA frames, extracts the gRPC messages from them, and manages the receive
+//! windows.
 //!
-//! A stream's window is `stream_window`. A message that needs more is granted the rest as soon as its length
-//! is known and the connection's budget for such messages allows; until then its client waits, and others go on.
+//! A stream's window is `stream_window`. A larger message is granted the extra window as soon as its length is known
+//! and the connection's budget for large messages allows it. Until then that stream waits, while other streams
+//! continue.
 
 use super::batch::call_kind;
 use super::call_stats;
@@ -12,16 +14,16 @@ use super::frame::{self, Fatal, Header, Reason, flag};
 use super::grpc::{PREFIX_BYTES, code};
 use super::inflate::{self, gunzip};
 
-/// A call keeps so much of the memory in which its last message was assembled.
+/// Capacity that a call's assembly buffer retains between messages.
 const ASSEMBLY_BYTES_KEPT: usize = 4096;
 
 const ASSEMBLY_LIMIT_MESSAGE: &str = "grpc: too much data buffered in incomplete messages";
 
-/// What is wrong with a call's messages: gRPC status and text.
+/// An error in a call's request messages: the gRPC status code and message.
 struct MessageError(u8, String);
 
 impl Connection {
-    /// A DATA frame.
+    /// Handles a DATA frame.
     pub(super) fn handle_data(
         &mut self,
         header: Header,
@@ -67,7 +69,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Lets the client send as much as it has sent, unless what it has sent waits for it to take its replies.
+    /// Replenishes the connection's receive window, unless too many request bytes are deferred.
     fn replenish_window(&mut self, context: &Context) {
         let limits = &context.limits;
         if self.receive_credit >= limits.connection_window / 4
@@ -79,7 +81,7 @@ impl Connection {
         }
     }
 
-    /// Cuts message bytes into messages.
+    /// Splits a stream's data into gRPC messages.
     fn split_messages(
         &mut self,
         id: u32,
@@ -89,7 +91,7 @@ impl Connection {
         while !data.is_empty() {
             let call = context.calls.at(id);
             if call.message_complete && call.kind == MethodKind::Unary {
-                // The call is under way; what else its client sends is nobody's.
+                // The unary call already has its request, so further data is ignored.
                 return Ok(());
             }
             if call.assembly.is_empty() && data.len() >= PREFIX_BYTES {
@@ -105,7 +107,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Adds to a message that comes in pieces; returns what belongs to the next one.
+    /// Appends data to a message that spans several frames. Returns the bytes that belong to the next message.
     fn assemble<'a>(
         &mut self,
         id: u32,
@@ -138,12 +140,12 @@ impl Connection {
         Ok(rest)
     }
 
-    /// See `Limits::assembly_bytes_max`.
+    /// Returns whether the connection exceeds `Limits::assembly_bytes_max`.
     pub(super) fn exceeds_assembly_limit(&self, context: &Context) -> bool {
         self.assembly_bytes + self.awaiting_half_close_bytes > context.limits.assembly_bytes_max
     }
 
-    /// The message in a call's `assembly` is whole.
+    /// Processes the message in the call's `assembly` buffer once it is complete.
     fn finish_assembly(&mut self, id: u32, context: &mut Context) -> Result<(), MessageError> {
         let mut whole = std::mem::take(&mut context.calls.at(id).assembly);
         self.assembly_bytes -= whole.len();
@@ -154,7 +156,7 @@ impl Connection {
         Ok(())
     }
 
-    /// One whole message has come; `flag` tells whether it is compressed.
+    /// Handles one complete message. `flag` is the compression flag from its prefix.
     fn handle_message(
         &mut self,
         id: u32,
@@ -182,7 +184,7 @@ impl Connection {
         }
     }
 
-    /// One whole message, not compressed any more.
+    /// Handles one complete, decompressed message.
     fn handle_decoded_message(
         &mut self,
         id: u32,
@@ -221,7 +223,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Gives back to a stream's window what a message has taken, and to the connection what it was granted.
+    /// Returns a message's bytes to the stream's window, and any extra window granted for it to the connection's
+    /// budget.
     fn return_window_credit(&mut self, id: u32, bytes: usize, context: &mut Context) {
         let call = context.calls.at(id);
         let granted = std::mem::take(&mut call.granted);
@@ -237,14 +240,14 @@ impl Connection {
         self.release_grant(granted, context);
     }
 
-    /// Keeps a whole message until the call may be dispatched.
+    /// Holds a complete message until the call can be dispatched.
     fn defer_message(&mut self, id: u32, message: &[u8], context: &mut Context) {
         let call = context.calls.at(id);
         call.deferred_message.extend_from_slice(message);
         *self.deferred_bytes_counter(call.kind) += message.len();
     }
 
-    /// The sum of what calls of this kind keep.
+    /// Returns the counter that tracks the deferred messages of calls of this kind.
     pub(super) fn deferred_bytes_counter(&mut self, kind: MethodKind) -> &mut usize {
         if kind == MethodKind::Unary {
             &mut self.deferred_bytes
@@ -253,7 +256,8 @@ impl Connection {
         }
     }
 
-    /// A unary call goes to JavaScript unless its client leaves its replies lying.
+    /// Dispatches a unary call to JavaScript, or defers it if the connection has too many calls in flight or unread
+    /// replies.
     fn dispatch_or_defer(&mut self, id: u32, message: &[u8], context: &mut Context) {
         if self.deferred.is_empty() && self.may_dispatch(context) {
             self.count_in_flight(id, context);
@@ -285,13 +289,13 @@ impl Connection {
         self.in_flight += usize::from(call.in_flight);
     }
 
-    /// Dispatches calls that had to wait, as many as may now go.
+    /// Dispatches as many deferred calls as the limits now allow.
     pub(super) fn dispatch_deferred(&mut self, context: &mut Context) {
         while !self.deferred.is_empty() && self.may_dispatch(context) {
             let Some(id) = self.deferred.pop_front() else {
                 return;
             };
-            // It may have been cancelled while it waited.
+            // The call may have been canceled while it was deferred.
             if context.calls.get(id).is_some() {
                 self.count_in_flight(id, context);
                 self.dispatch_deferred_message(id, context);
@@ -307,14 +311,14 @@ impl Connection {
         self.dispatch(id, &message, context);
     }
 
-    /// The client has ended its side of the stream.
+    /// Called when the client half-closes the stream.
     pub(super) fn handle_end_of_stream(&mut self, id: u32, context: &mut Context) {
         let call = context.calls.at(id);
         call.remote_closed = true;
         if call.is_http {
             return context.relayed.push(id);
         }
-        // A prefix cut short counts as none, as in grpc-go.
+        // As in grpc-go, a truncated prefix counts as no message at all.
         let partial = call.assembly.len() >= PREFIX_BYTES;
         match call.kind {
             MethodKind::Unary if call.message_complete => {}
@@ -332,14 +336,14 @@ impl Connection {
                 self.fail(id, code::INTERNAL, text, context);
             }
             MethodKind::ClientStream | MethodKind::Bidi => {
-                // Go's middleware counts the end of a client's messages as one more.
+                // Go's gRPC middleware counts the end of a client stream as one more received message.
                 context.counters.received(call.method, 0);
                 context.put_record(id, self.id, call_kind::HALF_CLOSE, &[]);
             }
         }
     }
 
-    /// Makes sure that `missing` more bytes of a message may come.
+    /// Requests extra window if the stream's window is too small for the `missing` bytes of its message.
     fn request_grant(&mut self, id: u32, missing: i64, context: &mut Context) {
         let call = context.calls.at(id);
         if missing <= call.receive_window || call.awaits_grant {
@@ -354,7 +358,7 @@ impl Connection {
         self.grant_next(context);
     }
 
-    /// Takes back what a message was granted and passes it on.
+    /// Returns granted window to the connection's budget, and passes it on to waiting calls.
     pub(super) fn release_grant(&mut self, granted: u32, context: &mut Context) {
         if granted > 0 {
             self.granted_bytes -= granted as usize;
@@ -388,7 +392,7 @@ impl Connection {
     }
 }
 
-/// The length of the message whose prefix is at the start of `data`, if such a message may come.
+/// Returns the length from the message prefix at the start of `data`, or an error if it exceeds the limit.
 fn message_length(data: &[u8], limits: &Limits) -> Result<usize, MessageError> {
     let length = length_in_prefix(data);
     let max = limits.receive_bytes_max;

@@ -1,20 +1,20 @@
-//! Replies of JavaScript's threads on their way to their connections: those that somebody waits for, and a piece a turn of
-//! what may be much.
+//! Delivers reply batches from JavaScript threads to their connections. Each loop iteration delivers all priority
+//! replies and a bounded amount of bulk replies.
 
 use super::batch::{REPLY_HEADER_BYTES, ReplyRecord, reply_kind};
 use super::call_stats::add_response_stats;
 use super::server::{Server, mark};
 use super::socket_io::{ClientState, LIVE};
 
-/// Of the bulk of replies one turn takes so many bytes, and as many as make so many clients dirty (each is a system
-/// call): about 2 ms, so that prompt replies and requests do not wait longer for it.
+/// Limits on the bulk replies delivered per loop iteration: bytes, and (below) connections, each of which costs a
+/// system call. This is about 2 ms of work, which bounds the delay for priority replies and new requests.
 const BULK_BYTES_MAX: usize = 1 << 20;
 const BULK_CONNECTIONS_MAX: usize = 256;
-/// The replies' buffer goes back to this size after a larger batch.
+/// Maximum capacity that the reply buffer retains after a large batch.
 const REPLY_BYTES_KEPT: usize = 4 << 20;
 
 impl Server {
-    /// Gives the replies that have come to their connections: the prompt ones, then a piece of the bulk.
+    /// Delivers the queued replies to their connections: all priority replies, and then a chunk of the bulk replies.
     pub(super) fn deliver_replies(&mut self) {
         let mut replies = std::mem::take(&mut self.replies);
         self.shared.take_replies(&mut replies);
@@ -33,7 +33,8 @@ impl Server {
         let dirty_max = self.dirty.len() + BULK_CONNECTIONS_MAX;
         let mut budget = BULK_BYTES_MAX;
         loop {
-            // What is left at the end of the turn must be seen here, or the thread would sleep over it.
+            // Dequeue the next batch before checking the budget. `is_busy` must see any remaining work, or the thread
+            // would go to sleep with replies still queued.
             if self.bulk_start == self.bulk.len() {
                 (self.bulk, self.bulk_start) = (self.shared.take_bulk().unwrap_or_default(), 0);
             }
@@ -55,8 +56,8 @@ impl Server {
         }
     }
 
-    /// Lets a call have a batch that is nothing but a part of its message, so that long ones are not copied here. Returns
-    /// its length, and takes it.
+    /// If `batch` consists of a single message part, moves its buffer into the call, so that large responses are not
+    /// copied. Returns the record's length if it did so.
     fn adopt_part(&mut self, batch: &mut Vec<u8>) -> Option<usize> {
         let ReplyRecord {
             call_id,
@@ -69,7 +70,7 @@ impl Server {
         else {
             return None;
         };
-        // What is kept must not be much more than what counts.
+        // Adopt only a buffer that is mostly full, because its unused capacity is not accounted for.
         let is_full = message.len() > batch.capacity() / 2;
         let end = REPLY_HEADER_BYTES + message.len();
         let call = self.context.calls.get(call_id)?;
@@ -82,7 +83,8 @@ impl Server {
         Some(length)
     }
 
-    /// Gives records to their connections until so many bytes are taken or so many clients are dirty; the bytes taken.
+    /// Delivers records to their connections until `bytes_max` bytes are consumed or `dirty_max` clients are dirty.
+    /// Returns the number of bytes consumed.
     fn deliver_records(&mut self, records: &[u8], bytes_max: usize, dirty_max: usize) -> usize {
         let mut rest = records;
         while records.len() - rest.len() < bytes_max && self.dirty.len() < dirty_max {
@@ -105,8 +107,9 @@ impl Server {
         records.len() - rest.len()
     }
 
-    /// A reply to a call that is gone makes room for another one of its client. Who would go on answering hears that it is
-    /// gone: word of that may have come before the call itself, which had to wait.
+    /// Handles a reply to a call that has already ended, which frees the orphan's in-flight slot. If the sender intends
+    /// to send more, it gets another `CANCEL`, because the first one may have overtaken the call while the call was
+    /// queued.
     fn handle_late_reply(&mut self, record: &ReplyRecord<'_>) {
         if record.expects_more() {
             self.context.put_late_cancel_record(record.call_id);
@@ -127,7 +130,7 @@ mod tests {
     use crate::edge::batch::{call_kind, peek};
     use crate::edge::tests::server;
 
-    /// Records of 256 bytes, to a call that is gone.
+    /// Returns `count` reply records of 256 bytes each, addressed to a call that does not exist.
     fn records(count: usize) -> Vec<u8> {
         let mut record = vec![0; 256];
         record[..4].copy_from_slice(&256u32.to_le_bytes());
@@ -161,7 +164,7 @@ mod tests {
     fn delivers_bulk_replies_in_chunks_and_stays_busy_until_done() {
         let (mut server, shared) = server();
         let chunk = BULK_BYTES_MAX / 256;
-        // One batch ends within a piece, one with it.
+        // Some batches end in the middle of a chunk, and some exactly at its end.
         for count in [chunk / 2, 2 * chunk, chunk / 2, chunk, 1] {
             shared.push_replies(&records(count), true);
         }

@@ -1,4 +1,4 @@
-//! From a header block to a call, in the order in which grpc-go 1.82 makes its checks.
+//! Validates request headers and opens a call. The checks run in the same order as in grpc-go 1.82.
 
 use super::base64::{self, IllegalAt};
 use super::batch::{call_flag, call_kind, put_metadata, tag};
@@ -13,10 +13,10 @@ use super::http1::relay::ServedProtocols;
 use super::request_headers::{HeadSink, RequestHead, TokenSource};
 use super::trace_sampling::is_traced;
 
-/// Why a request does not become a call.
+/// The way in which a request is rejected before it becomes a call.
 enum Rejection {
     Reset(Reason),
-    /// An answer without a call: HTTP status, gRPC status and text.
+    /// A trailers-only response with an HTTP status, a gRPC status and a message.
     Response {
         http: u16,
         code: u8,
@@ -25,7 +25,7 @@ enum Rejection {
 }
 
 impl Connection {
-    /// A whole header block has come on `stream`.
+    /// Handles a complete header block on `stream`.
     pub(super) fn handle_header_block(
         &mut self,
         stream: u32,
@@ -96,7 +96,7 @@ impl Connection {
         self.reset(stream, reason, context);
     }
 
-    /// Header fields after a request's messages: gRPC has none, so only their end counts.
+    /// Handles request trailers. gRPC requests have none, so only their END_STREAM flag matters.
     fn handle_trailers(
         &mut self,
         id: u32,
@@ -114,7 +114,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The call's timeout in nanoseconds if it may begin.
+    /// Validates the request headers. Returns the call's timeout in nanoseconds, if it has one.
     fn validate_headers(&self, context: &Context) -> Result<Option<u64>, Rejection> {
         let head = &context.head;
         let respond = |http, code, text| Err(Rejection::Response { http, code, text });
@@ -156,7 +156,7 @@ impl Connection {
             return respond(405, code::INTERNAL, text);
         }
         let timeout = head.timeout.and_then(Result::ok);
-        // What is shorter than the clock's step has passed by now.
+        // A timeout below the clock's resolution of 1 microsecond has already expired.
         if timeout.is_some_and(|nanoseconds| nanoseconds < 1000) {
             return respond(
                 200,
@@ -206,7 +206,8 @@ impl Connection {
         if head.token_source != TokenSource::Nothing {
             if self.token_number == 0 || self.token != head.token {
                 self.token.clone_from(&head.token);
-                // Once all are used up there is none: a number that came again would stand for another's token.
+                // Numbers are never reused, because a reused number would identify another user's token. Once they run
+                // out, tokens get 0.
                 let next = context.last_token_number.checked_add(1);
                 context.last_token_number = next.unwrap_or(u32::MAX);
                 self.token_number = next.unwrap_or(0);
@@ -246,14 +247,14 @@ impl Connection {
         }
     }
 
-    /// Metrics count the call from here on.
+    /// Counts the call as started in the metrics.
     pub(super) fn count_started(&mut self, id: u32, context: &mut Context) {
         let call = context.calls.at(id);
         call.started = true;
         context.counters.started(call.method);
     }
 
-    /// Tells JavaScript of a call.
+    /// Passes a call to JavaScript.
     pub(super) fn dispatch(&mut self, id: u32, message: &[u8], context: &mut Context) {
         context.put_record(id, self.id, call_kind::CALL, message);
         context.calls.at(id).dispatched = true;
@@ -269,7 +270,7 @@ fn bad_binary_text(head: &RequestHead) -> String {
     )
 }
 
-/// What the answer's content type has after "application/grpc+".
+/// Returns the subtype to put after "application/grpc+" in the response's content type.
 fn subtype(head: &RequestHead) -> Option<&[u8]> {
     if head.plain_content_type || !head.grpc {
         return None;

@@ -1,16 +1,16 @@
-//! The sum of a request's header fields.
+//! Collects the header fields of one request.
 
 use super::grpc::TimeoutError;
 use super::header_field::{Coding, Field, Paths, UNKNOWN_METHOD, classify};
 use super::hpack::Sink;
 
-/// Bytes that all of a request's fields may have (names and values and 32 each, as HTTP/2 counts).
+/// Maximum size of a request's header list. As in HTTP/2, each field counts its name, its value and 32 bytes.
 const LIST_BYTES_MAX: usize = 64 << 10;
 
-/// Fields that say how HTTP/1.1 frames a body, which HTTP/2 does by itself.
+/// Headers that describe HTTP/1.1 body framing. They are not forwarded, because HTTP/2 has its own framing.
 const FRAMING: [&[u8]; 2] = [b"content-length", b"transfer-encoding"];
 
-/// All that the fields of one request said. One is reused from request to request.
+/// The parsed headers of one request. A single instance is reused for all requests.
 pub struct RequestHead {
     pub method: u16,
     pub post: bool,
@@ -23,16 +23,16 @@ pub struct RequestHead {
     pub hosts: u32,
     pub require_leader: Option<bool>,
     pub gateway: bool,
-    /// The fields break HTTP/2's own rules.
+    /// Whether the headers violate HTTP/2's rules.
     pub malformed: bool,
     pub token_source: TokenSource,
     pub has_client_version: bool,
-    /// Plain HTTP is spoken on the connection, and wants the next two.
+    /// Whether the connection also carries non-gRPC requests, which need `authority` and `http_fields`.
     pub collects_http_fields: bool,
     pub authority: Vec<u8>,
-    /// Other fields of a request that is none of gRPC's, as HTTP/1.1 writes them.
+    /// The remaining headers of a non-gRPC request, in HTTP/1.1 format.
     pub http_fields: Vec<u8>,
-    /// Values whose text is needed, if only for an error.
+    /// This field and the following ones hold raw header values. Some are needed only for error messages.
     pub path: Vec<u8>,
     pub http_method: Vec<u8>,
     pub content_type: Vec<u8>,
@@ -41,7 +41,7 @@ pub struct RequestHead {
     pub token: Vec<u8>,
     pub client_version: Vec<u8>,
     pub trace_parent: Vec<u8>,
-    /// The last `-bin` field that is not base64; without one the name is empty.
+    /// Name and, below, value of the last `-bin` header that is not valid base64. The name is empty if there is none.
     pub bad_binary_name: Vec<u8>,
     pub bad_binary: Vec<u8>,
     pseudo_seen: u8,
@@ -49,7 +49,8 @@ pub struct RequestHead {
     bytes: usize,
 }
 
-/// Which field gave the token: `token` wins over `authorization`, and of one name the first.
+/// The header that supplied the auth token. `token` takes precedence over `authorization`, and among headers with the
+/// same name the first one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TokenSource {
     Nothing,
@@ -93,7 +94,7 @@ impl RequestHead {
         }
     }
 
-    /// Forgets the last request; texts keep their memory.
+    /// Resets the state for the next request. The buffers keep their capacity.
     pub fn clear(&mut self) {
         self.method = UNKNOWN_METHOD;
         self.post = false;
@@ -126,7 +127,7 @@ impl RequestHead {
         self.bytes = 0;
     }
 
-    /// The list is longer than we take.
+    /// Returns whether the header list exceeds `LIST_BYTES_MAX`.
     pub fn too_large(&self) -> bool {
         self.bytes > LIST_BYTES_MAX
     }
@@ -180,7 +181,8 @@ impl RequestHead {
         }
     }
 
-    /// gRPC's clients send their content type first of these fields: little of their requests is copied.
+    /// Saves a header for forwarding to the HTTP server. gRPC clients send `content-type` before their other regular
+    /// headers, so very little of a gRPC request is copied.
     fn collect_http_field(&mut self, field: Field, name: &[u8], value: &[u8]) {
         match field {
             Field::Authority => set(&mut self.authority, value),
@@ -214,7 +216,7 @@ impl RequestHead {
         }
     }
 
-    /// Pseudo-header fields come first and once.
+    /// Checks that pseudo-headers come before regular headers and appear only once.
     fn check_order(&mut self, field: Field) {
         let bit = match field {
             Field::Method { .. } => 1,
@@ -236,7 +238,7 @@ fn set(text: &mut Vec<u8>, value: &[u8]) {
     text.extend_from_slice(value);
 }
 
-/// Fills a `Head` from the decoder.
+/// Fills a `RequestHead` with the fields from the HPACK decoder.
 pub struct HeadSink<'a> {
     pub head: &'a mut RequestHead,
     pub paths: &'a Paths,

@@ -1,7 +1,7 @@
-//! Replies going out: header blocks, gRPC's message frames in DATA frames, and the client's windows.
+//! Sends replies: encodes header blocks, frames gRPC messages as DATA, and respects the client's flow-control windows.
 //!
-//! A reply that fits the windows is framed at once; else its bytes wait in the call and are framed in turn with
-//! others, `out_bytes_max` at a time, as the socket and the windows allow.
+//! A reply that fits the windows is framed immediately. Otherwise its bytes are buffered in the call, and are framed
+//! round-robin with other calls, `out_bytes_max` at a time, as the socket and the windows allow.
 
 use super::batch::{ReplyRecord, call_kind, reply_kind};
 use super::call_stats::{ResponseStats, add_response_stats};
@@ -12,13 +12,13 @@ use super::frame::{self, PAYLOAD_BYTES_MAX, Reason, flag, kind};
 use super::grpc::{self, PREFIX_BYTES, code};
 use super::send_buffer::SendBuffer;
 
-/// A status message is cut so that its header block fits one frame.
+/// Maximum length of a status message. Longer ones are truncated so that the header block fits in one frame.
 const STATUS_TEXT_BYTES_MAX: usize = 12_000;
-/// What it costs to put a call back in turn, counted as `work_bytes`.
+/// Cost of requeuing one blocked call, in the units of `work_bytes`.
 const UNBLOCK_BYTES: usize = 64;
 
 impl Connection {
-    /// A reply of JavaScript to one of this connection's calls.
+    /// Handles a reply record from JavaScript for one of this connection's calls.
     pub fn reply(&mut self, id: u32, reply: &ReplyRecord<'_>, context: &mut Context) {
         let call = context.calls.at(id);
         if call.end.is_some() {
@@ -58,7 +58,8 @@ impl Connection {
             code: reply.code,
             text: reply.status.to_vec(),
         };
-        // Whoever notes something of a stream hears of its end when it is gone, whoever has ended it.
+        // JavaScript threads may hold state for a stream, so a streaming call always gets a `CANCEL` record when it is
+        // freed, regardless of which side ended it.
         call.dispatched &= call.kind != MethodKind::Unary;
         if call.send_state == SendState::Idle {
             self.finish(id, &end, context);
@@ -67,7 +68,7 @@ impl Connection {
         }
     }
 
-    /// Ends a call with an error that the edge itself found; what it had to send is dropped.
+    /// Ends a call with an error that the edge itself detected. Its unsent replies are discarded.
     pub(super) fn fail(&mut self, id: u32, code: u8, text: &str, context: &mut Context) {
         self.finish(
             id,
@@ -79,7 +80,7 @@ impl Connection {
         );
     }
 
-    /// The call's deadline has passed.
+    /// Fails a call whose deadline has passed.
     pub fn expire(&mut self, id: u32, context: &mut Context) {
         self.fail(
             id,
@@ -89,7 +90,7 @@ impl Connection {
         );
     }
 
-    /// Frames the message, or keeps it until `pump` may.
+    /// Frames the message immediately if possible, and otherwise buffers it for `pump`.
     fn send_message(&mut self, id: u32, message: &[u8], context: &mut Context) {
         let total = (PREFIX_BYTES + message.len()) as i64;
         let out_max = context.limits.out_bytes_max;
@@ -110,7 +111,7 @@ impl Connection {
         self.add_pending(id, total as usize, context);
     }
 
-    /// The message of which `last` is the last part is whole.
+    /// Completes a multipart message with its `last` part, and queues it for sending.
     fn send_parts(&mut self, id: u32, last: &[u8], context: &mut Context) {
         let call = context.calls.at(id);
         let parts = std::mem::take(&mut call.parts);
@@ -122,7 +123,8 @@ impl Connection {
         self.add_pending(id, PREFIX_BYTES + length, context);
     }
 
-    /// So many further bytes of the call wait.
+    /// Accounts for `count` bytes that were just added to the call's `pending` buffer, and queues the call if it was
+    /// idle.
     pub(super) fn add_pending(&mut self, id: u32, count: usize, context: &mut Context) {
         self.pending_bytes += count;
         context.pending_bytes += count;
@@ -134,7 +136,7 @@ impl Connection {
         }
     }
 
-    /// Puts a call with pending bytes in turn.
+    /// Adds a call with pending bytes to the send queue.
     pub(super) fn queue(&mut self, id: u32, context: &mut Context) {
         if self.sending.len() > self.list_max() {
             self.sending.retain(|&id| is_queued(id, context));
@@ -143,12 +145,12 @@ impl Connection {
         self.sending.push_back(id);
     }
 
-    /// Lists of call IDs are cleaned when they pass this, so that what has ended does not pile up in them.
+    /// Returns the length at which a list of call IDs is purged of ended calls, so that they do not accumulate.
     pub(super) fn list_max(&self) -> usize {
         2 * self.streams.len() + 64
     }
 
-    /// The client has widened the window of every stream.
+    /// Requeues all blocked calls after the client has increased the initial window size.
     pub(super) fn unblock(&mut self, context: &mut Context) {
         let listed = std::mem::take(&mut self.window_blocked);
         self.work_bytes += listed.len() * UNBLOCK_BYTES;
@@ -163,7 +165,7 @@ impl Connection {
         }
     }
 
-    /// Frames waiting bytes, a frame a call in turn, as far as windows and `out` allow.
+    /// Frames pending bytes round-robin, one frame per call, as far as the windows and `out` allow.
     pub fn pump(&mut self, context: &mut Context) {
         while self.send_window > 0 && self.out.remaining() < context.limits.out_bytes_max {
             let Some(id) = self.sending.pop_front() else {
@@ -210,7 +212,7 @@ impl Connection {
     fn block(&mut self, id: u32, context: &mut Context) {
         let call = context.calls.at(id);
         call.send_state = SendState::Blocked;
-        // It may be there from the last time, as a window that is opened alone takes nothing out of the list.
+        // The call may still be listed from last time, because a WINDOW_UPDATE for a single stream does not remove it.
         if std::mem::replace(&mut call.listed_as_blocked, true) {
             return;
         }
@@ -221,7 +223,7 @@ impl Connection {
         self.window_blocked.push(id);
     }
 
-    /// Tells JavaScript that it may send on, if it asked and little is left.
+    /// Notifies JavaScript that the stream is writable, if it requested that and the send buffer has nearly drained.
     fn notify_if_writable(&mut self, id: u32, context: &mut Context) {
         let writable_bytes = context.limits.writable_bytes;
         let call = context.calls.at(id);
@@ -252,7 +254,7 @@ impl Connection {
         self.release(id, end.code, context);
     }
 
-    /// Sends the response's header fields unless they have been.
+    /// Sends the response headers unless they have already been sent.
     fn ensure_headers_sent(&mut self, call: &mut Call) {
         self.keepalive.sent();
         if call.headers_sent {
@@ -275,7 +277,7 @@ impl Connection {
         self.keepalive.sent();
     }
 
-    /// An answer without messages: one header block.
+    /// Sends a response without messages, as a single header block.
     pub(super) fn put_trailers_only(
         &mut self,
         stream: u32,
@@ -295,7 +297,7 @@ impl Connection {
         self.keepalive.sent();
     }
 
-    /// `:status` and `content-type`.
+    /// Encodes `:status` and `content-type`.
     fn put_head(&mut self, block: &mut HeaderBlock, http: u16, subtype: Option<&[u8]>) {
         self.put_table_size(block);
         match http {
@@ -318,7 +320,7 @@ impl Connection {
         }
     }
 
-    /// `grpc-status` and `grpc-message`.
+    /// Encodes `grpc-status` and `grpc-message`.
     fn put_status(&mut self, block: &mut HeaderBlock, code: u8, text: &[u8]) {
         self.put_table_size(block);
         let is_ok = code == code::OK && text.is_empty();
@@ -339,7 +341,7 @@ impl Connection {
         }
     }
 
-    /// A client that keeps a smaller table than the default is told once that we use none.
+    /// If the client's HPACK table is smaller than the default, encodes a one-time size update that disables the table.
     pub(super) fn put_table_size(&mut self, block: &mut HeaderBlock) {
         if self.encoder == Encoder::Disabling {
             block.byte(0x20);
@@ -348,7 +350,7 @@ impl Connection {
     }
 }
 
-/// Whether a listed ID still names a call in turn.
+/// Returns whether an ID from the send queue still refers to a queued call.
 fn is_queued(id: u32, context: &mut Context) -> bool {
     context
         .calls
@@ -372,7 +374,7 @@ pub(super) fn put_data(out: &mut Vec<u8>, stream: u32, first: &[u8], second: &[u
     }
 }
 
-/// A part of a message, or word that the message will not come.
+/// Buffers a part of a multipart message, or discards the earlier parts if the reply's code is 1.
 fn buffer_part(call: &mut Call, reply: &ReplyRecord<'_>) {
     if reply.code == 1 {
         call.parts = SendBuffer::default();
@@ -383,7 +385,7 @@ fn buffer_part(call: &mut Call, reply: &ReplyRecord<'_>) {
     }
 }
 
-/// A header block being written; ordinary ones need no memory of their own.
+/// An HPACK header block under construction. Typical blocks fit in the inline buffer and need no allocation.
 pub struct HeaderBlock {
     short: [u8; 64],
     length: usize,
@@ -417,13 +419,13 @@ impl HeaderBlock {
         self.long.extend_from_slice(bytes);
     }
 
-    /// A literal whose representation and name index are `start`.
+    /// Appends a literal field with an indexed name. `start` encodes the representation and the name's index.
     pub fn literal(&mut self, start: &[u8], value: &[u8]) {
         self.bytes(start);
         self.string(value);
     }
 
-    /// A literal with a name of its own.
+    /// Appends a literal field with a literal name.
     pub fn named(&mut self, representation: u8, name: &[u8], value: &[u8]) {
         self.byte(representation);
         self.string(name);
@@ -445,7 +447,8 @@ impl HeaderBlock {
         self.bytes(text);
     }
 
-    /// `flags` has END_HEADERS: what does not fit one frame follows in others.
+    /// Writes the block as a HEADERS frame, followed by CONTINUATION frames if it is too large for one. `flags` must
+    /// include END_HEADERS.
     pub fn frame(&self, out: &mut Vec<u8>, stream: u32, flags: u8) {
         let block = if self.long.is_empty() {
             &self.short[..self.length]

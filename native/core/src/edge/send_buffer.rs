@@ -1,16 +1,16 @@
-//! The bytes of a call that wait to be sent, in chunks: a long message is neither moved nor copied on its way.
+//! A call's send buffer. It is a list of chunks, so that a large message is never moved or copied while it waits.
 
 use std::collections::VecDeque;
 
-/// What is short goes behind what is already there, up to this size of a chunk.
+/// Small writes are appended to the last chunk until it reaches this size.
 const CHUNK_BYTES: usize = 64 << 10;
-/// An empty buffer larger than this is given back to the allocator.
+/// Maximum capacity that an empty buffer retains.
 const BUFFER_BYTES_KEPT: usize = 16 << 10;
 
-/// See the module.
+/// A FIFO queue of bytes, stored as chunks.
 #[derive(Default)]
 pub struct SendBuffer {
-    /// None is empty, unless it is the only one.
+    /// No chunk is empty, unless it is the only one.
     chunks: VecDeque<Chunk>,
     length: usize,
 }
@@ -18,12 +18,12 @@ pub struct SendBuffer {
 #[derive(Default)]
 struct Chunk {
     bytes: Vec<u8>,
-    /// Those before have been taken, or are not of the call.
+    /// Offset of the first unsent byte. Earlier bytes have been sent or are not part of the message.
     start: usize,
 }
 
 impl SendBuffer {
-    /// Bytes that wait.
+    /// Returns the number of buffered bytes.
     pub fn len(&self) -> usize {
         self.length
     }
@@ -49,7 +49,7 @@ impl SendBuffer {
         }
     }
 
-    /// Appends the bytes from `start` on, of which there are some, without copying them.
+    /// Appends `bytes[start..]`, which must not be empty, without copying.
     pub fn push(&mut self, bytes: Vec<u8>, start: usize) {
         let length = bytes.len() - start;
         self.append(SendBuffer {
@@ -58,7 +58,7 @@ impl SendBuffer {
         });
     }
 
-    /// Appends all that `other` holds.
+    /// Appends the contents of `other` without copying.
     pub fn append(&mut self, other: SendBuffer) {
         self.length += other.length;
         let is_empty = |chunk: &Chunk| chunk.bytes.is_empty();
@@ -69,7 +69,7 @@ impl SendBuffer {
         self.chunks.extend(chunks);
     }
 
-    /// The bytes at the front that lie together, at most `max`.
+    /// Returns up to `max` contiguous bytes from the front.
     pub fn front(&self, max: usize) -> &[u8] {
         let Some(first) = self.chunks.front() else {
             return &[];
@@ -78,7 +78,7 @@ impl SendBuffer {
         &rest[..rest.len().min(max)]
     }
 
-    /// `count` bytes, of those that `front` has shown, are sent.
+    /// Removes `count` bytes from the front. They must all have been returned by `front`.
     pub fn consume(&mut self, count: usize) {
         self.length -= count;
         let first = &mut self.chunks[0];
@@ -93,7 +93,7 @@ impl SendBuffer {
         }
     }
 
-    /// Drops everything; a buffer of usual size is kept for what comes next.
+    /// Discards the contents, but keeps a normal-sized buffer for reuse.
     pub fn clear(&mut self) {
         self.chunks.truncate(1);
         if let Some(first) = self.chunks.front_mut() {
@@ -104,7 +104,8 @@ impl SendBuffer {
         self.length = 0;
     }
 
-    /// Drops everything, for another call to use; a buffer larger than `bytes_kept` goes, too.
+    /// Discards the contents before the buffer is reused by another call. Also frees the memory if it exceeds
+    /// `bytes_kept`.
     pub fn reset(&mut self, bytes_kept: usize) {
         self.clear();
         self.chunks
@@ -112,7 +113,7 @@ impl SendBuffer {
         self.chunks.shrink_to_fit();
     }
 
-    /// Bytes that its buffers take.
+    /// Returns the total capacity of the chunks.
     #[cfg(test)]
     pub fn capacity(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.bytes.capacity()).sum()
@@ -123,7 +124,7 @@ impl SendBuffer {
 mod tests {
     use super::*;
 
-    /// Takes all bytes, at most `max` at a time.
+    /// Removes and returns all bytes, at most `max` at a time.
     fn drain(from: &mut SendBuffer, max: usize) -> Vec<u8> {
         let mut all = Vec::new();
         while !from.is_empty() {

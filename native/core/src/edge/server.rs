@@ -1,8 +1,8 @@
-//! The edge's thread: one loop over all sockets, replies and times.
+//! The edge thread's event loop, which handles all sockets, replies and timers.
 //!
-//! One turn: wait for events; accept, read and parse; hand the calls to JavaScript with at most one wake-up;
-//! take the replies; write each connection's bytes with one system call. Sockets are registered once,
-//! edge-triggered, so a connection is in `readable` until a read has found it empty.
+//! Each iteration waits for events, then accepts, reads and parses, passes the new calls to JavaScript with at most one
+//! wake-up, delivers the replies, and writes each connection's output with one system call. Sockets are registered
+//! once, edge-triggered, so a connection stays in `readable` until a read finds its socket empty.
 
 use super::ListenerConfig;
 use super::batch::call_kind;
@@ -21,29 +21,31 @@ use std::time::{Duration, Instant};
 
 pub const WAKER_TOKEN: Token = Token(0);
 const EVENTS_MAX: usize = 1024;
-/// A client must say within this what it speaks, once it has begun to. One that says nothing may be kept for later by its
-/// program: it goes only when others wait to be let in.
+/// Microseconds within which a client must complete its protocol preface after it sends the first byte. A client that
+/// has sent nothing may be a pooled connection, so it is closed after this time only if other clients are waiting to be
+/// accepted.
 pub(super) const PREFACE_TIMEOUT_US: u64 = 120_000_000;
-/// A client that was sent away may read what was sent for this long, as in grpc-go; a stop's grace may end before.
+/// Microseconds that a client has to read the remaining output after the final GOAWAY, as in grpc-go. The shutdown
+/// grace period may end sooner.
 const LINGER_US: u64 = 1_000_000;
 const TICK_US: u64 = 1_000_000;
-/// Two are so far apart at least, however little time clients have for an answer.
+/// Minimum interval between ticks, however short the keepalive timeout is.
 const TICK_MIN_US: u64 = 10_000;
-/// Calls whose deadline has passed that are ended at once; more of them wait a turn.
+/// Maximum number of expired calls that are failed per loop iteration.
 const EXPIRED_MAX: usize = 1024;
-/// See the module.
+/// The state of the edge thread: listeners, clients and timers.
 pub struct Server {
     pub(super) poll: Poll,
     pub(super) listeners: Vec<Listener>,
-    /// What the listeners are for, in the same order.
+    /// The configuration of each listener, in the same order as `listeners`.
     pub(super) listener_configs: Vec<ListenerConfig>,
-    /// See `Options`.
+    /// See `Options::long_running_paths`.
     pub(super) long_running_paths: Vec<String>,
-    /// Of doors with TLS; set before it runs.
+    /// The TLS handshake pool, if any listener uses TLS. Must be set before `run`.
     pub handshakes: Option<HandshakePool>,
     pub(super) clients: Vec<Option<Client>>,
     pub(super) free: Vec<u32>,
-    /// Freed in this turn; events of it may still name them.
+    /// Slots freed in this loop iteration. They are not reused yet, because pending events may still refer to them.
     pub(super) freed: Vec<u32>,
     pub(super) readable: Vec<u32>,
     /// Slots of the clients that may have output to write.
@@ -51,36 +53,36 @@ pub struct Server {
     pub(super) context: Context,
     pub(super) shared: Arc<Shared>,
     pub(super) replies: Vec<u8>,
-    /// A batch of the bulk of replies; those from `bulk_start` on are still to be given to their connections.
+    /// The current batch of bulk replies. The records from `bulk_start` on have not been delivered yet.
     pub(super) bulk: Vec<u8>,
     pub(super) bulk_start: usize,
     pub(super) buffer: Vec<u8>,
     started: Instant,
     clock_offset: u64,
     pub(super) next_connection: u32,
-    /// Numbers of connections have all been used, and some may still be.
+    /// Whether connection IDs have wrapped around, so that the next one may still be in use.
     pub(super) ids_wrapped: bool,
     next_tick: u64,
     next_second: u64,
-    /// When to accept again, and to connect again for the clients in `held`.
+    /// Time at which to retry accepting, and to retry connecting the clients in `awaiting_http_server`.
     pub(super) retry_at: Option<u64>,
     pub(super) awaiting_http_server: Vec<u32>,
-    /// JavaScript has been told of a client for the HTTP server, which was not there.
+    /// Whether JavaScript has been told to start the HTTP server.
     pub(super) http_server_requested: bool,
-    /// Bytes of HTTP/1.1 requests that wait in their connections.
+    /// Total bytes of HTTP/1.1 requests buffered in all connections.
     pub(super) http_bytes: usize,
-    /// The clients that stand for requests of plain HTTP over HTTP/2, by those calls' IDs.
+    /// Maps the call ID of each non-gRPC HTTP/2 request to the slot of the virtual client that relays it.
     pub(super) relays: HashMap<u32, u32>,
-    /// Clients known to speak HTTP/2.
+    /// Number of clients that are known to use HTTP/2.
     pub(super) http2_clients: usize,
-    /// Clients wait to be accepted until others have gone.
+    /// Whether accepting is paused because the file descriptor limit has been reached.
     pub(super) at_descriptor_limit: bool,
-    /// Tokens of clients start here.
+    /// The first poll token that belongs to a client.
     client_tokens: usize,
     pub(super) close_at: Option<u64>,
 }
 
-/// Who an event is for.
+/// The source of a poll event.
 enum Target {
     Waker,
     Listener(usize),
@@ -88,7 +90,7 @@ enum Target {
 }
 
 impl Server {
-    /// `clock_offset`: microseconds since the process started, now.
+    /// Creates the server. `clock_offset` is the current time in microseconds since the process started.
     pub fn new(
         poll: Poll,
         listeners: Vec<Listener>,
@@ -133,7 +135,7 @@ impl Server {
         }
     }
 
-    /// Serves until it is asked to close and has done so.
+    /// Runs the event loop until a requested shutdown has completed.
     pub fn run(mut self) {
         let mut events = Events::with_capacity(EVENTS_MAX);
         while !self.is_shutdown_complete() {
@@ -186,7 +188,7 @@ impl Server {
         self.shared.mark_awake();
     }
 
-    /// There is something to do without waiting for it.
+    /// Returns whether work is pending, so that the loop must not block.
     pub(super) fn is_busy(&self) -> bool {
         let can_read = !self.readable.is_empty() && self.shared.may_read();
         can_read || !self.dirty.is_empty() || self.bulk_start < self.bulk.len()
@@ -202,7 +204,7 @@ impl Server {
         }
     }
 
-    /// Until the next thing that has a time; `None` when there is none.
+    /// Returns the time until the next timer, or `None` if there is none.
     fn timeout(&self) -> Option<Duration> {
         let tick = (self.live_clients() > 0).then_some(self.next_tick);
         let times = [
@@ -233,7 +235,7 @@ impl Server {
         }
     }
 
-    /// Names a client's own socket or, for HTTP/1.1, the one to the HTTP server.
+    /// Returns the poll token for a client's socket or, with `Side::Server`, for its connection to the HTTP server.
     pub(super) fn token(&self, slot: u32, side: Side) -> Token {
         Token(self.client_tokens + slot as usize * 2 + usize::from(side == Side::Server))
     }
@@ -256,13 +258,13 @@ impl Server {
                     client.full = false;
                     mark(&mut client.dirty, &mut self.dirty, slot);
                 }
-                // What was held back because the socket was full may be read now, too.
+                // Reading is suspended while the socket's send buffer is full, so any event may allow it to resume.
                 mark(&mut client.readable, &mut self.readable, slot);
             }
         }
     }
 
-    /// Gives the calls of this turn to JavaScript.
+    /// Passes the accumulated call records to JavaScript.
     pub(super) fn flush_records(&mut self) {
         if !self.context.records.is_empty() {
             self.shared.calls.append(&mut self.context.records);
@@ -391,7 +393,7 @@ impl Server {
     }
 }
 
-/// Puts a client into a list once.
+/// Adds a client's slot to `list`, unless `marked` shows that it is already there.
 pub(super) fn mark(marked: &mut bool, list: &mut Vec<u32>, slot: u32) {
     if !std::mem::replace(marked, true) {
         list.push(slot);

@@ -1,4 +1,4 @@
-//! What the client sets: SETTINGS and WINDOW_UPDATE frames.
+//! Handles the SETTINGS and WINDOW_UPDATE frames that a client sends.
 
 use super::call_table::SendState;
 use super::connection::{Connection, Encoder};
@@ -6,11 +6,11 @@ use super::context::Context;
 use super::frame::{self, Fatal, Header, Reason, flag, setting};
 use super::hpack::TABLE_BYTES_MAX;
 
-/// SETTINGS frames a second beyond which a client is cut off: each may touch every stream.
+/// Maximum number of SETTINGS frames per second before the client is disconnected. Each one can touch every stream.
 const SETTINGS_MAX: u32 = 1000;
 
 impl Connection {
-    /// A SETTINGS frame.
+    /// Handles a SETTINGS frame.
     pub(super) fn handle_settings(
         &mut self,
         header: Header,
@@ -84,7 +84,7 @@ impl Connection {
         Ok(())
     }
 
-    /// A WINDOW_UPDATE frame.
+    /// Handles a WINDOW_UPDATE frame.
     pub(super) fn handle_window_update(
         &mut self,
         header: Header,

@@ -1,4 +1,5 @@
-//! What the edge's thread and JavaScript's threads share: the calls' queue, the replies' queue, and who sleeps.
+//! State shared between the edge thread and JavaScript threads: the call queue, the reply queues, and the edge thread's
+//! sleep state.
 
 use super::batch::{GATEWAY_CALL_BIT, peek};
 use super::counters::Counters;
@@ -9,53 +10,53 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-/// Bytes of calls that wait for JavaScript; with more, no connection is read.
+/// Maximum size of the queue of calls for JavaScript. No connection is read while it is full.
 pub const CALLS_BYTES_MAX: usize = 8 << 20;
 
-/// States of the edge's thread: it works.
+/// Edge thread state: running.
 const AWAKE: u8 = 0;
-/// It sleeps, or is about to: who brings work must wake it.
+/// Edge thread state: asleep or about to sleep. A thread that adds work must wake it.
 const ASLEEP: u8 = 1;
-/// Work was brought since it has last looked at anything: it must look again before it sleeps.
+/// Edge thread state: work was added since it last woke up, so it must check again before it sleeps.
 const NOTIFIED: u8 = 2;
 
-/// See the module.
+/// The queues and flags through which JavaScript threads and the edge thread communicate.
 pub struct Shared {
-    /// From the edge, and the gateway, to JavaScript.
+    /// Call records for JavaScript, from the edge and the JSON gateway.
     pub calls: ByteQueue,
     pub counters: Arc<Counters>,
     replies: Mutex<Replies>,
     waker: Waker,
-    /// One of the states above.
+    /// `AWAKE`, `ASLEEP` or `NOTIFIED`.
     state: AtomicU8,
-    /// The edge reads no connection until `calls` has been drained.
+    /// Whether the edge has stopped reading connections until `calls` is drained.
     stalled: AtomicBool,
-    /// Milliseconds of grace in which to end, plus 1; 0: go on.
+    /// The shutdown grace period in milliseconds, plus 1. 0 means that no shutdown was requested.
     closing: AtomicU64,
-    /// As in `Limits`, for calls from now on.
+    /// The current value for `Limits::slow_after`.
     slow_after: AtomicU64,
 }
 
-/// Replies on their way to the edge. Those of one call all go the same way.
+/// Replies queued for the edge. All replies to one call go through the same queue.
 #[derive(Default)]
 struct Replies {
-    /// What somebody waits for: all of it is taken in one turn.
+    /// Latency-sensitive replies. The edge delivers all of them in one loop iteration.
     priority: Vec<u8>,
-    /// What may be much, batch by batch: events of watches and the like, and parts of long ranges. They are taken piece by
-    /// piece, from both in turn, so that events do not wait for all of what ten clients list.
+    /// Batches of potentially large replies, in two queues: watch events and similar, and parts of large ranges. The
+    /// edge delivers them in chunks and alternates between the queues, so that large ranges do not delay watch events.
     bulk: [VecDeque<Vec<u8>>; 2],
     bulk_bytes: usize,
-    /// The queue that the last piece came from.
+    /// Index of the bulk queue that was served last.
     bulk_last: usize,
 }
 
-/// Queues of `Replies::bulk`.
+/// Indexes into `Replies::bulk`.
 const EVENTS: usize = 0;
 const RANGES: usize = 1;
 
-/// The edge that replies go to.
+/// The running edge, which receives all replies other than the JSON gateway's.
 static CURRENT: RwLock<Option<Arc<Shared>>> = RwLock::new(None);
-/// Where replies to the gateway's calls go.
+/// The mailbox that receives replies to the JSON gateway's calls.
 static GATEWAY: RwLock<Option<Arc<Mailbox>>> = RwLock::new(None);
 
 impl Shared {
@@ -72,15 +73,16 @@ impl Shared {
         }
     }
 
-    /// Whatever was brought before is seen by the edge: by its turn under way, or by one more.
+    /// Ensures that the edge thread sees all work added before this call, in its current loop iteration or the next
+    /// one.
     pub fn wake(&self) {
         if self.state.swap(NOTIFIED, Ordering::SeqCst) == ASLEEP {
-            // Fails only if the edge's poll is gone, and then nothing matters any more.
+            // This fails only if the edge's poller no longer exists, and then there is nothing to wake.
             let _ = self.waker.wake();
         }
     }
 
-    /// JavaScript's side: replies to calls of this edge.
+    /// Queues replies to this edge's calls. Called on JavaScript threads.
     pub(super) fn push_replies(&self, records: &[u8], is_bulk: bool) {
         if is_bulk {
             return self.push_bulk(EVENTS, records.to_vec());
@@ -101,7 +103,8 @@ impl Shared {
         self.replies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// JavaScript's side: calls have been drained.
+    /// Called by JavaScript after it drains calls. Wakes the edge if it had stopped reading and the queue is now at
+    /// most half full.
     pub fn on_calls_drained(&self) {
         if self.stalled.load(Ordering::SeqCst)
             && self.calls.queued_bytes() <= CALLS_BYTES_MAX / 2
@@ -111,35 +114,35 @@ impl Shared {
         }
     }
 
-    /// Calls that take so many microseconds, or more, are told of from now on.
+    /// Sets the duration at which a unary call is reported as slow.
     pub fn set_slow_after(&self, microseconds: u64) {
         self.slow_after.store(microseconds, Ordering::Relaxed);
     }
 
-    /// The edge's side: what was set last.
+    /// Returns the current slow call threshold in microseconds. Called on the edge thread.
     pub fn slow_after(&self) -> u64 {
         self.slow_after.load(Ordering::Relaxed)
     }
 
-    /// Asks the edge to end within `grace` milliseconds.
+    /// Requests that the edge shut down within `grace` milliseconds.
     pub fn close(&self, grace: u32) {
         self.closing.store(u64::from(grace) + 1, Ordering::SeqCst);
         self.wake();
     }
 
-    /// The edge's side: the grace, in milliseconds, once it was asked to end.
+    /// Returns the grace period in milliseconds if a shutdown was requested. Called on the edge thread.
     pub fn closing(&self) -> Option<u64> {
         self.closing.load(Ordering::SeqCst).checked_sub(1)
     }
 
-    /// The edge's side: takes all prompt replies that have come; `into` is empty and its memory is used next.
+    /// Dequeues all priority replies by swapping buffers with `into`, which must be empty. Called on the edge thread.
     pub fn take_replies(&self, into: &mut Vec<u8>) {
         let mut replies = self.lock_replies();
         std::mem::swap(&mut replies.priority, into);
         self.counters.add_pending(into.len());
     }
 
-    /// The edge's side: takes the oldest batch of the bulk queue whose turn it is.
+    /// Dequeues the oldest bulk batch, alternating between the two queues. Called on the edge thread.
     pub fn take_bulk(&self) -> Option<Vec<u8>> {
         let mut replies = self.lock_replies();
         let (last, next) = (replies.bulk_last, 1 - replies.bulk_last);
@@ -155,41 +158,41 @@ impl Shared {
         Some(batch)
     }
 
-    /// Reply bytes that are on their way to clients or wait for them.
+    /// Returns the number of reply bytes that are queued for the edge or buffered in it.
     fn pending_reply_bytes(&self) -> u64 {
         let replies = self.lock_replies();
         (replies.priority.len() + replies.bulk_bytes) as u64 + self.counters.pending()
     }
 
-    /// The edge's side: false when connections must not be read for now.
+    /// Returns false if the call queue is full, so that connections must not be read. Called on the edge thread.
     pub fn may_read(&self) -> bool {
         if self.calls.queued_bytes() < CALLS_BYTES_MAX {
             return true;
         }
         self.stalled.store(true, Ordering::SeqCst);
-        // JavaScript may have drained just before it could see the flag.
+        // Check again, because JavaScript may have drained the queue just before the flag was set.
         self.calls.queued_bytes() < CALLS_BYTES_MAX
     }
 
-    /// The edge's side, before it sleeps: true when it may, false when work may have come since `awake`.
+    /// Called by the edge thread before it sleeps. Returns false if work may have been added since `mark_awake`.
     pub fn may_sleep(&self) -> bool {
         self.state
             .compare_exchange(AWAKE, ASLEEP, Ordering::SeqCst, Ordering::SeqCst)
             .is_ok()
     }
 
-    /// The edge's side, before it looks for work: it is awake.
+    /// Called by the edge thread after it wakes up and before it checks for work.
     pub fn mark_awake(&self) {
         self.state.store(AWAKE, Ordering::SeqCst);
     }
 }
 
-/// Makes this the edge that replies go to.
+/// Registers this edge as the one that receives replies.
 pub fn set_current(shared: Arc<Shared>) {
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(shared);
 }
 
-/// Replies go nowhere any more, unless another edge has taken over.
+/// Unregisters this edge, unless another one has already replaced it. Later replies are discarded.
 pub fn clear_current(shared: &Arc<Shared>) {
     let mut current = CURRENT.write().unwrap_or_else(PoisonError::into_inner);
     if current
@@ -200,12 +203,12 @@ pub fn clear_current(shared: &Arc<Shared>) {
     }
 }
 
-/// Replies to the gateway's calls go into this mailbox, a batch of records as one message.
+/// Sets the mailbox for replies to the JSON gateway's calls. Each batch of records is sent as one message.
 pub fn set_gateway_mailbox(mailbox: Option<Arc<Mailbox>>) {
     *GATEWAY.write().unwrap_or_else(PoisonError::into_inner) = mailbox;
 }
 
-/// Calls of the gateway, for whoever drains the edge's calls. False when there is no room now.
+/// Adds the JSON gateway's call records to the edge's call queue. Returns false if the queue is full.
 pub fn gateway_submit(records: &[u8]) -> bool {
     let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
     current
@@ -213,7 +216,7 @@ pub fn gateway_submit(records: &[u8]) -> bool {
         .is_some_and(|shared| shared.calls.send([records, &[]], 0))
 }
 
-/// Reply bytes of the edge that wait for their clients; from any thread.
+/// Returns the number of reply bytes that have not yet been sent to clients. Any thread may call this.
 pub fn pending_reply_bytes() -> u64 {
     let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
     current
@@ -221,8 +224,9 @@ pub fn pending_reply_bytes() -> u64 {
         .map_or(0, |shared| shared.pending_reply_bytes())
 }
 
-/// Replies of any JavaScript thread: runs of records go to the edge or to the gateway, as their call IDs say. Bulk ones
-/// wait for the others; a call's replies from one thread are all of one kind, for else they would change their order.
+/// Routes reply records from any JavaScript thread to the edge or to the JSON gateway, according to their call IDs.
+/// Bulk replies have lower priority. A thread must use the same `is_bulk` for all replies to one call, or they could be
+/// reordered.
 pub fn reply_batch(records: &[u8], is_bulk: bool) {
     let mut rest = records;
     while let Some((_, first)) = peek(rest) {
@@ -253,7 +257,7 @@ pub fn reply_batch(records: &[u8], is_bulk: bool) {
     }
 }
 
-/// A part of the answer to a long range, from any thread, or what follows its parts.
+/// Queues a part of a large range response, or a reply that must follow those parts. Any thread may call this.
 pub fn reply_to_call(records: Vec<u8>) {
     let Some((_, call)) = peek(&records) else {
         return;
@@ -293,7 +297,7 @@ mod tests {
         assert_eq!(shared.take_bulk(), Some(b"another".to_vec()));
         assert_eq!(shared.take_bulk(), Some(b"second".to_vec()));
         assert_eq!(shared.take_bulk(), None);
-        // What has been taken counts until the edge has said what of it waits.
+        // Dequeued bytes still count as pending until the edge publishes its own total.
         assert_eq!(shared.pending_reply_bytes(), (3 << 20) + 6 + 8 + 6 + 7);
         shared.counters.set_pending(0);
         assert_eq!(shared.pending_reply_bytes(), 0);

@@ -1,4 +1,4 @@
-//! Sockets: listening ones, and accepted ones of any kind.
+//! Listening sockets and connected sockets: TCP, Unix, TLS and in-memory relays.
 
 use super::http1::relay::Tunnel;
 use crate::tls::TlsStream;
@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const BACKLOG: i32 = 4096;
-/// Go's own interval for probes of idle connections.
+/// TCP keepalive interval. This is Go's default.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// Where to listen.
+/// An address to listen on.
 #[derive(Clone, Debug)]
 pub enum Address {
     Tcp { host: String, port: u16 },
@@ -29,16 +29,16 @@ pub enum Listener {
     Unix(UnixListener, PathBuf),
 }
 
-/// An address that cannot be listened on.
+/// A failure to listen on an address.
 #[derive(Debug)]
 pub struct ListenError {
-    /// As Go words it: `listen tcp 127.0.0.1:2379: bind`.
+    /// The failed operation, in Go's wording: `listen tcp 127.0.0.1:2379: bind`.
     pub what: String,
     pub cause: io::Error,
 }
 
 impl Listener {
-    /// With `shared` other processes may listen on a TCP address, too.
+    /// Opens a listener. With `shared`, other processes may listen on the same TCP address.
     pub fn open(address: &Address, shared: bool) -> Result<Listener, ListenError> {
         match address {
             Address::Tcp { host, port } => open_tcp(host, *port, shared).map_err(|cause| {
@@ -56,7 +56,8 @@ impl Listener {
         }
     }
 
-    /// "127.0.0.1:2379", with the port that the system chose for 0; of a Unix socket its path.
+    /// Returns the bound address, such as "127.0.0.1:2379", with the actual port if 0 was requested. For a Unix socket,
+    /// returns its path.
     pub fn local_address(&self) -> String {
         match self {
             Listener::Tcp(listener) => listener
@@ -66,7 +67,7 @@ impl Listener {
         }
     }
 
-    /// The next connection and its address, if one waits.
+    /// Accepts a pending connection, and returns it with its remote address.
     pub fn accept(&self) -> io::Result<(Socket, String)> {
         match self {
             Listener::Tcp(listener) => {
@@ -92,13 +93,14 @@ impl Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         if let Listener::Unix(_, path) = self {
-            // It may have been removed already, and nothing depends on it.
+            // Ignore errors: the file may already be gone, and nothing depends on its removal.
             let _ = std::fs::remove_file(path);
         }
     }
 }
 
-/// As etcd opens one: what stands at the path, mostly a socket that a killed server has left there, goes.
+/// Listens on a Unix socket. As in etcd, any file at the path is removed first. It is usually a stale socket left by a
+/// killed server.
 fn open_unix(path: &Path) -> Result<Listener, ListenError> {
     let error = |what, cause| ListenError { what, cause };
     match std::fs::remove_file(path) {
@@ -112,8 +114,8 @@ fn open_unix(path: &Path) -> Result<Listener, ListenError> {
         .map_err(|cause| error(format!("listen unix {}: bind", path.display()), cause))
 }
 
-/// As Go listens: "0.0.0.0", "::" and no host at all mean every address of both families, and a name means its first
-/// IPv4 address, or its first one if it has none.
+/// Listens on a TCP address as Go does. "0.0.0.0", "::" and an empty host mean all IPv4 and IPv6 addresses. A host name
+/// means its first IPv4 address, or its first address if it has no IPv4 address.
 fn open_tcp(host: &str, port: u16, shared: bool) -> io::Result<Listener> {
     let ip: Option<IpAddr> = host.parse().ok();
     if host.is_empty() || ip.is_some_and(|ip| ip.is_unspecified()) {
@@ -127,7 +129,7 @@ fn open_tcp(host: &str, port: u16, shared: bool) -> io::Result<Listener> {
     }
     let addresses: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
         Ok(addresses) => addresses.collect(),
-        // The one name that means something without any resolver.
+        // "localhost" must work even without a resolver.
         Err(_) if host == "localhost" => vec![SocketAddr::from(([127, 0, 0, 1], port))],
         Err(error) => return Err(error),
     };
@@ -163,10 +165,11 @@ fn bind_tcp(address: SocketAddr, shared: bool) -> io::Result<Listener> {
     Ok(Listener::Tcp(TcpListener::from_std(socket.into())))
 }
 
-/// Options that make connections fast and dead clients seen. A socket that refuses one still works.
+/// Enables TCP_NODELAY for low latency and TCP keepalive to detect dead clients. Errors are ignored, because the socket
+/// works without these options.
 ///
-/// TCP_USER_TIMEOUT is none of them: it also ends connections whose client reads nothing for so long. grpc-go sets it on
-/// plain TCP connections alone, and etcd's come through a multiplexer.
+/// TCP_USER_TIMEOUT is deliberately not set, because it also closes connections whose client stops reading for that
+/// long. grpc-go sets it only on raw TCP connections, and etcd's connections come through a multiplexer.
 pub fn prepare(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let socket = SockRef::from(stream);
@@ -177,7 +180,7 @@ pub fn prepare(stream: &TcpStream) {
     );
 }
 
-/// An IPv4 client of a socket for both families has its IPv4 address.
+/// Converts an IPv4-mapped address from a dual-stack socket to a plain IPv4 address.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
@@ -187,7 +190,7 @@ pub enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
     Tls(Box<TlsStream>),
-    /// Of a client within the edge, of whom no event tells.
+    /// The in-memory socket of a virtual client (see `http1/relay.rs`). It produces no poll events.
     Relay(Box<Tunnel>),
 }
 
@@ -202,7 +205,7 @@ impl Socket {
         }
     }
 
-    /// Its events go to nobody, until it is registered again.
+    /// Stops poll events for this socket until it is registered again.
     pub fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
         match self {
             Socket::Tcp(stream) => stream.deregister(registry),
@@ -212,7 +215,7 @@ impl Socket {
         }
     }
 
-    /// The next byte, which is still there for the next read; `None` at the end.
+    /// Returns the next byte without consuming it, or `None` at end of stream.
     pub fn peek_byte(&self) -> io::Result<Option<u8>> {
         let mut byte = [MaybeUninit::uninit()];
         let count = match self {
@@ -220,13 +223,13 @@ impl Socket {
             Socket::Unix(stream) => SockRef::from(stream).peek(&mut byte)?,
             Socket::Tls(_) | Socket::Relay(_) => return Err(io::ErrorKind::Unsupported.into()),
         };
-        // SAFETY: the system has written as many bytes as it says.
+        // SAFETY: the kernel initialized `count` bytes.
         Ok((count > 0).then(|| unsafe { byte[0].assume_init() }))
     }
 
-    /// What was written arrives, and then the end.
+    /// Half-closes the socket. The remote side receives all written data and then end of stream.
     pub fn shutdown_write(&mut self) {
-        // The peer may be gone already, which is what was wanted.
+        // Ignore errors: the remote side may already have disconnected.
         let _ = match self {
             Socket::Tcp(stream) => stream.shutdown(Shutdown::Write),
             Socket::Unix(stream) => stream.shutdown(Shutdown::Write),
@@ -267,7 +270,7 @@ impl Write for Socket {
     }
 }
 
-/// Reads until the buffer is full, the socket is empty or it has ended.
+/// Reads once from the socket, retrying if the read is interrupted.
 pub fn read_some(socket: &mut Socket, into: &mut [u8]) -> ReadResult {
     loop {
         match socket.read(into) {
@@ -282,19 +285,20 @@ pub fn read_some(socket: &mut Socket, into: &mut [u8]) -> ReadResult {
     }
 }
 
-/// What a read gave.
+/// The result of a non-blocking read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadResult {
     Bytes(usize),
-    /// Not now.
+    /// No data is available now.
     WouldBlock,
-    /// The other side sends no more; it may still read.
+    /// End of stream. The remote side may still be reading.
     End,
-    /// The connection is no more.
+    /// The connection has failed.
     Failure,
 }
 
-/// Writes once; 0 when the socket takes nothing now, `None` when it has failed.
+/// Writes once and returns the number of bytes written, which is 0 if the socket would block. Returns `None` if the
+/// socket has failed.
 pub fn write_some(socket: &mut impl Write, bytes: &[u8]) -> Option<usize> {
     loop {
         match socket.write(bytes) {
@@ -319,7 +323,7 @@ mod tests {
         Listener::open(&address, false).expect("a free port")
     }
 
-    /// The next connection, which is on its way.
+    /// Spins until the pending connection has been accepted.
     fn accept(listener: &Listener) -> (Socket, String) {
         loop {
             match listener.accept() {

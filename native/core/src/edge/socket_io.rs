@@ -1,5 +1,4 @@
-//! What flows through the server's sockets: bytes in, calls out, and the replies' bytes out. With `replies.rs` the
-//! other half of `server.rs`.
+//! The socket I/O of the event loop in `server.rs`: reads client data, detects the protocol, and writes replies.
 
 use super::batch::{call_kind, put_metadata, tag};
 use super::connection::{Connection, OutBuffer, RECORDS_BYTES_MAX};
@@ -13,31 +12,32 @@ use super::socket::{ReadResult, Socket, read_some, write_some};
 use mio::net::UnixStream;
 use std::io::{self, Write};
 
-/// Read at once from one socket, so that one client cannot keep the others waiting.
+/// Maximum number of bytes read from one socket at a time, so that one client cannot starve other clients.
 const READ_BYTES: usize = 64 << 10;
-/// The start of a frame that the last read cut off.
+/// Maximum size of an incomplete frame left over from the previous read.
 const LEFTOVER_BYTES_MAX: usize = 16 << 10 | 16;
-/// What the server's buffer for reading must hold.
+/// Required size of the server's read buffer.
 pub const BUFFER_BYTES: usize = LEFTOVER_BYTES_MAX + READ_BYTES;
-/// Written at once to one socket, for the same reason.
+/// Maximum number of bytes written to one socket per loop iteration, so that one client cannot starve other clients.
 const WRITE_BYTES: usize = 256 << 10;
-/// A client to whom more than this is on its way has long answers.
+/// A client with more unsent bytes than this counts as receiving large responses.
 const SMALL_OUTPUT_BYTES_MAX: usize = 64 << 10;
-/// One turn writes to so many clients with long answers, which takes about 1 ms: requests and short answers do not wait
-/// for all that ten clients list.
+/// Maximum number of clients with large responses that are written to per loop iteration, which takes about 1 ms. This
+/// keeps large ranges from delaying new requests and small responses.
 const LARGE_WRITES_MAX: usize = 4;
-/// Bytes of HTTP/1.1 requests that wait here; with more, heads must be short.
+/// Total size of buffered HTTP/1.1 requests above which request heads are limited to `READ_BYTES`.
 const HTTP_BYTES_MAX: usize = 64 << 20;
 
 pub(super) const LIVE: &str = "the client slot is in use";
 
-/// What a client speaks.
+/// The protocol state of a client connection.
 pub enum ClientState {
-    /// Not known yet; these are the bytes so far.
+    /// The protocol is not known yet. Holds the bytes received so far.
     Unknown(Vec<u8>),
     Http2(Box<Connection>),
     Http1(Box<Splice>),
-    /// It has been sent away, for an error or as the server stops, and is only listened to.
+    /// The connection is closing after an error or a shutdown. Its remaining output is flushed and its input is
+    /// discarded.
     Lingering {
         since: u64,
         out: OutBuffer,
@@ -47,29 +47,30 @@ pub enum ClientState {
 pub struct Client {
     pub socket: Socket,
     pub remote: String,
-    /// Whom its certificate names, where that may stand for a user.
+    /// Common name of the client's certificate, if certificates identify users.
     pub common_name: String,
-    /// Which listener it came by.
+    /// Index of the listener that accepted the client.
     pub listener: usize,
     pub state: ClientState,
-    /// The start of a frame whose rest has not come, or all that has come since `paused`.
+    /// Unprocessed input: an incomplete frame or, if `paused`, everything that the connection has not consumed.
     pub leftover: Vec<u8>,
-    /// Whole frames are in `leftover`: they come before what the socket has.
+    /// Whether `leftover` may contain complete frames, which must be processed before the socket is read again.
     pub paused: bool,
-    /// Its end has been announced, and no further event may come: it is read until the end is found.
+    /// Whether an event has reported that the client closed its side. No further event may come, so the socket is read
+    /// until end of stream.
     pub is_read_closed: bool,
-    /// When it came, or first said something.
+    /// Time at which the client connected, or at which it sent its first bytes.
     pub since: u64,
-    /// It is in `readable`.
+    /// Whether the client is in `Server::readable`.
     pub readable: bool,
-    /// It is in `dirty`.
+    /// Whether the client is in `Server::dirty`.
     pub dirty: bool,
-    /// The socket takes no more bytes for now.
+    /// Whether the socket's send buffer is full.
     pub full: bool,
 }
 
 impl Client {
-    /// Of whom nothing is known yet.
+    /// Creates a client whose protocol is not known yet.
     pub fn new(socket: Socket, remote: String, listener: usize) -> Client {
         Client {
             socket,
@@ -99,7 +100,7 @@ impl Server {
         for index in 0..count {
             let slot = slots[index];
             if !self.shared.may_read() {
-                // They stay readable; the drain of the calls wakes this thread.
+                // The remaining clients stay readable. JavaScript wakes this thread when it drains the call queue.
                 self.readable.extend_from_slice(&slots[index..count]);
                 break;
             }
@@ -141,7 +142,7 @@ impl Server {
             return self.pump_relay(slot);
         }
         if client.full {
-            // It takes no replies, so it may send nothing more. An event marks it again.
+            // Do not read from a client that is not reading its replies. The next poll event marks it readable again.
             return;
         }
         let kept = client.leftover.len();
@@ -163,7 +164,7 @@ impl Server {
         }
     }
 
-    /// `length` bytes of a client are in `buffer`.
+    /// Processes the first `length` bytes of `buffer`, which were read from this client.
     fn process_input(&mut self, slot: u32, length: usize) {
         let client = self.clients[slot as usize].as_mut().expect(LIVE);
         client.leftover.clear();
@@ -195,7 +196,7 @@ impl Server {
         }
     }
 
-    /// No open connection has it, however many there were.
+    /// Returns an ID that no open connection has, even after the counter wraps around.
     pub(super) fn new_connection_id(&mut self) -> u32 {
         loop {
             let id = self.next_connection;
@@ -210,7 +211,8 @@ impl Server {
         }
     }
 
-    /// Tells HTTP/2 from anything else by the first bytes. Without TLS, and so without ALPN, etcd takes all of it for gRPC.
+    /// Detects HTTP/2 from the client's first bytes. Without TLS, and therefore without ALPN, etcd treats all HTTP/2
+    /// traffic as gRPC.
     fn detect_protocol(&mut self, slot: u32) {
         let client = self.clients[slot as usize].as_mut().expect(LIVE);
         let ClientState::Unknown(head) = &mut client.state else {
@@ -263,7 +265,8 @@ impl Server {
         self.process_input(slot, rest);
     }
 
-    /// What is not HTTP/2 with prior knowledge is HTTP/1.1, or refused as such.
+    /// Treats a connection that does not start with the HTTP/2 preface as HTTP/1.1. Invalid input is rejected by that
+    /// parser.
     fn start_http1(&mut self, slot: u32, head: Vec<u8>) {
         let client = self.clients[slot as usize].as_mut().expect(LIVE);
         if self.listener_configs[client.listener].http_path.is_none() {
@@ -281,7 +284,7 @@ impl Server {
         mark(&mut client.readable, &mut self.readable, slot);
     }
 
-    /// Lets a connection go on, also one in `held`.
+    /// Schedules a client to be read again, including one from `awaiting_http_server`.
     pub(super) fn mark_readable(&mut self, slot: u32) {
         if let Some(client) = self.clients[slot as usize].as_mut() {
             mark(&mut client.readable, &mut self.readable, slot);
@@ -298,7 +301,7 @@ impl Server {
         let mut server = match UnixStream::connect(path) {
             Ok(stream) => Socket::Unix(stream),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                // Its backlog is full.
+                // The HTTP server's listen backlog is full.
                 self.awaiting_http_server.push(slot);
                 return self.schedule_retry();
             }
@@ -319,7 +322,7 @@ impl Server {
         self.mark_readable(slot);
     }
 
-    /// The HTTP server is started for its first client.
+    /// Tells JavaScript, once, to start the HTTP server. It is started lazily for its first client.
     fn request_http_server(&mut self) {
         if !std::mem::replace(&mut self.http_server_requested, true) {
             self.context
@@ -344,13 +347,13 @@ impl Server {
         for slot in large {
             self.write(slot);
         }
-        // They come first next time.
+        // The clients that were skipped go first in the next iteration.
         self.dirty.splice(..0, waiting);
-        // Writing may have let waiting calls go.
+        // Writing may have dispatched deferred calls.
         self.flush_records();
     }
 
-    /// Whether the client takes long answers now.
+    /// Returns whether the client has large responses pending and its socket can accept data.
     fn has_large_responses(&self, slot: u32) -> bool {
         let Some(client) = &self.clients[slot as usize] else {
             return false;
@@ -396,8 +399,8 @@ impl Server {
         }
     }
 
-    /// The connection is over, and what was sent must still reach the client: a socket that is closed while the client
-    /// sends is reset, and what the client has not read is lost.
+    /// Ends the connection but keeps the socket open, so that the remaining output reaches the client. Closing a socket
+    /// while the client is still sending resets it, and the client would lose the data that it has not read.
     fn linger(&mut self, slot: u32) {
         let client = self.clients[slot as usize].as_mut().expect(LIVE);
         let ClientState::Http2(connection) = &mut client.state else {
@@ -416,8 +419,8 @@ impl Server {
     }
 }
 
-/// Writes what waits, `WRITE_BYTES` at most: a client that takes replies as fast as they are written would hold up the
-/// others.
+/// Writes pending output, and yields after about `WRITE_BYTES`. Otherwise a client that reads as fast as the edge
+/// writes would starve other clients.
 fn write_replies(
     connection: &mut Connection,
     socket: &mut impl Write,
@@ -446,7 +449,7 @@ fn write_replies(
     }
 }
 
-/// Writes once; whether the socket took all, `None` when it has failed.
+/// Writes once. Returns whether the buffer was written completely, or `None` if the socket has failed.
 fn write_out(socket: &mut impl Write, out: &mut OutBuffer) -> Option<bool> {
     if out.remaining() > 0 {
         let count = write_some(socket, &out.bytes[out.start..])?;
@@ -461,7 +464,8 @@ mod tests {
     use crate::edge::tests::{Harness, SNAPSHOT, framed, server};
     use std::io::Read;
 
-    /// Of more than 10 MiB, to a client whose windows let all of it through.
+    /// Returns a connection with a snapshot response of more than 10 MiB pending, and windows large enough for all of
+    /// it.
     fn snapshot_in_flight() -> Harness {
         let mut harness = Harness::new(|_| {});
         harness
@@ -505,7 +509,7 @@ mod tests {
         );
     }
 
-    /// A socket that takes a little at a time.
+    /// A socket that accepts at most 50,000 bytes per write.
     struct Slow(usize);
 
     impl Write for Slow {
@@ -543,7 +547,7 @@ mod tests {
         let (ours, mut reader) = UnixStream::pair().expect("sockets");
         let mut connection = Connection::new(0, 1, &server.context);
         connection.start_shutdown(&server.context);
-        // The client does not answer the first GOAWAY.
+        // The client does not acknowledge the ping after the first GOAWAY.
         server.context.now = 5_000_000;
         connection.tick(&mut server.context);
         assert!(connection.is_drained());
@@ -568,7 +572,7 @@ mod tests {
             .write_all(&[0; 100])
             .expect("the server is still reading");
         drop(reader);
-        // The first read finds what it has sent, the second its end.
+        // The first read returns the client's data, and the second one end of stream.
         for _ in 0..2 {
             assert!(server.clients[0].is_some());
             server.mark_readable(0);
@@ -581,7 +585,7 @@ mod tests {
     fn writes_small_responses_first_and_large_ones_round_robin() {
         let mut server = server().0;
         let mut readers = Vec::new();
-        // The last one has a short answer.
+        // The last client has a small response.
         for slot in 0..=3 * LARGE_WRITES_MAX as u32 {
             let (ours, reader) = UnixStream::pair().expect("sockets");
             let mut connection = Connection::new(slot, slot + 1, &server.context);

@@ -1,19 +1,19 @@
-//! Which calls are traced: those whose client says so, by a `traceparent` (W3C Trace Context), and of others so many in a
-//! million.
+//! Decides which calls are traced. A valid `traceparent` header (W3C Trace Context) decides for its call, and other
+//! calls are sampled at a configured rate per million.
 
-/// `chance` is any number but 0 at first.
+/// Returns whether to trace a call. `prng` is the generator's state, and must be seeded with a nonzero value.
 pub fn is_traced(parent: &[u8], per_million: u32, prng: &mut u64) -> bool {
     if let Some(sampled) = is_sampled(parent) {
         return sampled;
     }
-    // Marsaglia's xorshift: whoever could guess it would learn nothing.
+    // Marsaglia's xorshift. It is predictable, which is harmless here.
     *prng ^= *prng << 13;
     *prng ^= *prng >> 7;
     *prng ^= *prng << 17;
     *prng % 1_000_000 < u64::from(per_million)
 }
 
-/// What "00-<trace>-<span>-<flags>" says; `None`: it is none.
+/// Returns the sampled flag of a "00-<trace>-<span>-<flags>" header, or `None` if the header is invalid.
 fn is_sampled(parent: &[u8]) -> Option<bool> {
     let head = parent.get(..55)?;
     let is_well_formed = head.iter().enumerate().all(|(at, byte)| match at {
@@ -24,7 +24,7 @@ fn is_sampled(parent: &[u8]) -> Option<bool> {
     if !is_well_formed || &head[..2] == b"ff" || is_zero(&head[3..35]) || is_zero(&head[36..52]) {
         return None;
     }
-    // The last digit's lowest bit.
+    // The sampled flag is the lowest bit of the last hex digit.
     Some(matches!(
         head[54],
         b'1' | b'3' | b'5' | b'7' | b'9' | b'b' | b'd' | b'f'

@@ -1,10 +1,13 @@
-//! The records of a file of etcd's: the bucket `key` of a bbolt file, whose meta pages JavaScript has read (`src/storage/bolt/`).
-//! Nothing in it is trusted: every number is checked before it leads anywhere, each record before it is used, and no more
-//! pages are read than the file has.
+//! Reads the records in the `key` bucket of an etcd bbolt file. JavaScript has already read the file's meta pages
+//! (`src/storage/bolt/`).
 //!
-//! A page: header of 16 bytes (number `u64`, flags `u16`, count `u16`, further pages `u32`), elements of 16 bytes, data. An
-//! element of a leaf: flags, place of its key from here on, lengths of key and value, which follow each other (all `u32`);
-//! of a branch: place and length of its key, page below (`u64`).
+//! The file is untrusted. Every page number, offset and record is validated before it is used, and no more pages are
+//! read than the file contains.
+//!
+//! A page has a 16-byte header (page number `u64`, flags `u16`, element count `u16`, overflow page count `u32`),
+//! followed by 16-byte elements and then data. A leaf element holds flags, the key's offset from the element, the key
+//! length and the value length (all `u32`). The value follows the key. A branch element holds the key's offset and
+//! length, and the child page number (`u64`).
 
 use super::page::{u16_at, u32_at, u64_at};
 use crate::protobuf::Fields;
@@ -16,38 +19,40 @@ const HEADER_BYTES: usize = 16;
 const ELEMENT_BYTES: usize = 16;
 const BRANCH: u16 = 1;
 const LEAF: u16 = 2;
-/// A page never has more: no value of bbolt does.
+/// Maximum size of a page including its overflow pages. No bbolt value is larger.
 const PAGE_BYTES_MAX: usize = 1 << 31;
-/// Pages that follow each other are read ahead, up to so much at a time.
+/// Maximum read-ahead when pages are read sequentially.
 const READ_AHEAD_BYTES_MAX: usize = 1 << 20;
-/// JavaScript's numbers are exact so far.
+/// The largest integer that a JavaScript number represents exactly.
 const REVISION_MAX: u64 = (1 << 53) - 1;
 
-/// Where the bucket is.
+/// The location of a bucket in a bbolt file.
 pub struct BboltBucket<'a> {
     pub path: &'a Path,
     pub page_bytes: usize,
-    /// Pages that the file has.
+    /// Number of pages in the file.
     pub pages: u64,
     pub root: u64,
-    /// Instead of a root: the only page of a small bucket.
+    /// The inline page of a small bucket, which has no root page.
     pub page: Option<&'a [u8]>,
 }
 
 type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), String> + 'v;
 
-/// Reads them page by page.
+/// Reads a bucket's records in key order, one page at a time.
 pub struct BboltReader {
     pages: Pages,
-    /// The next one last.
+    /// Stack of pages still to visit. The next page is last.
     stack: Vec<u64>,
     page: Option<Vec<u8>>,
     last_key: Vec<u8>,
 }
 
 impl BboltReader {
+    /// Opens the bucket's file.
+    ///
     /// # Errors
-    /// When the file cannot be opened.
+    /// Fails if the file cannot be opened.
     pub fn open(bucket: &BboltBucket) -> Result<Self, String> {
         let file = File::open(bucket.path).map_err(|error| error.to_string())?;
         Ok(Self {
@@ -69,16 +74,17 @@ impl BboltReader {
         })
     }
 
-    /// Of the last record; 0 when there was none.
+    /// Returns the main revision of the last record read, or 0 if there was none.
     #[must_use]
     pub fn last_main(&self) -> u64 {
         revision(&self.last_key).map_or(0, |(main, _)| main)
     }
 
-    /// Reads the next page, and visits key and value of each record on it; its length, 0 when there is none.
+    /// Reads the next page and calls `visit` with the key and value of each record on it. Returns the page's length, or
+    /// 0 if no pages remain.
     ///
     /// # Errors
-    /// What is wrong with the file or a record, or what the visitor says.
+    /// Returns a description of the invalid page or record, or the error from `visit`.
     pub fn read(&mut self, visit: &mut Visit) -> Result<usize, String> {
         if let Some(page) = self.page.take() {
             if page.len() < HEADER_BYTES {
@@ -118,15 +124,15 @@ struct Pages {
     file: File,
     page_bytes: usize,
     count: u64,
-    /// So many may still be read: more would be some of them twice.
+    /// Number of pages that may still be read. Exceeding it means that some page is referenced twice.
     left: u64,
-    /// What was read last, from this byte of the file on.
+    /// The most recently read bytes, which start at the file offset `window_at`.
     window: Vec<u8>,
     window_at: u64,
 }
 
 impl Pages {
-    /// A page with what overflows of it.
+    /// Returns a page together with its overflow pages.
     fn page(&mut self, number: u64) -> Result<&[u8], String> {
         let header = self.bytes(number, 1)?;
         let (stored_number, overflow) = (u64_at(header, 0), u64::from(u32_at(header, 12)));
@@ -185,13 +191,13 @@ fn out_of_bounds_error(page: &[u8]) -> String {
     )
 }
 
-/// The head of an element.
+/// Returns the 16-byte header of element `i`.
 fn element(page: &[u8], i: usize) -> Option<&[u8]> {
     let at = HEADER_BYTES + i * ELEMENT_BYTES;
     page.get(at..at + ELEMENT_BYTES)
 }
 
-/// Key and value of a leaf's element.
+/// Returns the flags, key and value of leaf element `i`.
 fn entry(page: &[u8], i: usize) -> Option<(u32, &[u8], &[u8])> {
     let element = element(page, i)?;
     let [offset, key, value] = [4, 8, 12].map(|field| u32_at(element, field) as usize);
@@ -216,7 +222,7 @@ fn visit_leaf(page: &[u8], last_key: &mut Vec<u8>, visit: &mut Visit) -> Result<
     Ok(())
 }
 
-/// What could not be read once it is stored is refused.
+/// Validates a record, so that nothing is stored that could not be read back later.
 fn validate_record(key: &[u8], value: &[u8], last_key: &[u8]) -> Result<(), String> {
     let Some((main, sub)) = revision(key) else {
         let length = key.len();
@@ -235,7 +241,7 @@ fn validate_record(key: &[u8], value: &[u8], last_key: &[u8]) -> Result<(), Stri
     Ok(())
 }
 
-/// Main and sub, of a put or of a tombstone, whose key has a `t` at its end.
+/// Parses a revision key into its main and sub revision. The key of a tombstone has a trailing `t`.
 fn revision(key: &[u8]) -> Option<(u64, u64)> {
     let (number, mark) = key.split_at_checked(super::KEY_BYTES)?;
     let main = u64::from_be_bytes(number[..8].try_into().ok()?);
@@ -244,7 +250,8 @@ fn revision(key: &[u8]) -> Option<(u64, u64)> {
     (is_valid && main.max(sub) <= REVISION_MAX).then_some((main, sub))
 }
 
-/// Whether protobuf reads it as a KeyValue, which has no messages within.
+/// Returns whether the value is well-formed protobuf. A KeyValue has no nested messages, so checking the top level is
+/// enough.
 fn is_message(value: &[u8]) -> bool {
     let mut fields = Fields(value);
     fields.all(|field| field.number() != 0) && fields.0.is_empty()
@@ -282,7 +289,7 @@ mod tests {
         [page, data].concat()
     }
 
-    /// What is read of a bucket with this page alone.
+    /// Reads the records of a bucket that consists of this inline page.
     fn read(page: &[u8]) -> Result<Vec<Found>, String> {
         let mut records = BboltReader::open(&BboltBucket {
             path: Path::new("/dev/null"),

@@ -1,8 +1,9 @@
-//! Makes of an environment's records what they are in a file of etcd's: the tree of the bucket `key`, page by page.
-//! `bbolt_reader.rs` reads such files, and has their layout.
+//! Converts the records of an LMDB environment into the B+tree of etcd's `key` bucket in a bbolt file, page by page.
+//! `bbolt_reader.rs` reads such files and documents their layout.
 //!
-//! Pages are filled by the rules of `src/storage/bolt/tree-sizer.ts`, by which the small buckets are written: of the same entries
-//! both make the same pages. A file begins with where its root is, so a pass that only counts comes first.
+//! Pages are filled by the same rules as in `src/storage/bolt/tree-sizer.ts`, which is used for the small buckets, so
+//! both produce identical pages from the same entries. A bbolt file starts with the location of its root, so a counting
+//! pass must precede the pass that writes.
 
 use super::records::{LeafCursor, Records};
 use super::{CHECKSUM_BYTES, LmdbError, compression, corrupt};
@@ -13,30 +14,30 @@ const HEADER_BYTES: usize = 16;
 const ELEMENT_BYTES: usize = 16;
 const BRANCH: u16 = 1;
 const LEAF: u16 = 2;
-/// Pages are filled so far.
+/// Target fill level of a page.
 const FILL_BYTES: usize = PAGE_BYTES * 9 / 10;
-/// A full leaf has so many entries at least.
+/// Minimum number of entries in a leaf before it may be closed.
 const FULL_ENTRIES_MIN: usize = 2;
-/// And a full branch so many children, the one that it hands on included.
+/// Minimum number of children of a branch before it may be closed, including the one that moves to the next branch.
 const FULL_CHILDREN_MIN: usize = 3;
 
-/// What the tree takes in the file.
+/// Size of the tree in the bbolt file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TreeSize {
     pub entries: u64,
     pub pages: u64,
-    /// Of the root, which comes last.
+    /// Number of pages of the root, which is written last.
     pub root_pages: u64,
-    /// Of the only leaf; `None`: there are more.
+    /// Size of the leaf if the tree has only one, otherwise `None`.
     pub leaf_bytes: Option<usize>,
 }
 
-/// A pass over the records that counts the tree's pages, or makes them.
+/// A pass over all records that either counts or builds the pages of the bbolt tree.
 pub struct BboltTreeWriter {
     records: LeafCursor,
     pages: Pages,
     leaf: Builder,
-    /// The branch that is being filled at each level, the lowest first.
+    /// The branch being filled at each level, lowest level first.
     branches: Vec<Builder>,
     size: TreeSize,
     is_finished: bool,
@@ -49,7 +50,7 @@ impl BboltTreeWriter {
         Self::new(records, None, 0)
     }
 
-    /// The first page gets this number.
+    /// Starts a pass that builds pages, numbered from `first_page`. Drive it with `read`.
     #[must_use]
     pub fn build(records: Arc<Records>, first_page: u64) -> Self {
         Self::new(records, Some(Vec::new()), first_page)
@@ -71,10 +72,10 @@ impl BboltTreeWriter {
         }
     }
 
-    /// Goes on by so many leaves of LMDB's; the size once all are counted.
+    /// Processes up to `leaves` more LMDB leaves. Returns the size once all records are counted.
     ///
     /// # Errors
-    /// When a page is damaged.
+    /// Fails if a page is corrupt.
     pub fn count_step(&mut self, leaves: usize) -> Result<Option<TreeSize>, LmdbError> {
         for _ in 0..leaves {
             if self.is_finished {
@@ -85,10 +86,10 @@ impl BboltTreeWriter {
         Ok(self.is_finished.then_some(self.size))
     }
 
-    /// Fills `into` with the next pages; with less, or nothing, only at the end.
+    /// Fills `into` with the next pages and returns the number of bytes. The result is short, or 0, only at the end.
     ///
     /// # Errors
-    /// When a page is damaged, or a record is not what was written.
+    /// Fails if a page is corrupt or a record fails its checksum.
     pub fn read(&mut self, into: &mut [u8]) -> Result<usize, LmdbError> {
         while !self.is_finished && self.pages.unread().len() < into.len() {
             self.process_next_leaf()?;
@@ -168,7 +169,7 @@ fn plain_length(key: &[u8], stored: &[u8]) -> Result<usize, LmdbError> {
     }
 }
 
-/// Writes a page, which is empty then, and adds it to the branch above, at this level.
+/// Writes and clears `page`, and adds it as a child to the branch at `level`.
 fn close(page: &mut Builder, level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
     let key = page.first_key().to_vec();
     let number = pages.add(page);
@@ -177,7 +178,7 @@ fn close(page: &mut Builder, level: usize, branches: &mut Vec<Builder>, pages: &
     }
     let parent = &mut branches[level];
     if parent.count() >= FULL_CHILDREN_MIN && parent.bytes() > FILL_BYTES {
-        // The last child goes with the new one, so that no branch has it alone.
+        // Move the last child to the next branch, so that the new child is never a branch's only one.
         let (last, last_key) = parent.pop_child();
         close_branch(level, branches, pages);
         branches[level].add(last, &last_key, &Value::Known(&[]));
@@ -190,15 +191,15 @@ fn close_branch(level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
     close(&mut branch, level + 1, branches, pages);
 }
 
-/// Pages in the order in which they are complete, children before their parents.
+/// Output pages in order of completion: children come before their parents.
 struct Pages {
-    /// Number of the next one.
+    /// Number of the next page.
     next: u64,
-    /// Pages of the one that came last.
+    /// Number of pages that the most recently added node occupies.
     last_count: u64,
-    /// `None`: they are only counted.
+    /// The encoded pages, or `None` in a counting pass.
     output: Option<Vec<u8>>,
-    /// So much of them has been read.
+    /// Number of bytes of `output` that have been read.
     read_offset: usize,
 }
 
@@ -225,7 +226,7 @@ impl Pages {
         let count = unread.len().min(into.len());
         into[..count].copy_from_slice(&unread[..count]);
         self.read_offset += count;
-        // What is left is moved, so not for each piece of a long page.
+        // Draining moves the remainder, so do it only once half is consumed, not for every chunk of a large node.
         if let Some(output) = self
             .output
             .as_mut()
@@ -240,7 +241,7 @@ impl Pages {
 
 enum Value<'a> {
     Known(&'a [u8]),
-    /// Only its length matters.
+    /// Only the length, in a counting pass.
     Counted(usize),
 }
 
@@ -254,7 +255,7 @@ impl Value<'_> {
 }
 
 struct Element {
-    /// Of a branch: the page below. Of a leaf: flags, of which records have none.
+    /// The child's page number in a branch. The flags in a leaf, which are always 0 for records.
     child_or_flags: u64,
     key_bytes: usize,
     value_bytes: usize,
@@ -264,7 +265,7 @@ struct Element {
 struct Builder {
     kind: u16,
     elements: Vec<Element>,
-    /// Keys, each with its value behind it if that is known.
+    /// The keys, each followed by its value unless this is a counting pass.
     data: Vec<u8>,
     data_bytes: usize,
 }
@@ -305,7 +306,7 @@ impl Builder {
         &self.data[..length]
     }
 
-    /// Takes the last child off a branch, with the first key below it.
+    /// Removes the last child from a branch. Returns its page number and first key.
     fn pop_child(&mut self) -> (u64, Vec<u8>) {
         let last = self.elements.pop().expect("a full branch has children");
         self.data_bytes -= last.key_bytes;
@@ -319,7 +320,7 @@ impl Builder {
         into.extend_from_slice(&self.kind.to_le_bytes());
         into.extend_from_slice(&(self.count() as u16).to_le_bytes());
         into.extend_from_slice(&(pages as u32 - 1).to_le_bytes());
-        // From an element to its key.
+        // Offset from an element to its key.
         let mut key_offset = self.count() * ELEMENT_BYTES;
         for element in &self.elements {
             let (key_offset_bytes, key_bytes) = (

@@ -1,9 +1,9 @@
-//! Writes the records of a new environment: straight into the file that LMDB has made, in order, on pages that are as full
-//! as LMDB's own appends leave them. No transaction, no copy in memory and no flush for each few of them: that takes a
-//! tenth of the time.
+//! Bulk-loads records into a new LMDB environment. They are written in key order directly into the file that LMDB
+//! created, on pages as full as LMDB's own appends would leave them. This avoids transactions, an in-memory copy and
+//! frequent fsyncs, and takes a tenth of the time.
 //!
-//! Nobody has the file open meanwhile. Until `finish` the environment is what it was: one without records. What is
-//! written is on the disk with LMDB's next flush.
+//! The file must not be open elsewhere during the load. Until `finish`, the environment still has no records. The data
+//! becomes durable with LMDB's next fsync.
 
 use super::page::{BIG_DATA, HEADER_BYTES, Kind, Meta, NODE_BYTES, Page, TREE_BYTES, Tree};
 use super::{
@@ -14,28 +14,28 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Pages gather until they have so many bytes.
+/// Pages are buffered until they reach this size.
 const WRITE_BYTES: usize = 1 << 20;
-/// The system is told to write what has gathered, so that the flush at the end finds little.
+/// Writeback is started after this many bytes, so that the final fsync has little left to do.
 const WRITEBACK_BYTES: u64 = 8 << 20;
-/// LMDB takes no branch with fewer children.
+/// LMDB requires a branch to have at least this many children.
 const CHILDREN_MIN: usize = 2;
 
-/// Records on their way into a file.
+/// A bulk load in progress.
 pub struct BulkLoader {
     pages: Pages,
     leaf: Builder,
-    /// The branch that is being filled at each level, the lowest first.
+    /// The branch being filled at each level, lowest level first.
     branches: Vec<Builder>,
     tree: Tree,
     digest: Digest,
 }
 
 impl BulkLoader {
-    /// The path is that of the LMDB file, which has the bucket `key` without records.
+    /// Opens the LMDB file at `path`, which must have an empty `key` bucket.
     ///
     /// # Errors
-    /// When the file cannot be read or written, or is not such a one.
+    /// Fails on an I/O error, or if the file is not a new environment.
     pub fn open(path: &Path) -> Result<Self, LmdbError> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         let meta = Meta::choose(&file)?;
@@ -53,10 +53,10 @@ impl BulkLoader {
         })
     }
 
-    /// Adds a record, whose key is above all before.
+    /// Adds a record. Its key must be greater than all previous keys.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         let checksum = entry_checksum(key, value);
         self.digest.add(checksum);
@@ -96,14 +96,14 @@ impl BulkLoader {
         self.add_child(level + 1, &first, number)
     }
 
-    /// `key` is the first one below the child.
+    /// Adds a child to the branch at `level`. `key` is the first key in the child's subtree.
     fn add_child(&mut self, level: usize, key: &[u8], child: u64) -> io::Result<()> {
         if level == self.branches.len() {
             let page_bytes = self.pages.page_bytes;
             self.branches.push(Builder::new(page_bytes, Kind::Branch));
         }
         if !self.branches[level].has_space(key.len(), 0) {
-            // The last child goes with the new one, so that no branch has it alone.
+            // Move the last child to the next branch, so that the new child is never a branch's only one.
             let (last_key, last) = self.branches[level].pop_child();
             self.close_branch(level)?;
             self.branches[level].add(&last_key, last, &[]);
@@ -112,10 +112,10 @@ impl BulkLoader {
         Ok(())
     }
 
-    /// Ends the tree and makes it the environment's; tells what the bucket's digest is.
+    /// Completes the tree and links it into the environment. Returns the bucket's digest.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn finish(mut self) -> Result<Digest, LmdbError> {
         if self.tree.entries == 0 {
             return Ok(self.digest);
@@ -126,7 +126,7 @@ impl BulkLoader {
             self.close_branch(top)?;
             top += 1;
         }
-        // What is above the root has the root as its only child.
+        // The topmost builder has a single child, which is the root.
         self.tree.root = Some(self.branches[top].pop_child().1);
         self.tree.depth = top as u16 + 1;
         self.pages.write()?;
@@ -144,7 +144,7 @@ impl BulkLoader {
     }
 }
 
-/// Where in the file it stands what the bucket of records is, and what that is.
+/// Returns the file offset and the contents of the `key` bucket's descriptor in the main tree.
 fn find_key_bucket(file: &File, meta: &Meta) -> Result<(u64, Tree), LmdbError> {
     let Some(root) = meta.main.root.filter(|_| meta.main.depth == 1) else {
         return corrupt("the main tree is not that of a new environment");
@@ -167,15 +167,15 @@ fn find_key_bucket(file: &File, meta: &Meta) -> Result<(u64, Tree), LmdbError> {
     corrupt("bucket \"key\" is missing")
 }
 
-/// The pages behind those that the file has, in the order in which they are written.
+/// Appends pages after the file's existing ones.
 struct Pages {
     file: File,
     page_bytes: usize,
-    /// Number of the page to be written next, and of the first one that has gathered.
+    /// Number of the next page.
     next: u64,
     buffer: Vec<u8>,
     written: u64,
-    /// Up to here the system writes already.
+    /// File offset up to which writeback has been started.
     writeback_offset: u64,
     transaction: u64,
 }
@@ -195,7 +195,7 @@ impl Pages {
         }
     }
 
-    /// Writes what has been built, and empties it.
+    /// Appends the builder's page and clears the builder. Returns the page number.
     fn append_page(&mut self, builder: &mut Builder) -> io::Result<u64> {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(&builder.bytes);
@@ -204,7 +204,7 @@ impl Pages {
         self.advance(1)
     }
 
-    /// Writes a value on pages of its own; their first number, and how many there are.
+    /// Appends a value on overflow pages. Returns the first page number and the number of pages.
     fn append_overflow(&mut self, parts: &[&[u8]]) -> io::Result<(u64, u64)> {
         let start = self.buffer.len();
         self.buffer.resize(start + HEADER_BYTES, 0);
@@ -250,7 +250,7 @@ impl Pages {
     }
 }
 
-/// Has the system write these bytes now; whether they have arrived, a flush must tell.
+/// Starts asynchronous writeback of a range. Only a later fsync guarantees that it is durable.
 #[cfg(target_os = "linux")]
 fn start_writeback(file: &File, from: u64, length: u64) {
     use std::os::fd::AsRawFd;
@@ -262,7 +262,7 @@ fn start_writeback(file: &File, from: u64, length: u64) {
 #[cfg(not(target_os = "linux"))]
 fn start_writeback(_: &File, _: u64, _: u64) {}
 
-/// A page being filled: offsets of its nodes from the front, the nodes from the back.
+/// A page being filled. Node offsets grow from the front, and the nodes themselves from the back.
 struct Builder {
     bytes: Vec<u8>,
     kind: Kind,
@@ -292,14 +292,14 @@ impl Builder {
         (self.lower - HEADER_BYTES) / 2
     }
 
-    /// Where the free space begins and ends, as the page's head has it.
+    /// Returns the lower and upper bounds of the free space, encoded as in the page header.
     fn bounds(&self) -> [u8; 4] {
         let bound = |at: usize| ((at - HEADER_BYTES) as u16).to_le_bytes();
         let (lower, upper) = (bound(self.lower), bound(self.upper));
         [lower[0], lower[1], upper[0], upper[1]]
     }
 
-    /// LMDB's `me_nodemax`: a larger node has its value elsewhere.
+    /// LMDB's `me_nodemax`. A larger node stores its value on overflow pages.
     fn node_bytes_max(&self) -> usize {
         (((self.bytes.len() - HEADER_BYTES) / 2) & !1) - 2
     }
@@ -308,13 +308,13 @@ impl Builder {
         2 + node_bytes(key_bytes, value_bytes) <= self.upper - self.lower
     }
 
-    /// `low` is the node's first six bytes: the length of the value and its flags, or the page below.
+    /// Adds a node. `low` holds its first six bytes: value length and flags in a leaf, or the child page in a branch.
     fn add(&mut self, key: &[u8], low: u64, value: &[&[u8]]) {
         let is_first = self.count() == 0;
         if is_first {
             self.first_key = key.to_vec();
         }
-        // The first child of a branch has all keys below the second one's.
+        // A branch's first key is not stored: its child covers all keys less than the second key.
         let key = if is_first && self.kind == Kind::Branch {
             &key[..0]
         } else {
@@ -335,7 +335,7 @@ impl Builder {
         }
     }
 
-    /// Takes the last child off a branch, with the first key below it.
+    /// Removes the last child from a branch. Returns its first key and page number.
     fn pop_child(&mut self) -> (Vec<u8>, u64) {
         let node = &self.bytes[self.upper..];
         let key_bytes = u16::from_le_bytes([node[6], node[7]]) as usize;
@@ -351,7 +351,7 @@ impl Builder {
     }
 }
 
-/// Nodes begin at even offsets.
+/// Returns the size of a node, rounded up because nodes start at even offsets.
 fn node_bytes(key_bytes: usize, value_bytes: usize) -> usize {
     (NODE_BYTES + key_bytes + value_bytes).next_multiple_of(2)
 }

@@ -1,19 +1,20 @@
-//! CRC-32C over the same bytes for two purposes: a record's own checksum, and a hash that goes on over many records.
+//! Computes two CRC-32Cs over the same bytes in one pass: a record's own checksum, and a running hash over many
+//! records.
 
-/// From here on the crate is faster, which takes three places of the bytes at a time.
+/// From this length on, the `crc32c` crate is faster, because it processes three parts of the input in parallel.
 const LONG_BYTES: usize = 768;
 
-/// Goes on with both.
+/// Extends both CRCs with `bytes`.
 pub fn append_both(crcs: [u32; 2], bytes: &[u8]) -> [u32; 2] {
     #[cfg(target_arch = "x86_64")]
     if bytes.len() < LONG_BYTES && is_x86_feature_detected!("sse4.2") {
-        // SAFETY: the processor has the instructions.
+        // SAFETY: the CPU supports SSE 4.2.
         return unsafe { append_to_short(crcs, bytes) };
     }
     crcs.map(|crc| crc32c::crc32c_append(crc, bytes))
 }
 
-/// An instruction takes three cycles, but one can begin in each: two CRCs take the time of one.
+/// The CRC instruction has a latency of three cycles but can be issued every cycle, so two CRCs cost as much as one.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "sse4.2")]
 fn append_to_short(crcs: [u32; 2], bytes: &[u8]) -> [u32; 2] {

@@ -1,8 +1,9 @@
-//! What a bucket holds in two numbers, so that entries that are lost or stale as a whole page are noticed, too.
+//! Bucket digests: the number of entries and the sum of their checksums. They detect a lost or stale page, which the
+//! checksums of individual entries cannot.
 
 use super::{LmdbError, corrupt};
 
-/// Sums are kept modulo this: JavaScript's numbers are exact so far.
+/// Sums are reduced by this modulus so that JavaScript numbers represent them exactly.
 const SUM_MODULUS: u64 = 1 << 48;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +24,7 @@ impl Digest {
     }
 }
 
-/// The digests as they were written with the last transaction.
+/// The digests that the last transaction stored.
 #[derive(Debug, Default)]
 pub struct StoredDigests {
     pub consistent_index: u64,
@@ -31,7 +32,7 @@ pub struct StoredDigests {
 }
 
 impl StoredDigests {
-    /// Of nothing when nothing was ever written.
+    /// Decodes the stored value. `None` means that nothing was ever written, so all buckets must be empty.
     pub fn decode(stored: Option<&[u8]>) -> Result<Self, LmdbError> {
         let Some(bytes) = stored else {
             return Ok(Self::default());
@@ -42,7 +43,8 @@ impl StoredDigests {
         }
     }
 
-    /// Index (8 bytes, little-endian), then of each bucket: length of its name (1), name, count (8), sum (8).
+    /// Format, little-endian: the consistent index (8 bytes), then for each bucket its name length (1), name, count (8)
+    /// and sum (8).
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (index, mut rest) = bytes.split_first_chunk::<8>()?;
         let mut buckets = Vec::new();

@@ -1,4 +1,4 @@
-//! A file's bytes in memory, only to be read.
+//! Read-only memory mapping of a file.
 
 use crate::sys::large_files;
 use std::fs::File;
@@ -8,14 +8,15 @@ use std::ptr::{self, NonNull};
 use std::slice;
 use std::sync::Arc;
 
-/// Of a longer range the system may read only the beginning.
+/// Size of one `madvise` request. For a longer range, the kernel may read only the beginning.
 const ADVISE_BYTES: usize = 128 << 10;
 
-/// See the module.
+/// A read-only, shared mapping of a file, unmapped on drop.
 pub struct Mmap {
     start: NonNull<u8>,
     length: usize,
-    /// Some file systems tell only by its descriptor that a file is in use; see `LeavingFile`.
+    /// Keeps the file open, because some file systems detect that a file is in use only by its descriptors. See
+    /// `sys::large_files`.
     _file: Arc<File>,
 }
 
@@ -25,9 +26,10 @@ unsafe impl Send for Mmap {}
 unsafe impl Sync for Mmap {}
 
 impl Mmap {
-    /// The first `length` bytes of the file, which may still be shorter: what is behind its end must not be read.
+    /// Maps the first `length` bytes of the file. The file may be shorter for now, but bytes past its end must not be
+    /// read.
     pub fn new(file: &Arc<File>, length: usize) -> io::Result<Self> {
-        // SAFETY: a new mapping, where the system has room for it.
+        // SAFETY: this creates a new mapping at an address that the kernel chooses.
         let start = unsafe {
             libc::mmap(
                 ptr::null_mut(),
@@ -52,25 +54,26 @@ impl Mmap {
         self.length
     }
 
-    /// `length` bytes from `start` on, which nobody may write while they are looked at; `None` when they are not all here.
+    /// Returns `length` bytes at offset `start`, or `None` if they are outside the mapping. They must not be written
+    /// while borrowed.
     pub fn get(&self, start: usize, length: usize) -> Option<&[u8]> {
         if start.checked_add(length)? > self.length {
             return None;
         }
-        // SAFETY: the place is within the mapping.
+        // SAFETY: the offset is within the mapping.
         let first = unsafe { self.start.as_ptr().add(start) };
-        // SAFETY: as above, up to the last byte; whoever asks sees to it that they stay as they are.
+        // SAFETY: the whole range is within the mapping, and the caller ensures that it is not modified.
         Some(unsafe { slice::from_raw_parts(first, length) })
     }
 
-    /// Has the system begin to read what follows `bytes`, which are of this map, and does not wait for it.
+    /// Starts asynchronous read-ahead of the `length` bytes after `bytes`, which must be part of this mapping.
     pub fn prefetch_after(&self, bytes: &[u8], length: usize) {
         let end = bytes.as_ptr_range().end as usize - self.start.as_ptr() as usize;
         let from = end - end % ADVISE_BYTES;
         for at in (from..self.length.min(end + length)).step_by(ADVISE_BYTES) {
             let start = self.start.as_ptr().wrapping_add(at).cast();
             let length = ADVISE_BYTES.min(self.length - at);
-            // SAFETY: it is only advice, about a part of the mapping.
+            // SAFETY: the range is within the mapping, and the call is only a hint.
             unsafe { libc::madvise(start, length, libc::MADV_WILLNEED) };
         }
     }

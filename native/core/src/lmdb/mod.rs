@@ -1,17 +1,22 @@
-//! An LMDB environment's file without LMDB. It is checked before LMDB maps it: every page that its trees reach, and the checksums and
-//! digests that the backend stores beside etcd's data. LMDB itself has no checksums and trusts what it reads: a page
-//! number or a length that has rotted leads it outside the file, which ends the process.
+//! Direct access to the LMDB file, without the LMDB library.
 //!
-//! The check reads by `pread`, changes nothing, and knows nothing of transactions: nobody may write the file meanwhile.
-//! `records.rs` reads single records while LMDB has the file open, and `prefetch.rs` brings one into the system's cache.
-//! `bulk_load.rs` writes all of them into a new file, which come as `bbolt_reader.rs` reads them in a file of etcd's;
-//! `bbolt_writer.rs` makes such a file's pages of them.
+//! This file verifies the database before LMDB maps it. It checks every page reachable from the trees, and the
+//! checksums and digests that the backend stores alongside etcd's data. LMDB has no checksums and trusts what it reads,
+//! so a corrupt page number or length makes it read outside the file and crashes the process. The check uses `pread`,
+//! modifies nothing and ignores transactions, so nothing may write to the file while it runs.
 //!
-//! What the backend stores (`src/storage/backend/checks.ts`): each value ends in the CRC32C of key and value; the
-//! database `checks` has `layout`, and `digests`: the consistent index, then of each bucket its name, the count of its
-//! entries and the sum of their checksums. `consistent_index` and `term` of `meta` stand outside its digest.
-//! With records that are compressed it has their dictionaries, too, and another `layout`, which versions refuse that would
-//! misread them.
+//! Usage: optionally call [`start_check`] to begin on a background thread, and then [`verify_file`] to get the result.
+//!
+//! * `records.rs` reads individual records while LMDB has the file open, and `prefetch.rs` loads one into the page
+//!   cache.
+//! * `bbolt_reader.rs` reads the records of an etcd bbolt file, and `bulk_load.rs` writes them to a new LMDB file.
+//! * `bbolt_writer.rs` converts records to bbolt pages.
+//!
+//! The stored format (`src/storage/backend/checks.ts`): each value ends with the CRC-32C of its key and value. The
+//! `checks` database contains `layout` and `digests`. `digests` holds the consistent index, followed by each bucket's
+//! name, entry count and sum of checksums. The `consistent_index` and `term` entries of `meta` are excluded from that
+//! bucket's digest. If records are compressed, `checks` also holds their dictionaries and a different `layout`, so that
+//! versions without compression reject the file instead of misreading it.
 
 mod bbolt_reader;
 mod bbolt_writer;
@@ -48,19 +53,19 @@ use std::thread::{self, JoinHandle};
 use std::{fmt, io};
 use tree_walk::TreeWalker;
 
-/// Versions of what is written beside etcd's buckets: with plain records only, and with compressed ones.
+/// Supported values of `layout`: 1 if all records are uncompressed, and 2 if some may be compressed.
 const LAYOUTS: [&[u8]; 2] = [b"1", b"2"];
-/// The keys of dictionaries in `checks` begin so.
+/// Key prefix of the compression dictionaries in `checks`.
 const DICTIONARY_PREFIX: &[u8] = b"dictionary ";
 const CHECKS: &[u8] = b"checks";
 const CHECKSUM_BYTES: usize = 4;
 
-/// Why a file must not be used.
+/// The reason why an LMDB file cannot be used.
 #[derive(Debug)]
 pub enum LmdbError {
-    /// Something in it is not as it was written.
+    /// The file's contents differ from what was written.
     Corrupt(String),
-    /// It was written by another version of this server, or by another program.
+    /// The file was written by an incompatible version of this server, or by another program.
     UnknownLayout(String),
     Io(io::Error),
 }
@@ -87,29 +92,30 @@ pub(crate) fn corrupt<T>(what: impl Into<String>) -> Result<T, LmdbError> {
     Err(LmdbError::Corrupt(what.into()))
 }
 
-/// What was read.
+/// The result of a successful verification.
 #[derive(Debug, Default)]
 pub struct VerifiedFile {
-    /// Of all buckets.
+    /// Total number of entries in all buckets.
     pub entries: u64,
-    /// Index and term of the last entry of Raft's log that it holds.
+    /// Index and, below, term of the last Raft entry applied to the database.
     pub index: u64,
     pub term: u64,
 }
 
-/// A check on a thread of its own.
+/// A verification that is running on a background thread.
 struct PendingCheck {
-    /// Which one is checked. As long as it is open, no other file gets its number.
+    /// The file being verified. Keeping it open prevents another file from reusing its inode number.
     file: Arc<File>,
     check: JoinHandle<Result<VerifiedFile, LmdbError>>,
 }
 
 static PENDING_CHECK: Mutex<Option<PendingCheck>> = Mutex::new(None);
 
-/// Begins to check a file that somebody will ask `check_environment` for. Nobody may write it before.
+/// Starts verifying a file on a background thread. A later `verify_file` call returns the result, and nothing may write
+/// to the file until then.
 ///
 /// # Errors
-/// When it cannot be opened, or there is no thread.
+/// Fails if the file cannot be opened or the thread cannot be spawned.
 pub fn start_check(path: &Path) -> io::Result<()> {
     let file = Arc::new(File::open(path)?);
     let checked = file.clone();
@@ -121,10 +127,10 @@ pub fn start_check(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks the file, or waits for the check that has begun.
+/// Verifies the file, or waits for the verification that `start_check` began on the same file.
 ///
 /// # Errors
-/// The first fault found, with bucket, page and key where it has them.
+/// Returns the first problem found, with its bucket, page and key where they apply.
 pub fn verify_file(path: &Path) -> Result<VerifiedFile, LmdbError> {
     let file = File::open(path)?;
     let pending = PENDING_CHECK
@@ -145,7 +151,7 @@ fn check_file(file: &File) -> Result<VerifiedFile, LmdbError> {
     let mut walk = TreeWalker::new(file, &meta)?;
     let mut buckets: Vec<(Vec<u8>, Tree)> = Vec::new();
     walk.tree("main", &meta.main, &mut |key, node| {
-        // lmdb-js ends a database's name with a zero.
+        // lmdb-js terminates database names with a NUL byte.
         let name = key.strip_suffix(&[0]).unwrap_or(key);
         buckets.push((name.to_vec(), node.tree()?));
         Ok(())
@@ -159,10 +165,10 @@ fn check_file(file: &File) -> Result<VerifiedFile, LmdbError> {
     Ok(checked)
 }
 
-/// What the bucket `checks` says of the others.
+/// The contents of the `checks` bucket, against which the other buckets are verified.
 struct Checks {
     expected: StoredDigests,
-    /// The dictionaries that are there.
+    /// IDs of the stored compression dictionaries.
     dictionaries: Vec<u32>,
 }
 
@@ -226,7 +232,8 @@ fn check_bucket(
     expected.check(name, &bucket, &found)
 }
 
-/// Of the bucket `meta`, whose consistent index must be that of the digests.
+/// Computes the digest of the `meta` bucket, and verifies that its consistent index matches the one stored with the
+/// digests.
 fn meta_digest(
     walk: &mut TreeWalker,
     tree: &Tree,
@@ -252,12 +259,12 @@ fn meta_digest(
     ))
 }
 
-/// As the backend stores it; 0 when it is none.
+/// Decodes a big-endian `u64` as the backend stores it. Returns 0 if the value has the wrong length.
 fn number(value: &[u8]) -> u64 {
     value.try_into().map_or(0, u64::from_be_bytes)
 }
 
-/// The value without its checksum, and the checksum, which must be right.
+/// Verifies a stored value and splits it into the value and its checksum. A mismatch is a corruption error.
 fn checked_value<'a>(
     bucket: &str,
     key: &[u8],
@@ -272,7 +279,8 @@ fn checked_value<'a>(
     }
 }
 
-/// Takes a stored value apart; `None` when its checksum is not that of key and value.
+/// Splits a stored value into the value and its checksum. Returns `None` if the checksum does not match the key and
+/// value.
 #[must_use]
 pub fn split_checked<'a>(key: &[u8], stored: &'a [u8]) -> Option<(&'a [u8], u32)> {
     let end = stored.len().checked_sub(CHECKSUM_BYTES)?;
@@ -281,17 +289,17 @@ pub fn split_checked<'a>(key: &[u8], stored: &'a [u8]) -> Option<(&'a [u8], u32)
     (trailer == checksum.to_le_bytes()).then_some((value, checksum))
 }
 
-/// The checksum of an entry: CRC32C over key and value.
+/// Returns the checksum of an entry: the CRC-32C of its key and value.
 #[must_use]
 pub fn entry_checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), value)
 }
 
-/// Writes the checksum of each entry behind its value and returns the sum of those that are records.
+/// Writes each entry's checksum after its value, and returns the sum of the checksums of the `key` bucket's records.
 ///
-/// `table` has four numbers an entry: where its key starts in `keys`, the key's length (the top bit set: a record of
-/// the `key` bucket), and where its value starts and ends in `values`; four bytes behind the end are the checksum's.
-/// `None` when the table points outside.
+/// `table` has four numbers per entry: the key's offset in `keys`, the key's length, and the value's start and end
+/// offsets in `values`. The top bit of the length is set for a record of the `key` bucket. The checksum goes into the
+/// four bytes after the value. Returns `None` if an offset is out of bounds.
 pub fn write_checksums(keys: &[u8], values: &mut [u8], table: &[u32]) -> Option<u64> {
     const RECORD: u32 = 1 << 31;
     let mut sum = 0;

@@ -1,6 +1,9 @@
-//! Pages of an LMDB file (data format 2 of lmdb-js 3.5), little-endian: a header of 24 bytes (page number, transaction,
-//! padding, flags, then bounds of the free space or, of an overflow page, the count of pages), the nodes' offsets from
-//! the front, the nodes from the back; offsets and bounds count from behind the header. See `struct MDB_page_header`, `MDB_node`, `MDB_db`, `MDB_meta` in its mdb.c.
+//! Parses the pages of an LMDB file (data format 2 of lmdb-js 3.5). All numbers are little-endian.
+//!
+//! A page starts with a 24-byte header: page number, transaction ID, padding, flags, and then the bounds of the free
+//! space or, in an overflow page, the page count. Node offsets grow from the front and nodes from the back. Offsets and
+//! bounds are relative to the end of the header. See `MDB_page_header`, `MDB_node`, `MDB_db` and `MDB_meta` in LMDB's
+//! mdb.c.
 
 use super::{LmdbError, corrupt};
 use std::fs::File;
@@ -14,12 +17,13 @@ const META_FLAG: u16 = 0x08;
 const MAGIC: u32 = 0xbeef_c0de;
 const VERSION: u16 = 2;
 const NO_PAGE: u64 = u64::MAX;
-/// Of a meta page: it was written before its transaction was flushed.
+/// Meta page flag: the page was written before its transaction was flushed.
 const OVERLAPPING_SYNC: u16 = 0x1000;
-/// The last page may lie behind the end: a transaction that took pages and gave them back has not written them, and after
-/// a power cut a meta page may be there without the file's new length. The map has room for so many pages anyway.
+/// Maximum number of pages by which a meta page's last page may exceed the file's length. That is legitimate when a
+/// transaction allocated and freed pages without writing them, or when a power failure persisted the meta page but not
+/// the new file length. LMDB's map has space for this many pages in any case.
 const PAGES_BEYOND_MAX: u64 = 1 << 24;
-/// Of a node: its value is on pages of its own.
+/// Node flag: the value is stored on overflow pages.
 pub const BIG_DATA: u16 = 1;
 const SUB_DATA: u16 = 2;
 
@@ -33,7 +37,7 @@ pub fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from(u32_at(bytes, at)) | u64::from(u32_at(bytes, at + 4)) << 32
 }
 
-/// A tree's root and what is said of it there.
+/// A tree's descriptor (`MDB_db`): its root page and statistics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tree {
     pub flags: u16,
@@ -59,7 +63,7 @@ impl Tree {
         }
     }
 
-    /// As it stands in the main tree, but for its first four bytes, which are of no use to it.
+    /// Encodes the descriptor as stored in the main tree. The first four bytes are unused there and are left unchanged.
     pub fn write(&self, into: &mut [u8]) {
         into[4..6].copy_from_slice(&self.flags.to_le_bytes());
         into[6..8].copy_from_slice(&self.depth.to_le_bytes());
@@ -77,7 +81,7 @@ impl Tree {
     }
 }
 
-/// The state at which the file will open.
+/// The contents of a meta page, which describe the file as of one transaction.
 #[derive(Debug, Clone)]
 pub struct Meta {
     pub page_bytes: usize,
@@ -89,15 +93,15 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// Where the meta pages are, and within each the number of the last page.
+    /// Returns the file offsets of the three meta pages.
     pub fn offsets(page_bytes: usize) -> [u64; 3] {
         [0, page_bytes as u64 / 2, page_bytes as u64]
     }
     /// Offset of the last page number within a meta page.
     pub const LAST_PAGE: u64 = (HEADER_BYTES + 24 + 2 * TREE_BYTES) as u64;
 
-    /// Chooses as `mdb_env_pick_meta` does with overlapping sync and safe restore: there are two meta pages and, in the
-    /// first one's second half, that of the last flush.
+    /// Returns the meta page that LMDB will open the file with. Follows `mdb_env_pick_meta` with overlapping sync and
+    /// safe restore: there are two regular meta pages, and the second half of page 0 holds that of the last flush.
     pub fn choose(file: &File) -> Result<Self, LmdbError> {
         let first = Self::read(file, 0)?;
         let second = Self::read(file, first.page_bytes as u64)?;
@@ -105,7 +109,7 @@ impl Meta {
         if second.page_bytes != first.page_bytes || flushed.page_bytes != first.page_bytes {
             return corrupt("the meta pages disagree on the page size");
         }
-        // LMDB makes its map as large as any of them says, and has no way back when it cannot.
+        // LMDB sizes its map for the largest of these, and cannot recover if mapping fails.
         let file_pages = file.metadata()?.len() / first.page_bytes as u64;
         for Self { last_page, .. } in [&first, &second, &flushed] {
             if *last_page > file_pages + PAGES_BEYOND_MAX {
@@ -120,14 +124,14 @@ impl Meta {
             second.clone()
         };
         let safe = Self::pick(Self::pick(first, second), flushed);
-        // Of one transaction, LMDB goes on with the page that is not the flushed one's: they must agree.
+        // If both are for the same transaction, LMDB continues from the regular meta page, so they must agree.
         if latest.transaction == safe.transaction && !latest.has_same_state(&safe) {
             return corrupt("the meta pages describe different trees for the same transaction");
         }
         Ok(safe)
     }
 
-    /// That of the last transaction, whether it was flushed or not.
+    /// Returns the meta page of the latest transaction, whether or not it was flushed.
     pub fn newest(file: &File) -> Result<Self, LmdbError> {
         let first = Self::read(file, 0)?;
         let second = Self::read(file, first.page_bytes as u64)?;
@@ -194,7 +198,7 @@ impl Meta {
     }
 }
 
-/// What a page is for.
+/// The type of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Branch,
@@ -212,7 +216,7 @@ impl Kind {
     }
 }
 
-/// A page as it was read, with a sound header.
+/// A page with a validated header.
 #[derive(Clone, Copy)]
 pub struct Page<'a> {
     bytes: &'a [u8],
@@ -228,11 +232,11 @@ pub struct Node<'a> {
     data: &'a [u8],
 }
 
-/// Where a leaf's value is.
+/// The location of a leaf node's value.
 pub enum ValueLocation<'a> {
     Inline(&'a [u8]),
     Tree(&'a [u8]),
-    /// On so many bytes of overflow pages from this page on.
+    /// The value has `bytes` bytes and is stored on overflow pages starting at `page`.
     Overflow {
         page: u64,
         bytes: usize,
@@ -269,13 +273,13 @@ impl<'a> Page<'a> {
         Ok(page)
     }
 
-    /// Where on the page the value of a node begins.
+    /// Returns the offset of node `i`'s value within the page.
     pub fn value_at(&self, i: usize) -> Result<usize, LmdbError> {
         let at = HEADER_BYTES + u16_at(self.bytes, HEADER_BYTES + 2 * i) as usize;
         Ok(at + NODE_BYTES + self.node(i)?.key.len())
     }
 
-    /// Of an overflow page: how many there are.
+    /// Returns the number of pages that an overflow value occupies.
     pub fn overflow_page_count(&self) -> u64 {
         u32_at(self.bytes, 20).into()
     }
@@ -284,7 +288,8 @@ impl<'a> Page<'a> {
         u16_at(self.bytes, 20) as usize / 2
     }
 
-    /// The first eight bytes of a node's key: of a record its main revision. 0: they are not on the page.
+    /// Returns the first eight bytes of node `i`'s key, which for a record are its main revision. Returns 0 if they are
+    /// outside the page.
     pub fn key_prefix(&self, i: usize) -> u64 {
         let at = HEADER_BYTES + NODE_BYTES + u16_at(self.bytes, HEADER_BYTES + 2 * i) as usize;
         match self.bytes.get(at..at + 8).map(TryInto::try_into) {
@@ -323,12 +328,12 @@ impl<'a> Page<'a> {
 }
 
 impl<'a> Node<'a> {
-    /// Of a branch: the page below.
+    /// Returns the child page of a branch node.
     pub fn child(&self) -> u64 {
         u64::from(self.low) | u64::from(self.flags) << 32
     }
 
-    /// Of a leaf.
+    /// Returns the location of a leaf node's value, or `None` if the node is malformed.
     pub fn value_location(&self) -> Option<ValueLocation<'a>> {
         let size = self.low as usize;
         match self.flags {
@@ -350,14 +355,14 @@ impl<'a> Node<'a> {
     }
 }
 
-/// An entry of a leaf as its visitor gets it.
+/// A leaf entry's value, as passed to a visitor.
 pub struct Value<'a> {
     pub value: &'a [u8],
     pub is_tree: bool,
 }
 
 impl Value<'_> {
-    /// What stands in the main tree.
+    /// Decodes an entry of the main tree as a tree descriptor.
     pub fn tree(&self) -> Result<Tree, LmdbError> {
         if self.is_tree {
             Ok(Tree::read(self.value))

@@ -1,7 +1,7 @@
-//! Brings the pages of one record into the system's cache, so that whoever reads it next waits for no disk.
+//! Loads the pages of one record into the page cache, so that the next read of it does not wait for the disk.
 //!
-//! It holds no transaction and reads by `pread`: where LMDB writes meanwhile it may go astray, and then it gives up. What
-//! it has read is never used.
+//! A prefetch uses `pread` and holds no transaction. If LMDB writes concurrently, it may follow a stale pointer, and
+//! then it gives up. The data that it reads is never used.
 
 use super::page::{HEADER_BYTES, Kind, Meta, Page, Tree, ValueLocation};
 use super::records::{KEY_BUCKET_NAME, Revision, first_greater, key_of};
@@ -9,19 +9,19 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// No tree has more.
+/// Maximum depth of an LMDB tree.
 const LEVELS_MAX: u16 = 32;
-/// Of a value on pages of its own.
+/// Maximum number of bytes to prefetch of a value on overflow pages.
 const VALUE_BYTES_MAX: usize = 16 << 20;
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// A record that is to be fetched.
+/// A request to prefetch one record.
 pub struct Prefetch {
     pub(super) file: Arc<File>,
     pub(super) revision: Revision,
 }
 
-/// Pages as they are in the file now.
+/// Reads pages from the current contents of the file.
 struct Pages<'f> {
     file: &'f File,
     page_bytes: usize,
@@ -29,7 +29,7 @@ struct Pages<'f> {
 }
 
 impl Prefetch {
-    /// Reads the pages on the way to the record, and its own; `None`: it was not found.
+    /// Reads the pages from the root to the record, including its overflow pages. Returns `None` if it was not found.
     pub fn run(&self) -> Option<()> {
         let meta = Meta::newest(&self.file).ok()?;
         let mut pages = Pages {
@@ -56,7 +56,7 @@ impl Prefetch {
 }
 
 impl Pages<'_> {
-    /// That of the records. The main tree has a few names, on one leaf.
+    /// Returns the `key` bucket's descriptor. The main tree has only a few entries, so it is a single leaf.
     fn bucket(&mut self, main: &Tree) -> Option<Tree> {
         let leaf = self.page(main.root?, Kind::Leaf)?;
         let mut nodes = (0..leaf.node_count()).filter_map(|i| leaf.node(i).ok());
@@ -82,7 +82,7 @@ impl Pages<'_> {
             .try_for_each(|at| self.read(number, at, CHUNK_BYTES.min(end - at)))
     }
 
-    /// So many bytes from `at` on, counted from the beginning of a page.
+    /// Reads `length` bytes at offset `at` from the start of page `number`.
     fn read(&mut self, number: u64, at: usize, length: usize) -> Option<()> {
         let start = number.checked_mul(self.page_bytes as u64)?;
         self.buffer.resize(length, 0);

@@ -1,8 +1,8 @@
-//! Reads the records of a file that LMDB has open and writes, without LMDB and on any thread.
+//! Reads records from any thread, bypassing LMDB, while LMDB has the file open for writing.
 //!
-//! The pages that a transaction has written stay as they are until a later one needs room, and it takes none that a read
-//! transaction may still see. So whoever asks for `newest` holds one of LMDB's read transactions that sees this state,
-//! for as long as the records are used.
+//! The pages of a transaction remain unchanged until a later one reuses them, and LMDB never reuses a page that a read
+//! transaction can still see. The caller of `newest` must therefore hold an LMDB read transaction on that state for as
+//! long as it uses the records.
 
 use super::mmap::Mmap;
 use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, ValueLocation};
@@ -12,48 +12,48 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The bucket of records; lmdb-js ends a database's name with a zero.
+/// Name of the bucket that holds the records. lmdb-js terminates database names with a zero byte.
 pub const KEY_BUCKET_NAME: &[u8] = b"key\0";
 const CHECKS_NAME: &[u8] = b"checks\0";
 const DIGESTS: &[u8] = b"digests";
-/// Of a record's key: main revision, '_', sub revision. A tombstone's has one byte more.
+/// Length of a record's key: main revision, '_', sub revision. A tombstone's key has one more byte.
 pub const KEY_BYTES: usize = 17;
-/// So many records are looked for at a time: what one needs of the memory comes while the others ask for theirs.
+/// Lookups are interleaved in batches of this size, so that their CPU cache misses overlap.
 pub const LOOKUP_BATCH_SIZE: usize = 16;
-/// Some slices of a scan.
+/// Read-ahead size, enough for a few slices of a scan.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 const MAP_BYTES_MIN: usize = 64 << 20;
-/// Levels of pages that are read at a time: about 150 leaves.
+/// Height of a subtree that is read as one chunk: about 150 leaves.
 const CHUNK_LEVELS: u16 = 2;
 
-/// Of a put: main and sub.
+/// The main and sub revision of a put.
 pub type Revision = (u64, u64);
-/// Whoever visits a tree says false when it has seen enough.
+/// Visitor of a tree's entries. Returns false to stop.
 type Visit<'v, 'p> = dyn FnMut(&'p [u8], &ValueLocation<'p>) -> Result<bool, LmdbError> + 'v;
-/// Is told key and stored value of a record.
+/// Visitor that receives each record's key and stored value.
 type RecordVisit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), LmdbError> + 'v;
 
-/// The file, open beside LMDB.
+/// A handle on the database file, separate from LMDB's.
 pub struct RecordFile {
     file: Arc<File>,
     map: Mutex<Option<Arc<Mmap>>>,
 }
 
-/// All records as one transaction left them.
+/// A view of all records as of one transaction.
 pub struct Records {
     pages: Pages,
     main: Tree,
     tree: Tree,
 }
 
-/// Neighbouring records: those below a page.
+/// The consecutive records under one page.
 #[derive(Clone, Copy)]
 pub struct Subtree {
     page: u64,
     levels: u16,
 }
 
-/// What a transaction sees of the file.
+/// The pages of the file as of one transaction.
 struct Pages {
     map: Arc<Mmap>,
     page_bytes: usize,
@@ -61,8 +61,10 @@ struct Pages {
 }
 
 impl RecordFile {
+    /// Opens the file read-only.
+    ///
     /// # Errors
-    /// When it cannot be opened.
+    /// Fails if the file cannot be opened.
     pub fn open(path: &Path) -> io::Result<Self> {
         Ok(Self {
             file: Arc::new(File::open(path)?),
@@ -70,10 +72,10 @@ impl RecordFile {
         })
     }
 
-    /// The records as of the last transaction, none being on its way to the file.
+    /// Returns the records as of the latest transaction. No commit may be in progress.
     ///
     /// # Errors
-    /// When pages on the way to them are damaged, or the file cannot be read.
+    /// Fails if the main tree is corrupt or the file cannot be read.
     pub fn newest(&self) -> Result<Records, LmdbError> {
         let meta = Meta::newest(&self.file)?;
         let length = (meta.last_page as usize)
@@ -97,14 +99,14 @@ impl RecordFile {
         }
     }
 
-    /// For any thread, whatever transactions are under way.
+    /// Creates a prefetch request, which can run on any thread regardless of transactions in progress.
     #[must_use]
     pub fn prefetch(&self, revision: Revision) -> Prefetch {
         let file = self.file.clone();
         Prefetch { file, revision }
     }
 
-    /// A map that reaches so far. The file grows, so a new one is made for twice as much.
+    /// Returns a mapping of at least `length` bytes. A new mapping is twice that size, because the file grows.
     fn map(&self, length: usize) -> io::Result<Arc<Mmap>> {
         let mut cached = self.map.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(map) = cached.as_ref().filter(|map| map.length() >= length) {
@@ -116,7 +118,7 @@ impl RecordFile {
     }
 }
 
-/// A record where it lies in the file.
+/// A record in its stored form, borrowed from the file.
 #[derive(Clone, Copy, Default)]
 pub struct StoredRecord<'r> {
     key: [u8; KEY_BYTES],
@@ -124,13 +126,13 @@ pub struct StoredRecord<'r> {
 }
 
 impl StoredRecord<'_> {
-    /// The record itself, its checksum verified; `None` when it is not what was written. See `compression::open`.
+    /// Returns the uncompressed, verified record, or `None` if it is corrupt. See `compression::decode`.
     pub fn decode<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
         compression::decode(&self.key, self.bytes, buffer)
     }
 }
 
-/// A record on the way to it.
+/// The state of one lookup in a batch.
 #[derive(Clone, Copy)]
 struct Lookup<'r> {
     key: [u8; KEY_BYTES],
@@ -140,10 +142,10 @@ struct Lookup<'r> {
 }
 
 impl Records {
-    /// Finds the records of up to `TOGETHER` revisions.
+    /// Looks up the records of up to `LOOKUP_BATCH_SIZE` revisions.
     ///
     /// # Errors
-    /// Which one is not there.
+    /// Returns the index of a revision that could not be found.
     pub fn find<'r>(
         &'r self,
         finder: &mut LeafFinder,
@@ -177,7 +179,7 @@ impl Records {
         Ok(found)
     }
 
-    /// Has the disk begin to read what lies behind a put's record: mostly the next ones, as records are appended.
+    /// Starts read-ahead of the data after a put's record. Records are appended, so that is usually the next records.
     pub fn read_ahead(&self, revision: Revision) {
         if let Ok([record, ..]) = self.find(&mut LeafFinder::default(), &[revision]) {
             self.pages
@@ -186,7 +188,7 @@ impl Records {
         }
     }
 
-    /// The value with its checksum.
+    /// Returns the stored value, including its checksum.
     fn stored<'r>(&'r self, lookup: &Lookup<'r>) -> Result<&'r [u8], LmdbError> {
         let Some(leaf) = lookup.leaf else {
             return corrupt("no leaf page for the record");
@@ -204,11 +206,11 @@ impl Records {
         }
     }
 
-    /// What the same transaction has stored of all buckets' digests, which no other has: their checksum is still behind
-    /// them.
+    /// Returns the bucket digests that the same transaction stored, still followed by their checksum. They differ from
+    /// those of any other transaction.
     ///
     /// # Errors
-    /// When a page on the way to them is damaged.
+    /// Fails if a page on the path to them is corrupt.
     pub fn digests(&self) -> Result<Option<&[u8]>, LmdbError> {
         let Some(checks) = self.pages.bucket(&self.main, CHECKS_NAME)? else {
             return Ok(None);
@@ -223,17 +225,18 @@ impl Records {
         Ok(found)
     }
 
-    /// All of them; `None`: there are none.
+    /// Returns the whole tree, or `None` if there are no records.
     #[must_use]
     pub fn root(&self) -> Option<Subtree> {
         let levels = self.tree.depth;
         self.tree.root.map(|page| Subtree { page, levels })
     }
 
-    /// The first piece of a part that is read soon; the other pieces are put on `waiting`, the next one last.
+    /// Splits `part` and returns its first chunk, a subtree small enough to read quickly. The remaining subtrees are
+    /// pushed onto `pending`, with the next one last.
     ///
     /// # Errors
-    /// When a page above them is damaged.
+    /// Fails if a branch page is corrupt.
     pub fn split_first_chunk(
         &self,
         part: Subtree,
@@ -253,12 +256,11 @@ impl Records {
         Ok(first)
     }
 
-    /// Goes on with a CRC over key and value of a part's records, which it verifies, in order of revision. `counts` is asked
-    /// of each key whether its record counts; `None`: no further one does. The result is the CRC and how many bytes it is
-    /// of.
+    /// Verifies the records of a subtree and extends `crc` with their keys and values, in revision order. `filter`
+    /// returns whether to include a key's record, or `None` to stop. Returns the CRC and the number of bytes hashed.
     ///
     /// # Errors
-    /// When a page is damaged, or a record is not what was written.
+    /// Fails if a page is corrupt or a record fails its checksum.
     pub fn hash(
         &self,
         part: &Subtree,
@@ -286,12 +288,12 @@ impl Records {
     }
 }
 
-/// A pass over all records, leaf by leaf.
+/// Iterates over all records, one leaf at a time.
 pub struct LeafCursor {
     records: Arc<Records>,
-    /// The branches above the last leaf, the root first, and the child of each that comes next.
+    /// The branches on the path to the last leaf, root first, each with the index of its next child.
     branches: Vec<(u64, usize)>,
-    /// Where it begins.
+    /// The root page, until the first leaf has been visited.
     root: Option<u64>,
 }
 
@@ -305,10 +307,10 @@ impl LeafCursor {
         }
     }
 
-    /// Visits key and stored value of each record on the next leaf; false: there is none.
+    /// Visits the key and stored value of each record on the next leaf. Returns false if no leaf is left.
     ///
     /// # Errors
-    /// When a page is damaged, or what the visitor says.
+    /// Fails if a page is corrupt or the visitor fails.
     pub fn visit_next_leaf(&mut self, visit: &mut RecordVisit<'_>) -> Result<bool, LmdbError> {
         let next = match self.root.take() {
             Some(root) => Some(root),
@@ -378,7 +380,7 @@ impl Pages {
         }
     }
 
-    /// The value that is at a place, or on pages of its own from there on.
+    /// Returns a value, which is stored either inline or on overflow pages.
     fn value<'p>(&'p self, location: &ValueLocation<'p>) -> Result<&'p [u8], LmdbError> {
         match *location {
             ValueLocation::Inline(value) => Ok(value),
@@ -405,7 +407,7 @@ impl Pages {
         }
     }
 
-    /// Of a page so many levels above the ground; false when enough was seen.
+    /// Visits the entries under page `number`, whose subtree has `levels` levels. Returns false if the visitor stopped.
     fn visit_subtree<'p>(
         &'p self,
         number: u64,
@@ -432,17 +434,17 @@ impl Pages {
     }
 }
 
-/// Finds the leaves of records. Revisions that follow the one before are mostly on the same.
+/// Finds the leaf of a record. Caches the last result, because consecutive revisions are usually on the same leaf.
 #[derive(Default)]
 pub struct LeafFinder {
     leaf: u64,
-    /// Records above this main revision, and below that one, are on that leaf.
+    /// Records whose main revision is strictly between these bounds are on `leaf`.
     lower_bound: u64,
     upper_bound: u64,
 }
 
 impl LeafFinder {
-    /// The number of the leaf on which the record is, if it is there at all.
+    /// Returns the number of the leaf that holds the record, if the record exists.
     fn leaf_of(
         &mut self,
         records: &Records,
@@ -458,7 +460,7 @@ impl LeafFinder {
         self.upper_bound = u64::MAX;
         for _ in 1..records.tree.depth {
             let page = records.pages.page(number, false)?;
-            // The first node's key is not written: it stands for all that are below the second one's.
+            // The first node's key is not stored: its child covers all keys less than the second key.
             let next = first_greater(&page, main, key, 1)?;
             if next < page.node_count() {
                 self.upper_bound = page.key_prefix(next);
@@ -470,7 +472,7 @@ impl LeafFinder {
     }
 }
 
-/// That of a put's record.
+/// Returns the key of a put's record.
 pub fn key_of((main, sub): Revision) -> [u8; KEY_BYTES] {
     let mut key = [b'_'; KEY_BYTES];
     key[..8].copy_from_slice(&main.to_be_bytes());
@@ -478,7 +480,8 @@ pub fn key_of((main, sub): Revision) -> [u8; KEY_BYTES] {
     key
 }
 
-/// Where a record would be if the revisions on the leaf were evenly spread; they follow each other until a compaction.
+/// Estimates a record's slot by interpolating between the leaf's first and last revisions. Revisions are consecutive
+/// until a compaction.
 fn likely_slot(leaf: &Page, main: u64) -> usize {
     let last = leaf.node_count().saturating_sub(1);
     if last == 0 {
@@ -507,7 +510,8 @@ fn node_of<'r>(leaf: &Page<'r>, lookup: &Lookup) -> Result<Option<Node<'r>>, Lmd
     Ok((node.key == lookup.key).then_some(node))
 }
 
-/// The first node from `from` on whose key, a record's, is above; the count of nodes when there is none.
+/// Returns the index of the first node at or after `from` whose key is greater than the record key `key`, or the node
+/// count if there is none.
 pub fn first_greater(page: &Page, main: u64, key: &[u8], from: usize) -> Result<usize, LmdbError> {
     let (mut low, mut high) = (from, page.node_count().max(from));
     while low < high {

@@ -1,10 +1,10 @@
-//! Checksums, digests and pages that have rotted. Whole files are damaged in `src/storage/backend/corruption.test.ts`.
+//! Tests of checksums, digests and corrupt pages. The TypeScript tests in `src/storage/backend/` corrupt whole files.
 
 use super::page::{Meta, Page, ValueLocation};
 use super::*;
 use std::os::unix::fs::FileExt;
 
-/// A small generator, so that the tests need no crate.
+/// A small xorshift generator, which avoids a dependency.
 fn random(state: &mut u64) -> u64 {
     *state ^= *state << 13;
     *state ^= *state >> 7;
@@ -93,7 +93,7 @@ fn rejects_truncated_digests() {
     }
 }
 
-/// A meta page of an environment without entries.
+/// Returns a meta page of an empty environment.
 fn meta_page(transaction: u64, last_page: u64, is_flushed: bool) -> [u8; 160] {
     let mut bytes = [0; 160];
     bytes[18] = 0x08;

@@ -1,4 +1,5 @@
-//! Walks the trees of a file. Each page may be reached once, and no free page may be reached.
+//! Walks and validates the trees of an LMDB file. Every page must be reachable at most once, and no reachable page may
+//! be on the free list.
 
 use super::digest::Digest;
 use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, Value, ValueLocation, u64_at};
@@ -7,18 +8,18 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::thread;
 
-/// No tree of LMDB is deeper.
+/// Maximum depth of an LMDB tree.
 const DEPTH_MAX: u16 = 32;
-/// Of the tree of free pages: its keys are numbers.
+/// Tree flag: the keys are integers. Set on the tree of free pages.
 const INTEGER_KEY: u16 = 0x08;
-/// lmdb-js's own mark of a tree whose keys it compares; the order is that of the bytes.
+/// Flag that lmdb-js sets on trees that use its own key comparison, which is bytewise.
 const TREE_FLAGS: u16 = 0x100;
 
 type Visit<'a> = dyn FnMut(&[u8], &Value) -> Result<(), LmdbError> + 'a;
 /// Adds an entry to a digest.
 type Add<'a> = dyn Fn(&mut Digest, &[u8], &Value) -> Result<(), LmdbError> + Sync + 'a;
 
-/// Pages that are read at a time where one follows the other, as in a bucket that was filled in order.
+/// Number of pages to read ahead when pages are sequential, as in a bucket that was filled in key order.
 const PAGES_AHEAD: usize = 64;
 
 pub struct TreeWalker<'f> {
@@ -26,26 +27,26 @@ pub struct TreeWalker<'f> {
     page_bytes: usize,
     last_page: u64,
     file_pages: u64,
-    /// Pages that were read, from this one on.
+    /// Read-ahead buffer. It holds consecutive pages from `read_ahead_start` on.
     read_ahead: Vec<u8>,
     read_ahead_start: u64,
-    /// One bit a page.
+    /// Bitmap of the pages reached so far.
     reached: Vec<u64>,
     overflow: Vec<u8>,
 }
 
-/// What is known of the tree under way.
+/// Validation state of the tree being walked.
 struct TreeProgress<'t> {
     name: &'t str,
     tree: &'t Tree,
     is_integer: bool,
     found: Tree,
     last_key: Option<Vec<u8>>,
-    /// No key from here on may be less.
+    /// Lower bound for all following keys.
     low_key: Vec<u8>,
 }
 
-/// A page below a branch, and the key before it; the first one has none.
+/// A branch's child page and its separator key. The first child has no key.
 struct Child {
     key: Option<Vec<u8>>,
     page: u64,
@@ -59,7 +60,7 @@ impl<'t> TreeProgress<'t> {
         } else {
             tree.flags & !TREE_FLAGS == 0
         };
-        // Without a depth no level would be that of the leaves, where the way down ends.
+        // With depth 0, the descent would never reach the leaf level, where it ends.
         if !flags_are_valid || tree.depth > DEPTH_MAX || tree.root.is_some() != (tree.depth > 0) {
             return corrupt(format!(
                 "bucket \"{name}\" has invalid flags {:#x} or depth {}",
@@ -83,7 +84,7 @@ impl<'t> TreeProgress<'t> {
         })
     }
 
-    /// All of it was found.
+    /// Checks that the pages and entries found match the tree's descriptor.
     fn finish(&self) -> Result<(), LmdbError> {
         let Self {
             name, tree, found, ..
@@ -96,7 +97,7 @@ impl<'t> TreeProgress<'t> {
         ))
     }
 
-    /// What comes next begins with this key.
+    /// Checks that a branch's separator key follows all previous keys, and makes it the lower bound for the next ones.
     fn check_separator(&mut self, key: &[u8]) -> Result<(), LmdbError> {
         let follows = self
             .last_key
@@ -113,7 +114,7 @@ impl<'t> TreeProgress<'t> {
         Ok(())
     }
 
-    /// Takes in what another has found from where this one ended.
+    /// Merges the results of another walker, which continued where this one stopped.
     fn merge(&mut self, next: TreeProgress) {
         self.found.branches += next.found.branches;
         self.found.leaves += next.found.leaves;
@@ -172,7 +173,7 @@ impl<'f> TreeWalker<'f> {
         progress.finish()
     }
 
-    /// The digest of a tree's entries. One with branches is read by as many threads as there are cores.
+    /// Computes the digest of a tree's entries. A tree with branches is read by one thread per core.
     pub fn digest(&mut self, name: &str, tree: &Tree, add: &Add) -> Result<Digest, LmdbError> {
         let threads = thread::available_parallelism().map_or(1, usize::from);
         let mut digest = Digest::default();
@@ -200,7 +201,7 @@ impl<'f> TreeWalker<'f> {
                 .into_iter()
                 .map(|(part, thread)| match thread {
                     Ok(thread) => (part, thread.join().expect("a panic aborts the process")),
-                    // The system gives none.
+                    // The thread could not be created, so do its work here.
                     Err(_) => (part, read(part)),
                 })
                 .collect()
@@ -218,7 +219,7 @@ impl<'f> TreeWalker<'f> {
         Ok(digest)
     }
 
-    /// What is below the root, a branch.
+    /// Returns the children of the root, which must be a branch.
     fn children(
         &mut self,
         progress: &mut TreeProgress,
@@ -245,7 +246,7 @@ impl<'f> TreeWalker<'f> {
             .collect()
     }
 
-    /// Reads some neighbouring children of a tree's root.
+    /// Walks a run of adjacent children of a tree's root.
     fn walk_children<'t>(
         &mut self,
         name: &'t str,
@@ -266,7 +267,7 @@ impl<'f> TreeWalker<'f> {
         Ok((progress, digest))
     }
 
-    /// For another thread, which has reached nothing yet.
+    /// Returns a walker for another thread, with no pages reached yet.
     fn fork(&self) -> Self {
         Self {
             read_ahead: Vec::new(),
@@ -276,7 +277,7 @@ impl<'f> TreeWalker<'f> {
         }
     }
 
-    /// What another has reached, this one must not have.
+    /// Merges the pages that another walker reached. Fails if both reached the same page.
     fn merge(&mut self, other: &Self) -> Result<(), LmdbError> {
         if self.reached.len() < other.reached.len() {
             self.reached.resize(other.reached.len(), 0);
@@ -373,7 +374,7 @@ impl<'f> TreeWalker<'f> {
         }
     }
 
-    /// Reads a value of its own pages; returns how many.
+    /// Reads a value's overflow pages into `self.overflow` and returns their number.
     fn read_overflow(&mut self, number: u64, bytes: usize) -> Result<u64, LmdbError> {
         let pages = (HEADER_BYTES + bytes).div_ceil(self.page_bytes);
         self.mark_reached(number, pages as u64)?;
@@ -392,7 +393,7 @@ impl<'f> TreeWalker<'f> {
         }
     }
 
-    /// A page's bytes. The first that follows the one before is read with those behind it.
+    /// Returns a page's bytes. If the page directly follows the buffered ones, the next pages are read along with it.
     fn read_tree_page(&mut self, number: u64) -> Result<Vec<u8>, LmdbError> {
         let end = self.read_ahead_start + (self.read_ahead.len() / self.page_bytes) as u64;
         if !(self.read_ahead_start..end).contains(&number) {
@@ -401,7 +402,7 @@ impl<'f> TreeWalker<'f> {
             let mut read_ahead = std::mem::take(&mut self.read_ahead);
             read_ahead.resize(available * self.page_bytes, 0);
             if available > 1 && self.read(&mut read_ahead, number).is_err() {
-                // One behind it, perhaps, that nobody uses.
+                // The error may be in a later page that is not in use. Retry with this page alone.
                 read_ahead.truncate(self.page_bytes);
             }
             if read_ahead.len() <= self.page_bytes {
@@ -444,8 +445,8 @@ impl<'f> TreeWalker<'f> {
         Ok(())
     }
 
-    /// The tree of free pages: lists of page numbers, a negative number −n before a page meaning n pages from it on,
-    /// zeros being room.
+    /// Checks the tree of free pages. Its values are lists of page numbers. A negative number −n before a page number
+    /// denotes n consecutive pages, and zeros are unused slots.
     pub fn check_free_pages(&mut self, tree: &Tree) -> Result<(), LmdbError> {
         let mut free: Vec<(u64, u64)> = Vec::new();
         self.tree("free pages", tree, &mut |_, node| {

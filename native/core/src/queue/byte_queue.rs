@@ -1,33 +1,33 @@
-//! A bounded queue of byte records between threads, with one coalesced wake-up of the receiver.
+//! A bounded queue of byte records between threads that coalesces wake-ups of the receiver.
 //!
-//! Any number of threads send; one thread at a time receives. The receiver is woken once, by the first record
-//! after it has found the queue empty, and then takes everything that waits.
+//! Any number of threads may send, and one thread at a time may receive. After the receiver has found the queue empty,
+//! the next record wakes it once, and it then drains the queue.
 //!
-//! Records start with their own length as a little-endian `u32`; it counts the whole record, which is what
-//! lets the receiver copy whole records only.
+//! Each record starts with its total length as a little-endian `u32`, which lets the receiver copy only whole records.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A buffer larger than this is given back to the allocator once it is empty.
+/// An empty buffer larger than this is freed instead of reused.
 const BUFFER_BYTES_KEPT: usize = 1 << 20;
-/// A block is closed and the next one begun when it holds this much, so that growth copies little.
+/// A new block is started at this size, so that growing the queue copies little.
 const BLOCK_BYTES: usize = 1 << 20;
 
 type Wake = Box<dyn Fn() + Send>;
 
-/// Wakes a receiver that may go away at any time; once `clear` has returned, no call is made any more.
+/// Holds the wake-up callback of a receiver that may go away at any time. The callback is never called after `clear`
+/// returns.
 #[derive(Default)]
 pub struct WakeSlot(Mutex<Option<Wake>>);
 
 impl WakeSlot {
-    /// Sets what `wake` calls.
+    /// Sets the callback.
     pub fn set(&self, wake: Wake) {
         *lock(&self.0) = Some(wake);
     }
 
-    /// Drops the callback, waiting for a call under way.
+    /// Drops the callback, waiting for a call in progress to return.
     pub fn clear(&self) {
         let taken = lock(&self.0).take();
         drop(taken);
@@ -41,24 +41,24 @@ impl WakeSlot {
     }
 }
 
-/// The records on their way, oldest block first.
+/// The senders' side: queued records, oldest block first.
 #[derive(Default)]
 struct Inbound {
     blocks: VecDeque<Vec<u8>>,
     /// An empty block kept for the next send.
     spare: Vec<u8>,
-    /// The receiver found the queue empty and waits to be woken.
+    /// Set when the receiver has found the queue empty and needs a wake-up for the next record.
     armed: bool,
 }
 
-/// The block that is being read.
+/// The receiver's side: the block being read.
 #[derive(Default)]
 struct Outbound {
     block: Vec<u8>,
     next: usize,
 }
 
-/// See the module.
+/// A bounded multi-producer, single-consumer queue of length-prefixed records.
 pub struct ByteQueue {
     capacity: usize,
     inbound: Mutex<Inbound>,
@@ -68,15 +68,15 @@ pub struct ByteQueue {
     wake: WakeSlot,
 }
 
-/// Why `receive` could not copy anything although records wait.
+/// Error from `receive`: the next record does not fit into the buffer.
 #[derive(Debug, PartialEq, Eq)]
 pub struct BufferTooSmall {
-    /// Length of the record that waits.
+    /// Length of the next record.
     pub needed: usize,
 }
 
 impl ByteQueue {
-    /// A queue that refuses records once `capacity` bytes wait.
+    /// Creates a queue that rejects records once `capacity` bytes are queued.
     pub fn new(capacity: usize) -> ByteQueue {
         ByteQueue {
             capacity,
@@ -101,12 +101,13 @@ impl ByteQueue {
         queued == 0 || queued + count <= self.capacity
     }
 
-    /// The bound given at the start.
+    /// Returns the capacity in bytes.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// What wakes the receiver. If records wait already it is called at once, as their own wake-up met nobody.
+    /// Sets the callback that wakes the receiver. If records are already queued, it is called immediately, because
+    /// their wake-up had no receiver.
     pub fn set_wake(&self, wake: Wake) {
         self.wake.set(wake);
         if self.queued_bytes() > 0 {
@@ -115,12 +116,12 @@ impl ByteQueue {
         }
     }
 
-    /// After this, the callback is not called again.
+    /// Removes the callback. It is never called after this returns.
     pub fn clear_wake(&self) {
         self.wake.clear();
     }
 
-    /// Takes all of `records`, whatever the bound, and leaves it empty; does not wake.
+    /// Moves all of `records` into the queue, ignoring the capacity. Does not wake the receiver.
     pub fn append(&self, records: &mut Vec<u8>) {
         if records.is_empty() {
             return;
@@ -138,7 +139,7 @@ impl ByteQueue {
         inbound.blocks.push_back(std::mem::replace(records, fresh));
     }
 
-    /// Sends one record given in parts, with `padding` zero bytes after it. False when it does not fit.
+    /// Sends one record, consisting of `parts` followed by `padding` zero bytes. Returns false if it does not fit.
     pub fn send(&self, parts: [&[u8]; 2], padding: usize) -> bool {
         let length = parts[0].len() + parts[1].len() + padding;
         let mut inbound = lock(&self.inbound);
@@ -166,7 +167,7 @@ impl ByteQueue {
         true
     }
 
-    /// Wakes the receiver if records wait and it has not been woken since it found the queue empty.
+    /// Wakes the receiver if records are queued and it has not been woken since it last found the queue empty.
     pub fn wake_if_due(&self) {
         let mut inbound = lock(&self.inbound);
         if inbound.blocks.is_empty() || !std::mem::replace(&mut inbound.armed, false) {
@@ -176,7 +177,8 @@ impl ByteQueue {
         self.wake.wake();
     }
 
-    /// Copies whole records into `into` and returns their bytes; 0 when nothing is left, which arms the wake-up.
+    /// Copies whole records into `into` and returns the number of bytes. Returns 0 if the queue is empty, which arms
+    /// the wake-up.
     pub fn receive(&self, into: &mut [u8]) -> Result<usize, BufferTooSmall> {
         let mut outbound = lock(&self.outbound);
         let mut filled = 0;
@@ -203,7 +205,7 @@ impl ByteQueue {
         Ok(filled)
     }
 
-    /// Moves on to the next block; false when there is none, and then `arm` asks for a wake-up.
+    /// Advances to the next block. If there is none, returns false and, if `arm` is set, arms the wake-up.
     fn next_block(&self, outbound: &mut Outbound, arm: bool) -> bool {
         let mut empty = std::mem::take(&mut outbound.block);
         outbound.next = 0;
@@ -225,7 +227,7 @@ impl ByteQueue {
     }
 }
 
-/// How many of `bytes` are whole records that fit into `room`.
+/// Returns the total length of the leading whole records in `bytes` that fit into `space`.
 fn whole_records(bytes: &[u8], space: usize) -> usize {
     if bytes.len() <= space {
         return bytes.len();

@@ -1,24 +1,25 @@
-//! Mailboxes: bounded byte queues between JavaScript threads, found by a number that can be sent to a worker.
+//! Mailboxes: bounded byte queues between JavaScript threads. Each is identified by a numeric handle that can be passed
+//! to a worker.
 //!
-//! A message is received as `{u32 length, u32 0, bytes, zeros up to a multiple of 8}`, so it begins 8-byte
-//! aligned. Here the record's own length (see `byte_queue`) is the padded one, and the receiver's view of it
-//! is corrected in `receive`.
+//! A message is received as `{u32 length, u32 0, bytes, zeros up to a multiple of 8}`, so its bytes are 8-byte aligned.
+//! Inside the queue, the first word is instead the padded record length that `byte_queue` requires. `receive` rewrites
+//! the prefix.
 
 use crate::queue::byte_queue::{BufferTooSmall, ByteQueue};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
-/// Bytes before a message.
+/// Size of the prefix before each message.
 pub const PREFIX_BYTES: usize = 8;
 
-/// A message's largest length.
+/// Maximum length of a message.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 30;
 
 static OPEN: LazyLock<Mutex<HashMap<u32, Arc<Mailbox>>>> = LazyLock::new(Mutex::default);
 static NEXT_HANDLE: AtomicU32 = AtomicU32::new(1);
 
-/// See the module.
+/// A bounded message queue that any thread can look up by its handle.
 pub struct Mailbox {
     handle: u32,
     queue: ByteQueue,
@@ -26,7 +27,7 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// Opens a mailbox in which at most `capacity` bytes wait.
+    /// Opens a mailbox that queues at most `capacity` bytes.
     pub fn open(capacity: usize) -> Arc<Mailbox> {
         let handle = NEXT_HANDLE.fetch_add(1, Ordering::Relaxed);
         let mailbox = Arc::new(Mailbox {
@@ -38,17 +39,17 @@ impl Mailbox {
         mailbox
     }
 
-    /// The open mailbox called `handle`.
+    /// Returns the open mailbox with this handle.
     pub fn find(handle: u32) -> Option<Arc<Mailbox>> {
         registry().get(&handle).cloned()
     }
 
-    /// Names this mailbox in every thread of the process.
+    /// Returns the handle, which identifies this mailbox in every thread of the process.
     pub fn handle(&self) -> u32 {
         self.handle
     }
 
-    /// Sends one message; false when it does not fit now or the mailbox is closed.
+    /// Sends one message. Returns false if the mailbox is full or closed.
     pub fn send(&self, message: &[u8]) -> bool {
         if self.closed.load(Ordering::Acquire) || message.len() > MESSAGE_BYTES_MAX {
             return false;
@@ -57,7 +58,7 @@ impl Mailbox {
         self.queue.send([&prefix, message], padding)
     }
 
-    /// Sends one message whatever the capacity, for what is bounded elsewhere; a closed mailbox drops it.
+    /// Sends one message regardless of the capacity, for traffic that is bounded elsewhere. A closed mailbox drops it.
     pub fn send_always(&self, message: &[u8]) {
         if self.closed.load(Ordering::Acquire) {
             return;
@@ -71,7 +72,7 @@ impl Mailbox {
         self.queue.wake_if_due();
     }
 
-    /// Copies whole messages into `into`; returns how many bytes, 0 when none is left.
+    /// Copies whole messages into `into`. Returns the number of bytes, or 0 if the mailbox is empty.
     pub fn receive(&self, into: &mut [u8]) -> Result<usize, BufferTooSmall> {
         let filled = self.queue.receive(into)?;
         let mut at = 0;
@@ -84,17 +85,17 @@ impl Mailbox {
         Ok(filled)
     }
 
-    /// What wakes the receiver; called at once when messages wait.
+    /// Sets the callback that wakes the receiver. It is called immediately if messages are already queued.
     pub fn set_wake(&self, wake: Box<dyn Fn() + Send>) {
         self.queue.set_wake(wake);
     }
 
-    /// After this the callback is not called again.
+    /// Removes the callback. It is never called after this returns.
     pub fn clear_wake(&self) {
         self.queue.clear_wake();
     }
 
-    /// Refuses further messages, wakes nobody any more, and forgets the handle.
+    /// Closes the mailbox: rejects further messages, removes the callback and unregisters the handle.
     pub fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.queue.clear_wake();
@@ -102,7 +103,7 @@ impl Mailbox {
     }
 }
 
-/// What goes before a message and how many zeros after it.
+/// Returns a message's prefix and the number of padding bytes after it.
 fn frame(message: &[u8]) -> ([u8; PREFIX_BYTES], usize) {
     let padding = message.len().wrapping_neg() & 7;
     let record = (PREFIX_BYTES + message.len() + padding) as u32;

@@ -1,15 +1,16 @@
-//! Writes that never wait for a reader longer than they may: for logs, which must not hold up the server.
+//! Writes with a bounded wait, for log output, which must never block the server.
 //!
-//! A pipe or a terminal whose reader pauses blocks whoever writes, and making the file non-blocking would do so for all
-//! processes that share it. So each piece is written only once the file says that it takes one.
+//! Writing to a pipe or terminal blocks when its reader stalls. `O_NONBLOCK` is not an option, because it would affect
+//! all processes that share the file. Instead, each chunk is written only after `poll` reports that the file is
+//! writable.
 
 use std::os::fd::RawFd;
 
-/// What a pipe takes whole when it takes anything: PIPE_BUF.
+/// `PIPE_BUF`: a writable pipe accepts this many bytes without blocking.
 const CHUNK_BYTES: usize = 4096;
 
-/// Writes `bytes` as far as `file` takes them, waiting up to `wait_ms` for each piece; returns how many were written.
-/// Whatever else stops it, such as a full disk or a reader that is gone, counts as taking no more.
+/// Writes as much of `bytes` as `file` accepts, waiting up to `wait_ms` for each chunk. Returns the number of bytes
+/// written. Any error, such as a full disk or a closed pipe, just ends the write.
 pub fn write_bounded(file: RawFd, bytes: &[u8], wait_ms: i32) -> usize {
     let mut written = 0;
     for chunk in bytes.chunks(CHUNK_BYTES) {
@@ -32,13 +33,13 @@ fn wait_writable(file: RawFd, wait_ms: i32) -> bool {
         events: libc::POLLOUT,
         revents: 0,
     };
-    // SAFETY: it is one valid pollfd, ours alone.
+    // SAFETY: the pointer refers to one valid, exclusively borrowed `pollfd`.
     let ready = unsafe { libc::poll(&mut poll, 1, wait_ms) };
     ready == 1 && poll.revents & libc::POLLOUT != 0
 }
 
 fn write(file: RawFd, chunk: &[u8]) -> usize {
-    // SAFETY: the pointer and the length are those of one slice.
+    // SAFETY: the pointer and length come from the same slice.
     let written = unsafe { libc::write(file, chunk.as_ptr().cast(), chunk.len()) };
     usize::try_from(written).unwrap_or(0)
 }

@@ -1,12 +1,13 @@
-//! Single datagrams to sockets of this machine: systemd hears by them that the server is ready (sd_notify(3)), and its
-//! journal takes log lines.
+//! Sends single datagrams to local Unix sockets: readiness notifications to systemd (sd_notify(3)), and log lines to
+//! its journal.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Sends `datagram` to `socket`, a path or, on Linux, `@` and a name in the abstract namespace. False: whoever listens
-/// there has had no room for it within `wait`. An empty one is not sent: it only shows whether somebody listens.
+/// Sends `datagram` to `socket`, which is a path or, on Linux, `@` followed by an abstract socket name. Returns false
+/// if the receiver's queue stayed full for `wait`. An empty datagram is not sent; the call then only checks that a
+/// receiver is listening.
 pub fn send(socket: &str, datagram: &[u8], wait: Duration) -> io::Result<bool> {
     let sender = UnixDatagram::unbound()?;
     if wait.is_zero() {

@@ -1,6 +1,7 @@
-//! A lock that keeps a second process off a data folder.
+//! An exclusive lock that prevents a second process from using a data directory.
 //!
-//! `flock(2)` on a file that stays: the kernel drops the lock when the process ends, however it ends.
+//! It is a `flock(2)` on a file that is never removed. The kernel releases the lock when the process exits, for any
+//! reason.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -12,7 +13,7 @@ pub struct DirLock {
     _file: File,
 }
 
-/// Locks the file at `path`, making it if needed. `Ok(None)`: another process holds it.
+/// Locks the file at `path`, creating it if necessary. Returns `Ok(None)` if another process holds the lock.
 pub fn try_lock(path: &Path) -> io::Result<Option<DirLock>> {
     let file = OpenOptions::new()
         .create(true)

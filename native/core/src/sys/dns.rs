@@ -1,8 +1,8 @@
-//! Host name resolution that a DNS outage cannot spread through.
+//! Host name resolution that limits the impact of a DNS outage.
 //!
 //! Each lookup runs on its own thread, at most one per name, so a name that hangs delays neither other names nor
 //! libuv's pool. While the resolver is slow or failing, callers get the name's last known addresses. These are
-//! forgotten as soon as the resolver says that the name does not exist.
+//! discarded as soon as the resolver reports that the name does not exist.
 
 use std::collections::HashMap;
 use std::ffi::CString;
@@ -44,7 +44,8 @@ struct Entry<V> {
 
 type Lookup<K, V> = dyn Fn(&K) -> Result<V, LookupError> + Send + Sync;
 
-/// Runs a blocking lookup function as the module describes.
+/// Runs a blocking lookup function on one thread per key, and serves the last known result while a lookup is slow or
+/// failing.
 pub struct Resolver<K, V> {
     lookup: Box<Lookup<K, V>>,
     entries: Mutex<HashMap<K, Entry<V>>>,

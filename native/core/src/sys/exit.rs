@@ -1,10 +1,10 @@
-//! Ends the process at once.
+//! Immediate process exit.
 //!
-//! After a failed write nothing may be written any more. An ordinary exit would run the cleanup of every
-//! library in the process, and LMDB's flushes once more: that could confirm pages whose first flush was lost.
+//! After a failed write, nothing more may be written. A normal exit runs every library's cleanup handlers, and LMDB's
+//! handler calls fsync again. That could mark pages as durable although their first fsync failed.
 
-/// Ends the process with `code`, without any cleanup: no exit handler runs, no buffer is flushed.
+/// Exits with `code` without running exit handlers or flushing buffers.
 pub fn exit_now(code: i32) -> ! {
-    // SAFETY: `_exit` takes any code and does not return.
+    // SAFETY: `_exit` accepts any code and does not return.
     unsafe { libc::_exit(code) }
 }

@@ -1,13 +1,13 @@
-//! Unix sockets without a file: a descriptor of this process leads to them.
+//! Unix sockets that have no directory entry and are reached through a file descriptor of this process.
 
 use std::io;
 use std::path::Path;
 
-/// Has `/proc/self/fd/<descriptor>` lead to the socket at `path`, whose file is removed. The descriptor is one that the
-/// caller has open for this.
+/// Makes `/proc/self/fd/<descriptor>` refer to the socket at `path`, then removes the socket's file. `descriptor` must
+/// be an open descriptor that the caller reserved for this purpose.
 ///
 /// # Errors
-/// When there is no such file or descriptor, or no /proc.
+/// Fails if the file or the descriptor does not exist, or if /proc is unavailable.
 #[cfg(target_os = "linux")]
 pub fn hold(path: &Path, descriptor: i32) -> io::Result<()> {
     use std::fs::{OpenOptions, remove_file};
@@ -18,7 +18,7 @@ pub fn hold(path: &Path, descriptor: i32) -> io::Result<()> {
         .read(true)
         .custom_flags(libc::O_PATH)
         .open(path)?;
-    // SAFETY: both descriptors are open, and nobody uses what the second one was.
+    // SAFETY: both descriptors are open, and the file that the second one replaces is not in use.
     if unsafe { libc::dup3(socket.as_raw_fd(), descriptor, libc::O_CLOEXEC) } < 0 {
         return Err(io::Error::last_os_error());
     }

@@ -1,8 +1,8 @@
-//! Gives large files, their maps and their pages in the cache back to the system piece by piece.
+//! Releases large files, their mappings and their page cache incrementally.
 //!
-//! Done at once, each holds others up. Whoever closes a removed file last frees all its blocks, and the log's next
-//! flush waits for the file system's journal: 60 ms for 4 GB. Whoever unmaps a file holds the lock of the address space,
-//! which every thread needs to get memory: more than a second for 14 GB.
+//! Releasing them all at once stalls other threads. The last close of a removed file frees all of its blocks, and the
+//! next WAL fsync waits for the file system's journal: 60 ms for 4 GB. Unmapping a file holds the address space lock,
+//! which every thread needs to allocate memory: more than a second for 14 GB.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -15,23 +15,24 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Of a file so much is freed at a time, and the disk then left alone for twice as long as that took.
+/// Number of bytes by which a file is truncated in one step.
 const FILE_STEP_BYTES: u64 = 32 << 20;
 /// After each step, pause for this many times as long as the step took.
 const PAUSE_FACTOR: u32 = 2;
-/// Of a map so much at a time: about 0.3 ms.
+/// Number of bytes of a mapping to release in one step, which takes about 0.3 ms.
 const MAP_STEP_BYTES: usize = 16 << 20;
-/// Between two looks whether others have closed the file.
+/// Interval between checks of whether the file is still open elsewhere.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Held while a map is taken apart, so that no other thread unmaps it and something else comes to its addresses.
+/// Held while a mapping is being released, so that no other thread can unmap it and let its addresses be reused.
 static UNMAPPING: Mutex<()> = Mutex::new(());
 
-/// A file that is about to lose its name, by a removal or by another one's rename.
+/// A large file that is about to be unlinked, by removal or by a rename over it. Keeping it open defers freeing its
+/// blocks.
 pub struct DeferredDeletion(File);
 
 impl DeferredDeletion {
-    /// `None`: there is none, or it goes as quickly by itself.
+    /// Returns `None` if the file cannot be opened, or is small enough to delete directly.
     #[must_use]
     pub fn open(path: &Path) -> Option<DeferredDeletion> {
         if fs::metadata(path).ok()?.len() <= FILE_STEP_BYTES {
@@ -41,9 +42,10 @@ impl DeferredDeletion {
         file.ok().map(DeferredDeletion)
     }
 
-    /// Frees its blocks on another thread, as soon as nobody else has it open. One that still has a name stays as it is.
+    /// Frees the file's blocks on a background thread, once it is no longer open elsewhere. A file that still has a
+    /// link is left untouched.
     pub fn free(self) {
-        // What fails is left to the system, which frees the rest when the file is closed.
+        // Errors are ignored: the kernel frees the remainder when the file is closed.
         run_in_background(move || drop(self.shrink()));
     }
 
@@ -66,11 +68,12 @@ impl DeferredDeletion {
         Ok(())
     }
 
-    /// In this process or another: only the one who has a file to himself gets a lease to write it.
+    /// Returns whether the file is open elsewhere, in any process. The kernel grants a write lease only to a file's
+    /// sole user.
     #[cfg(target_os = "linux")]
     fn is_open_elsewhere(&self) -> io::Result<bool> {
         let lease = |kind: libc::c_int| {
-            // SAFETY: it takes numbers alone, and the descriptor is open.
+            // SAFETY: the arguments are integers, and the descriptor is open.
             match unsafe { libc::fcntl(self.0.as_raw_fd(), libc::F_SETLEASE, kind) } {
                 0 => Ok(()),
                 _ => Err(io::Error::last_os_error()),
@@ -89,26 +92,25 @@ impl DeferredDeletion {
     }
 }
 
-/// Writes what the system's cache has of a file's first bytes to the disk, and drops it from the cache. Unlike a flush it
-/// commits no journal and empties no cache of the disk, for which the log's flushes would wait; so it makes nothing
-/// durable.
+/// Writes back the first `bytes` bytes of a file and evicts them from the page cache. Unlike fsync, it neither commits
+/// the journal nor flushes the disk's cache, which would delay WAL fsyncs. It therefore does not make the data durable.
 ///
 /// # Errors
-/// When they cannot be written; a later flush does not say so again.
+/// Fails if the writeback fails. A later fsync does not report that error again.
 #[cfg(target_os = "linux")]
 pub fn write_through(fd: RawFd, bytes: u64) -> io::Result<()> {
     let bytes = bytes.cast_signed();
     let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
         | libc::SYNC_FILE_RANGE_WRITE
         | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    // SAFETY: it takes numbers alone.
+    // SAFETY: the arguments are integers.
     if unsafe { libc::sync_file_range(fd, 0, bytes, flags) } != 0 {
         let error = io::Error::last_os_error();
         if error.kind() != io::ErrorKind::Unsupported {
             return Err(error);
         }
     }
-    // SAFETY: it takes numbers alone, and is only advice.
+    // SAFETY: the arguments are integers, and the call is only a hint.
     unsafe { libc::posix_fadvise(fd, 0, bytes, libc::POSIX_FADV_DONTNEED) };
     Ok(())
 }
@@ -118,38 +120,38 @@ pub fn write_through(_: RawFd, _: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Unmaps a file on another thread.
+/// Unmaps a file on a background thread.
 ///
 /// # Safety
-/// The addresses are a shared mapping of a file, which nobody uses any more.
+/// `addresses` must be a shared file mapping that is no longer in use.
 pub unsafe fn unmap(addresses: Range<usize>) {
     run_in_background(move || {
         let _guard = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
-        // SAFETY: the caller has given the mapping away.
+        // SAFETY: the caller has transferred ownership of the mapping.
         unsafe { drop_pages(&addresses) };
         // SAFETY: as above.
         unsafe { libc::munmap(addresses.start as *mut libc::c_void, addresses.len()) };
     });
 }
 
-/// Empties the maps of the file that was at `path` and has lost its name, so that it is unmapped quickly. They stay
-/// valid: a page that is read again is mapped again. Takes up to a second.
+/// Drops the resident pages from all mappings of the unlinked file that was at `path`, so that unmapping it later is
+/// fast. The mappings stay valid: a page is faulted in again on access. Takes up to a second.
 ///
 /// # Safety
-/// No map of the file is unmapped meanwhile, unless by [`unmap`].
+/// No mapping of the file may be unmapped concurrently, except by [`unmap`].
 pub unsafe fn drop_mapped_pages(path: &Path, inode: u64) -> io::Result<()> {
     let dir = fs::canonicalize(path.parent().unwrap_or(path))?;
     let path = dir.join(path.file_name().unwrap_or_default());
     let _guard = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
     for addresses in mappings_of_removed_file(&fs::read_to_string("/proc/self/maps")?, &path, inode)
     {
-        // SAFETY: it is shared, of a file, and stays so: see the lock, and the caller's promise.
+        // SAFETY: this is a shared file mapping. The lock and the caller's guarantee keep it mapped.
         unsafe { drop_pages(&addresses) };
     }
     Ok(())
 }
 
-/// Where a file is mapped that has no name any more, by what /proc/self/maps says.
+/// Returns the address ranges at which an unlinked file is mapped. `maps` is the text of /proc/self/maps.
 fn mappings_of_removed_file(maps: &str, path: &Path, inode: u64) -> Vec<Range<usize>> {
     let name = format!("{} (deleted)", path.display());
     let addresses_in = |line: &str| {
@@ -165,24 +167,26 @@ fn mappings_of_removed_file(maps: &str, path: &Path, inode: u64) -> Vec<Range<us
     maps.lines().filter_map(addresses_in).collect()
 }
 
+/// Drops the resident pages of a mapping, in steps. The file's contents are not affected.
+///
 /// # Safety
-/// The addresses are a shared mapping of a file, whose bytes this does not change. Other memory would become zeros.
+/// `addresses` must be a shared file mapping. Any other memory would be zeroed.
 unsafe fn drop_pages(addresses: &Range<usize>) {
     for start in addresses.clone().step_by(MAP_STEP_BYTES) {
         let length = MAP_STEP_BYTES.min(addresses.end - start);
         let start = start as *mut libc::c_void;
-        // SAFETY: see the function.
+        // SAFETY: guaranteed by the caller.
         let advise = || unsafe { libc::madvise(start, length, libc::MADV_DONTNEED) };
-        // Pages of --memory-mlock are refused.
+        // The call fails for pages locked by --memory-mlock, so unlock them and retry.
         if advise() != 0 {
-            // SAFETY: it reads and writes nothing of the range.
+            // SAFETY: `munlock` does not access the memory.
             unsafe { libc::munlock(start, length) };
             advise();
         }
     }
 }
 
-/// On a thread of its own; on this one when the system gives none.
+/// Runs `work` on a new thread, or on the current one if no thread can be created.
 fn run_in_background<Work: FnOnce() + Send + 'static>(work: Work) {
     let (sender, receiver) = mpsc::channel::<Work>();
     let thread = thread::Builder::new().name("large-files".into());
@@ -202,7 +206,7 @@ mod tests {
 
     const LENGTH: u64 = 3 * FILE_STEP_BYTES;
 
-    /// Its last byte is 7.
+    /// Creates a large file whose last byte is 7.
     fn create_large_file(name: &str) -> (PathBuf, File) {
         let path = std::env::temp_dir().join(format!("large-{name}-{}", std::process::id()));
         let file = File::create_new(&path).expect("create");
@@ -254,14 +258,14 @@ mod tests {
         let (path, file) = create_large_file("mapped");
         let length = LENGTH as usize;
         let (shared, fd) = (libc::MAP_SHARED, file.as_raw_fd());
-        // SAFETY: a new mapping, which the kernel places.
+        // SAFETY: this creates a new mapping at an address that the kernel chooses.
         let start = unsafe { libc::mmap(std::ptr::null_mut(), length, 1, shared, fd, 0) };
         assert_ne!(start, libc::MAP_FAILED);
         let last = start.cast::<u8>().wrapping_add(length - 1);
-        // SAFETY: it is within the mapping and the file.
+        // SAFETY: the address is within the mapping and the file.
         let read_last = || unsafe { last.read_volatile() };
         let is_mapped = || {
-            // SAFETY: it takes a number alone.
+            // SAFETY: the argument is an integer.
             let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as u64;
             let mut entry = [0; 8];
             let pages = File::open("/proc/self/pagemap").expect("pagemap");
@@ -271,10 +275,10 @@ mod tests {
         };
         assert_eq!((read_last(), is_mapped()), (7, true));
         fs::remove_file(&path).expect("remove");
-        // SAFETY: its only map is the one above.
+        // SAFETY: the file's only mapping is the one above.
         unsafe { drop_mapped_pages(&path, file.metadata().expect("open").ino()) }.expect("maps");
         assert_eq!((is_mapped(), read_last()), (false, 7));
-        // SAFETY: mapped above, and not read any more.
+        // SAFETY: mapped above, and no longer in use.
         unsafe { unmap(start as usize..start as usize + length) };
     }
 }

@@ -1,11 +1,11 @@
-//! Gives memory back that the process holds and does not use.
+//! Returns unused memory to the operating system.
 //!
-//! * [`release_program`]: pages of the program's own file and of its libraries. Far more of them is read at a start (Node's
-//!   snapshot, tables of locales, the compiler) than is run afterwards. The pages stay in the kernel's cache; those that
-//!   are needed again come back by minor faults, 64 KiB each.
-//! * [`release_heap`]: what `malloc` holds free after a burst.
+//! * [`release_program`] drops resident pages of the executable and its libraries. Startup touches far more of them
+//!   (Node's snapshot, locale tables, the compiler) than is used afterward. The pages stay in the page cache, and those
+//!   that are needed again return through minor faults, 64 KiB at a time.
+//! * [`release_heap`] releases the free memory that `malloc` retains after a burst.
 //!
-//! On Linux with glibc; elsewhere they do nothing.
+//! Both require Linux with glibc, and do nothing elsewhere.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub use linux::{release_heap, release_program};
@@ -26,13 +26,13 @@ mod linux {
     use std::ops::Range;
     use std::os::unix::fs::FileExt;
 
-    /// Gives free memory of every arena back; each arena is locked meanwhile, about 1 ms for 20 MiB.
+    /// Releases the free memory of every arena. Each arena is locked while it is trimmed, about 1 ms per 20 MiB.
     pub fn release_heap() {
-        // SAFETY: takes no pointer, and may be called by any thread at any time.
+        // SAFETY: `malloc_trim` has no pointer arguments and is thread-safe.
         unsafe { libc::malloc_trim(0) };
     }
 
-    /// Drops read-only pages of the program and its libraries from the process. Threads that run meanwhile are not held.
+    /// Drops the resident read-only pages of the executable and its libraries. Does not block other threads.
     pub fn release_program() {
         let maps = fs::read_to_string("/proc/self/maps");
         let (Ok(maps), Ok(pagemap)) = (maps, File::open("/proc/self/pagemap")) else {
@@ -45,14 +45,14 @@ mod linux {
                 .any(|segment| segment.start <= pages.start && pages.end <= segment.end);
             if is_known && has_private_page(&pagemap, &pages).is_ok_and(|has| !has) {
                 let length = pages.end - pages.start;
-                // SAFETY: the range is a segment that stays mapped until the process ends, is not writable, and has no
-                // page that differs from the file: each comes back as it was when it is touched.
+                // SAFETY: the range is a read-only segment that stays mapped until the process exits. None of its pages
+                // differs from the file, so each is restored unchanged on the next access.
                 unsafe { libc::madvise(pages.start as *mut c_void, length, libc::MADV_DONTNEED) };
             }
         }
     }
 
-    /// Mappings of files, in what /proc/self/maps says, that cannot be written.
+    /// Returns the read-only file mappings in the text of /proc/self/maps.
     pub(super) fn read_only_mappings(maps: &str) -> impl Iterator<Item = Range<usize>> {
         maps.lines().filter_map(|line| {
             let mut words = line.split_ascii_whitespace();
@@ -62,8 +62,9 @@ mod linux {
         })
     }
 
-    /// Whether a page is the process' own, and not the file's: as after relocations, with a debugger's breakpoints, or with
-    /// `node --use-largepages`. /proc/self/smaps tells that, too, but counts all the database's pages on the way.
+    /// Returns whether any page is a private copy and not file-backed, as after relocation, with debugger breakpoints,
+    /// or with `node --use-largepages`. /proc/self/smaps has the same information, but reading it walks all pages of
+    /// the database too.
     pub(super) fn has_private_page(pagemap: &File, pages: &Range<usize>) -> io::Result<bool> {
         const IS_PRESENT_OR_SWAPPED: u64 = 1 << 63 | 1 << 62;
         const IS_FILE_BACKED: u64 = 1 << 61;
@@ -78,20 +79,20 @@ mod linux {
     }
 
     pub(super) fn page_bytes() -> usize {
-        // SAFETY: it takes a number alone.
+        // SAFETY: the argument is an integer.
         unsafe { libc::sysconf(libc::_SC_PAGESIZE) as usize }
     }
 
-    /// "00400000-00b6f000".
+    /// Parses an address range such as "00400000-00b6f000".
     fn range_of(text: &str) -> Option<Range<usize>> {
         let (start, end) = text.split_once('-')?;
         Some(usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?)
     }
 
-    /// The program, whose name is empty, or a library.
+    /// A loaded ELF object: a library, or the executable, whose name is empty.
     struct Object {
         name: CString,
-        /// Where its segments lie that are not writable, in whole pages.
+        /// Address ranges of the read-only segments, rounded to whole pages.
         segments: Vec<Range<usize>>,
     }
 
@@ -106,17 +107,17 @@ mod linux {
             .collect()
     }
 
-    /// Has an object stay where it is until the process ends; false: it is gone, or cannot be told to.
+    /// Prevents an object from being unloaded. Returns false if it is already gone or cannot be pinned.
     fn pin_object(name: &CStr) -> bool {
         let flags = libc::RTLD_LAZY | libc::RTLD_NOLOAD | libc::RTLD_NODELETE;
-        // SAFETY: the name ends with a zero; nothing is loaded, so that no code of a library runs.
+        // SAFETY: the name is a C string. `RTLD_NOLOAD` loads nothing, so no library code runs.
         let object = unsafe { libc::dlopen(name.as_ptr(), flags) };
         !object.is_null()
     }
 
     fn loaded_objects() -> Vec<Object> {
         let mut objects = Vec::new();
-        // SAFETY: the callback runs before this returns, and takes its last argument for what it is.
+        // SAFETY: the callback runs only during this call, and casts its last argument back to the same type.
         unsafe { libc::dl_iterate_phdr(Some(add_object), (&raw mut objects).cast()) };
         objects
     }
@@ -126,15 +127,15 @@ mod linux {
         _size: usize,
         objects: *mut c_void,
     ) -> c_int {
-        // SAFETY: given by dl_iterate_phdr for the time of this call.
+        // SAFETY: `dl_iterate_phdr` passes a pointer that is valid for this call.
         let info = unsafe { &*info };
-        // SAFETY: `loaded_objects` passes its own vector, which nothing else uses meanwhile.
+        // SAFETY: `loaded_objects` passes its own vector, which is not otherwise borrowed.
         let objects = unsafe { &mut *objects.cast::<Vec<Object>>() };
-        // SAFETY: the name ends with a zero, and lasts as long as the object.
+        // SAFETY: the name is a C string that lives as long as the object.
         let name = unsafe { CStr::from_ptr(info.dlpi_name) }.to_owned();
         let page_bytes = page_bytes();
         let mut segments = Vec::new();
-        // SAFETY: the table of the object's headers has so many, and lasts as long as the object.
+        // SAFETY: the program header table has `dlpi_phnum` entries and lives as long as the object.
         let headers =
             unsafe { std::slice::from_raw_parts(info.dlpi_phdr, usize::from(info.dlpi_phnum)) };
         for header in headers {
@@ -176,7 +177,7 @@ mod tests {
         let pagemap = File::open("pagemap").expect("a map of pages");
         let (length, permissions) = (2 * page_bytes(), libc::PROT_READ | libc::PROT_WRITE);
         let file = program.as_raw_fd();
-        // SAFETY: a new mapping, which nothing else uses.
+        // SAFETY: this creates a new mapping, which nothing else uses.
         let start = unsafe {
             libc::mmap(
                 ptr::null_mut(),
@@ -190,13 +191,13 @@ mod tests {
         assert_ne!(start, libc::MAP_FAILED);
         let first = start.cast::<u8>();
         let pages = start as usize..start as usize + length;
-        // SAFETY: the mapping has two pages, and the program's file is longer.
+        // SAFETY: the mapping has two pages, and the executable is longer than that.
         let byte = unsafe { first.read_volatile() };
         assert!(!has_private_page(&pagemap, &pages).expect("entries"));
-        // SAFETY: as above; the file itself is not changed.
+        // SAFETY: as above. The mapping is private, so the file is not modified.
         unsafe { first.write_volatile(byte) };
         assert!(has_private_page(&pagemap, &pages).expect("entries"));
-        // SAFETY: nothing points there any more.
+        // SAFETY: the mapping is no longer in use.
         unsafe { libc::munmap(start, length) };
     }
 }

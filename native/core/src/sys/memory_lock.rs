@@ -1,17 +1,17 @@
-//! Keeps the pages of a mapped file in memory: mlock(2).
+//! Locks the pages of a mapped file in memory with mlock(2).
 //!
-//! The file grows within its mapping, and another file may take its place: [`MemoryLock::extend`] is called again and
-//! again, and does what has become necessary. On Linux, where /proc tells of mappings.
+//! The file can grow within its mapping or be replaced by another file, so the owner calls [`MemoryLock::extend`]
+//! periodically to lock whatever is new. Requires Linux, because mappings are found through /proc.
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// See the module.
+/// Tracks how much of the mapped file at `path` is locked in memory.
 pub struct MemoryLock {
     path: PathBuf,
-    /// What is locked: the file, where it is mapped, and so many of its first bytes.
+    /// The locked region: the file's inode, the address of its mapping, and the length locked from the start.
     inode: u64,
     start: usize,
     bytes: usize,
@@ -27,8 +27,8 @@ impl MemoryLock {
         }
     }
 
-    /// Locks what of the file is not locked yet, which reads it from the disk; returns how many bytes are. 0: the file
-    /// is not mapped at the moment.
+    /// Locks the part of the file that is not locked yet, which reads it from disk. Returns the total number of locked
+    /// bytes, or 0 if the file is not currently mapped.
     pub fn extend(&mut self) -> io::Result<usize> {
         let file = fs::metadata(&self.path)?;
         let is_same = file.ino() == self.inode;
@@ -54,8 +54,8 @@ impl MemoryLock {
 }
 
 fn lock(start: usize, length: usize) -> io::Result<()> {
-    // SAFETY: it reads and writes nothing of the range. One that is mapped no more is refused; another mapping that has
-    // come to its place meanwhile stays in memory, too.
+    // SAFETY: `mlock` does not access the memory's contents. It fails if the range is no longer mapped. If another
+    // mapping has replaced it, that one is locked instead, which is harmless.
     let result = unsafe { libc::mlock(start as *const libc::c_void, length) };
     if result == 0 {
         Ok(())
@@ -64,8 +64,8 @@ fn lock(start: usize, length: usize) -> io::Result<()> {
     }
 }
 
-/// From where to where the file is mapped from its beginning on, by what /proc/self/maps says. What is locked and what is
-/// not are two lines there.
+/// Returns the address range of the mapping that starts at the file's offset 0. Adjacent lines of /proc/self/maps are
+/// merged, because the locked and unlocked parts are listed separately.
 fn mapping_of(maps: &str, path: &Path) -> Option<(usize, usize)> {
     let mut found: Option<(usize, usize)> = None;
     for line in maps.lines() {
@@ -109,7 +109,7 @@ mod tests {
         assert_eq!(mapping_of(MAPS, Path::new("/d/none")), None);
     }
 
-    /// KiB of this process that are locked.
+    /// Returns this process's locked memory in KiB.
     fn locked_kib() -> usize {
         let status = fs::read_to_string("/proc/self/status").expect("status");
         let line = status.lines().find(|line| line.starts_with("VmLck:"));
@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(lock.extend().expect("not mapped"), 0);
         let readable = fs::File::open(&path).expect("open");
         let length = 8 * PAGE;
-        // SAFETY: a new mapping, which the kernel places; nothing reads it.
+        // SAFETY: this creates a new mapping at an address that the kernel chooses. It is never read.
         let start = unsafe {
             libc::mmap(
                 std::ptr::null_mut(),
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(lock.extend().expect("lock"), 3 * PAGE);
         assert_eq!(lock.extend().expect("lock"), 3 * PAGE);
         assert_eq!(locked_kib(), 12);
-        // SAFETY: the mapping made above, of which nothing is used any more.
+        // SAFETY: mapped above, and no longer in use.
         unsafe { libc::munmap(start, length) };
         fs::remove_file(&path).expect("remove");
     }

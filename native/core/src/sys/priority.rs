@@ -5,13 +5,13 @@ use std::time::Duration;
 /// Raises the calling thread's niceness by `increment`. At 10 it gets a tenth of the CPU time of a competing thread.
 /// Without privileges this cannot be undone.
 pub fn lower_priority(increment: i32) {
-    // SAFETY: it takes only numbers. On Linux 0 is the calling thread.
+    // SAFETY: the arguments are integers. On Linux, ID 0 means the calling thread.
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, niceness() + increment) };
 }
 
 /// Returns the calling thread's niceness.
 pub fn niceness() -> i32 {
-    // SAFETY: it takes only numbers.
+    // SAFETY: the arguments are integers.
     unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) }
 }
 

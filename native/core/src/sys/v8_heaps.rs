@@ -1,10 +1,11 @@
-//! V8's heaps, one for each JavaScript thread, and how to have all of them collected.
+//! Triggers garbage collection in the V8 heaps of all JavaScript threads.
 //!
-//! V8 collects when a heap has grown. After a burst of work it may hold for hours what only the next collection would
-//! free: the two halves of its young generation at their full size, and typed arrays that nobody uses any more. Node has
-//! no call for this, so V8's own function is looked up by its name: where it is not found, nothing happens.
+//! V8 collects only when a heap grows. After a burst of work it can retain garbage for hours: both semi-spaces of the
+//! young generation at full size, and unreachable typed arrays. Node has no API for this, so V8's function is looked up
+//! by its symbol name. If the symbol is missing, nothing happens.
 //!
-//! Invariant: a heap in the list exists. Whoever enters one takes it out before it goes, on the heap's own thread.
+//! Invariant: every registered heap is alive. The thread that registers a heap must unregister it before the heap is
+//! destroyed.
 
 use std::ffi::{CStr, c_int, c_void};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 const CURRENT: &CStr = c"_ZN2v87Isolate10GetCurrentEv";
 /// `v8::Isolate::MemoryPressureNotification(v8::MemoryPressureLevel)`, which any thread may call.
 const NOTIFY: &CStr = c"_ZN2v87Isolate26MemoryPressureNotificationENS_19MemoryPressureLevelE";
-/// `v8::MemoryPressureLevel::kModerate`: the heap is marked in small steps, then swept and made smaller.
+/// `v8::MemoryPressureLevel::kModerate`: the heap is marked incrementally, then swept and shrunk.
 const MODERATE: c_int = 1;
 
 type Current = unsafe extern "C" fn() -> *mut c_void;
@@ -25,19 +26,19 @@ pub struct Heap(usize);
 
 static HEAPS: Mutex<Vec<Heap>> = Mutex::new(Vec::new());
 
-/// Takes this thread's heap into the list; `None` when this is not a thread of V8.
+/// Registers the calling thread's heap. Returns `None` if this is not a V8 thread.
 pub fn register() -> Option<Heap> {
     let current = find_symbol(CURRENT)?;
-    // SAFETY: the symbol is V8's function of that signature.
+    // SAFETY: the symbol is a V8 function with this signature.
     let current: Current = unsafe { std::mem::transmute(current) };
-    // SAFETY: it only reads a variable of this thread.
+    // SAFETY: the function only reads a thread-local variable.
     let isolate = unsafe { current() };
     let heap = (!isolate.is_null()).then_some(Heap(isolate as usize))?;
     heaps().push(heap);
     Some(heap)
 }
 
-/// The heap is about to go; waits for a `collect` under way.
+/// Unregisters a heap that is about to be destroyed. Waits for a `collect` in progress.
 pub fn unregister(heap: Heap) {
     let mut heaps = heaps();
     if let Some(index) = heaps.iter().position(|&other| other == heap) {
@@ -45,22 +46,23 @@ pub fn unregister(heap: Heap) {
     }
 }
 
-/// Asks each heap's thread to collect garbage and to give memory back, as soon as it comes to it; in small steps.
+/// Requests an incremental garbage collection from every registered heap. Each thread runs it, and releases memory, at
+/// its next opportunity.
 pub fn collect() {
     let Some(notify) = find_symbol(NOTIFY) else {
         return;
     };
-    // SAFETY: the symbol is V8's function of that signature; an object's address is its first argument.
+    // SAFETY: the symbol is a V8 method with this signature, whose first argument is `this`.
     let notify: Notify = unsafe { std::mem::transmute(notify) };
     for heap in heaps().iter() {
-        // SAFETY: the heap exists, as it is in the list, which stays locked; any thread may call this.
+        // SAFETY: the heap is alive, because it is in the locked list. Any thread may call this method.
         unsafe { notify(heap.0 as *mut c_void, MODERATE) };
     }
 }
 
-/// A function of the program, or of a library that it has loaded for all.
+/// Looks up a symbol in the executable and the globally loaded libraries.
 fn find_symbol(name: &CStr) -> Option<*mut c_void> {
-    // SAFETY: the name ends with a zero.
+    // SAFETY: the name is a C string.
     let found = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
     (!found.is_null()).then_some(found)
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub struct DialConfig(pub Arc<ClientConfig>);
 
 impl DialConfig {
-    /// `protocols` are offered by ALPN. Errors are worded as Go's.
+    /// Builds the configuration. `protocols` are offered via ALPN. Errors use Go's wording.
     pub fn new(settings: &TlsSettings, protocols: Vec<Vec<u8>>) -> Result<DialConfig, String> {
         let provider = settings.provider(vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1]);
         let builder = ClientConfig::builder_with_provider(provider)

@@ -15,8 +15,8 @@ use rustls::{
 use std::cell::RefCell;
 use std::sync::{Arc, LazyLock};
 
-/// rustls' own suites, without its limit of 2^24 records for a key. TLS 1.2 cannot renew keys, so the limit would end
-/// connections that are busy for hours. Go has no such limit either.
+/// rustls' default suites, without its limit of 2^24 records per key. TLS 1.2 cannot update keys, so the limit would
+/// close connections that stay busy for hours. Go has no such limit either.
 static CIPHER_SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     let unlimited = |suite: &SupportedCipherSuite| match suite {
         SupportedCipherSuite::Tls12(known) => {
@@ -43,9 +43,9 @@ pub struct TlsSettings {
     /// PEM. With `None`, a listener requests no certificate and a dialer accepts any.
     pub trusted_cas: Option<Vec<u8>>,
     pub revocation_list: Option<Vec<u8>>,
-    /// The other side's certificate must be valid for one of these hosts, unless there are none.
+    /// If not empty, the remote certificate must be valid for one of these hosts.
     pub allowed_hostnames: Vec<String>,
-    /// It must have one of these common names, unless there are none.
+    /// If not empty, the remote certificate must have one of these common names.
     pub allowed_common_names: Vec<String>,
     pub allows_tls12: bool,
     pub allows_tls13: bool,
@@ -89,7 +89,7 @@ impl TlsSettings {
 }
 
 impl TlsConfig {
-    /// `protocols` are offered by ALPN. Errors are worded as Go's.
+    /// Builds the configuration. `protocols` are offered via ALPN. Errors use Go's wording.
     pub fn new(settings: &TlsSettings, protocols: &[&[u8]]) -> Result<TlsConfig, String> {
         let own = Arc::new(OwnCertificate(certified_key(
             &settings.certificate,

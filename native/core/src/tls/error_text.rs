@@ -1,10 +1,11 @@
-//! Why a handshake failed, in the words of Go's TLS, which operators look for in etcd's log.
+//! Describes handshake failures in the wording of Go's crypto/tls, which operators search for in etcd's log output.
 
 use super::stream::HandshakeError;
 use crate::tls::x509::Certificate;
 use rustls::{AlertDescription, Error, InvalidMessage, PeerIncompatible};
 
-/// Why a handshake has failed, and the certificate that was refused. `is_first` as below.
+/// Returns the error text for a failed handshake, and the rejected certificate if there is one. See `describe_error`
+/// for `is_first`.
 pub fn describe_failure(failure: HandshakeError, is_first: bool) -> (String, Option<Certificate>) {
     match failure {
         HandshakeError::Eof => ("EOF".into(), None),
@@ -14,7 +15,7 @@ pub fn describe_failure(failure: HandshakeError, is_first: bool) -> (String, Opt
     }
 }
 
-/// The words for an error of rustls. `is_first` says that nothing was understood before it.
+/// Returns the text for a rustls error. `is_first` means that no valid TLS message preceded the error.
 pub fn describe_error(error: &Error, is_first: bool) -> String {
     match error {
         Error::AlertReceived(alert) => format!("remote error: tls: {}", alert_name(*alert)),
@@ -39,7 +40,7 @@ pub fn describe_error(error: &Error, is_first: bool) -> String {
     }
 }
 
-/// RFC 8446's alerts as Go names them.
+/// Returns Go's name for an RFC 8446 alert.
 fn alert_name(alert: AlertDescription) -> String {
     let known = match alert {
         AlertDescription::CloseNotify => "close notify",

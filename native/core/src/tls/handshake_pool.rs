@@ -1,8 +1,9 @@
-//! Handshakes, on threads of their own: each costs as much as hundreds of requests, and clients that are connected do not
-//! wait for those that come.
+//! Runs TLS handshakes on dedicated threads. A handshake costs as much CPU time as hundreds of requests, and
+//! established connections must not wait for new ones.
 //!
-//! A connection comes here when it is accepted, and goes back when it is known what the client may do, or why it may
-//! nothing. A client has `HANDSHAKE_WITHIN` for its part, whatever it sends.
+//! The owner submits each accepted connection and later receives its outcome: admitted, with the client's identity, or
+//! rejected, with a reason. A client must complete its handshake within `HANDSHAKE_TIMEOUT`, regardless of what it
+//! sends.
 
 use super::config::{TlsConfig, take_server_name};
 use super::error_text::{describe_error, describe_failure};
@@ -17,32 +18,32 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// As etcd sets it.
+/// The same timeout as in etcd.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const WAKER: Token = Token(usize::MAX);
-/// Clients whose names are looked up at once, on a thread each; more are refused.
+/// Maximum number of concurrent DNS checks of clients, each on its own thread. Further clients are rejected.
 const DNS_LOOKUPS_MAX: usize = 64;
-/// The first byte of each TLS connection.
+/// Content type of a handshake record, and so the first byte of every TLS connection.
 const HANDSHAKE_RECORD: u8 = 22;
 
-/// A connection that has been accepted.
+/// A newly accepted connection.
 pub struct AcceptedConnection {
     pub socket: Socket,
     pub remote: String,
     /// Index of the listener that accepted the connection.
     pub listener: usize,
-    /// A client may also speak without TLS here.
+    /// Whether the listener also accepts plaintext connections.
     pub accepts_plain: bool,
-    /// Its certificate must be good for where it comes from, see `host_check.rs`.
+    /// Whether the client's certificate must match its address; see `host_check.rs`.
     pub checks_host: bool,
 }
 
-/// What has become of it.
+/// The result of a handshake.
 pub enum HandshakeOutcome {
     Admitted(Admitted),
     Rejected(Box<Rejected>),
-    /// It went before it said anything.
+    /// The connection was closed or dropped, and there is nothing to report.
     Closed,
 }
 
@@ -50,35 +51,35 @@ pub struct Admitted {
     pub socket: Socket,
     pub remote: String,
     pub listener: usize,
-    /// Whom the client's certificate names, if that may stand for a user.
+    /// The common name of the client's certificate if it may identify a user, otherwise empty.
     pub common_name: String,
 }
 
-/// Why a client was sent away.
+/// Details of a rejected client, for logging.
 #[derive(Debug, Default)]
 pub struct Rejected {
     pub remote: String,
-    /// Which server it has asked for.
+    /// The server name (SNI) that the client requested.
     pub server_name: String,
-    /// Its certificate, if that was looked at.
+    /// The client's certificate, if it was examined.
     pub certificate: Option<Certificate>,
     pub why: String,
 }
 
-/// See the module.
+/// A pool of threads that run server-side handshakes.
 pub struct HandshakePool {
     shared: Arc<Shared>,
     workers: Vec<(Arc<Inbox>, JoinHandle<()>)>,
     next: usize,
-    /// Connections that have come and are not back yet.
+    /// Number of submitted connections whose outcome has not been collected yet.
     pub pending: usize,
 }
 
-/// What the threads share.
+/// State shared by the pool and its threads.
 struct Shared {
     config: RwLock<Arc<TlsConfig>>,
     outcomes: Mutex<Vec<HandshakeOutcome>>,
-    /// Wakes whoever takes the outcomes.
+    /// Wakes the thread that collects the outcomes.
     wake: Box<dyn Fn() + Send + Sync>,
     closing: AtomicBool,
     dns_lookups: AtomicUsize,
@@ -90,7 +91,7 @@ struct Inbox {
 }
 
 impl HandshakePool {
-    /// With a thread for each core, `threads_max` at most.
+    /// Starts one thread per core, up to `threads_max`.
     pub fn start(
         config: TlsConfig,
         threads_max: usize,
@@ -132,7 +133,7 @@ impl HandshakePool {
         })
     }
 
-    /// Where rules for handshakes that are yet to begin go.
+    /// Returns a handle for replacing the configuration of future handshakes.
     pub fn config_handle(&self) -> TlsConfigHandle {
         TlsConfigHandle(self.shared.clone())
     }
@@ -143,11 +144,11 @@ impl HandshakePool {
         self.next = (self.next + 1) % self.workers.len();
         let (inbox, _) = &self.workers[self.next];
         lock(&inbox.arrivals).push(arrival);
-        // Fails only if the thread's poll is gone, and then nothing matters any more.
+        // This fails only if the thread has exited, in which case the pool is shutting down.
         let _ = inbox.waker.wake();
     }
 
-    /// Those that have ended since the last time.
+    /// Returns the outcomes of the handshakes that have finished since the last call.
     pub fn take_outcomes(&mut self) -> Vec<HandshakeOutcome> {
         if self.pending == 0 {
             return Vec::new();
@@ -168,7 +169,7 @@ impl Drop for HandshakePool {
     }
 }
 
-/// Takes new rules from any thread.
+/// Lets any thread replace the pool's TLS configuration.
 pub struct TlsConfigHandle(Arc<Shared>);
 
 impl TlsConfigHandle {
@@ -185,21 +186,21 @@ struct Worker {
     poll: Poll,
     inbox: Arc<Inbox>,
     shared: Arc<Shared>,
-    /// By their tokens.
+    /// Handshakes in progress, indexed by poll token.
     pending: Vec<Option<PendingHandshake>>,
     free: Vec<usize>,
-    /// When to look for clients that have had their time.
+    /// When to next check for handshakes that have timed out.
     next_timeout_check: Instant,
 }
 
-/// A handshake under way.
+/// A handshake in progress.
 struct PendingHandshake {
     state: State,
     client: ClientInfo,
     deadline: Instant,
 }
 
-/// What is known of a client.
+/// What is known about a client so far.
 struct ClientInfo {
     remote: String,
     listener: usize,
@@ -229,7 +230,7 @@ impl ClientInfo {
 }
 
 enum State {
-    /// Nothing has come; the client may speak TLS or not.
+    /// No data has arrived yet, so it is unknown whether the client uses TLS.
     AwaitingFirstByte(Socket),
     Handshake(Box<TlsStream>),
 }
@@ -308,7 +309,7 @@ impl Worker {
         }
     }
 
-    /// The socket has something, or takes something again.
+    /// Continues a handshake after its socket became readable or writable.
     fn drive(&mut self, slot: usize) {
         let Some(pending) = self.pending[slot].take() else {
             return;
@@ -324,7 +325,8 @@ impl Worker {
         }
     }
 
-    /// One step: the handshake goes on, or this has become of it. `None`: another thread will tell.
+    /// Advances a handshake. Returns `Ok` if it is still in progress, and otherwise its outcome. `Err(None)` means that
+    /// a DNS thread will report the outcome.
     fn advance(
         &self,
         mut pending: PendingHandshake,
@@ -367,7 +369,8 @@ impl Worker {
         }
     }
 
-    /// The handshake is over: the client may come in, unless its certificate is not good for where it comes from.
+    /// Admits a client after its handshake, unless its certificate does not match its address. Returns `None` if a DNS
+    /// thread will decide.
     fn finish_handshake(
         &self,
         stream: Box<TlsStream>,
@@ -406,7 +409,7 @@ impl Worker {
         client: ClientInfo,
         common_name: String,
     ) -> HandshakeOutcome {
-        // Whoever takes it registers it anew.
+        // The new owner registers the socket with its own poll.
         match socket.deregister(self.poll.registry()) {
             Err(_) => HandshakeOutcome::Closed,
             Ok(()) => client.admitted(socket, common_name),
@@ -444,7 +447,8 @@ impl Shared {
         (self.wake)();
     }
 
-    /// Looks up whether the client comes from where its certificate says. That may take seconds, and gets a thread.
+    /// Checks through DNS whether the client's address matches its certificate. This can take seconds, so it runs on
+    /// its own thread.
     fn spawn_dns_check(
         self: &Arc<Shared>,
         certificate: Certificate,

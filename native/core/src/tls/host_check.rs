@@ -21,11 +21,11 @@ pub enum HostCheck {
     Accepted,
     /// The reason for the rejection.
     Rejected(String),
-    /// `look_up` must decide.
+    /// `check_with_dns` must decide.
     NeedsDns,
 }
 
-/// `remote` is "ip:port". Other kinds of socket have no address to check.
+/// Checks the client's address without DNS. `remote` is "ip:port"; other kinds of socket have no address to check.
 pub fn check(certificate: &Certificate, remote: &str) -> HostCheck {
     let Some(address) = address_in(remote) else {
         return HostCheck::Accepted;

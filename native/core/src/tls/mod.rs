@@ -1,6 +1,19 @@
-//! TLS for the edge's listeners, for peers and for our own clients. From the outside in: `handshake_pool.rs` (threads that
-//! accept clients), `stream.rs` (a socket with TLS), `config.rs` and `client_config.rs` (configuration), `verifier.rs` and
-//! `signatures.rs` (adapters from rustls to `crate::tls::x509`), and `host_check.rs` (etcd's check of a peer's address).
+//! TLS for the edge's listeners, for peer connections and for our own clients, built on rustls.
+//!
+//! - `sockets/`: TLS connections for JavaScript, which gets a plaintext Unix socket for each. Used by peers and our own
+//!   clients; runs on its own thread.
+//! - `x509/`: parses certificates, keys and revocation lists, and verifies chains by Go's rules.
+//! - `handshake_pool.rs`: runs server handshakes on dedicated threads, so that they do not delay established
+//!   connections.
+//! - `stream.rs`: a nonblocking socket with TLS. `client_hello.rs` helps it choose a key exchange group.
+//! - `config.rs` and `client_config.rs`: the configuration of listeners and dialers.
+//! - `verifier.rs` and `signatures.rs`: adapters from rustls to `x509/`.
+//! - `host_check.rs` and `reverse_dns.rs`: etcd's check of a peer's address against its certificate.
+//! - `error_text.rs`: Go's wording for handshake errors.
+//!
+//! A listener builds a `TlsConfig` from `TlsSettings`, passes each accepted socket to `HandshakePool::submit`, and
+//! collects the results with `HandshakePool::take_outcomes`. Sessions are never resumed, so every connection's
+//! certificate is verified.
 
 mod client_config;
 mod client_hello;

@@ -1,8 +1,8 @@
-//! A socket with TLS: it reads and writes as any other, and the same holds of it that the edge takes for granted with
-//! edge-triggered events. A short read means that the socket was empty; a short write, that it was full.
+//! A nonblocking socket with TLS. It behaves like a plain socket, including the guarantees that the edge relies on with
+//! edge-triggered events: a short read means that the socket is drained, and a short write that it is full.
 //!
-//! What was written and has been encrypted, but not taken by the socket, counts as not written: whoever writes offers it
-//! again, as after any short write, and then only the rest of its records is sent.
+//! Data that has been encrypted but not yet accepted by the socket is reported as not written. The caller must offer it
+//! again, as after any short write, and then only the unsent remainder of its records is sent.
 
 use super::client_config::DialConfig;
 use super::client_hello;
@@ -22,43 +22,46 @@ use std::io::{self, Read, Write};
 use std::mem;
 use std::sync::Arc;
 
-/// Read at once.
+/// Maximum number of bytes per socket read.
 const READ_BYTES: usize = 64 << 10;
-/// The longest record, its head included; what comes of one after the handshake is kept until its rest has come.
+/// Maximum size of a record, including its header. After the handshake, a partial record is buffered until the rest
+/// arrives.
 const RECORD_BYTES_MAX: usize = (16 << 10) + 256 + 5;
-/// Encrypted at once: four records.
+/// Maximum number of bytes to encrypt in one step: four records.
 const ENCRYPT_BYTES: usize = 64 << 10;
-/// More than a record adds to its bytes.
+/// Upper bound on the bytes that a record adds to its payload.
 const RECORD_OVERHEAD: usize = 64;
 
 thread_local! {
-    /// Where sockets are read to; connections themselves keep only what they must.
+    /// Socket read buffer shared by all of a thread's connections, so that each keeps only its leftover bytes.
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; RECORD_BYTES_MAX + READ_BYTES]);
-    /// The memory of `sealed`, for the next connection that writes.
+    /// An empty `ciphertext` buffer, for reuse by the next connection that writes.
     static SPARE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// See the module.
+/// A nonblocking TLS connection, on either the server or the client side.
 pub struct TlsStream {
     socket: Socket,
     connection: Connection,
-    /// Until the client has said what it knows.
+    /// Fallback configuration for clients that support only slow key exchange groups. Kept until the ClientHello has
+    /// arrived.
     slow_config: Option<Arc<ServerConfig>>,
-    /// The start of a record whose rest has not come.
+    /// The start of a record that has not been received completely.
     received: Vec<u8>,
-    /// Decrypted, and not read yet, from `opened_start` on.
+    /// Decrypted bytes. Those from `plaintext_start` on have not been read yet.
     plaintext: Vec<u8>,
     plaintext_start: usize,
-    /// Encrypted, and not taken by the socket yet, from `sealed_start` on.
+    /// Encrypted bytes. Those from `ciphertext_start` on have not been written to the socket yet.
     ciphertext: Vec<u8>,
     ciphertext_start: usize,
-    /// Of what was to be written, so many bytes are in `sealed` or gone, and count once all of it is.
+    /// Number of the caller's bytes that have been encrypted but not reported as written. They are reported once
+    /// `ciphertext` is flushed.
     unconfirmed: usize,
-    /// The client sends no more.
+    /// The remote side has finished sending.
     peer_closed: bool,
 }
 
-/// By who has begun it: rustls has a type for each, and nothing in common for them.
+/// rustls has separate types for server and client connections, with no common interface.
 enum Connection {
     Accepted(UnbufferedServerConnection),
     Dialed(UnbufferedClientConnection),
@@ -73,7 +76,7 @@ impl Connection {
     }
 }
 
-/// What both types can do.
+/// The common interface of both connection types.
 trait RecordProcessor {
     type Data;
     fn next<'c, 'i>(&'c mut self, received: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
@@ -93,27 +96,27 @@ impl RecordProcessor for UnbufferedClientConnection {
     }
 }
 
-/// How far a handshake is.
+/// The state of a handshake.
 #[derive(Debug, PartialEq, Eq)]
 pub enum HandshakeProgress {
     Done,
-    /// An event of the socket will tell.
+    /// Retry after the next socket event.
     WouldBlock,
 }
 
-/// Why a handshake has failed.
+/// Why a handshake failed.
 #[derive(Debug)]
 pub enum HandshakeError {
     Tls(Error),
-    /// The other side's certificate is not one that may be shown here.
+    /// The remote certificate was rejected.
     CertificateRejected(Box<CertificateRejection>),
     Socket(io::Error),
-    /// The client has gone.
+    /// The remote side closed the connection.
     Eof,
 }
 
 impl TlsStream {
-    /// Of a client that has come.
+    /// Creates the server side of an accepted connection.
     pub fn new(socket: Socket, config: &TlsConfig) -> Result<TlsStream, Error> {
         let connection = UnbufferedServerConnection::new(config.config.clone())?;
         let mut stream = TlsStream::with_connection(socket, Connection::Accepted(connection));
@@ -121,7 +124,7 @@ impl TlsStream {
         Ok(stream)
     }
 
-    /// To a server, which must be `name`.
+    /// Creates the client side of a connection. The server's certificate must be valid for `name`.
     pub fn dial(
         socket: Socket,
         config: &DialConfig,
@@ -153,14 +156,13 @@ impl TlsStream {
         &mut self.socket
     }
 
-    /// The client's certificate, which has been checked.
+    /// Returns the remote side's verified leaf certificate.
     pub fn certificate(&self) -> Option<&[u8]> {
         let presented = self.connection.state().peer_certificates()?;
         presented.first().map(AsRef::as_ref)
     }
 
-    /// Goes on with the handshake as far as what has come allows. After a failure the client has been told why, if it
-    /// can be.
+    /// Advances the handshake as far as the received data allows. On failure, an alert has been sent if possible.
     pub fn handshake(&mut self) -> Result<HandshakeProgress, HandshakeError> {
         let mut buffer = [0; 16 << 10];
         loop {
@@ -194,7 +196,7 @@ impl TlsStream {
                 Ok(0) => return Err(HandshakeError::Eof),
                 Ok(count) => {
                     self.received.extend_from_slice(&buffer[..count]);
-                    // Until then rustls has taken nothing of it.
+                    // rustls consumes nothing until the record is complete, so the connection can still be replaced.
                     if client_hello::is_complete(&self.received)
                         && let Some(config) = self.slow_config.take()
                         && client_hello::supports_only_slow_groups(&self.received)
@@ -213,7 +215,7 @@ impl TlsStream {
         }
     }
 
-    /// Whether the socket has taken all that was encrypted.
+    /// Writes pending ciphertext. Returns whether the socket accepted all of it.
     fn flush_ciphertext(&mut self) -> io::Result<bool> {
         while self.ciphertext_start < self.ciphertext.len() {
             match self.socket.write(&self.ciphertext[self.ciphertext_start..]) {
@@ -243,7 +245,7 @@ impl TlsStream {
         count
     }
 
-    /// Encrypts, behind what rustls itself has to say.
+    /// Encrypts `bytes`, after any protocol messages that rustls has pending.
     fn encrypt_records(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.ciphertext.capacity() == 0 {
             self.ciphertext = SPARE.take();
@@ -256,7 +258,7 @@ impl TlsStream {
         Ok(())
     }
 
-    /// Tells the other side that nothing more comes, so that it can tell the end from a cut.
+    /// Sends close_notify, so that the remote side can distinguish a clean close from truncation.
     pub fn close_notify(&mut self) {
         if self.unconfirmed > 0 || self.connection.state().is_handshaking() {
             return;
@@ -266,12 +268,12 @@ impl TlsStream {
             Connection::Accepted(inner) => queue_close_notify(inner, received, ciphertext),
             Connection::Dialed(inner) => queue_close_notify(inner, received, ciphertext),
         }
-        // It is the last that is written: who takes no more has gone.
+        // This is the last write, so a failure is ignored.
         let _ = self.flush_ciphertext();
     }
 }
 
-/// Appends `bytes`, encrypted, to `sealed`. `true`: the other side has ended meanwhile.
+/// Encrypts `bytes` and appends them to `ciphertext`. Returns true if the remote side has closed in the meantime.
 fn encrypt_records(
     connection: &mut impl RecordProcessor,
     bytes: &[u8],
@@ -315,7 +317,7 @@ fn queue_close_notify(
     }
 }
 
-/// Where decrypted bytes go: to whoever reads, and what is too much for that is kept.
+/// Destination of decrypted bytes: the reader's buffer first, and `rest` for the overflow.
 struct PlaintextSink<'a> {
     into: &'a mut [u8],
     filled: usize,
@@ -332,8 +334,8 @@ impl PlaintextSink<'_> {
     }
 }
 
-/// Takes the whole records of `received`: how many bytes that were, and whether the client ends with them. What they ask
-/// for goes to `sealed`, and so does what the client is to be told of an error.
+/// Processes the complete records in `received`. Returns the number of bytes consumed, and whether the remote side
+/// closed the connection. Protocol responses and alerts are appended to `ciphertext`.
 fn process(
     connection: &mut Connection,
     received: &mut [u8],
@@ -372,7 +374,7 @@ fn process_records(
                 is_last = true;
             }
             Ok(_) => is_last = true,
-            // What the client is to be told comes next, and then the same error once more.
+            // After an error, rustls yields the alert to send and then repeats the error.
             Err(error) => {
                 is_last = result.is_err();
                 result = Err(error);
@@ -385,7 +387,7 @@ fn process_records(
     }
 }
 
-/// Appends what rustls itself has to say.
+/// Appends a protocol message from rustls, such as a handshake message or an alert.
 fn encode_protocol_data<Data>(
     ciphertext: &mut Vec<u8>,
     mut data: EncodeTlsData<'_, Data>,
@@ -397,8 +399,8 @@ fn encode_protocol_data<Data>(
     })
 }
 
-/// Has `write` append to `out`; where its room is too small, `write` says how much it needs. Nothing written means that
-/// the connection cannot go on.
+/// Lets `write` append to `out`. If `space` is too small, `write` returns the size that it needs and is called again.
+/// Writing nothing means that the connection is unusable.
 fn encode(
     out: &mut Vec<u8>,
     mut space: usize,
@@ -422,7 +424,8 @@ fn broken() -> io::Error {
 }
 
 impl TlsStream {
-    /// Reads the socket once and puts what was in its records into `into`: bytes of the socket, and of `into`.
+    /// Reads from the socket once and decrypts the records into `into`. Returns the number of bytes read from the
+    /// socket and the number written to `into`.
     fn read_records(&mut self, into: &mut [u8], buffer: &mut [u8]) -> io::Result<(usize, usize)> {
         let buffered = self.received.len();
         if buffered > RECORD_BYTES_MAX {
@@ -473,7 +476,8 @@ impl Read for TlsStream {
                 match self.read_records(&mut into[filled..], buffer) {
                     Ok((count, more)) => {
                         filled += more;
-                        // As with any socket, a short read has emptied it; but then something must have come out of it.
+                        // A short read has drained the socket. Continue if there is no plaintext yet, because 0 would
+                        // signal EOF.
                         if count < READ_BYTES && filled > 0 {
                             break;
                         }

@@ -1,4 +1,4 @@
-//! A client of rustls' own at the other end of a pair of sockets.
+//! Tests of `TlsStream` against a rustls client on a socket pair, and of certificate parsing and verification.
 
 use super::client_hello::{is_complete, supports_only_slow_groups};
 use super::config::{TlsConfig, TlsSettings};
@@ -64,14 +64,14 @@ fn client(socket: UnixStream, groups: Groups) -> Client {
     StreamOwned::new(connection, socket)
 }
 
-/// A stream that has shaken hands, and what `run` does at the other end.
+/// Returns a stream that has completed its handshake, and the client thread, which executes `run`.
 fn connected<T: Send + 'static>(
     run: impl FnOnce(Client) -> T + Send + 'static,
 ) -> (TlsStream, JoinHandle<T>) {
     connected_with_groups(aws_lc_rs::ALL_KX_GROUPS.to_vec(), run)
 }
 
-/// The same of a client that knows these groups.
+/// Like `connected`, for a client that supports the given key exchange groups.
 fn connected_with_groups<T: Send + 'static>(
     groups: Groups,
     run: impl FnOnce(Client) -> T + Send + 'static,
@@ -92,7 +92,7 @@ fn connected_with_groups<T: Send + 'static>(
     (stream, thread)
 }
 
-/// The next bytes, once there are some.
+/// Waits for data and reads it.
 fn read(stream: &mut TlsStream, into: &mut [u8]) -> usize {
     loop {
         match stream.read(into) {
@@ -109,7 +109,7 @@ fn data_retried_after_a_full_socket_arrives_exactly_once() {
         .map(|number| (number % 251) as u8)
         .collect();
     let expected = sent.clone();
-    // The client reads nothing before the socket was full once.
+    // The client does not read until the socket has been full once.
     let (filled, was_filled) = std::sync::mpsc::channel::<()>();
     let mut filled = Some(filled);
     let (mut stream, reader) = connected(move |mut client| {
@@ -117,7 +117,7 @@ fn data_retried_after_a_full_socket_arrives_exactly_once() {
         let mut received = vec![0; expected.len()];
         client.read_exact(&mut received).expect("read");
         assert!(received == expected, "received data differs from sent data");
-        // A socket that is full takes no last word.
+        // Signal that the socket is drained, because a full socket would not accept close_notify.
         client.write_all(b"write").expect("served");
         client.read(&mut [0; 1]).expect("close_notify")
     });
@@ -125,7 +125,7 @@ fn data_retried_after_a_full_socket_arrives_exactly_once() {
     assert_eq!(read(&mut stream, &mut buffer), 5);
     let (mut written, mut full) = (0, 0);
     while written < sent.len() {
-        // As the edge, which has more to write each time.
+        // Like the edge, offer more data with each retry.
         let end = sent.len().min(written + 200_000);
         match stream.write(&sent[written..end]) {
             Ok(count) => written += count,
@@ -217,7 +217,7 @@ fn parses_supported_groups_and_survives_malformed_hellos() {
         assert!(!is_complete(&slow[..length]));
         let mut bytes = slow.clone();
         bytes[length] ^= 0x81;
-        // Any answer will do, but there must be one.
+        // Either result is fine, as long as nothing panics.
         let _ = (
             supports_only_slow_groups(&slow[..length]),
             supports_only_slow_groups(&bytes),

@@ -24,11 +24,11 @@ thread_local! {
 #[derive(Debug)]
 pub struct CertificateRejection {
     pub why: String,
-    /// Set if its chain is valid.
+    /// The certificate, if its chain is valid.
     pub certificate: Option<Certificate>,
 }
 
-/// Records the reason for `take_refused`, and returns the error that selects the alert.
+/// Records the reason for `take_rejection`, and returns the error that selects the alert.
 pub fn reject(alert: CertificateError, why: String, certificate: Option<&Certificate>) -> Error {
     let certificate = certificate.cloned();
     REJECTION.set(Some(CertificateRejection { why, certificate }));

@@ -1,12 +1,12 @@
-//! Memory for direct I/O.
+//! Aligned buffers for direct I/O.
 
 use super::codec::BLOCK_BYTES;
 
-/// Growable bytes that start at a multiple of 4096, with room up to a multiple of 4096.
+/// A growable byte buffer whose address and capacity are multiples of 4096.
 #[derive(Debug)]
 pub struct AlignedBuffer {
     store: Vec<u8>,
-    /// Where in `store` the aligned part starts.
+    /// Offset of the aligned region within `store`.
     start: usize,
     capacity: usize,
     length: usize,
@@ -38,7 +38,7 @@ impl AlignedBuffer {
         self.capacity
     }
 
-    /// Sets the length; bytes that come in are whatever they were.
+    /// Sets the length. Newly exposed bytes have unspecified contents.
     pub fn set_len(&mut self, length: usize) {
         if length > self.capacity {
             self.grow(length);

@@ -1,4 +1,5 @@
-//! The file layer: what the log asks of a disk, and the real one. Tests put a faulty one in its place.
+//! The file system operations that the WAL needs, and their real implementation. Tests substitute one that injects
+//! faults.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -10,47 +11,48 @@ use std::path::Path;
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Through the page cache, read only.
+    /// Read-only, through the page cache.
     Read,
-    /// Past the page cache; `InvalidInput` where the file system refuses.
+    /// Direct I/O, bypassing the page cache. Opening fails with `InvalidInput` if the file system does not support it.
     Direct,
-    /// Through the page cache.
+    /// Read-write, through the page cache.
     Buffered,
 }
 
-/// A directory of files with the few operations that the log needs.
+/// The directory and file operations that the WAL needs.
 pub trait Disk: Send + Sync {
-    /// Makes the directory (mode 0700) with its parents, durably.
+    /// Durably creates the directory and its parents, with mode 0700.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Names of the files in a directory, in no order.
+    /// Returns the names of the files in a directory, in no particular order.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Keeps the directory from other processes until the guard is dropped; `WouldBlock` if another has it.
+    /// Locks the directory against other processes until the guard is dropped. Fails with `WouldBlock` if it is already
+    /// locked.
     fn lock_dir(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>>;
-    /// Makes an empty file; it must not exist.
+    /// Creates an empty file, which must not exist yet.
     fn create(&self, path: &Path, access: Access) -> io::Result<Box<dyn DiskFile>>;
     fn open(&self, path: &Path, access: Access) -> io::Result<Box<dyn DiskFile>>;
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in the directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Random bits for segment IDs.
+    /// Returns random bits for a segment ID.
     fn random(&self) -> io::Result<u32>;
 }
 
-/// One open file.
+/// An open file.
 pub trait DiskFile: Send {
     fn size(&self) -> io::Result<u64>;
     /// Fills `into` or fails.
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<()>;
     /// Writes all of `bytes` or fails.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Asks for space up to `size`; does nothing where that is not supported.
+    /// Preallocates space up to `size`. Does nothing where that is not supported.
     fn allocate(&self, size: u64) -> io::Result<()>;
-    /// fdatasync.
+    /// Calls fdatasync.
     fn sync_data(&self) -> io::Result<()>;
 }
 
-/// The disk of the operating system.
+/// The operating system's file system.
 pub struct OsDisk;
 
 impl Disk for OsDisk {
@@ -136,7 +138,7 @@ impl DiskFile for File {
 
     #[cfg(target_os = "linux")]
     fn allocate(&self, size: u64) -> io::Result<()> {
-        // SAFETY: the descriptor belongs to `self`, which lives across the call.
+        // SAFETY: the descriptor belongs to `self`, which outlives the call.
         if unsafe { libc::fallocate(self.as_raw_fd(), 0, 0, size as libc::off_t) } == 0 {
             return Ok(());
         }
@@ -157,7 +159,7 @@ impl DiskFile for File {
     }
 }
 
-/// Whether the error says that the disk, or the owner's share of it, is full.
+/// Returns whether the error means that the disk is full or the quota is exceeded.
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
 }

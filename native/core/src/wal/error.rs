@@ -1,4 +1,4 @@
-//! What can go wrong. Names cross to JavaScript, see `src/platform/native/wal-errors.ts`.
+//! WAL errors. Their names are passed to JavaScript; see `src/platform/native/wal-errors.ts`.
 
 use std::fmt;
 use std::io;
@@ -6,29 +6,29 @@ use std::path::{Path, PathBuf};
 
 use super::disk::is_no_space;
 
-/// An operating error of the log.
+/// An error from a WAL operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WalError {
-    /// The operating system refused.
+    /// A system call failed.
     Io {
         operation: &'static str,
         path: PathBuf,
         message: String,
         no_space: bool,
     },
-    /// Bytes are not what was written. Nothing was changed.
+    /// The data on disk is corrupt. Nothing was modified.
     Corrupt {
         segment: String,
         offset: u64,
         reason: String,
     },
-    /// Another process has the log open.
+    /// Another process has the WAL open.
     Locked { dir: PathBuf },
-    /// There is no log in the directory.
+    /// The directory contains no WAL.
     Absent { dir: PathBuf },
-    /// A log, ours or another's, is in the way of a new one.
+    /// Cannot create a WAL, because the directory already contains one, in our format or etcd's.
     Exists { dir: PathBuf },
-    /// The caller asked for what the log must not hold (a bug above).
+    /// The caller passed invalid options or records, which indicates a bug in the caller.
     Invalid { reason: &'static str },
 }
 
@@ -54,7 +54,7 @@ impl WalError {
         matches!(self, Self::Io { no_space: true, .. })
     }
 
-    /// The name of the class in JavaScript.
+    /// Returns the name of the corresponding JavaScript error class.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Io { .. } => "WalIoError",

@@ -1,4 +1,4 @@
-//! Making and opening a log, and the handle through which it is used.
+//! Creates and opens a WAL, and defines `Wal`, the handle for using it.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -18,26 +18,26 @@ use super::state::LogState;
 use super::stats::Stats;
 use super::writer::{self, Writer, head_buffer};
 
-/// Largest size of a new log's first segment: its maker waits until it is zero all over (64 MiB: 0.1 s), and the
-/// preparer zeroes one of full size while it is in use.
+/// Maximum size of a new WAL's first segment. It is kept small because `create` waits until it is zero-filled (0.1 s
+/// for 64 MiB). A full-size segment is preallocated in the background while the first is in use.
 const FIRST_SEGMENT_BYTES: u64 = 8 << 20;
 
-/// What a log held when it was opened.
+/// The state that was recovered when the WAL was opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     pub metadata: Vec<u8>,
     pub hard_state: Option<HardState>,
-    /// Replay begins behind it.
+    /// The latest snapshot mark. Replay starts after it.
     pub mark: Option<SnapshotMark>,
-    /// Of the newest entry, or the mark's.
+    /// Index of the last entry, or of the snapshot mark if no entry follows it.
     pub last_index: u64,
-    /// A torn batch that was cut: segment, offset, bytes.
+    /// The torn batch that was truncated, if any: segment name, offset and length.
     pub torn_tail: Option<(String, u64, u64)>,
-    /// Whether writes go past the page cache.
+    /// Whether writes use direct I/O.
     pub direct: bool,
 }
 
-/// An open log. Its threads end with [`Wal::close`].
+/// An open WAL. [`Wal::close`] stops its threads.
 pub struct Wal {
     shared: Arc<Shared>,
     writer: Arc<Mutex<Writer>>,
@@ -47,12 +47,12 @@ pub struct Wal {
 struct Threads {
     writer: JoinHandle<()>,
     preallocator: JoinHandle<()>,
-    /// Keeps other processes out.
+    /// The directory lock, which excludes other processes.
     _lock: Box<dyn Send + Sync>,
 }
 
 impl Wal {
-    /// Makes a new log that begins at entry 1.
+    /// Creates a new WAL that starts at entry 1.
     pub fn create(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -105,7 +105,7 @@ impl Wal {
         Ok((Self::start(shared, writer, guard)?, recovered))
     }
 
-    /// Opens a log: checks all of it, cuts a torn batch, and goes on behind the last whole one.
+    /// Opens an existing WAL. Verifies all of it, truncates a torn batch, and resumes after the last complete one.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -173,15 +173,18 @@ impl Wal {
         })
     }
 
-    /// Queues whole records (see `codec.rs`; CRCs are filled in later), which go to disk in one batch.
-    /// `token` must rise from append to append. Returns the bytes that wait. Never blocks on the disk.
+    /// Queues complete records (see `codec`), which are written in a single batch. Their CRCs are filled in later.
+    /// `token` must increase with each append. Returns the number of queued bytes. Never blocks on the disk.
     pub fn append(&self, records: &[u8], token: u64) -> usize {
         self.shared.append(records, token)
     }
 
-    /// Like `append`, but when the log rests, its disk has been quick lately and the segment has room, this writes and
-    /// syncs the records itself, which saves two changes of threads. True: they are durable, and no wake-up tells of
-    /// it. A disk that stalls holds the caller once; after that it is not asked to wait until the disk is quick again.
+    /// Like `append`, but writes and syncs on the calling thread if the WAL is idle, the disk has recently been fast,
+    /// and the segment has space. That saves two thread switches. Returns true if the records are durable; no wake-up
+    /// follows in that case.
+    ///
+    /// A stalling disk blocks the caller at most once. Later appends go to the writer thread until the disk is fast
+    /// again.
     pub fn append_inline(&self, records: &[u8], token: u64) -> bool {
         let Some(mut chunk) = self.shared.claim(records, token) else {
             self.shared.append(records, token);
@@ -194,7 +197,7 @@ impl Wal {
                 done
             }
             Err(error) => {
-                // From here on appends are dropped: the chunk is the last one.
+                // All further appends are dropped, so this chunk is the last.
                 self.shared.fail(error);
                 self.shared.drop_claim();
                 false
@@ -202,17 +205,17 @@ impl Wal {
         }
     }
 
-    /// Entries up to `index` are not needed from this log any more.
+    /// Allows the segments that hold only entries up to `index` to be recycled.
     pub fn release(&self, index: u64) {
         self.shared.release(index);
     }
 
-    /// How far the log is. To be called after each wake-up.
+    /// Returns the WAL's progress. Call it after each wake-up.
     pub fn poll(&self) -> Progress {
         self.shared.poll()
     }
 
-    /// The error that ended the log's work.
+    /// Returns the error that stopped the WAL, if any.
     pub fn failure(&self) -> Option<WalError> {
         self.shared.failure()
     }
@@ -221,13 +224,13 @@ impl Wal {
         &self.shared.stats
     }
 
-    /// Writes what is queued and ends the threads. The second call does nothing.
+    /// Writes the queued records and stops the threads. Further calls do nothing.
     pub fn close(&self) {
         let Some(threads) = lock(&self.threads).take() else {
             return;
         };
         self.shared.close_queue();
-        // A thread that panicked has ended the process.
+        // A panic aborts the process, so `join` cannot fail.
         let _ = threads.writer.join();
         self.shared.close_spares();
         let _ = threads.preallocator.join();
@@ -260,7 +263,8 @@ fn remove_files(disk: &dyn Disk, options: &Options, names: &[String]) -> Result<
     Ok(())
 }
 
-/// The first segment has its head before it has its name: a log that exists is a whole one.
+/// Creates the first segment. Its head is written before the file gets its final name, so a WAL either exists
+/// completely or not at all.
 fn first_segment(
     disk: &dyn Disk,
     options: &Options,
@@ -301,7 +305,7 @@ fn first_segment(
     Ok((current, padded(used) as u64, chain.get()))
 }
 
-/// Zeroes a torn batch, durably, before anything is written behind it.
+/// Durably zeroes a torn batch. This must happen before anything new is written there.
 fn zero_torn_tail(disk: &dyn Disk, options: &Options, cut: &TornTail) -> Result<(), WalError> {
     let path = cut.segment.path(&options.dir);
     let file = disk
@@ -312,7 +316,7 @@ fn zero_torn_tail(disk: &dyn Disk, options: &Options, cut: &TornTail) -> Result<
     file.sync_data().map_err(WalError::io("sync", &path))
 }
 
-/// Spares left by the last run are used, unless segments now have another size.
+/// Opens the spare segments left by the previous run. Removes them instead if the segment size has changed.
 fn open_spares(disk: &dyn Disk, options: &Options, scan: &mut Scan) -> Result<Spares, WalError> {
     let reusable = scan
         .spares
@@ -345,7 +349,7 @@ fn open_spares(disk: &dyn Disk, options: &Options, scan: &mut Scan) -> Result<Sp
 fn open_newest(disk: &dyn Disk, options: &Options, scan: &Scan) -> Result<OpenSegment, WalError> {
     let newest = scan.segments.last().expect("a scan has a segment");
     let path = newest.segment.path(&options.dir);
-    // A full segment has no block for the trial write; nothing will be written to it either.
+    // A full segment has no free block for the direct I/O probe, but it will not be written to either.
     let has_space = newest.end + BLOCK_BYTES as u64 <= newest.size;
     let (file, direct) = open_for_writing(disk, &path, options.direct && has_space, newest.end)?;
     Ok(OpenSegment {

@@ -1,15 +1,26 @@
-//! The write-ahead log: what a member has promised, on disk before it is said.
+//! The write-ahead log (WAL), which makes Raft entries and state durable before a member acknowledges them.
 //!
-//! * `codec`: records, batches, checksums. `aligned`: memory for direct I/O.
-//! * `disk`: the file layer, with the real one. `segment`: file names, reading batch by batch.
-//! * `state`: what the log says, and what it must not. `scan`: all of it read at start. `replay`: entries
-//!   given out. `log`: create, open, close.
-//! * `shared`: the queue between caller and writer. `writer`: the thread that writes and syncs.
-//!   `prepare`: the thread that keeps a zeroed segment ready.
+//! The owner calls `Wal::create` or `Wal::open`, reads the recovered entries from the `Replay`, and then appends
+//! records. A writer thread syncs them in batches and reports progress. A second thread preallocates segments.
 //!
-//! Invariants: an append is acknowledged only after the fdatasync that covers it; at most one batch is
-//! unsynced at any moment; segments are zero before use; after any error nothing is acknowledged, and
-//! nothing is tried again.
+//! - `codec`: the format of records and batches, and their checksums.
+//! - `aligned`: buffers for direct I/O.
+//! - `disk`: the file system interface and its real implementation.
+//! - `segment`: segment file names, and reading a segment batch by batch.
+//! - `state`: the state that the records describe, and its validation.
+//! - `scan`: reads and verifies the whole WAL at startup.
+//! - `replay`: returns the recovered entries.
+//! - `log`: creates, opens and closes the WAL.
+//! - `shared`: the queue between the caller and the writer thread.
+//! - `writer`: the thread that writes and syncs.
+//! - `preallocate`: the thread that keeps a zero-filled segment ready.
+//!
+//! Invariants:
+//!
+//! - An append is acknowledged only after the fdatasync that covers it.
+//! - At most one batch is unsynced at any time.
+//! - Segments are filled with zeros before use.
+//! - After any error, nothing more is acknowledged and nothing is retried.
 
 mod aligned;
 mod codec;

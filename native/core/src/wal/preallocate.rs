@@ -1,5 +1,5 @@
-//! The thread that prepares segments: one zeroed spare is always ready, so that rolling to it costs
-//! the writer no file operation, and released segments are recycled or removed.
+//! The thread that preallocates segments. It keeps one zero-filled spare ready, so that the writer can roll over
+//! without any file operation. It also recycles or removes released segments.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,9 +13,9 @@ use super::error::WalError;
 use super::segment::{SegmentId, TEMPORARY_SUFFIX};
 use super::shared::{FLAG_SPACE_LOW, Shared, lock, wait};
 
-/// Zeros are written this much at a time, so that a sync of the log waits for no more than one of them.
+/// Size of each write of zeros. It is small so that a WAL fsync waits for at most one such write.
 const ZERO_BYTES: usize = 256 << 10;
-/// Released segments kept as they are, to be zeroed when a spare is needed.
+/// Maximum number of released segments kept for recycling. They are zeroed when a spare is needed.
 const POOL_MAX: usize = 1;
 
 /// A segment open for writing.
@@ -26,27 +26,27 @@ pub(crate) struct OpenSegment {
     pub direct: bool,
 }
 
-/// A segment that the log needs no more.
+/// A segment that the WAL no longer needs.
 pub(crate) struct Released {
     pub segment: SegmentId,
     pub size: u64,
 }
 
-/// State between writer and preparer.
+/// State shared by the writer and the preallocation thread.
 #[derive(Default)]
 pub(crate) struct Spares {
     pub ready: VecDeque<OpenSegment>,
     pub released: VecDeque<Released>,
-    /// Temporary files of full size, not zero.
+    /// Full-size temporary files that are waiting to be recycled. They are not zeroed yet.
     pool: Vec<PathBuf>,
     pub next_sequence: u64,
-    /// Why the last attempt failed; the disk is full.
+    /// The error of the last attempt, if it failed because the disk is full.
     no_space: Option<WalError>,
     closing: bool,
 }
 
 impl Shared {
-    /// The next spare; waits for one that is being made.
+    /// Returns the next spare, waiting if it is still being prepared.
     pub fn take_spare(&self) -> Result<OpenSegment, WalError> {
         let mut spares = lock(&self.spares);
         loop {
@@ -66,7 +66,7 @@ impl Shared {
         self.spares_changed.notify_all();
     }
 
-    /// Ends the preparer; a segment half made is left behind as a temporary file.
+    /// Stops the preallocation thread, canceling any segment that it is preparing.
     pub fn close_spares(&self) {
         lock(&self.spares).closing = true;
         self.spares_changed.notify_all();
@@ -85,7 +85,7 @@ enum Task {
     },
 }
 
-/// The preparer's thread.
+/// Main loop of the preallocation thread.
 pub(crate) fn run(shared: &Arc<Shared>) {
     while let Some(task) = next_task(shared) {
         let done = match task {
@@ -99,7 +99,7 @@ pub(crate) fn run(shared: &Arc<Shared>) {
     }
 }
 
-/// Waits for something to do; `None` at the end. On a full disk it comes back from time to time.
+/// Waits for the next task. Returns `None` on close or failure. While the disk is full, it retries every `space_retry`.
 fn next_task(shared: &Shared) -> Option<Task> {
     let mut spares = lock(&shared.spares);
     let mut retry_due = spares.no_space.is_none();
@@ -134,7 +134,7 @@ fn next_task(shared: &Shared) -> Option<Task> {
     }
 }
 
-/// Renames a released segment for later use, or removes it.
+/// Renames a released segment for recycling, or removes it.
 fn retire(shared: &Shared, released: &Released) -> Result<(), WalError> {
     let (disk, dir) = (shared.disk.as_ref(), &shared.options.dir);
     let path = released.segment.path(dir);
@@ -191,22 +191,22 @@ fn temporary_path(dir: &Path, segment: SegmentId) -> PathBuf {
     dir.join(segment.file_name() + TEMPORARY_SUFFIX)
 }
 
-/// How a segment is made.
+/// Parameters for creating a segment.
 pub(crate) struct SegmentPlan<'a> {
     pub dir: &'a Path,
     pub sequence: u64,
     pub size: u64,
     pub direct: bool,
-    /// A temporary file of the right size whose space is used again.
+    /// A temporary file of the right size to reuse.
     pub recycled: Option<PathBuf>,
-    /// Asked between writes.
+    /// Polled between writes. Returning true cancels the creation.
     pub stop: &'a dyn Fn() -> bool,
-    /// The last step before the segment gets its name.
+    /// Runs just before the segment is renamed to its final name.
     pub finish: &'a dyn Fn(&OpenSegment) -> Result<(), WalError>,
 }
 
-/// Makes a segment: zero all over and durable before it has its name. `None` if told to stop.
-/// Where it fails, it leaves no file behind, for the space is needed.
+/// Creates a segment, which is zero-filled and durable before it gets its final name. Returns `None` if canceled. If
+/// filling it fails, the file is removed to free its space.
 pub(crate) fn create_segment(
     disk: &dyn Disk,
     plan: &SegmentPlan<'_>,
@@ -219,7 +219,7 @@ pub(crate) fn create_segment(
     let temporary = temporary_path(plan.dir, segment);
     let filled = fill_temporary(disk, plan, segment, &temporary);
     if !matches!(filled, Ok(Some(_))) {
-        // Whatever this says, the first error counts.
+        // Ignore a failure here and report the original error.
         let _ = disk.remove(&temporary);
     }
     let Some(open) = filled? else {
@@ -261,8 +261,9 @@ fn fill_temporary(
     }))
 }
 
-/// Opens past the page cache if that is wanted and works, else through it. Whether it works is only
-/// known from a write: a block of zeros goes to `zero_at`, where there must be zeros anyway.
+/// Opens a file with direct I/O if that is requested and works, otherwise buffered. Only a write shows whether it
+/// works, so a block of zeros is written at `zero_at`, which must hold zeros anyway. Also returns whether direct I/O is
+/// used.
 pub(crate) fn open_for_writing(
     disk: &dyn Disk,
     path: &Path,
@@ -294,7 +295,7 @@ fn open_direct(disk: &dyn Disk, path: &Path, zero_at: u64) -> io::Result<Box<dyn
     Ok(file)
 }
 
-/// Writes zeros to `[from, to)`, both multiples of 4096; false if told to stop.
+/// Writes zeros to `[from, to)`, both multiples of 4096. Returns false if canceled.
 pub(crate) fn write_zeros(
     file: &dyn DiskFile,
     from: u64,

@@ -1,4 +1,4 @@
-//! Streaming the entries that count, in order and without gaps, in chunks of bounded size.
+//! Streams the recovered entries in order and without gaps, in chunks of bounded size.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use super::error::WalError;
 use super::scan::{Position, Rewrites, UsedSegment};
 use super::segment::{ReadResult, SegmentReader};
 
-/// Gives the entries behind the snapshot mark as entries records. Those of a record that were rewritten
-/// later, or lie at or below the mark, are left out of it.
+/// Yields the entries after the snapshot mark as entries records. Entries that were later overwritten, or are at or
+/// below the mark, are omitted.
 pub struct Replay {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) segments: Vec<UsedSegment>,
     pub(crate) rewrites: Rewrites,
-    /// Index of the next entry to give.
+    /// Index of the next entry to return.
     pub(crate) next_index: u64,
     pub(crate) last_index: u64,
     pub(crate) ordinal: usize,
@@ -26,8 +26,8 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Fills `into` with at least `bytes` of records, or with all that remain; empty at the end.
-    /// It stops at a batch's end, so it may exceed `bytes` by one batch.
+    /// Fills `into` with at least `bytes` of records, or with all that remain. Leaves it empty at the end. It stops
+    /// only at a batch boundary, so it may exceed `bytes` by one batch.
     pub fn next_chunk(&mut self, bytes: usize, into: &mut Vec<u8>) -> Result<(), WalError> {
         into.clear();
         while into.len() < bytes
@@ -51,7 +51,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Whether the segment can hold an entry that is still wanted.
+    /// Returns whether the current segment may contain an entry that has not been returned yet.
     fn segment_has_needed_entries(&self) -> bool {
         self.segments[self.ordinal].max_index >= self.next_index
     }

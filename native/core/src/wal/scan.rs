@@ -1,9 +1,9 @@
-//! Reading a log at start: every batch of every segment is checked, the end is found, a torn batch is
-//! told from damage. Nothing is changed here; `open.rs` zeroes what the scan wants cut.
+//! Scans the WAL at startup: verifies every batch of every segment, finds the end, and distinguishes a torn batch from
+//! corruption. The scan modifies nothing; `log.rs` zeroes a torn batch.
 //!
-//! At most one batch was in flight when the process ended, at the log's end, and segments are zero
-//! before use. So a torn batch has a sector of zeros inside, and nothing behind it. Everything else
-//! that does not read is damage to what may have been acknowledged, and is refused.
+//! At most one batch was in flight when the process exited, at the end of the WAL, and segments are zero-filled before
+//! use. A torn batch therefore contains an all-zero sector and has no data after it. Any other invalid data is
+//! corruption of something that may have been acknowledged, and is an error.
 
 use std::path::Path;
 
@@ -15,18 +15,18 @@ use super::error::WalError;
 use super::segment::{ReadResult, SegmentId, SegmentReader, TEMPORARY_SUFFIX};
 use super::state::{LogState, Rewrite};
 
-/// A segment that holds batches.
+/// A segment that contains batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsedSegment {
     pub segment: SegmentId,
     pub size: u64,
-    /// Where its last batch ends.
+    /// Offset of the end of its last batch.
     pub end: u64,
-    /// No entry in it has a higher index.
+    /// Upper bound on the indexes of its entries.
     pub max_index: u64,
 }
 
-/// Where a torn batch lies.
+/// The location of a torn batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     pub segment: SegmentId,
@@ -34,26 +34,26 @@ pub struct TornTail {
     pub to: u64,
 }
 
-/// Where in the log a record is: number of the segment in the list, offset.
+/// The position of a record: the segment's index in the list, and the offset in the segment.
 pub type Position = (usize, u64);
 
-/// What the scan found.
+/// The result of a scan.
 #[derive(Debug, Default)]
 pub struct Scan {
     pub segments: Vec<UsedSegment>,
-    /// All zero, behind the used ones.
+    /// All-zero segments after the used ones, with their sizes.
     pub spares: Vec<(SegmentId, u64)>,
     pub temporary: Vec<String>,
     pub chain: Chain,
     pub state: LogState,
-    /// Index of the first entry that the log still has, were it not for the mark.
+    /// Index of the first entry that the segments contain, ignoring the snapshot mark.
     pub first_index: u64,
     pub rewrites: Rewrites,
     pub torn_tail: Option<TornTail>,
 }
 
-/// Which entries were voided by a later record. Only those that matter are kept: positions and indexes
-/// both rise, as an earlier rewrite from a higher index says nothing more.
+/// The records that overwrote earlier entries, as position and first overwritten index. Both are strictly increasing,
+/// because a later rewrite from a lower index makes an earlier one redundant.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Rewrites(Vec<(Position, u64)>);
 
@@ -69,14 +69,14 @@ impl Rewrites {
         self.0.push((position, rewrite.first));
     }
 
-    /// The highest index that counts of a record at `position`.
+    /// Returns the highest index that is still valid in a record at `position`.
     pub fn last_valid(&self, position: Position) -> u64 {
         let next = self.0.partition_point(|&(at, _)| at <= position);
         self.0.get(next).map_or(u64::MAX, |&(_, first)| first - 1)
     }
 }
 
-/// Reads the whole log in `dir`.
+/// Scans the whole WAL in `dir`.
 pub fn scan(disk: &dyn Disk, dir: &Path) -> Result<Scan, WalError> {
     let (found, temporary) = list(disk, dir)?;
     let mut scan = Scan {
@@ -119,7 +119,7 @@ pub fn scan(disk: &dyn Disk, dir: &Path) -> Result<Scan, WalError> {
     Ok(scan)
 }
 
-/// Entries before the oldest segment must be covered by the mark.
+/// Checks that the snapshot mark covers all entries before the oldest segment.
 fn check_start(scan: &Scan) -> Result<(), WalError> {
     if scan.first_index > scan.state.mark_index() + 1 {
         let reason = format!(
@@ -136,7 +136,7 @@ fn check_start(scan: &Scan) -> Result<(), WalError> {
     Ok(())
 }
 
-/// The segments in order, and left-over temporary files.
+/// Returns the segments in order, and any leftover temporary files.
 fn list(disk: &dyn Disk, dir: &Path) -> Result<(Vec<SegmentId>, Vec<String>), WalError> {
     let names = disk.list(dir).map_err(WalError::io("list", dir))?;
     let mut segments: Vec<SegmentId> = names
@@ -162,7 +162,7 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<(Vec<SegmentId>, Vec<String>), Wa
     ))
 }
 
-/// How many segments hold anything; those behind must be all zero.
+/// Returns the number of segments up to the last one that contains data. All later ones are entirely zero.
 fn used_count(disk: &dyn Disk, dir: &Path, segments: &[SegmentId]) -> Result<usize, WalError> {
     for (i, segment) in segments.iter().enumerate().rev() {
         let mut reader = SegmentReader::open(disk, dir, *segment)?;
@@ -184,7 +184,7 @@ fn used_count(disk: &dyn Disk, dir: &Path, segments: &[SegmentId]) -> Result<usi
 struct SegmentScan<'a> {
     scan: &'a mut Scan,
     ordinal: usize,
-    /// No later segment holds anything.
+    /// Whether this is the last segment that contains data.
     newest: bool,
     segment: SegmentId,
 }
@@ -235,7 +235,7 @@ impl SegmentScan<'_> {
         WalError::corrupt(&self.segment.file_name(), at, reason)
     }
 
-    /// The batch that opens the segment.
+    /// Processes the segment's first batch, its head.
     fn read_head(&mut self, bytes: &[u8], size: u64) -> Result<(), WalError> {
         let mut records: Vec<Record<'_>> = Vec::new();
         let read = for_each_record(&bytes[BATCH_HEAD_BYTES..], |record| {
@@ -257,7 +257,7 @@ impl SegmentScan<'_> {
         Ok(())
     }
 
-    /// A further batch; returns the highest index of its entries.
+    /// Applies a batch other than the head. Returns the highest entry index in it.
     fn apply_batch(&mut self, bytes: &[u8], offset: u64) -> Result<u64, WalError> {
         let mut max_index = 0;
         let mut at = offset + BATCH_HEAD_BYTES as u64;
@@ -275,7 +275,7 @@ impl SegmentScan<'_> {
         Ok(max_index)
     }
 
-    /// A sector of the batch at `offset` was never written: cut it if nothing can follow it.
+    /// Handles a batch at `offset` that has an unwritten sector. It is truncated only if no data follows it.
     fn handle_torn_batch(
         &mut self,
         reader: &mut SegmentReader,

@@ -1,8 +1,8 @@
-//! Segment files: their names, and reading them batch by batch.
+//! Names segment files and reads them batch by batch.
 //!
-//! A segment is `<sequence>-<id>.seg`, both in hexadecimal. Sequences have no gaps. The ID is random
-//! and goes into every batch's checksum, so that no bytes of another file, or of an earlier life of this
-//! one, are taken for its own. Files `*.tmp` are segments being made; they hold nothing.
+//! A segment is named `<sequence>-<id>.seg`, both in hexadecimal. Sequence numbers have no gaps. The ID is random and
+//! is part of every batch's checksum, so data from another file, or from before this file was recycled, is never
+//! accepted. `*.tmp` files are segments being prepared and contain no data.
 
 use std::path::{Path, PathBuf};
 
@@ -13,12 +13,12 @@ use super::codec::{
 use super::disk::{Access, Disk, DiskFile};
 use super::error::WalError;
 
-/// Bytes read at a time.
+/// Size of the read buffer.
 const WINDOW_BYTES: usize = 1 << 20;
 const SUFFIX: &str = ".seg";
 pub const TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// Which segment a file is.
+/// Identifies a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SegmentId {
     pub sequence: u64,
@@ -52,24 +52,24 @@ impl SegmentId {
     }
 }
 
-/// What is at an offset of a segment.
+/// The result of reading at an offset of a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ReadResult<'a> {
-    /// A whole, valid batch; `bytes` are its records with the head, without the padding.
+    /// A complete, valid batch. `bytes` holds its head and records, without the padding.
     Batch {
         bytes: &'a [u8],
         next: Chain,
         length: u64,
     },
-    /// Zeros from here to the end.
+    /// The rest of the segment is zero.
     End,
-    /// A batch of which at least one sector was never written; `length` is known if its head was.
+    /// A batch with at least one unwritten sector. `length` is known if its head was written.
     Torn { length: Option<u64> },
-    /// Anything else.
+    /// Any other invalid data.
     Corrupt { at: u64, reason: &'static str },
 }
 
-/// Reads one segment through a window, from its start on.
+/// Reads one segment sequentially through a buffer.
 pub struct SegmentReader {
     segment: SegmentId,
     path: PathBuf,
@@ -100,7 +100,7 @@ impl SegmentReader {
         self.size
     }
 
-    /// The bytes at `[at, at + length)`; the caller keeps within the file.
+    /// Returns the bytes at `[at, at + length)`, which must be within the file.
     fn view(&mut self, at: u64, length: usize) -> Result<&mut [u8], WalError> {
         if at < self.window_at || at + length as u64 > self.window_at + self.window.len() as u64 {
             let wanted = length.max(WINDOW_BYTES).min((self.size - at) as usize);
@@ -114,8 +114,7 @@ impl SegmentReader {
         Ok(&mut self.window[from..from + length])
     }
 
-    /// Reads what is at `offset`, a multiple of 4096, where a batch linked to `chain` is expected;
-    /// without a chain any link is right.
+    /// Reads the batch at `offset`, a multiple of 4096. The batch must continue `chain`, unless that is `None`.
     pub fn read(&mut self, offset: u64, chain: Option<Chain>) -> Result<ReadResult<'_>, WalError> {
         if offset == self.size {
             return Ok(ReadResult::End);
@@ -163,7 +162,7 @@ impl SegmentReader {
                 length: Some(length),
             });
         }
-        // The window must not be read again behind this: the batch is unmasked in place.
+        // This unmasks the batch in place, so this part of the buffer must not be read again.
         let opened = verify_batch(bytes, &head);
         let bytes = &bytes[..head.used];
         Ok(match opened {
@@ -182,7 +181,7 @@ impl SegmentReader {
         })
     }
 
-    /// Position of the first sector at or after `from` that is not all zero.
+    /// Returns the offset of the first sector at or after `from` that is not all zero.
     pub fn first_nonzero(&mut self, from: u64) -> Result<Option<u64>, WalError> {
         let mut at = from;
         while at < self.size {
@@ -199,8 +198,8 @@ impl SegmentReader {
         Ok(None)
     }
 
-    /// Looks at every block from `from` on: where the last one ends that is not all zero, and the first
-    /// that opens with a valid batch head.
+    /// Inspects every block from `from` on. Finds the end of the last nonzero block, and the first block that starts
+    /// with a valid batch head.
     pub fn survey(&mut self, from: u64) -> Result<Survey, WalError> {
         let mut survey = Survey {
             used_end: from,
@@ -226,7 +225,7 @@ impl SegmentReader {
     }
 }
 
-/// See [`SegmentReader::survey`].
+/// The result of [`SegmentReader::survey`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct Survey {
     pub used_end: u64,

@@ -1,8 +1,8 @@
-//! What the log's threads and its caller share.
+//! The state shared by the WAL's threads and its caller.
 //!
-//! The caller appends into the newest chunk of a queue; the writer thread takes chunks off its other end,
-//! so everything that comes while a sync runs goes together in the next one. The caller learns of
-//! progress by [`Shared::poll`] after a wake-up; at most one wake-up is outstanding.
+//! The caller appends to the newest chunk of a queue, and the writer thread removes chunks from the other end.
+//! Everything that arrives during one sync is therefore committed together by the next (group commit). After a wake-up,
+//! the caller reads the progress with [`Shared::poll`]. At most one wake-up is outstanding.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -17,26 +17,26 @@ use super::error::WalError;
 use super::preallocate::Spares;
 use super::stats::Stats;
 
-/// A buffer starts with this size and doubles up to `batch_bytes_max`.
+/// Initial size of a batch buffer. It doubles as needed, up to `batch_bytes_max`.
 const BUFFER_BYTES_MIN: usize = 64 << 10;
-/// Buffers kept for further batches.
+/// Maximum number of buffers kept for reuse.
 const BUFFERS_KEPT_MAX: usize = 4;
 
-/// How a log is kept.
+/// WAL configuration.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub dir: PathBuf,
-    /// Size of a segment; a batch that needs more gets a larger one.
+    /// Size of a segment. A batch that does not fit gets a larger one.
     pub segment_bytes: u64,
-    /// Appends go together up to this size; one append alone may be larger.
+    /// Appends are combined into one batch up to this size. A single append may be larger.
     pub batch_bytes_max: usize,
-    /// Answer before the disk has it: `--unsafe-no-fsync`.
+    /// Acknowledge appends without syncing them (`--unsafe-no-fsync`).
     pub no_fsync: bool,
-    /// Try to write past the page cache.
+    /// Use direct I/O if the file system supports it.
     pub direct: bool,
-    /// How long the writer looks for more work before it sleeps.
+    /// How long the writer spins waiting for work before it sleeps.
     pub spin: Duration,
-    /// Between attempts to prepare a segment on a full disk.
+    /// Interval between attempts to preallocate a segment on a full disk.
     pub space_retry: Duration,
 }
 
@@ -64,11 +64,11 @@ impl Options {
     }
 }
 
-/// Appends that go to disk together.
+/// Appends that are written as one batch.
 pub(crate) struct Chunk {
-    /// Room for the batch head, then records.
+    /// Space for the batch head, followed by the records.
     pub buffer: AlignedBuffer,
-    /// Token of the newest append in it.
+    /// Token of the last append in the chunk.
     pub token: u64,
 }
 
@@ -79,31 +79,31 @@ pub(crate) struct Queue {
     queued_bytes: usize,
     release: Option<u64>,
     closing: bool,
-    /// Somebody holds what was taken, the writer's thread or a caller that writes by itself, and has not done with it.
+    /// Whether the writer thread, or a caller writing inline, is processing work from this queue.
     busy: bool,
-    /// The writer sleeps and must be woken.
+    /// Whether the writer thread is asleep and must be woken.
     parked: bool,
 }
 
-/// What the writer has to do next.
+/// The writer thread's next task.
 pub(crate) enum Work {
     Write(Chunk),
     Release(u64),
     Close,
 }
 
-/// Called on the log's threads when [`Shared::poll`] has news; must not block.
+/// Called on a WAL thread when the result of [`Shared::poll`] has changed. Must not block.
 pub type Notify = Box<dyn Fn() + Send + Sync>;
 
-/// Bits of [`Progress::flags`].
+/// Bit in [`Progress::flags`]: the WAL has failed permanently.
 pub const FLAG_FAILED: u32 = 1;
-/// No spare segment could be made: the disk is full.
+/// Bit in [`Progress::flags`]: no spare segment could be created because the disk is full.
 pub const FLAG_SPACE_LOW: u32 = 2;
 
-/// What `poll` tells.
+/// The result of `poll`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Everything up to this token is on disk.
+    /// All appends up to this token are durable.
     pub durable: u64,
     pub flags: u32,
 }
@@ -116,7 +116,7 @@ pub(crate) struct Shared {
     pub spares_changed: Condvar,
     queue: Mutex<Queue>,
     queue_changed: Condvar,
-    /// Counts changes of the queue, for the spinning writer.
+    /// Incremented on every change of the queue, so that the writer can spin without the lock.
     queue_version: AtomicU64,
     durable: AtomicU64,
     flags: AtomicU32,
@@ -125,7 +125,7 @@ pub(crate) struct Shared {
     failure: Mutex<Option<WalError>>,
 }
 
-/// A lock whose holder panicked is of no further interest: a panic aborts the process.
+/// Locks a mutex. Poisoning is ignored, because a panic aborts the process.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -153,7 +153,7 @@ impl Shared {
         }
     }
 
-    /// Queues records; returns the bytes that wait. After a failure they are dropped.
+    /// Queues records and returns the number of queued bytes. After a failure or close, the records are dropped.
     pub fn append(&self, records: &[u8], token: u64) -> usize {
         let mut queue = lock(&self.queue);
         if self.failed() || queue.closing {
@@ -165,7 +165,8 @@ impl Shared {
         queued
     }
 
-    /// A chunk for a caller who writes `records` itself. None: the log has something else to do first.
+    /// Claims the WAL so that the caller can write `records` inline. Returns `None` if the WAL is not idle or has
+    /// failed.
     pub fn claim(&self, records: &[u8], token: u64) -> Option<Chunk> {
         let mut queue = lock(&self.queue);
         if !queue.is_idle() || self.failed() {
@@ -179,7 +180,7 @@ impl Shared {
         }
     }
 
-    /// Ends a claim; the chunk is durable, or goes to the writer's thread.
+    /// Ends a claim. If `done`, the chunk is durable. Otherwise it is handed to the writer thread.
     pub fn end_claim(&self, chunk: Chunk, done: bool) {
         if done {
             self.durable.store(chunk.token, Ordering::Release);
@@ -195,7 +196,7 @@ impl Shared {
         }
     }
 
-    /// Ends the claim of a chunk that could not be written.
+    /// Ends a claim whose write has failed.
     pub fn drop_claim(&self) {
         let mut queue = lock(&self.queue);
         queue.busy = false;
@@ -208,7 +209,7 @@ impl Shared {
         self.wake_writer(queue);
     }
 
-    /// Lets the writer finish what is queued, and then end.
+    /// Tells the writer thread to exit after it has written what is queued.
     pub fn close_queue(&self) {
         let mut queue = lock(&self.queue);
         queue.closing = true;
@@ -228,7 +229,7 @@ impl Shared {
         let mut queue = lock(&self.queue);
         let mut spun = self.options.spin.is_zero();
         loop {
-            // What a caller has claimed comes before all else.
+            // A claimed chunk must be written before any other work.
             if !queue.busy
                 && let Some(work) = queue.pop_work()
             {
@@ -257,8 +258,8 @@ impl Shared {
         }
     }
 
-    /// The writer's thread has done with its work; a chunk is on disk. The caller is told last, so that it finds a log
-    /// that rests even where its wake-up takes this thread's processor.
+    /// Ends the writer thread's current task. `chunk`, if any, is now durable. The caller is woken last, so that it
+    /// finds the WAL idle even if it preempts this thread.
     pub fn end_work(&self, chunk: Option<Chunk>) {
         if let Some(chunk) = &chunk {
             self.durable.store(chunk.token, Ordering::Release);
@@ -272,7 +273,7 @@ impl Shared {
         }
     }
 
-    /// Nothing is acknowledged from here on.
+    /// Records a fatal error. Nothing is acknowledged after this.
     pub fn fail(&self, error: WalError) {
         let mut failure = lock(&self.failure);
         if failure.is_none() {
@@ -280,8 +281,8 @@ impl Shared {
             self.set_flag(FLAG_FAILED, true);
         }
         drop(failure);
-        // A writer that waits for a spare has looked for a failure under this lock: without it the call could come
-        // between its look and its sleep, and nobody would wake it.
+        // A writer waiting for a spare checks for failure under this lock. Without the lock, the notification could
+        // arrive between its check and its wait, and be lost.
         let spares = lock(&self.spares);
         self.spares_changed.notify_all();
         drop(spares);
@@ -295,7 +296,7 @@ impl Shared {
         self.flags.load(Ordering::Acquire) & FLAG_FAILED != 0
     }
 
-    /// Sets or clears a flag, and tells the caller if that changes it.
+    /// Sets or clears a flag, and wakes the caller if it changed.
     pub fn set_flag(&self, flag: u32, on: bool) {
         let old = if on {
             self.flags.fetch_or(flag, Ordering::AcqRel)
@@ -313,7 +314,7 @@ impl Shared {
         }
     }
 
-    /// How far the log is; a change after this call leads to another wake-up.
+    /// Returns the current progress. Any later change triggers another wake-up.
     pub fn poll(&self) -> Progress {
         self.wake_pending.swap(false, Ordering::AcqRel);
         Progress {
@@ -346,7 +347,7 @@ impl Queue {
         self.queued_bytes += records.len();
     }
 
-    /// Nothing waits and nothing is under way.
+    /// Returns whether nothing is queued or in progress.
     fn is_idle(&self) -> bool {
         !self.busy && !self.closing && self.chunks.is_empty() && self.release.is_none()
     }

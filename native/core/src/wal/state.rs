@@ -1,12 +1,12 @@
-//! What the log says once its records are read in order. The writer keeps it to refuse what must not be
-//! written and to fill segment heads; the scan keeps it to refuse what must not have been.
+//! The state that results from applying the WAL's records in order. The writer uses it to reject invalid records and to
+//! fill segment heads. The scan uses it to detect invalid records on disk.
 
 use super::codec::{
     Entries, HardState, Kind, Malformed, Record, SnapshotMark, put_hard_state, put_record,
     put_segment_head, put_snapshot_mark, read_hard_state, read_snapshot_mark,
 };
 
-/// The log's state behind some record.
+/// The state of the WAL after a given record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
     pub metadata: Vec<u8>,
@@ -15,7 +15,8 @@ pub struct LogState {
     pub last_index: u64,
 }
 
-/// An entries record, or a mark of an installed snapshot, that voids what lies before it from `first` on.
+/// The effect of an entries record or an installed snapshot's mark that invalidates earlier entries from index `first`
+/// on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rewrite {
     pub first: u64,
@@ -30,7 +31,7 @@ impl LogState {
         self.mark.as_ref().map_or(0, |mark| mark.index)
     }
 
-    /// Takes a record into account, unless no correct member could have written it here.
+    /// Applies a record. Fails if no correct member could have written it at this point.
     pub fn apply(&mut self, record: &Record<'_>) -> Result<Option<Rewrite>, Malformed> {
         match record.kind {
             Kind::Entries => return self.apply_entries(&Entries::read(record)?),
@@ -85,7 +86,7 @@ impl LogState {
         if mark.index > self.last_index {
             return Err(Malformed("snapshot mark is beyond the last entry"));
         }
-        // Only what is committed is ever marked, but the commit index may not have been written yet.
+        // Only committed entries are ever marked, but the commit index may not have been written yet.
         let state = self.hard_state.get_or_insert(HardState {
             term: mark.term,
             ..HardState::default()
@@ -95,7 +96,7 @@ impl LogState {
         Ok(rewrite)
     }
 
-    /// The records that open a segment of `segment_bytes` at this state.
+    /// Appends the head records for a new segment of size `segment_bytes`, which repeat this state.
     pub fn put_head(&self, out: &mut Vec<u8>, segment_bytes: u64) {
         put_segment_head(out, segment_bytes, self.last_index);
         put_record(out, Kind::Metadata, 0, 0, &[&self.metadata]);
@@ -103,7 +104,7 @@ impl LogState {
             put_hard_state(out, state);
         }
         if let Some(mark) = &self.mark {
-            // A copy must not void the entries behind the original.
+            // Clear `install`, or the copy would invalidate the entries written after the original.
             put_snapshot_mark(
                 out,
                 &SnapshotMark {
@@ -114,7 +115,7 @@ impl LogState {
         }
     }
 
-    /// Reads a segment head's records, the state that the log had there.
+    /// Reconstructs the state from the records of a segment head.
     pub fn from_head(records: &[Record<'_>]) -> Result<Self, Malformed> {
         let [head, metadata, rest @ ..] = records else {
             return Err(Malformed("truncated segment head"));
@@ -136,7 +137,8 @@ impl LogState {
         Ok(state)
     }
 
-    /// Whether a segment head's state is this one; an installed snapshot is a plain mark in the copy.
+    /// Returns whether a segment head's state equals this one. The `install` flag is ignored, because heads never set
+    /// it.
     pub fn matches_head(&self, head: &Self) -> bool {
         let mark = |state: &Self| {
             state.mark.clone().map(|mark| SnapshotMark {

@@ -1,14 +1,14 @@
-//! Counters that JavaScript reads when metrics are asked for.
+//! WAL counters, which JavaScript reads when metrics are scraped.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Buckets up to 0.001 × 2^0..13 seconds, as etcd's, and one beyond.
+/// Number of histogram buckets: etcd's upper bounds of 0.001 × 2^0..13 seconds, and one for overflow.
 pub const BUCKETS: usize = 15;
-/// Numbers that [`Stats::read`] writes.
+/// Number of values that [`Stats::read`] writes.
 pub const STATS_NUMBERS: usize = 2 * (BUCKETS + 1) + 1;
 
-/// A histogram of durations; counts are per bucket, not cumulated.
+/// A histogram of durations. Counts are per bucket, not cumulative.
 #[derive(Default)]
 pub struct Histogram {
     counts: [AtomicU64; BUCKETS],
@@ -34,7 +34,7 @@ impl Histogram {
     }
 }
 
-/// What the log has done so far.
+/// Cumulative statistics of a WAL.
 #[derive(Default)]
 pub struct Stats {
     pub fsync: Histogram,
@@ -43,7 +43,8 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// fsync counts by bucket, their sum in seconds; the same of writes; bytes written.
+    /// Writes the fsync bucket counts and their sum in seconds, then the same for writes, then the number of bytes
+    /// written.
     pub fn read(&self, into: &mut [f64]) {
         assert!(into.len() >= STATS_NUMBERS, "stats: array too short");
         self.fsync.read(&mut into[..BUCKETS + 1]);

@@ -1,5 +1,5 @@
-//! The writer thread: takes a chunk, seals it as a batch, writes it, syncs it, says so. Where the log rests and its disk
-//! is quick, a caller may do that work on its own thread instead.
+//! The writer thread. It takes a chunk from the queue, seals it as a batch, writes and syncs it, and reports it as
+//! durable. When the WAL is idle and the disk is fast, the caller may do this on its own thread instead.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -17,36 +17,36 @@ use super::scan::UsedSegment;
 use super::shared::{Chunk, Shared, Work, lock};
 use super::state::LogState;
 
-/// A batch that was written and synced within this is a quick one.
+/// A batch counts as fast if it is written and synced within this time.
 const FAST_BATCH_TIME: Duration = Duration::from_millis(1);
-/// So many quick batches in a row, and a caller may wait for the disk itself.
+/// Number of consecutive fast batches after which the caller may write inline.
 pub(crate) const FAST_BATCHES_MIN: u32 = 16;
 
-/// A larger segment, for a batch that needs one, is a multiple of this.
+/// The size of a segment that is enlarged for a big batch is a multiple of this.
 const LARGE_SEGMENT_STEP: u64 = 1 << 20;
 
 pub(crate) struct Writer {
     pub shared: Arc<Shared>,
     pub current: OpenSegment,
-    /// Where the next batch goes.
+    /// Offset of the next batch in the current segment.
     pub offset: u64,
     /// Highest index of an entry in the current segment.
     pub max_index: u64,
-    /// Segments before the current one, the oldest first.
+    /// Segments before the current one, oldest first.
     pub older: VecDeque<UsedSegment>,
     pub chain: Chain,
     pub state: LogState,
-    /// Batches since the last one that was not quick.
+    /// Number of consecutive fast batches.
     pub fast_batches: u32,
 }
 
-/// The writer's thread: runs until the log is closed or something fails.
+/// Main loop of the writer thread. Runs until the WAL is closed or fails.
 pub(crate) fn run(shared: &Shared, writer: &Mutex<Writer>) {
     loop {
         let work = shared.next_work();
         let mut guard = lock(writer);
         let done = match work {
-            // What was queued when something failed is not written any more.
+            // Chunks that were queued before a failure are dropped.
             Work::Write(_) if shared.failed() => Ok(None),
             Work::Write(chunk) => guard.write_chunk(chunk),
             Work::Release(index) => {
@@ -67,7 +67,8 @@ pub(crate) fn run(shared: &Shared, writer: &Mutex<Writer>) {
 }
 
 impl Writer {
-    /// Writes a claimed chunk on the caller's thread; false: not now, and nothing was done.
+    /// Writes a claimed chunk on the caller's thread. Returns false, without writing, if the segment is full or the
+    /// disk has not been fast.
     pub fn write_claimed(&mut self, chunk: &mut Chunk) -> Result<bool, WalError> {
         let fits = self.offset + padded(chunk.buffer.len()) as u64 <= self.current.size;
         if !fits || self.fast_batches < FAST_BATCHES_MIN {
@@ -78,10 +79,11 @@ impl Writer {
         Ok(!self.shared.failed())
     }
 
-    /// Returns the chunk when it is durable; `None`: the preparer failed meanwhile.
+    /// Writes a chunk and returns it once it is durable. Returns `None` if the preallocation thread failed in the
+    /// meantime.
     fn write_chunk(&mut self, mut chunk: Chunk) -> Result<Option<Chunk>, WalError> {
         if chunk.buffer.len() > RECORD_BYTES_MAX {
-            // It could not be read again.
+            // The reader would reject such a batch.
             return Err(WalError::Invalid {
                 reason: "append is too long",
             });
@@ -95,7 +97,7 @@ impl Writer {
         Ok((!self.shared.failed()).then_some(chunk))
     }
 
-    /// Checks the records against the log's state before they are written.
+    /// Validates the records and applies them to the WAL's state, before they are written.
     fn apply(&mut self, records: &[u8]) -> Result<(), WalError> {
         let (state, max_index) = (&mut self.state, &mut self.max_index);
         let applied = for_each_record(records, |record| {
@@ -108,7 +110,7 @@ impl Writer {
         applied.map_err(|Malformed(reason)| WalError::Invalid { reason })
     }
 
-    /// One write, one sync.
+    /// Seals and writes a batch, with one write and one sync.
     fn write_batch(&mut self, buffer: &mut AlignedBuffer) -> Result<(), WalError> {
         let used = buffer.len();
         buffer.set_len(padded(used));
@@ -147,8 +149,8 @@ impl Writer {
         self.current.segment.path(&self.shared.options.dir)
     }
 
-    /// Goes on in the spare, with room for a batch of `length`. Its head is synced before anything
-    /// follows it, so that there is never more than one batch in flight.
+    /// Rolls over to the spare segment, enlarging it if needed for a batch of `length` bytes. Its head is synced before
+    /// anything else is written, so that at most one batch is ever in flight.
     fn roll(&mut self, length: usize) -> Result<(), WalError> {
         let mut next = self.shared.take_spare()?;
         let mut head = head_buffer(&self.state, next.size);
@@ -184,8 +186,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Gives up the oldest segments that hold no entry above `index`. Entries above the snapshot mark
-    /// are always kept, for a start needs them.
+    /// Releases the oldest segments that have no entry above `index`. Entries above the snapshot mark are always kept,
+    /// because a restart needs them.
     fn release(&mut self, index: u64) {
         let index = index.min(self.state.mark_index());
         while self
@@ -200,7 +202,7 @@ impl Writer {
     }
 }
 
-/// The batch that opens a segment, not yet sealed.
+/// Returns the unsealed head batch of a new segment.
 pub(crate) fn head_buffer(state: &LogState, segment_bytes: u64) -> AlignedBuffer {
     let mut records = Vec::new();
     state.put_head(&mut records, segment_bytes);

@@ -1,30 +1,31 @@
-//! The calls that a kube-apiserver (1.37, `pkg/storage/etcd3`) makes for each task, and what it learns from the answers.
+//! Builds the request that a kube-apiserver (1.37, `pkg/storage/etcd3`) sends for each task, and updates its state from
+//! the responses.
 
 use super::cluster::{DELETED, PAGE, SECOND, Task};
 use super::messages::{self, COMPACT, GRANT, RANGE, TXN};
 use super::objects::{RESOURCES, Resource};
 use crate::protobuf::{Fields, Value, bytes, number};
 
-/// A lease is used for a minute and for so many events.
+/// An event lease is reused for one minute, and for at most `LEASE_USES_MAX` events.
 const LEASE_USED_FOR: u64 = 60 * SECOND;
 const LEASE_USES_MAX: u64 = 1000;
 const COMPACTION_KEY: &[u8] = b"compact_rev_key";
-/// Of all that are counted these are the ones with many objects.
+/// Number of resource types that are counted. Only those in `RESOURCES` have many objects.
 const RESOURCES_COUNTED: u64 = 60;
 const SMALL_RESOURCE: &str = "/registry/configmaps/";
 
 #[derive(Default)]
 pub struct Apiserver {
-    /// Seconds for which events are kept.
+    /// Retention time of events, in seconds.
     event_ttl: u64,
     event_lease: u64,
     lease_uses: u64,
     lease_since: u64,
-    /// Where the list of all pods goes on, and its revision; empty and 0 before its first page.
+    /// Continuation key and revision of the paginated pod list. The revision is 0 before the first page.
     page_from: Vec<u8>,
     page_revision: u64,
     compactions: u64,
-    /// At the last compaction: what the next one compacts to.
+    /// The revision at the last compaction, which the next one compacts to.
     compaction_revision: u64,
 }
 
@@ -36,7 +37,8 @@ impl Apiserver {
         }
     }
 
-    /// Method and message. `due` stands in what is written.
+    /// Returns the method and message for a task. `due` is embedded in written values, so that watchers can compute the
+    /// latency.
     pub fn call(&mut self, task: Task, due: u64) -> (&'static str, Vec<u8>) {
         let put = |resource: Resource, number: u64, revision: u64, lease: u64| {
             let value = resource.value(number, due);
@@ -86,7 +88,7 @@ impl Apiserver {
         }
     }
 
-    /// Events want another lease from time to time; says so once.
+    /// Returns whether events need a new lease. Returns true only once for each lease.
     pub fn wants_lease(&mut self, now: u64) -> bool {
         let age = now.saturating_sub(self.lease_since);
         let wants = self.lease_uses >= LEASE_USES_MAX || age >= LEASE_USED_FOR;
@@ -96,12 +98,12 @@ impl Apiserver {
         wants
     }
 
-    /// A new list begins: a compaction may have taken the revision of the present one.
+    /// Restarts the pod list, because its revision may have been compacted.
     pub fn restart_list(&mut self) {
         self.page_revision = 0;
     }
 
-    /// Takes an answer. None: the object had another revision than it must have.
+    /// Processes a task's response. Returns `None` if the transaction's revision check failed.
     pub fn handle_response(&mut self, task: Task, response: &[u8]) -> Option<TaskOutcome> {
         let revision = number(bytes(response, 1), 3);
         let mut next = None;
@@ -149,9 +151,9 @@ impl Apiserver {
 }
 
 pub struct TaskOutcome {
-    /// Of the store, and so of an object that was written.
+    /// The store's revision, which is also that of the object just written.
     pub revision: u64,
-    /// What is to be done at once.
+    /// A follow-up task to run immediately.
     pub next: Option<Task>,
 }
 

@@ -1,6 +1,7 @@
-//! What nodes and pods have an apiserver do, and when. Times are in ns.
+//! Schedules the tasks that nodes and pods cause in an apiserver. Times are in ns.
 //!
-//! An object's next change is planned once the last one is answered, so that no two of them are under way at once.
+//! An object's next change is scheduled only after the previous one has completed, so at most one is in flight per
+//! object.
 
 use crate::run::{GOLDEN, splitmix};
 use std::cmp::Reverse;
@@ -8,25 +9,25 @@ use std::collections::{BinaryHeap, VecDeque};
 
 pub const SECOND: u64 = 1_000_000_000;
 
-/// Of each node.
+/// Number of pods per node.
 const PODS_PER_NODE: u64 = 10;
 const LEASE_EVERY: u64 = 10 * SECOND;
-/// A kubelet reports so often what has not changed.
+/// Interval at which a kubelet reports an unchanged node status.
 const STATUS_EVERY: u64 = 300 * SECOND;
-/// A node gets a new pod, and loses its oldest one.
+/// Interval at which each node gets a new pod and loses its oldest one.
 const POD_EVERY: u64 = 60 * SECOND;
-/// So often somebody on a node wants a list as new as can be, which the apiserver answers from its cache.
+/// Interval, per node, between consistent lists, which the apiserver serves from its cache.
 const CONSISTENT_LIST_EVERY: u64 = 100 * SECOND;
-/// Meanwhile it asks how far the watches are.
+/// Interval between the watch progress requests that such lists cause.
 const PROGRESS_EVERY: u64 = SECOND / 10;
 /// Each of 60 resources is counted once a minute.
 const COUNT_EVERY: u64 = SECOND;
-/// Somebody lists all pods, page by page.
+/// Interval between paginated lists of all pods.
 const PODS_LISTED_EVERY: u64 = 60 * SECOND;
 pub const PAGE: u64 = 500;
 
-/// Time before each change of a pod: it is created; bound to a node; its containers are made, run, are ready; it is to
-/// end; has ended; its object is deleted.
+/// Delay before each change in a pod's life cycle: created, bound to a node, containers created, running, ready,
+/// terminating, terminated, deleted.
 const POD_CHANGES: [u64; 8] = [
     0,
     SECOND / 50,
@@ -41,7 +42,7 @@ const READY: usize = 4;
 const TERMINATING: usize = 5;
 pub const DELETED: usize = 7;
 
-/// What the apiserver is to do. `revision` is that of the object, 0 before it is there.
+/// A task for the apiserver. `revision` is the object's current revision, or 0 if it does not exist yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Task {
     RenewLease {
@@ -73,7 +74,7 @@ pub enum Task {
     GrantLease,
 }
 
-/// What happens by itself.
+/// A scheduled action.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Plan {
     Do(Task),
@@ -82,10 +83,10 @@ enum Plan {
 
 pub struct Cluster {
     nodes: u64,
-    /// All that there ever were.
+    /// Total number of pods ever created.
     pods: u64,
     events: u64,
-    /// Those that are ready, oldest first, with their revisions.
+    /// The ready pods and their revisions, oldest first.
     ready: VecDeque<(u64, u64)>,
     plans: BinaryHeap<Reverse<(u64, Plan)>>,
     random: u64,
@@ -113,7 +114,7 @@ impl Cluster {
         cluster
     }
 
-    /// More nodes, up to so many: what is to be written for them. Their pods are ready at once.
+    /// Grows the cluster to `nodes` nodes and returns the writes that create them. Their pods are ready immediately.
     pub fn grow(&mut self, nodes: u64) -> Vec<Task> {
         let mut tasks = Vec::new();
         for node in self.nodes..nodes {
@@ -132,7 +133,7 @@ impl Cluster {
         tasks
     }
 
-    /// The next task that is due by now, and since when.
+    /// Returns the next task that is due at `now`, and its due time.
     pub fn due(&mut self, now: u64) -> Option<(u64, Task)> {
         loop {
             let Reverse((at, plan)) = *self.plans.peek()?;
@@ -153,12 +154,12 @@ impl Cluster {
         }
     }
 
-    /// When the next one is due.
+    /// Returns the time at which the next action is due.
     pub fn next(&self) -> u64 {
         self.plans.peek().map_or(u64::MAX, |Reverse((at, _))| *at)
     }
 
-    /// What is done whatever becomes of it.
+    /// Reschedules the periodic tasks that repeat regardless of their outcome.
     fn repeat(&mut self, at: u64, task: Task) {
         let (pause, next) = match task {
             Task::LearnRevision => (CONSISTENT_LIST_EVERY / self.nodes, task),
@@ -187,7 +188,7 @@ impl Cluster {
         self.plan(after + POD_CHANGES[change], Plan::Do(task));
     }
 
-    /// A task that was due then has been done by now, at this revision: what follows from it.
+    /// Schedules the follow-up of a task that was due at `due`, and completed at `now` with revision `at_revision`.
     pub fn done(&mut self, task: Task, due: u64, now: u64, at_revision: u64) {
         match task {
             Task::RenewLease { node, revision } => {
@@ -224,7 +225,8 @@ impl Cluster {
         }
     }
 
-    /// A node's first renewal comes at any time within the period, so that all of them are spread over it.
+    /// Returns the time of a node's next periodic update. The first is at a random point in the period, to spread the
+    /// nodes evenly.
     fn next_time(&mut self, revision: u64, due: u64, now: u64, period: u64) -> u64 {
         if revision > 0 {
             return due + period;

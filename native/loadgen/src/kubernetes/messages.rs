@@ -1,4 +1,4 @@
-//! The messages of etcd's API as a kube-apiserver sends them (clientv3's kubernetes.Client).
+//! Encodes etcd requests as a kube-apiserver sends them (clientv3's kubernetes.Client).
 
 use super::objects::Resource;
 use crate::request::{put_bytes, put_number};
@@ -9,19 +9,20 @@ pub const COMPACT: &str = "/etcdserverpb.KV/Compact";
 pub const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Targets of a comparison, which are also the fields of what is compared with them.
+/// Comparison targets, each with the number of the field that holds the value to compare with.
 const VERSION: (u64, u8) = (0, 4);
 const MOD_REVISION: (u64, u8) = (2, 6);
 
-/// The key after all that begin with a resource's prefix.
+/// Returns the range end for all keys with this prefix.
 fn end_of(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     *end.last_mut().expect("a prefix") += 1;
     end
 }
 
-/// Puts the value, or deletes the key without one, if the key has the revision (0: if it is not there). An object that
-/// was there is read when it has another.
+/// Returns a transaction that puts `value`, or deletes the key if there is none, provided that the key's revision is
+/// `revision` (0: it does not exist). If the check fails for an existing object, the transaction reads the object
+/// instead.
 pub fn optimistic(key: &[u8], value: Option<&[u8]>, revision: u64, lease: u64) -> Vec<u8> {
     let mut txn = Vec::new();
     compare(&mut txn, key, MOD_REVISION, revision);
@@ -42,7 +43,7 @@ pub fn optimistic(key: &[u8], value: Option<&[u8]>, revision: u64, lease: u64) -
     txn
 }
 
-/// By which one apiserver at a time gets to compact.
+/// Returns the transaction that elects one apiserver to run the next compaction.
 pub fn compaction_turn(key: &[u8], version: u64, revision: u64) -> Vec<u8> {
     let mut txn = Vec::new();
     compare(&mut txn, key, VERSION, version);
@@ -77,7 +78,8 @@ fn otherwise_get(txn: &mut Vec<u8>, key: &[u8]) {
     put_bytes(txn, 3, &request);
 }
 
-/// One key. The apiserver asks for that of a resource, which there is not, to learn the newest revision.
+/// Returns a get for one key. The apiserver reads a resource's own key, which does not exist, to learn the current
+/// revision.
 pub fn get(key: &[u8]) -> Vec<u8> {
     let mut range = Vec::new();
     put_bytes(&mut range, 1, key);
@@ -85,7 +87,7 @@ pub fn get(key: &[u8]) -> Vec<u8> {
     range
 }
 
-/// The next objects of a list, from a key on, at the revision of its first page.
+/// Returns a request for the next page of a list, starting at key `from`, at the revision of the first page.
 pub fn page(resource: Resource, from: &[u8], limit: u64, revision: u64) -> Vec<u8> {
     let mut range = Vec::new();
     put_bytes(&mut range, 1, from);
@@ -117,7 +119,7 @@ pub fn compact(revision: u64) -> Vec<u8> {
     compact
 }
 
-/// Watches all of a resource, with what each object was before, and with news of progress.
+/// Returns a request to watch a whole resource, with previous values and progress notifications.
 pub fn watch(resource: Resource) -> Vec<u8> {
     let (mut create, mut request) = (Vec::new(), Vec::new());
     put_bytes(&mut create, 1, resource.prefix().as_bytes());

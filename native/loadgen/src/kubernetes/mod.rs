@@ -1,8 +1,9 @@
-//! The calls of a kube-apiserver for a cluster of so many nodes, in open loop: each is timed from when it was due.
+//! Simulates the calls of a kube-apiserver for a cluster of a given size. The load is an open loop: each call is timed
+//! from when it was due.
 //!
-//! Obeys lines of standard input, `step NODES STEADY-MS COMPACTING-MS`, and answers each with a line of JSON: lets the
-//! cluster grow to so many nodes and goes on for so long; then the apiserver compacts, as it does every five minutes, and
-//! the other time begins. The load rests between the steps.
+//! It reads commands of the form `step NODES STEADY-MS COMPACTING-MS` from standard input and prints one line of JSON
+//! for each. A step grows the cluster to NODES nodes and measures for STEADY-MS. The apiserver then compacts, as it
+//! does every five minutes, and the step measures for another COMPACTING-MS. The load is paused between steps.
 
 mod apiserver;
 mod cluster;
@@ -21,15 +22,15 @@ use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// From the begin of a step until its times count.
+/// Warm-up time at the start of a step, before measurement begins.
 const SETTLE: u64 = 3 * SECOND;
-/// What is under way at a step's end may take so long.
+/// How long to wait for calls in flight at the end of a step.
 const DRAIN: u64 = 10 * SECOND;
 const POLL: u64 = SECOND / 200;
-/// While the cluster grows.
+/// Maximum number of calls in flight while the cluster grows.
 const IN_FLIGHT: usize = 400;
 const GRPC_OK: u8 = 0;
-/// Events go to clients without a cache of the apiserver.
+/// The watched resources. Events are not watched, because the apiserver has no watch cache for them.
 const WATCHED: [Resource; 3] = [Resource::Leases, Resource::Nodes, Resource::Pods];
 /// One connection for each resource, as the apiserver has, and one for compactions.
 const CONNECTIONS: usize = 5;
@@ -57,17 +58,17 @@ pub fn run(settings: &Settings) {
     }
 }
 
-/// When something was due, and how long it took, in ns.
+/// Pairs of due time and latency, in ns.
 type Times = Vec<(u64, u64)>;
 
-/// What a step has seen.
+/// The measurements of one step.
 #[derive(Default)]
 struct StepStats {
     writes: Times,
     pages: Times,
-    /// From when a change was due until the watch told of it.
+    /// Time from when a change was due until its watch event arrived.
     watched: Times,
-    /// Until a call was sent: what the generator itself, or a full connection, has taken of the time.
+    /// Time from when a call was due until it was sent: the delay caused by the generator itself or by flow control.
     unsent: Times,
     failed: u64,
 }
@@ -75,7 +76,7 @@ struct StepStats {
 struct Watch {
     stream: Streams,
     events: u64,
-    /// Changes of its resource that were answered with success.
+    /// Number of successful changes to the watched resource.
     changes: u64,
     revision: u64,
 }
@@ -83,15 +84,15 @@ struct Watch {
 struct Run {
     pid: u32,
     origin: Instant,
-    /// Time that has passed since, while the cluster stood still.
+    /// Total time since `origin` during which the simulation was paused.
     paused_total: u64,
-    /// Of the cluster, while it rests.
+    /// The simulated time, while the simulation is paused.
     paused_at: Option<u64>,
     cluster: Cluster,
     apiserver: Apiserver,
     poll: Poll,
     connections: Vec<Connection>,
-    /// For each connection: what is due and not yet sent.
+    /// For each connection, the tasks that are due but not yet sent.
     waiting: Vec<VecDeque<(u64, Task)>>,
     watches: Vec<Watch>,
     in_flight: HashMap<u64, Task>,
@@ -160,7 +161,7 @@ impl Run {
             sent: 0,
             stats: StepStats::default(),
         };
-        // An apiserver that starts takes its turn, too, but has nothing to compact yet.
+        // A starting apiserver also runs the compaction transaction, but has nothing to compact yet.
         run.submit(run.now(), Task::TakeCompactionTurn);
         run.submit(run.now(), Task::GrantLease);
         run.drain();
@@ -175,7 +176,7 @@ impl Run {
         self.origin.elapsed().as_nanos() as u64
     }
 
-    /// The cluster's time, which stands still while it rests.
+    /// Returns the simulated time, which does not advance while paused.
     fn cluster_now(&self) -> u64 {
         self.paused_at
             .unwrap_or_else(|| self.now() - self.paused_total)
@@ -225,13 +226,13 @@ impl Run {
         )
     }
 
-    /// Of the server and of this program, so far.
+    /// Returns the CPU time used so far by the server and by this program.
     fn cpu_seconds(&self) -> (f64, f64) {
         let of = |process: &str| cpu_time::cpu_ticks(process) as f64 / cpu_time::TICKS_PER_SECOND;
         (of(&self.pid.to_string()), of("self"))
     }
 
-    /// Writes what there is of new nodes, as fast as it goes.
+    /// Writes the objects of new nodes as fast as possible.
     fn grow(&mut self, nodes: u64) {
         let mut tasks = self.cluster.grow(nodes).into_iter();
         loop {
@@ -256,7 +257,7 @@ impl Run {
         }
     }
 
-    /// Waits for what is under way, but not for ever.
+    /// Waits up to `DRAIN` for the calls and events in flight.
     fn drain(&mut self) {
         let end = self.now() + DRAIN;
         while !self.is_idle() && self.now() < end {
@@ -269,13 +270,13 @@ impl Run {
         self.in_flight.len() + waiting
     }
 
-    /// Changes that watches have yet to tell of.
+    /// Returns the number of changes whose watch events have not arrived yet.
     fn undelivered(&self) -> u64 {
         let of = |watch: &Watch| watch.changes.saturating_sub(watch.events);
         self.watches.iter().map(of).sum()
     }
 
-    /// All is answered, and the watches have told of it.
+    /// Returns whether all calls have completed and all their watch events have arrived.
     fn is_idle(&self) -> bool {
         let has_begun = |watch: &Watch| watch.revision > 0;
         self.unfinished() == 0 && self.undelivered() == 0 && self.watches.iter().all(has_begun)
@@ -297,7 +298,7 @@ impl Run {
         self.send(at);
     }
 
-    /// Sends what waits, as far as flow control allows it.
+    /// Sends the queued tasks of a connection, as far as flow control allows.
     fn send(&mut self, at: usize) {
         while let Some(&(due, task)) = self.waiting[at].front() {
             let (path, message) = self.apiserver.call(task, due);
@@ -313,7 +314,7 @@ impl Run {
         self.connections[at].wire.flush();
     }
 
-    /// Handles what has come, after waiting for it until then at the latest.
+    /// Waits for I/O until `latest` at most, and handles what has arrived.
     fn poll_once(&mut self, latest: u64) {
         let pause = latest.saturating_sub(self.now()).min(POLL);
         let mut events = Events::with_capacity(64);
@@ -350,7 +351,7 @@ impl Run {
         let outcome = (end.code == GRPC_OK)
             .then(|| self.apiserver.handle_response(task, &end.response))
             .flatten();
-        // Nobody goes on with what has failed; the step has failed as well.
+        // A failed task gets no follow-up tasks, and makes the step count as failed.
         let Some(outcome) = outcome else {
             self.stats.failed += 1;
             return;
@@ -407,7 +408,7 @@ impl Run {
     }
 }
 
-/// In ms, of what was due within that time.
+/// Returns, as JSON, the latency quantiles in ms of the calls that were due between `from` and `to`.
 fn quantiles(times: &Times, from: u64, to: u64) -> String {
     let within = times.iter().filter(|(due, _)| (from..to).contains(due));
     let mut sorted: Vec<u64> = within.map(|&(_, took)| took).collect();

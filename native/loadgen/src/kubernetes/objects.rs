@@ -1,11 +1,11 @@
-//! Keys and values such as a kube-apiserver stores: its paths, sizes as in real clusters, and texts that recur from one
-//! object to the next, with an ID or a hash here and there that does not.
+//! Generates keys and values like those of a kube-apiserver. They have its paths and realistic sizes, and consist of
+//! text that repeats across objects, interspersed with unique IDs and hashes.
 
 use crate::run::splitmix;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Resource {
-    /// One a node, which says that it lives.
+    /// One per node, renewed as its heartbeat.
     Leases,
     Nodes,
     Pods,
@@ -20,13 +20,13 @@ pub const RESOURCES: [Resource; 4] = [
 ];
 
 const NAMESPACES: u64 = 100;
-/// What an ID or a hash of eight digits stands behind.
+/// Number of repeated text bytes before each unique eight-digit ID.
 const TEXT_BYTES: usize = 56;
-/// Of an object's `managedFields`, which are a large part of it.
+/// Text from an object's `managedFields`, which make up a large part of it.
 const TEXT: &[u8] = br#"k8s v1 Pod kubelet Update status {"f:metadata":{"f:annotations":{".":{},"f:checksum/config":{}},"f:generateName":{},"f:labels":{".":{},"f:app.kubernetes.io/name":{},"f:pod-template-hash":{}},"f:ownerReferences":{}},"f:spec":{"f:affinity":{},"f:containers":{"k:{\"name\":\"web\"}":{".":{},"f:env":{".":{},"k:{\"name\":\"POD_IP\"}":{".":{},"f:valueFrom":{".":{},"f:fieldRef":{}}}},"f:image":{},"f:imagePullPolicy":{},"f:livenessProbe":{".":{},"f:failureThreshold":{},"f:httpGet":{".":{},"f:path":{},"f:port":{},"f:scheme":{}},"f:periodSeconds":{}},"f:resources":{".":{},"f:limits":{".":{},"f:memory":{}},"f:requests":{".":{},"f:cpu":{},"f:memory":{}}},"f:terminationMessagePath":{},"f:volumeMounts":{}}},"f:dnsPolicy":{},"f:enableServiceLinks":{},"f:restartPolicy":{},"f:schedulerName":{},"f:securityContext":{},"f:serviceAccountName":{},"f:terminationGracePeriodSeconds":{},"f:tolerations":{},"f:volumes":{}}} /var/run/secrets/kubernetes.io/serviceaccount kube-api-access node.kubernetes.io/not-ready Exists NoExecute node.kubernetes.io/unreachable registry.example.com/team/web@sha256: PodScheduled Initialized ContainersReady Ready True"#;
 
 impl Resource {
-    /// What its keys begin with.
+    /// Returns the prefix of the resource's keys.
     pub fn prefix(self) -> &'static str {
         match self {
             Resource::Leases => "/registry/leases/",
@@ -36,7 +36,7 @@ impl Resource {
         }
     }
 
-    /// The key of the object with this number. Those of pods and events lie as scattered as their names.
+    /// Returns the key of the object with this number. Pod and event keys are scattered, like their real names.
     pub fn key(self, number: u64) -> Vec<u8> {
         let hash = splitmix(number);
         let (namespace, name) = (hash % NAMESPACES, hash >> 32);
@@ -49,7 +49,7 @@ impl Resource {
         format!("{}{path}", self.prefix()).into_bytes()
     }
 
-    /// The object, which begins with the time of its last change.
+    /// Returns the object's value, which starts with the time of its last change.
     pub fn value(self, number: u64, changed: u64) -> Vec<u8> {
         let bytes = match self {
             Resource::Leases => 300,

@@ -1,4 +1,4 @@
-/** `etcd gateway start`: flags, checks and texts of etcd's etcdmain/gateway.go. */
+/** `etcd gateway start`. Its flags, checks and messages match etcd's etcdmain/gateway.go. */
 import { lookup } from "node:dns/promises";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { systemReason } from "../../../platform/base/index.js";
@@ -31,13 +31,13 @@ const flags = {
   "retry-delay": durationFlag("duration of delay before retrying failed endpoints", 60_000, "1m0s"),
 };
 
-/** Ends the command with a text on stdout, where etcd has these. */
+/** Fails the command with a message on stdout, which is where etcd prints these errors. */
 function failOnStdout(message: string): never {
   print(message);
   throw new CommandError(ExitCode.Error);
 }
 
-/** Of "http://host:port" the part that matters to TCP. */
+/** Extracts the host and port from an endpoint such as "http://host:port". */
 function remoteOf(endpoint: string): Remote {
   const authority = /^[a-z][a-z0-9+.-]*:\/\/(?:[^/?#]*@)?([^/?#]+)/i.exec(endpoint)?.[1] ?? endpoint;
   const address = splitHostPort(authority);
@@ -51,7 +51,9 @@ async function addressesOf(host: string, what: string): Promise<readonly string[
   return found.map(({ address }) => address);
 }
 
-/** An endpoint that leads back here would have each connection make others without end. */
+/**
+ * Rejects endpoints that resolve to the gateway itself, because each connection would then open another one, endlessly.
+ */
 async function rejectLoops(address: string, { host, port }: HostPort, remotes: readonly Remote[]): Promise<void> {
   const own = await addressesOf(host, "listen");
   for (const remote of remotes) {

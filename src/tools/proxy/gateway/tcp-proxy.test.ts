@@ -5,7 +5,7 @@ import { after, test } from "node:test";
 import { silentLogger, type Logger } from "../../../platform/base/index.js";
 import { TcpProxy, type Remote } from "./tcp-proxy.js";
 
-/** Nobody's outgoing connection comes from this address, so that a port may be left and taken again. */
+/** No outgoing connection uses this source address, so a port can be released and safely bound again. */
 const host = process.platform === "linux" ? "127.0.0.2" : "127.0.0.1";
 const servers: Server[] = [];
 after(() => servers.forEach((server) => server.close()));
@@ -17,7 +17,7 @@ async function listening(server: Server): Promise<Remote> {
   return { host, port: (server.address() as AddressInfo).port, priority: 0, weight: 0 };
 }
 
-/** All that comes until the other side has ended; the socket stays open. */
+/** Returns everything received until the other side closes its half. The socket stays open. */
 async function received(socket: Socket): Promise<string> {
   let text = "";
   socket.on("data", (chunk: Buffer) => (text += chunk.toString()));
@@ -25,7 +25,7 @@ async function received(socket: Socket): Promise<string> {
   return text;
 }
 
-/** Answers with its name and all that it was sent, once the client has ended its side. */
+/** Starts a server that responds with its name and everything it received, once the client has closed its half. */
 const echo = (name: string): Promise<Remote> =>
   listening(
     createServer({ allowHalfOpen: true }, (socket) => void received(socket).then((got) => socket.end(name + got))),
@@ -61,7 +61,7 @@ test("skips an unreachable endpoint until it accepts connections again", async (
   };
   const logger: Logger = { ...silentLogger, info: note, warn: note };
   const gone = createServer({ allowHalfOpen: true }, (socket) => {
-    // The proxy only looks whether somebody is there.
+    // The proxy's probe only connects and disconnects, which may cause a reset.
     socket.on("error", () => {}).end("back");
   });
   const remote = await listening(gone);

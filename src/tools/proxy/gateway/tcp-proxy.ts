@@ -1,6 +1,8 @@
 /**
- * Passes TCP connections on to endpoints in turn. One that refuses is left out until it answers again.
- * Thread: main. Invariant: bytes pass unchanged and in both directions until each side has ended its own.
+ * Forwards TCP connections to the endpoints, round-robin or by SRV weight. An endpoint that cannot be reached is
+ * skipped until it accepts connections again.
+ *
+ * Runs on the main thread. Invariant: bytes pass unchanged in both directions until each side has closed its own half.
  */
 import { connect, type Server, type Socket } from "node:net";
 import { durationText, type LogFields, type Logger } from "../../../platform/base/index.js";
@@ -8,14 +10,14 @@ import { durationText, type LogFields, type Logger } from "../../../platform/bas
 export interface Remote {
   readonly host: string;
   readonly port: number;
-  /** Of its SRV record: the lowest comes first. */
+  /** Priority from the SRV record. Lower values are preferred. */
   readonly priority: number;
-  /** How often it is taken among those of its priority. */
+  /** Relative probability of being picked among endpoints of the same priority. */
   readonly weight: number;
 }
 
 const defaultRetryMs = 5 * 60_000;
-/** Among records with weights, those without are to have "a very small chance" (RFC 2782). */
+/** Probability of picking a record of weight 0 when others have weights. RFC 2782 asks for "a very small chance". */
 const unweightedShare = 0.01;
 
 export function addressOf({ host, port }: Pick<Remote, "host" | "port">): string {
@@ -29,14 +31,14 @@ export class TcpProxy {
   readonly #logger: Logger;
   #roundRobinIndex = 0;
 
-  /** `retryMs`: how long an endpoint that failed is left alone. */
+  /** `retryMs` is the interval at which failed endpoints are retried. */
   constructor(remotes: readonly Remote[], retryMs: number, logger: Logger) {
     this.#remotes = remotes;
     this.#retryMs = retryMs > 0 ? retryMs : defaultRetryMs;
     this.#logger = logger;
   }
 
-  /** Serves the connections of `server`, which must keep sockets open whose client has ended its side. */
+  /** Serves the connections of `server`, which must allow half-open sockets. */
   serve(server: Server): void {
     this.#logger.info("ready to proxy client requests", { endpoints: this.#remotes.map(addressOf) });
     server.on("connection", (client) => void this.#connect(client));
@@ -44,7 +46,7 @@ export class TcpProxy {
     server.once("close", () => clearInterval(timer));
   }
 
-  /** The next endpoint; undefined when all have failed. */
+  /** Picks the next endpoint. Returns undefined if all are inactive. */
   pick(random: () => number = Math.random): Remote | undefined {
     const active = this.#remotes.filter((remote) => !this.#inactive.has(remote));
     const priority = Math.min(...active.map((remote) => remote.priority));
@@ -58,7 +60,7 @@ export class TcpProxy {
   }
 
   async #connect(client: Socket): Promise<void> {
-    // Until the other side is there nobody else hears of it.
+    // Until `splice` is called, nothing else handles this socket's errors.
     client.on("error", () => client.destroy());
     for (let remote = this.pick(); remote !== undefined && !client.destroyed; remote = this.pick()) {
       try {
@@ -93,7 +95,7 @@ export class TcpProxy {
   }
 }
 
-/** As Go's connections are: who waits for a host that has vanished hears of it after minutes. */
+/** Matches Go's defaults. TCP keepalive detects a vanished host within minutes. */
 export const socketOptions = {
   noDelay: true,
   allowHalfOpen: true,

@@ -1,31 +1,31 @@
-/** A call of a client of the proxy, from its first message to its status. */
+/** The proxy's side of one client call, from its first message to its final status. */
 import { ErrContextCanceled, toStatus } from "../../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../../platform/native/index.js";
 
-/** What a client sends on a stream. */
+/** Receives the messages that a client sends on a stream. */
 export interface StreamEvents {
   message(message: Uint8Array): void;
-  /** No more messages follow. */
+  /** Called when the client has sent its last message. */
   halfClose(): void;
 }
 
-/** Where replies are gathered. */
+/** Collects replies into a batch for the edge. */
 export interface ReplyOutput {
   readonly writer: ReplyBatchWriter;
-  /** What `writer` holds goes out at the end of this turn. */
+  /** Schedules the contents of `writer` to be sent at the end of this event loop iteration. */
   flushSoon(): void;
-  /** No record of the call matters any more. */
+  /** Unregisters a call, so that further records for it are ignored. */
   forget(callId: number): void;
 }
 
-/** After so many bytes a stream asks to be told when the client has taken them. */
+/** A stream requests a writable notification from the edge each time it has sent this many bytes. */
 const notifyAfterBytes = 1 << 18;
 
 interface CallInfo {
   readonly callId: number;
-  /** The request of a unary or server-streaming call; empty for others. */
+  /** The request of a unary or server-streaming call. Empty for other calls. */
   readonly request: Uint8Array;
-  /** The client's token; undefined when it sent none. */
+  /** The client's auth token, or undefined if it sent none. */
   readonly token: string | undefined;
   readonly needsLeader: boolean;
 }
@@ -34,14 +34,17 @@ export class ClientCall {
   readonly request: Uint8Array;
   readonly token: string | undefined;
   readonly needsLeader: boolean;
-  /** Set by who serves a stream, before the call's second record. */
+  /** A stream's handler must set this before the call's second record is processed. */
   events: StreamEvents | null = null;
   readonly #endListeners: (() => void)[] = [];
   readonly #callId: number;
   readonly #output: ReplyOutput;
   #abort: AbortController | null = null;
   #isEnded = false;
-  /** Bytes since the client was last known to have taken nearly all, and since that was last asked. */
+  /**
+   * `#unsentBytes` counts the bytes that the client may not have received yet. `#bytesSinceNotifyRequest` counts those
+   * sent since a writable notification was last requested.
+   */
   #unsentBytes = 0;
   #bytesSinceNotifyRequest = 0;
   #writableWaiters: (() => void)[] = [];
@@ -58,14 +61,14 @@ export class ClientCall {
     return this.#isEnded;
   }
 
-  /** Aborts when the client gives up. */
+  /** Aborted when the client cancels the call. */
   get signal(): AbortSignal {
     this.#abort ??= new AbortController();
     if (this.#isEnded) this.#abort.abort();
     return this.#abort.signal;
   }
 
-  /** How much was sent that the client may not have taken yet. */
+  /** Number of bytes sent that the client may not have received yet. */
   get unsentBytes(): number {
     return this.#unsentBytes;
   }
@@ -75,14 +78,14 @@ export class ClientCall {
     this.#endListeners.push(listener);
   }
 
-  /** The answer of a unary call. */
+  /** Sends the response of a unary call and ends the call. */
   respond(message: Uint8Array): void {
     if (this.#isEnded) return;
     this.#output.writer.message(this.#callId, ReplyKind.MessageAndEnd, message);
     this.#end();
   }
 
-  /** One message of a stream. */
+  /** Sends one message on a stream. */
   send(message: Uint8Array): void {
     if (this.#isEnded) return;
     this.#unsentBytes += message.length;
@@ -93,13 +96,13 @@ export class ClientCall {
     this.#output.flushSoon();
   }
 
-  /** Returns when the client has taken so much that more may be sent. */
+  /** Resolves when the client has consumed enough data for more to be sent. */
   async writable(): Promise<void> {
     if (this.#unsentBytes < notifyAfterBytes || this.#isEnded) return;
     await new Promise<void>((resolve) => this.#writableWaiters.push(resolve));
   }
 
-  /** Ends the call well. */
+  /** Ends the call with status OK. */
   finish(): void {
     this.#status(0, "");
   }
@@ -109,13 +112,13 @@ export class ClientCall {
     this.#status(code, message);
   }
 
-  /** The client has taken nearly all. */
+  /** Called when the edge reports that the client has consumed nearly all buffered data. */
   handleWritable(): void {
     this.#unsentBytes = this.#bytesSinceNotifyRequest;
     this.#wake();
   }
 
-  /** The client has gone, or has given the call up. */
+  /** Called when the client has disconnected or canceled the call. */
   cancel(): void {
     if (this.#isEnded) return;
     this.#isEnded = true;

@@ -1,11 +1,11 @@
-/** A watch as one client has asked for it, served by a watch that others may share. */
+/** One client's watcher, served by an upstream watch that may be shared with other clients. */
 import { EventType, FilterType } from "../../../proto/index.js";
 import type { Event, WatchCreateRequest, WatchResponse } from "../../../proto/index.js";
 
-/** The client's stream. */
+/** The client stream that a watcher belongs to. */
 export interface WatcherOwner {
   respond(response: WatchResponse): void;
-  /** The cluster does not watch any more. */
+  /** Called when the upstream watch has failed. */
   fail(error: unknown): void;
 }
 
@@ -13,7 +13,10 @@ export class ClientWatcher {
   readonly id: bigint;
   readonly request: WatchCreateRequest;
   readonly owner: WatcherOwner;
-  /** The first one whose events are still to come; 0: those of now on, whenever that is. */
+  /**
+   * First revision whose events have not been delivered yet. 0 means "from now", until the first response gives the
+   * revision.
+   */
   nextRevision: number;
 
   constructor(id: bigint, request: WatchCreateRequest, owner: WatcherOwner) {
@@ -23,14 +26,14 @@ export class ClientWatcher {
     this.nextRevision = request.startRevision;
   }
 
-  /** Takes a response of the shared watch, which may have events that this one has had already. */
+  /** Handles a response of the shared watch, skipping events that this watcher has already received. */
   handleResponse(response: WatchResponse): void {
     const { header, created, canceled, compactRevision } = response;
     const isStateChange = created || canceled || compactRevision !== 0;
     if (response.events.length === 0 && !isStateChange && !this.request.progressNotify) return;
     if (this.nextRevision === 0) this.nextRevision = (header?.revision ?? 0) + 1;
     const events = response.events.filter((event) => this.#wants(event)).map((event) => this.#stripPrevKv(event));
-    // Events of one revision come in one response.
+    // All events of a revision arrive in the same response.
     const last = response.events.at(-1)?.kv?.modRevision ?? 0;
     this.nextRevision = Math.max(this.nextRevision, last + 1);
     if (events.length === 0 && response.events.length > 0 && !isStateChange) return;

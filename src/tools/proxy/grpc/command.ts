@@ -1,4 +1,4 @@
-/** `etcd grpc-proxy start`: puts the proxy together as etcd's etcdmain/grpc_proxy.go does. */
+/** `etcd grpc-proxy start`: assembles and starts the proxy, following etcd's etcdmain/grpc_proxy.go. */
 import { hostname } from "node:os";
 import type { RootLogger } from "../../../platform/base/index.js";
 import { command, type Invocation, type Command } from "../../cli/index.js";
@@ -23,7 +23,7 @@ import { servedMethods } from "./proxy.js";
 import { ProxyRegistry } from "./registration.js";
 import { Upstream } from "./upstream.js";
 
-/** As grpc-go: what a server receives at most unless it is told otherwise. */
+/** grpc-go's default limit on the size of a received message. */
 const receiveBytesMax = 4 << 20;
 
 function addressOf(text: string, scheme = "tcp"): { host: string; port: number } {
@@ -57,7 +57,7 @@ async function clusterClient(
   return client;
 }
 
-/** Members come and go. */
+/** Updates the client's endpoints from the member list, because membership can change. */
 async function syncEndpoints(client: EtcdClient, logger: RootLogger): Promise<void> {
   try {
     const request = encodeMemberListRequest({ linearizable: true });
@@ -67,7 +67,7 @@ async function syncEndpoints(client: EtcdClient, logger: RootLogger): Promise<vo
       isRepeatable: true,
     });
     const { members } = decodeMemberListResponse(responseBytes);
-    // One that has not started, or learns, cannot serve.
+    // Unstarted members and learners cannot serve clients.
     const endpoints = members
       .filter(({ name, isLearner }) => name !== "" && !isLearner)
       .flatMap((one) => one.clientURLs);
@@ -79,7 +79,10 @@ async function syncEndpoints(client: EtcdClient, logger: RootLogger): Promise<vo
   }
 }
 
-/** This proxy as its own client sees it: with the certificate that it shows, if it has one. */
+/**
+ * Returns a client of this proxy itself, or null if it advertises no address. The client presents the proxy's
+ * certificate, if any.
+ */
 function selfClient({ "advertise-client-url": address }: GrpcProxyOptions, files: TlsFiles | null): EtcdClient | null {
   if (address === "") return null;
   if (files === null) return new EtcdClient({ endpoints: [address] });
@@ -88,7 +91,9 @@ function selfClient({ "advertise-client-url": address }: GrpcProxyOptions, files
   return new EtcdClient({ endpoints: [address], tls });
 }
 
-/** What stands between clients and the cluster's keys; null: nothing. */
+/**
+ * Builds the ordering, namespace and leasing layers between clients and the cluster. Returns null if none is enabled.
+ */
 async function buildKvLayers(
   options: GrpcProxyOptions,
   { client, namespace, logger }: { client: EtcdClient; namespace: Namespace | null; logger: RootLogger },

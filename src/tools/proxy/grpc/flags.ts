@@ -1,4 +1,4 @@
-/** Flags of `etcd grpc-proxy start`, as etcd's etcdmain/grpc_proxy.go has them. */
+/** Flags of `etcd grpc-proxy start`, identical to those in etcd's etcdmain/grpc_proxy.go. */
 import { durationFlag, intFlag, stringFlag, stringListFlag, boolFlag, uintFlag, type Values } from "../../cli/index.js";
 
 export const flags = {

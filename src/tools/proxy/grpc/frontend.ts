@@ -1,6 +1,7 @@
 /**
- * The side of the proxy that clients see: the edge's calls, each handed to who serves its method.
- * Thread: main. Invariant: records of a call that has ended are dropped.
+ * The client-facing side of the proxy. It receives calls from the edge and dispatches each to its method's handler.
+ *
+ * Runs on the main thread. Invariant: records of a call that has ended are dropped.
  */
 import { copyOf } from "../../../platform/base/index.js";
 import { unmarshalMessageError, unmarshalRequestError } from "../../../proto/errors/index.js";
@@ -19,13 +20,16 @@ import type { Edge, EdgeOptions } from "../../../platform/native/index.js";
 import { validate, type MethodDescriptor } from "../../../proto/index.js";
 import { ClientCall, type ReplyOutput } from "./client-call.js";
 
-/** A method, and who takes its calls over: sets `events` at once if it is a stream, and ends the call when it is done. */
+/**
+ * A method and its handler. For a stream, `serve` must set `events` synchronously. The handler is responsible for
+ * ending the call.
+ */
 export interface ServedMethod {
   readonly method: MethodDescriptor;
   readonly serve: (call: ClientCall) => void;
 }
 
-/** Unary calls that may wait for as long as their clients do. */
+/** Unary calls that may block for as long as the client is willing to wait. */
 const blockingPaths = new Set(["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]);
 
 const kindOf = ({ clientStreams, serverStreams }: MethodDescriptor): MethodKind =>
@@ -89,7 +93,7 @@ export class Frontend implements ReplyOutput {
         call.cancel();
       }
     } catch (error) {
-      // A request can be made such that reading it takes all of the stack.
+      // A deeply nested request can overflow the stack while it is decoded.
       call.fail(error);
     }
   }
@@ -123,5 +127,5 @@ export class Frontend implements ReplyOutput {
   }
 }
 
-/** The inbox is used again: what is kept is copied. */
+/** Copies the message, because the inbox buffer is reused. */
 const messageOf = (reader: CallBatchReader): Uint8Array => copyOf(reader.bytes, reader.messageStart, reader.messageEnd);

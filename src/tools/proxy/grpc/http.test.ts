@@ -1,4 +1,4 @@
-/** The proxy's own HTTP answers, from a server that the edge would reach by the same path. */
+/** Tests the proxy's HTTP endpoints through the same Unix socket path that the edge would use. */
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { get, type Server } from "node:http";
@@ -10,10 +10,10 @@ import type { EtcdClient } from "../../../client/index.js";
 import { ErrPermissionDenied, ErrUserEmpty, type EtcdError } from "../../../proto/errors/index.js";
 import { httpServer, listenForEdge } from "./http.js";
 
-/** A client whose user is refused. */
+/** Returns a client whose reads and watches fail with the given errors. */
 function failingClient(read: EtcdError, watch: EtcdError): EtcdClient {
   const client = { call: () => Promise.reject(read), open: () => Promise.reject(watch) };
-  // The real one would need a cluster with users.
+  // A real client would need a cluster with authentication enabled.
   return client as unknown as EtcdClient;
 }
 

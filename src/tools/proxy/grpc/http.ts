@@ -1,5 +1,6 @@
 /**
- * What the proxy answers to HTTP/1.1, behind the edge: the health and metrics of the cluster, and below /proxy its own.
+ * The proxy's HTTP/1.1 server, which runs behind the edge. It serves the cluster's health and metrics, and the proxy's
+ * own under /proxy.
  */
 import { existsSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -18,14 +19,14 @@ const metricsType = "text/plain; version=0.0.4; charset=utf-8";
 
 interface HttpOptions {
   readonly cluster: EtcdClient;
-  /** For /metrics. */
+  /** TLS options for fetching the cluster's /metrics. */
   readonly tls: TlsOptions | undefined;
-  /** A client of this proxy by its advertised address; null without one. */
+  /** A client of this proxy at its advertised address, or null if it advertises none. */
   readonly self: EtcdClient | null;
   readonly logger: Logger;
 }
 
-/** Why a key cannot be read; "" when it can. */
+/** Reads a key. Returns the reason for the failure, or "" on success. */
 async function checkRead(client: EtcdClient): Promise<string> {
   const request = encodeRangeRequest({ key: anyKey });
   const deadline = performance.now() + readMsMax;
@@ -48,7 +49,7 @@ async function checkProxy(client: EtcdClient | null): Promise<string> {
     watch.cancel();
   }, watchMsMax);
   try {
-    // The first response is enough; to etcd, a refusal is one, too.
+    // The first response is enough. As in etcd, a rejection also counts as a response.
     for await (const _ of watch.responses()) break;
   } catch (error) {
     if (!(error instanceof EtcdError)) throw error;
@@ -105,14 +106,17 @@ class HttpService {
 }
 
 function send(response: ServerResponse, status: number, body: string, type = "text/plain; charset=utf-8"): void {
-  // The edge takes a body of unknown length for a stream of messages.
+  // Always set Content-Length: the edge treats a body of unknown length as a stream of messages.
   response.writeHead(status, { "Content-Type": type, "Content-Length": Buffer.byteLength(body) }).end(body);
 }
 
-/** The edge has seen to it that heads are neither too long nor too late, and ends connections by itself. */
+/**
+ * Node's timeouts are disabled because the edge already limits the size and arrival time of headers, and closes idle
+ * connections.
+ */
 const serverOptions = { headersTimeout: 0, requestTimeout: 0, keepAliveTimeout: 0 };
 
-/** To be listened with by `listenForEdge`. */
+/** Creates the HTTP server. Start it with `listenForEdge`. */
 export function httpServer(options: HttpOptions): Server {
   const service = new HttpService(options);
   return createServer(serverOptions, (request, response) => {
@@ -125,12 +129,13 @@ export function httpServer(options: HttpOptions): Server {
 }
 
 const descriptors = "/proc/self/fd";
-/** open(2): a descriptor that only stands for the file. Node has no name for it. */
+/** Flag of open(2) for a descriptor that only refers to a file. Node has no constant for it. */
 const O_PATH = 0o10000000;
 
 /**
- * Listens on a socket and returns its path, by which the edge finds the server. On Linux that is a descriptor's, so that
- * a process which is killed leaves no file behind; elsewhere `cleanups` gets what removes it.
+ * Listens on a Unix socket and returns the path at which the edge can connect to it. On Linux the socket file is
+ * unlinked and the path is under /proc/self/fd, so a killed process leaves no file behind. Elsewhere, a function that
+ * removes it is added to `cleanups`.
  */
 export async function listenForEdge(server: Server, cleanups: (() => void)[]): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), "etcd-proxy-"));

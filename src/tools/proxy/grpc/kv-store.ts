@@ -1,4 +1,7 @@
-/** Key-value calls as messages, for the layers that change them on their way to the cluster. */
+/**
+ * The KV service as an interface over decoded messages, for the layers that transform requests on their way to the
+ * cluster.
+ */
 import {
   decodeDeleteRangeResponse,
   decodePutResponse,
@@ -21,7 +24,7 @@ import type {
 } from "../../../proto/index.js";
 import type { Caller, Upstream } from "./upstream.js";
 
-/** All throw EtcdError. */
+/** One layer of key-value request handling. All methods throw EtcdError. */
 export interface KvStore {
   range(request: RangeRequestInit, caller: Caller): Promise<RangeResponse>;
   put(request: PutRequestInit, caller: Caller): Promise<PutResponse>;
@@ -29,7 +32,7 @@ export interface KvStore {
   txn(request: TxnRequestInit, caller: Caller): Promise<TxnResponse>;
 }
 
-/** The cluster itself. */
+/** The bottom layer, which sends requests to the cluster. */
 export class ClusterKv implements KvStore {
   readonly #upstream: Upstream;
 

@@ -1,4 +1,7 @@
-/** The service KV: ranges from the cache where that is allowed, all else from the cluster. */
+/**
+ * The proxy's KV service. Serializable ranges are served from the cache if possible; everything else goes to the
+ * cluster.
+ */
 import { registry } from "../../../platform/metrics/index.js";
 import { errorOf, GrpcCode } from "../../../proto/errors/index.js";
 import {
@@ -21,7 +24,7 @@ import type { Upstream } from "./upstream.js";
 
 const noEnd = new Uint8Array();
 
-/** What a transaction may write, whichever way it goes. */
+/** Yields the key spans that a transaction may write, in either branch. */
 function* writtenSpans({ success, failure }: TxnRequest): Generator<KeySpan> {
   for (const { request } of [...success, ...failure] as readonly RequestOp[]) {
     if (request?.case === "requestPut") yield { key: request.value.key, rangeEnd: noEnd };
@@ -39,7 +42,7 @@ export class KvProxy {
   readonly #hits = registry.gauge("etcd_grpc_proxy_cache_hits_total");
   readonly #misses = registry.gauge("etcd_grpc_proxy_cache_misses_total");
 
-  /** `store`: layers that change requests and answers; without any, both pass as bytes. */
+  /** `store` holds the layers that transform requests and responses. If it is null, both are forwarded as raw bytes. */
   constructor(upstream: Upstream, store: KvStore | null) {
     this.#upstream = upstream;
     this.#store = store;
@@ -48,7 +51,7 @@ export class KvProxy {
   range(call: ClientCall): void {
     const request = decodeRangeRequest(call.request);
     const canonical = encodeRangeRequest({ ...request, serializable: true });
-    // Who may not read a key must not find it here either.
+    // The cache key includes the token, so that a client cannot get a cached response for a key that it may not read.
     const cacheKey = `${call.token ?? ""}\0${Buffer.from(canonical).toString("latin1")}`;
     if (request.serializable) {
       const cached = this.#cache.get(cacheKey);
@@ -106,7 +109,7 @@ export class KvProxy {
     call.fail(errorOf(GrpcCode.Unimplemented, "RangeStream is not supported by the gRPC proxy"));
   }
 
-  /** Keys may be gone that nobody has named. */
+  /** Clears the cache. Called when keys may have been deleted without being named, as by a lease revocation. */
   clearCache(): void {
     this.#cache.clear();
   }
@@ -120,7 +123,10 @@ export class KvProxy {
     return store === null ? () => this.#upstream.call(path, call.request, call) : () => throughLayers(store);
   }
 
-  /** A range that was asked for before the write's answer may have been read before the write. */
+  /**
+   * Invalidates the cache both before and after the write, because a range requested before the write's response may
+   * have been read before the write.
+   */
   #write(call: ClientCall, spans: readonly KeySpan[], send: SendUpstream): void {
     const drop = (): void => spans.forEach((span) => this.#cache.invalidate(span));
     drop();

@@ -11,7 +11,7 @@ import {
 } from "../../../proto/index.js";
 import type { ClientCall } from "./client-call.js";
 
-/** A client's stream, with how many answers it still waits for. */
+/** A client's keepalive stream, and the number of responses that it is waiting for. */
 interface KeepAliveClient {
   readonly call: ClientCall;
   pendingCount: number;
@@ -114,7 +114,7 @@ class SharedStream {
     }
   }
 
-  /** Clients ask again; the next request opens another stream. */
+  /** Fails all waiting clients, which then retry. The next request opens a new upstream stream. */
   #fail(error: unknown): void {
     this.#stream = null;
     for (const waiting of this.#waiting.values()) for (const { call } of waiting) call.fail(error);

@@ -1,25 +1,28 @@
 /**
- * Keys that this proxy has leased, with what they hold. While a key is leased, nobody else changes it without asking for
- * it back first.
+ * The keys that this proxy has leased, with their cached values. While a key is leased, other writers must request its
+ * release before they change it.
  */
 import type { KeyValue, RangeRequestInit, RangeResponse } from "../../../proto/index.js";
 
-/** More are not leased, and longer values not kept. */
+/** Maximum number of leased keys, and maximum size of a cached value. */
 const keysMax = 4096;
 const valueBytesMax = 1 << 16;
-/** A key that others wanted is left alone for so long. */
+/** After another writer has requested a key's release, it is not leased again for this long. */
 const cooldownMs = 2000;
-/** An answer that tells of a lease may be so late that it was asked back before. */
+/** How long a release is remembered. The response that grants a lease can arrive after the request to release it. */
 const releaseRetentionMs = 60_000;
 
 export class LeasedKey {
-  /** When the lease's key was made. */
+  /** Create revision of the leasing key. */
   readonly revision: number;
-  /** Users who may read the key; undefined is nobody in particular. */
+  /** Tokens of the clients that are known to have read permission. Undefined represents clients without a token. */
   readonly readers = new Set<string | undefined>();
-  /** What the cluster has last said of it; undefined: it must be asked. */
+  /** The cluster's latest response for this key, or undefined if it must be read again. */
   response: RangeResponse | undefined;
-  /** Writes of our own, which are under way or were since a read began. */
+  /**
+   * Number of writes that this proxy has started on the key, and how many of them are in flight. A read uses both to
+   * detect a concurrent write.
+   */
   writes = 0;
   writesInFlight = 0;
 
@@ -27,7 +30,10 @@ export class LeasedKey {
     this.revision = revision;
   }
 
-  /** A key that has got a lease of its own may end without a word to us. */
+  /**
+   * Caches the response, unless the value is too large or the key is attached to a lease, which could expire without
+   * notice.
+   */
   cache(response: RangeResponse): void {
     const { value, lease = 0n } = response.kvs[0] ?? {};
     this.response = (value?.length ?? 0) <= valueBytesMax && lease === 0n ? response : undefined;
@@ -52,7 +58,7 @@ export class LeasedKeys {
     return this.#keys.size < keysMax && (release === undefined || performance.now() - release.atMs > cooldownMs);
   }
 
-  /** Undefined: the key was asked back before we heard that it was leased. */
+  /** Records a key as leased. Returns undefined if its release was requested before the grant arrived. */
   add(key: string, revision: number): LeasedKey | undefined {
     if ((this.#releases.get(key)?.revision ?? 0) > revision) return undefined;
     const known = this.#keys.get(key) ?? new LeasedKey(revision);
@@ -60,7 +66,9 @@ export class LeasedKeys {
     return known;
   }
 
-  /** The key was asked back at `revision`; false if that was about a former lease. */
+  /**
+   * Records that the key's release was requested at `revision`. Returns false if the request concerns a previous lease.
+   */
   release(key: string, revision: number): boolean {
     if ((this.#keys.get(key)?.revision ?? 0) > revision) return false;
     this.#keys.delete(key);
@@ -69,7 +77,7 @@ export class LeasedKeys {
       if (atMs - release.atMs < releaseRetentionMs) break;
       this.#releases.delete(old);
     }
-    // The latest stand last.
+    // Reinsert the key to keep the map ordered from oldest to newest.
     this.#releases.delete(key);
     this.#releases.set(key, { atMs, revision });
     return true;
@@ -88,7 +96,7 @@ export class LeasedKeys {
   }
 }
 
-/** What a request for the key gets of all that is known of it. */
+/** Applies a request's filters and options to the full response for its key. */
 export function filterResponse(request: RangeRequestInit, response: RangeResponse): RangeResponse {
   const [kv] = response.kvs;
   const { minModRevision = 0, maxModRevision = 0, minCreateRevision = 0, maxCreateRevision = 0 } = request;

@@ -12,7 +12,7 @@ import {
 import type { KvStore } from "./kv-store.js";
 import { LeasingKv } from "./leasing.js";
 
-/** A cluster that grants leases and says nothing on streams, but for `watched`. */
+/** A fake cluster that grants leases and sends nothing on streams except the messages in `watched`. */
 class FakeCluster {
   granted = 0n;
   readonly revoked: bigint[] = [];
@@ -42,9 +42,9 @@ class FakeCluster {
     };
   }
 
-  /** Puts the proxy's layer before it, below which `range` reads. */
+  /** Creates a leasing layer in front of this cluster, with `range` serving the inner store's reads. */
   serve(t: TestContext, range: KvStore["range"]): void {
-    // A lease that lives for a minute would hold the process for as long.
+    // Mock timers, because the 60-second lease would otherwise keep the process alive.
     t.mock.timers.enable({ apis: ["setTimeout"] });
     const client = this as unknown as EtcdClient;
     const inner = { range } as KvStore;

@@ -1,11 +1,12 @@
 /**
- * --experimental-leasing-prefix: keys that are read are leased, and then read from memory until somebody else wants to
- * change them. The protocol is that of etcd's clientv3/leasing, so that proxies of both kinds share a cluster:
+ * Implements --experimental-leasing-prefix. A key that is read is leased, and then served from memory until another
+ * client wants to change it. The protocol is that of etcd's clientv3/leasing, so etcd's proxies and ours can share a
+ * cluster:
  *
- *   prefix + key   is there while somebody has leased the key, by that one's lease
- *   "REVOKE"       as its value asks for the key back; it is given back by deleting prefix + key
+ *   prefix + key   the leasing key: exists while the key is leased, and is attached to the owner's lease
+ *   "REVOKE"       as its value, requests the key's release; the owner releases it by deleting the leasing key
  *
- * Each write makes sure in its own transaction that nobody else has leased what it changes.
+ * Every write checks within its own transaction that no other owner has leased the keys that it changes.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../../platform/base/index.js";
@@ -44,7 +45,7 @@ const noEnd = new Uint8Array();
 
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
 
-/** What a request writes. */
+/** Yields the key spans that the operations may write. */
 function* writesOf(ops: readonly RequestOpInit[]): Generator<KeySpan> {
   for (const { request } of ops) {
     if (request?.case === "requestPut") yield { key: request.value.key ?? noEnd, rangeEnd: noEnd };
@@ -67,11 +68,11 @@ export class LeasingKv implements KvStore {
   readonly #leasingKeys: Namespace;
   readonly #logger: Logger;
   readonly #keys = new LeasedKeys();
-  /** Settles when there is a lease by which keys can be held. */
+  /** Resolves once there is a lease session to which leasing keys can be attached. */
   #ready: Promise<LeaseSession>;
   #session: LeaseSession | null = null;
 
-  /** `outer` is the namespace that `below` puts keys into. */
+  /** `namespace` is the namespace that `inner` applies to keys, if any. */
   constructor(
     inner: KvStore,
     {
@@ -134,7 +135,10 @@ export class LeasingKv implements KvStore {
     }
   }
 
-  /** Has others give back what they have leased of a span. The comparison holds while nobody leases it anew. */
+  /**
+   * Makes other owners release their keys in a span. Returns a compare that holds as long as no key in the span is
+   * leased again.
+   */
   async #revokeSpan(span: KeySpan, session: LeaseSession, caller: Caller): Promise<CompareInit> {
     const leases = this.#leasingKeys.addPrefix(span);
     let revision = 0;
@@ -157,7 +161,7 @@ export class LeasingKv implements KvStore {
     if (succeeded) await this.#waitForDeletion(key, header?.revision ?? 0, caller);
   }
 
-  /** Changes one key, which nobody else may have leased. */
+  /** Writes a single key, first making any other owner release it. */
   async #writeKey(key: Uint8Array, op: RequestOpInit, caller: Caller): Promise<TxnResponse> {
     await this.#ready;
     const lease = this.#leasingKeys.addPrefix({ key }).key;
@@ -180,7 +184,7 @@ export class LeasingKv implements KvStore {
     }
   }
 
-  /** What was known of the keys is not used again before they are read anew. */
+  /** Runs `write` after invalidating the cached responses in `spans`, so that those keys are read again. */
   async #withInvalidation<T>(spans: readonly KeySpan[], write: () => Promise<T>): Promise<T> {
     const touched = [...this.#keys.within((key) => spans.some((span) => isWithin(span, key)))];
     for (const leased of touched) {
@@ -204,7 +208,10 @@ export class LeasingKv implements KvStore {
     return response;
   }
 
-  /** Reads a key and leases it, if nobody has; one with a lease of its own may end at any time, and is not. */
+  /**
+   * Reads a key and leases it if it has no owner. A key that is attached to a lease is not leased, because it may
+   * expire at any time.
+   */
   async #lease(key: Uint8Array, session: LeaseSession, caller: Caller): Promise<RangeResponse> {
     const lease = this.#leasingKeys.addPrefix({ key }).key;
     const get = (value: RangeRequestInit): RequestOpInit => ({ request: { case: "requestRange", value } });
@@ -230,7 +237,7 @@ export class LeasingKv implements KvStore {
     return response;
   }
 
-  /** Returns when a key was deleted after `revision`. */
+  /** Waits until `key` is deleted after `revision`. */
   async #waitForDeletion(key: Uint8Array, revision: number, { token, signal }: Caller): Promise<void> {
     const watch = this.#watch({ key, rangeEnd: noEnd }, revision + 1, token);
     const stop = (): void => watch.cancel();
@@ -249,7 +256,7 @@ export class LeasingKv implements KvStore {
     return new Watch(this.#client, { ...inside, startRevision }, { token });
   }
 
-  /** Gets a lease, and another one whenever it has ended. */
+  /** Opens a lease session, retrying on failure, and opens a new one whenever it ends. */
   async #openSession(): Promise<LeaseSession> {
     for (;;) {
       let opened: LeaseSession | undefined;
@@ -275,11 +282,11 @@ export class LeasingKv implements KvStore {
     }
   }
 
-  /** Gives keys back as others ask for them. */
+  /** Releases keys as other writers request them. */
   async #serveReleaseRequests(session: LeaseSession, watch: Watch, caller: Caller): Promise<void> {
     try {
       for await (const { events, canceled, cancelReason } of watch.responses()) {
-        // As when a connection is back and all since its last event is compacted.
+        // This happens, for example, when the watch reconnects after its next revision has been compacted.
         if (canceled) throw new Error(cancelReason);
         for (const { kv } of events) {
           if (kv === undefined || kv.lease !== session.id || !revoke.equals(kv.value)) continue;
@@ -290,7 +297,7 @@ export class LeasingKv implements KvStore {
       }
     } catch (error) {
       this.#logger.warn("failed to watch for requests to release leased keys", { error: clientText(error) });
-      // Nobody would give back what is held: the lease ends, and with it all of that.
+      // Without the watch, no key would ever be released. Revoke the lease, which releases all of them.
       this.#session = null;
       this.#keys.clear();
       await delay(retryMs);
@@ -318,7 +325,7 @@ export class LeasingKv implements KvStore {
   }
 }
 
-/** That a key is not there, or was made before `revision`. */
+/** Returns a compare that holds if the key does not exist or was created before `revision`. */
 function createdBefore(key: Uint8Array, revision: number): CompareInit {
   const targetUnion = { case: "createRevision", value: revision } as const;
   return { key, result: CompareResult.LESS, target: CompareTarget.CREATE, targetUnion };

@@ -1,8 +1,8 @@
 /**
- * Watches of many clients on the same keys as few watches of the cluster.
+ * Coalesces the watches of many clients on the same keys into few upstream watches.
  *
- * Invariant: a client's watcher only joins a watch that has not yet passed on anything the watcher waits for. What it
- * has had already it leaves out by itself (client-watcher.ts).
+ * Invariant: a watcher joins an upstream watch only if that watch has not yet delivered any event that the watcher
+ * needs. The watcher itself skips events that it has already received (client-watcher.ts).
  */
 import { Watch, type EtcdClient } from "../../../client/index.js";
 import { registry } from "../../../platform/metrics/index.js";
@@ -11,23 +11,26 @@ import type { ResponseHeader, WatchResponse } from "../../../proto/index.js";
 import type { ClientWatcher } from "./client-watcher.js";
 import type { Namespace } from "./namespace.js";
 
-/** In whose name a watch is. Those of different tokens are never shared: their rights may differ. */
+/**
+ * The client settings that an upstream watch uses. Watches with different tokens are never shared, because their
+ * permissions may differ.
+ */
 interface WatchIdentity {
   readonly token: string | undefined;
   readonly needsLeader: boolean;
 }
 
-/** A watch with so many clients is not given up for another one. */
+/** A watch that already has this many clients is not coalesced into another one. */
 const coalesceClientsMax = 5;
 
 class MergedWatch {
-  /** What is watched, and in whose name. */
+  /** Identifies the key range and the `WatchIdentity`. Only watches with the same group key can be shared. */
   readonly groupKey: string;
   readonly watch: Watch;
   readonly receivers = new Set<ClientWatcher>();
-  /** Of the last response; undefined until the cluster has said that the watch is there. */
+  /** Header of the latest response. Undefined until the cluster has confirmed the watch's creation. */
   header: ResponseHeader | undefined;
-  /** All before it was passed on. */
+  /** All events before this revision have been delivered. */
   nextRevision: number;
 
   constructor(groupKey: string, watch: Watch, startRevision: number) {
@@ -36,12 +39,12 @@ class MergedWatch {
     this.nextRevision = startRevision;
   }
 
-  /** It passes on what happens, not what has happened. */
+  /** Whether the watch is synced, that is, delivers live events rather than history. */
   get isSynced(): boolean {
     return this.header !== undefined && this.nextRevision > this.header.revision;
   }
 
-  /** Whether a watcher that joins now misses nothing, and waits for nothing but its own events. */
+  /** Returns whether the watcher can join now without missing events or waiting for history that it does not need. */
   canServe({ nextRevision }: ClientWatcher): boolean {
     if (this.header === undefined) return this.nextRevision === nextRevision;
     return this.isSynced && nextRevision > 0 && this.nextRevision <= nextRevision;
@@ -66,7 +69,7 @@ export class MergedWatches {
     this.#namespace = namespace;
   }
 
-  /** Serves a watcher until the function that is returned is called. */
+  /** Serves a watcher. Returns a function that removes it. */
   add(watcher: ClientWatcher, identity: WatchIdentity): () => void {
     const { key, rangeEnd } = watcher.request;
     const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -115,7 +118,7 @@ export class MergedWatches {
     this.#close(merged);
   }
 
-  /** Gives a watch up whose clients another one can serve as well. */
+  /** Moves a watch's clients to another watch that can serve them, if there is one, and closes it. */
   #coalesce(merged: MergedWatch): void {
     const { receivers, nextRevision, groupKey } = merged;
     if (receivers.size === 0 || receivers.size >= coalesceClientsMax || !merged.isSynced) return;

@@ -16,7 +16,7 @@ test("keeps a client's key span within the namespace", () => {
 });
 
 test("computes the range end for a namespace that is the highest code point", () => {
-  // A prefix is text, whose bytes are never 0xff.
+  // A prefix is UTF-8 text, so it never contains the byte 0xff.
   const { rangeEnd } = new Namespace("\u{10ffff}").addPrefix({ key: bytes("a"), rangeEnd: Buffer.of(0) });
   assert.deepEqual(rangeEnd, Buffer.from([0xf4, 0x8f, 0xbf, 0xc0]));
 });

@@ -1,4 +1,7 @@
-/** --namespace: all keys of clients stand below a prefix, which they do not see (etcd's clientv3/namespace). */
+/**
+ * Implements --namespace: all client keys are stored under a prefix that clients do not see (etcd's
+ * clientv3/namespace).
+ */
 import { ErrEmptyKey } from "../../../proto/errors/index.js";
 import type {
   CompareInit,
@@ -19,7 +22,7 @@ import type { Caller } from "./upstream.js";
 
 type Span = Partial<{ readonly [K in keyof KeySpan]: KeySpan[K] | undefined }>;
 
-/** The first key after all that begin with `prefix`; zero, the end of all keys, when there is none. */
+/** Returns the first key after all keys with this prefix, or "\0" (the end of the key space) if there is none. */
 function endOf(prefix: Buffer): Buffer {
   const last = prefix.findLastIndex((byte) => byte !== 0xff);
   if (last === -1) return Buffer.of(0);
@@ -37,7 +40,7 @@ export class Namespace {
     this.#end = endOf(this.#prefix);
   }
 
-  /** Of a client's span the cluster's. */
+  /** Converts a client's key span to the cluster's by adding the prefix. */
   addPrefix({ key = new Uint8Array(), rangeEnd = new Uint8Array() }: Span): KeySpan {
     const isOpen = rangeEnd.length === 1 && rangeEnd[0] === 0;
     const end = isOpen ? this.#end : rangeEnd.length === 0 ? rangeEnd : Buffer.concat([this.#prefix, rangeEnd]);
@@ -52,7 +55,7 @@ export class Namespace {
     return key.subarray(this.#prefix.length);
   }
 
-  /** Changes the record itself. */
+  /** Removes the prefix from the key of `kv`, in place. */
   strip(kv: KeyValue | undefined): void {
     if (kv !== undefined) kv.key = this.removePrefix(kv.key);
   }

@@ -1,4 +1,4 @@
-/** Checks of the flags, and what they say of TLS, in etcd's words. */
+/** Validates the gRPC proxy's flags and derives its TLS settings from them. Error messages match etcd's. */
 import { openErrorText, type RootLogger } from "../../../platform/base/index.js";
 import type { TlsOptions } from "../../../client/index.js";
 import {
@@ -22,7 +22,7 @@ function tlsVersionError(name: string): string | undefined {
   return `unexpected TLS version ${quoted(name)} (must be one of: ${versions.join(", ")})`;
 }
 
-/** Throws Refusal. */
+/** Validates the flags. Throws ProxyStartError. */
 export function checkOptions(options: GrpcProxyOptions): void {
   const { "resolver-prefix": prefix, "resolver-ttl": ttl, "advertise-client-url": address } = options;
   const { "tls-min-version": min, "tls-max-version": max, "listen-cipher-suites": suites } = options;
@@ -44,7 +44,7 @@ export function checkOptions(options: GrpcProxyOptions): void {
     throw new ProxyStartError("--experimental-enable-grpc-logging is not supported by this version; remove the flag");
 }
 
-/** What clients of the proxy are shown; null: they come without TLS. Throws Refusal. */
+/** Returns the TLS files for the proxy's listener, or null if clients connect without TLS. Throws ProxyStartError. */
 export function listenTls(options: GrpcProxyOptions, logger: RootLogger): TlsFiles | null {
   const { "cert-file": certFile, "key-file": keyFile, "trusted-ca-file": trustedCaFile } = options;
   const isSelfSigned = certFile + keyFile + trustedCaFile === "";
@@ -83,7 +83,9 @@ function selfSignedFiles(options: GrpcProxyOptions, logger: RootLogger): ReturnT
   return autoTls({ dataDir, side: "proxy", hosts: [hostname], years, logger });
 }
 
-/** What the members of the cluster are shown; undefined: they are dialled without TLS. Throws Refusal. */
+/**
+ * Returns the TLS options for connecting to the cluster, or undefined to connect without TLS. Throws ProxyStartError.
+ */
 export function clusterTls(options: GrpcProxyOptions, logger: RootLogger): TlsOptions | undefined {
   const { cert, key, cacert, "insecure-skip-tls-verify": skipVerify } = options;
   if (cert + key + cacert === "" && !skipVerify) return undefined;
@@ -108,7 +110,7 @@ export function clusterTls(options: GrpcProxyOptions, logger: RootLogger): TlsOp
   return { cert: certificate, key: read(key), ca: read(cacert), skipVerify };
 }
 
-/** Members take it for the user in whose name all calls without a token come. */
+/** Returns the certificate's common name. Members would treat it as the user of every call that has no token. */
 function commonName(certificate: Buffer, path: string): string | undefined {
   try {
     return /^CN=(.+)$/m.exec(new X509Certificate(certificate).subject ?? "")?.[1];

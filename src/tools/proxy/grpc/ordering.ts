@@ -1,6 +1,6 @@
 /**
- * --experimental-serializable-ordering: no answer is older than one that was given before, whichever member it comes
- * from (etcd's clientv3/ordering).
+ * Implements --experimental-serializable-ordering: no response has a lower revision than an earlier one, whichever
+ * member it comes from (etcd's clientv3/ordering).
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../../platform/base/index.js";
@@ -16,7 +16,7 @@ import type {
 import type { KvStore } from "./kv-store.js";
 import type { Caller } from "./upstream.js";
 
-/** So often every member may be asked for something newer. */
+/** Maximum number of times that each endpoint is tried for a sufficiently recent response. */
 const roundsMax = 5;
 const retryMs = 1000;
 
@@ -25,7 +25,7 @@ export class OrderedKv implements KvStore {
   readonly deleteRange;
   readonly #inner: KvStore;
   readonly #client: EtcdClient;
-  /** The newest one that an answer has shown. */
+  /** Highest revision returned so far. */
   #revision = 0;
 
   constructor(inner: KvStore, client: EtcdClient) {
@@ -35,7 +35,10 @@ export class OrderedKv implements KvStore {
     this.deleteRange = inner.deleteRange.bind(inner);
   }
 
-  /** Before the first client is served: what former proxies have shown is older than this. */
+  /**
+   * Waits for a linearizable read. Called before serving clients, so that the member has caught up with any revision
+   * that previous proxies returned.
+   */
   async recover(logger: Logger): Promise<void> {
     logger.info("waiting for linearized read from cluster to recover ordering");
     const request = encodeRangeRequest({ key: Buffer.from("_"), keysOnly: true });

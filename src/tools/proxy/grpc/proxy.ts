@@ -1,4 +1,4 @@
-/** Which service of the proxy serves which method of etcd's API. */
+/** Maps each method of etcd's API to the proxy service that handles it. */
 import type { Logger } from "../../../platform/base/index.js";
 import type { EtcdClient } from "../../../client/index.js";
 import {
@@ -20,10 +20,10 @@ import { WatchStream } from "./watch-stream.js";
 
 interface ProxyParts {
   readonly client: EtcdClient;
-  /** Layers between clients and the cluster's keys; null: there are none. */
+  /** The layers between clients and the cluster, or null if there are none. */
   readonly store: KvStore | null;
   readonly namespace: Namespace | null;
-  /** Whom MemberList shows; with an empty address the cluster's members. */
+  /** Determines what MemberList returns. If its address is empty, MemberList returns the cluster's members. */
   readonly registration: Registration;
   readonly registry: ProxyRegistry | null;
   readonly logger: Logger;

@@ -10,7 +10,7 @@ const span = (key: string, rangeEnd = ""): { key: Buffer; rangeEnd: Buffer } => 
   rangeEnd: bytes(rangeEnd),
 });
 
-/** One answer for each span, under the span's own name. */
+/** Returns a cache with one response per span, under the cache key "key-end". */
 function cacheOf(spans: readonly (readonly [string, string?])[], size = new Value()): RangeCache {
   const cache = new RangeCache(size);
   for (const [key, end = ""] of spans)

@@ -1,8 +1,8 @@
 /**
- * Answers to ranges, for those who do not mind that they are old (serializable). What is written through the proxy
- * drops the answers that it changes; what others write does not, as with etcd's proxy.
+ * Cache of range responses for serializable reads, which tolerate stale data. Writes through this proxy invalidate the
+ * responses that they affect. As in etcd's proxy, other writes do not.
  *
- * Invariant: an answer is only kept if nothing was dropped since it was asked for.
+ * Invariant: a response is cached only if no invalidation has happened since it was requested.
  */
 import { latin1Of } from "../../../platform/base/index.js";
 import type { Value } from "../../../platform/metrics/index.js";
@@ -18,7 +18,7 @@ export interface KeySpan {
 
 interface Entry {
   readonly key: string;
-  /** "" for one key alone. */
+  /** Range end, or "" for a single key. */
   readonly end: string;
   readonly revision: number;
   readonly response: Uint8Array;
@@ -33,22 +33,22 @@ function overlaps(entry: Entry, key: string, end: string): boolean {
 }
 
 export class RangeCache {
-  /** The one used last stands last. */
+  /** Ordered from least to most recently used. */
   readonly #entries = new Map<string, Entry>();
-  /** Names of answers about one key, by the key: most are, and most writes are of one key. */
+  /** Cache keys of single-key responses, by key. Most responses and most writes concern a single key. */
   readonly #singleKeyEntries = new Map<string, Set<string>>();
-  /** Names of all others. */
+  /** Cache keys of all other responses. */
   readonly #rangeEntries = new Set<string>();
   readonly #size: Value;
   #bytes = 0;
   #generation = 0;
 
-  /** `size` shows how many answers there are. */
+  /** `size` is the gauge for the number of cached responses. */
   constructor(size: Value) {
     this.#size = size;
   }
 
-  /** To be handed to `add`. */
+  /** Counter of invalidations. Read it before sending a request, and pass it to `add`. */
   get generation(): number {
     return this.#generation;
   }
@@ -61,7 +61,10 @@ export class RangeCache {
     return entry.response;
   }
 
-  /** `name` is all that the answer depends on; `moment` is when it was asked for. */
+  /**
+   * Caches a response. `cacheKey` must cover everything that the response depends on. `generation` is the value from
+   * when it was requested.
+   */
   add(cacheKey: string, { key, rangeEnd, revision }: RangeRequest, response: Uint8Array, generation: number): void {
     if (generation !== this.#generation) return;
     this.#delete(cacheKey);
@@ -76,7 +79,9 @@ export class RangeCache {
     this.#size.set(this.#entries.size);
   }
 
-  /** Drops answers that keys of the span are in; those of a given revision stay as they are. */
+  /**
+   * Invalidates the responses that overlap the span. Responses for an explicit revision cannot change, and are kept.
+   */
   invalidate(span: KeySpan): void {
     const [key, end] = [latin1Of(span.key), latin1Of(span.rangeEnd)];
     const isStale = (entry: Entry): boolean => entry.revision === 0 && overlaps(entry, key, end);
@@ -85,7 +90,7 @@ export class RangeCache {
     this.#invalidateWhere(isStale, this.#rangeEntries);
   }
 
-  /** The cluster has forgotten what was before `revision`. */
+  /** Invalidates the responses for explicit revisions before `revision`, which the cluster has compacted. */
   compact(revision: number): void {
     this.#invalidateWhere((entry) => entry.revision > 0 && entry.revision < revision);
   }

@@ -1,6 +1,6 @@
 /**
- * Proxies that know each other: each has its address under --resolver-prefix, as long as it lives, in the form of
- * clientv3's naming/endpoints. MemberList shows clients all of them.
+ * Proxy registration and discovery. While it runs, each proxy stores its address under --resolver-prefix, in the format
+ * of clientv3's naming/endpoints. MemberList returns all registered proxies to clients.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../../platform/base/index.js";
@@ -9,7 +9,7 @@ import { decodeRangeResponse, encodePutRequest, encodeRangeRequest, EventType } 
 import type { KeyValue } from "../../../proto/index.js";
 
 export interface Registration {
-  /** Empty: nobody is told, and nobody known. */
+  /** Key prefix. If empty, the proxy neither registers itself nor discovers others. */
   readonly prefix: string;
   readonly address: string;
   readonly ttlSeconds: number;
@@ -21,10 +21,10 @@ interface KnownProxy {
   readonly address: string;
 }
 
-/** Between attempts, when the cluster does not answer. */
+/** Delay between attempts when the cluster is unavailable. */
 const retryDelayMs = 1000;
 
-/** A record of naming/endpoints. */
+/** A record in the format of clientv3's naming/endpoints. */
 interface Endpoint {
   readonly Addr?: string;
   readonly Metadata?: unknown;
@@ -46,7 +46,7 @@ export class ProxyRegistry {
     return [...this.#known.values()];
   }
 
-  /** Registers this proxy and follows the others, for as long as the process lives. */
+  /** Registers this proxy and tracks the others until the process exits. */
   start(): void {
     void this.#repeat("failed to create a session", () => this.#register());
     void this.#repeat("failed to establish endpoint watch", () => this.#follow());
@@ -59,7 +59,7 @@ export class ProxyRegistry {
     }
   }
 
-  /** Returns when the lease has ended. */
+  /** Registers this proxy under a lease. Returns when the lease has ended. */
   async #register(): Promise<void> {
     const { prefix, address, ttlSeconds, hostname } = this.#registration;
     const session = await LeaseSession.open(this.#client, ttlSeconds);
@@ -83,7 +83,7 @@ export class ProxyRegistry {
 
   async #follow(): Promise<void> {
     const prefix = Buffer.from(`${this.#registration.prefix}/`);
-    // "0" follows "/".
+    // "0" is the character after "/", so this range covers the prefix.
     const span = { key: prefix, rangeEnd: Buffer.from(`${this.#registration.prefix}0`) };
     const request = encodeRangeRequest({ ...span, serializable: true });
     const { kvs, header } = decodeRangeResponse(

@@ -1,8 +1,8 @@
-/** The cluster behind the proxy, asked in the name of the proxy's clients. */
+/** Sends calls to the cluster on behalf of the proxy's clients. */
 import type { EtcdClient } from "../../../client/index.js";
 import type { ClientCall } from "./client-call.js";
 
-/** Methods that read: it does no harm to ask them again. */
+/** Read-only methods, which are safe to retry. */
 const repeatable = new Set([
   "/etcdserverpb.KV/Range",
   "/etcdserverpb.Cluster/MemberList",
@@ -12,7 +12,7 @@ const repeatable = new Set([
   "/etcdserverpb.Maintenance/HashKV",
 ]);
 
-/** In whose name something is asked, and for how long somebody wants to know. */
+/** The client on whose behalf a call is made: its auth token and its cancellation signal. */
 export type Caller = Pick<ClientCall, "token" | "signal">;
 
 export class Upstream {
@@ -22,12 +22,12 @@ export class Upstream {
     this.client = client;
   }
 
-  /** One message for one message. Throws EtcdError. */
+  /** Makes a unary call. Throws EtcdError. */
   call(path: string, request: Uint8Array, { token, signal }: Caller): Promise<Uint8Array> {
     return this.client.call(path, request, { token, signal, isRepeatable: repeatable.has(path) });
   }
 
-  /** Hands a unary call on as it came. */
+  /** Forwards a unary call unchanged. */
   forward(path: string, call: ClientCall): void {
     this.call(path, call.request, call).then(
       (response) => call.respond(response),
@@ -35,7 +35,7 @@ export class Upstream {
     );
   }
 
-  /** Hands a call on whose answer is a stream, no faster than the client takes it. */
+  /** Forwards a server-streaming call, reading no faster than the client consumes it. */
   async forwardStream(path: string, call: ClientCall): Promise<void> {
     try {
       const headers = call.token === undefined ? {} : { token: call.token };

@@ -1,4 +1,4 @@
-/** A client's Watch call: its watchers, each with an ID of this stream. */
+/** A client's Watch stream and its watchers, whose IDs are local to the stream. */
 import type { Logger } from "../../../platform/base/index.js";
 import { ErrCompacted, errorOf, GrpcCode } from "../../../proto/errors/index.js";
 import { pendingReplyBytes } from "../../../platform/native/index.js";
@@ -8,14 +8,14 @@ import type { ClientCall, StreamEvents } from "./client-call.js";
 import { ClientWatcher, type WatcherOwner } from "./client-watcher.js";
 import type { MergedWatches } from "./merged-watches.js";
 
-/** A client that has so much to take is sent away; it comes back and goes on where it was. */
+/** A client with more than this many unsent bytes is disconnected. It then reconnects and resumes where it left off. */
 const unsentBytesMax = 16 << 20;
-/** What all clients together may have to take before the slow among them are sent away. */
+/** When the unsent bytes of all clients together exceed this, the slow ones are disconnected. */
 const allUnsentBytesMax = 256 << 20;
 
 const invalidId = -1n;
 
-/** As etcd's proxy has it: one key, a range that is none of nothing, or all from a key on. */
+/** Returns whether etcd's proxy accepts the range: a single key, a non-empty range, or all keys from a key onward. */
 function isValidRange({ key, rangeEnd }: WatchCreateRequest): boolean {
   return rangeEnd.length === 0 || Buffer.compare(rangeEnd, key) > 0 || (rangeEnd.length === 1 && rangeEnd[0] === 0);
 }
@@ -24,7 +24,7 @@ export class WatchStream implements StreamEvents, WatcherOwner {
   readonly #call: ClientCall;
   readonly #watches: MergedWatches;
   readonly #logger: Logger;
-  /** How each watcher is given up. */
+  /** The function that removes each watcher, by watch ID. */
   readonly #watchers = new Map<bigint, () => void>();
   #nextId = 0n;
   #header: ResponseHeader | undefined;
@@ -77,7 +77,7 @@ export class WatchStream implements StreamEvents, WatcherOwner {
     if (request.startRevision < 0) return reject(ErrCompacted.message);
     if (!isValidRange(request)) return reject("");
     const watcher = new ClientWatcher(this.#nextId++, request, this);
-    // The watcher may hear at once that it is canceled.
+    // Register a placeholder first, because `add` may cancel the watcher synchronously.
     this.#watchers.set(watcher.id, () => {});
     const remove = this.#watches.add(watcher, this.#call);
     if (this.#watchers.has(watcher.id)) this.#watchers.set(watcher.id, remove);

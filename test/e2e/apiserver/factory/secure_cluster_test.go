@@ -1,5 +1,5 @@
-// Goes beside the tests of k8s.io/apiserver/pkg/storage/storagebackend/factory, which makes the clients of a
-// kube-apiserver from its --etcd-servers, --etcd-cafile, --etcd-certfile and --etcd-keyfile.
+// This file is added to the tests of k8s.io/apiserver/pkg/storage/storagebackend/factory, the package that creates
+// kube-apiserver's etcd clients from --etcd-servers, --etcd-cafile, --etcd-certfile and --etcd-keyfile.
 package factory
 
 import (

@@ -1,6 +1,6 @@
-// Takes the place of test_server.go in k8s.io/apiserver/pkg/storage/etcd3/testserver: the apiserver's own
-// storage tests then run against the program that $ETCD_COMMAND names, a process a test, where they would
-// otherwise embed an etcd. What the tests set of embed's configuration becomes flags.
+// This file replaces test_server.go in k8s.io/apiserver/pkg/storage/etcd3/testserver. The apiserver's own storage tests
+// then run against the program in $ETCD_COMMAND, one process per test, instead of an embedded etcd. The embed settings
+// that the tests use are translated to flags.
 package testserver
 
 import (
@@ -26,7 +26,7 @@ import (
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
-// NewTestConfig returns what RunEtcd makes flags of.
+// NewTestConfig returns the default configuration, which RunEtcd translates to flags.
 func NewTestConfig(t testing.TB) *embed.Config {
 	return newConfig()
 }
@@ -37,7 +37,7 @@ func newConfig() *embed.Config {
 	return cfg
 }
 
-// server is a started process; its output is told when a test with it fails.
+// server is a started process. Its output is logged when a test that uses it fails.
 type server struct {
 	process  *exec.Cmd
 	dir      string
@@ -63,8 +63,8 @@ var (
 	spares   = make(chan server)
 )
 
-// launch starts all servers, and always one ahead of the tests that want no configuration of their own. It keeps its
-// thread: a child is sent its Pdeathsig when the thread that started it ends.
+// launch starts all servers, and keeps a spare one ready for tests that use the default configuration. It locks its OS
+// thread, because a child receives its Pdeathsig when the thread that started it exits.
 func launch() {
 	runtime.LockOSThread()
 	spare := start(newConfig())
@@ -78,7 +78,7 @@ func launch() {
 	}
 }
 
-// take returns a server of this configuration, or a default one.
+// acquireServer returns a server with the given configuration, or a default one if cfg is nil.
 func acquireServer(cfg *embed.Config) server {
 	once.Do(func() { go launch() })
 	if cfg == nil {
@@ -89,8 +89,8 @@ func acquireServer(cfg *embed.Config) server {
 	return <-result
 }
 
-// given are the ports that $ETCD_PORTS lists, which nobody else is given. The system's choice would be of those that
-// connections take as well, until the server listens.
+// reservedPorts are the ports in $ETCD_PORTS, which no other test uses. A port chosen by the kernel would come from the
+// ephemeral range, so an outgoing connection could take it before the server listens.
 var reservedPorts = strings.Split(os.Getenv("ETCD_PORTS"), ",")
 var portsTaken int
 
@@ -149,7 +149,7 @@ func start(cfg *embed.Config) server {
 	return server{process, dir, "127.0.0.1:" + client, output, process.Start()}
 }
 
-// RunEtcd starts a server with the given configuration, or a default one, and returns a client of it.
+// RunEtcd starts a server with the given configuration, or a default one, and returns a client for it.
 func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	t.Helper()
 	server := acquireServer(cfg)
@@ -173,7 +173,7 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	ctx, cancel := context.WithTimeout(context.Background(), 120*time.Second)
 	defer cancel()
 	for {
-		// The member answers only once the cluster has a version.
+		// The member responds only once the cluster version is set.
 		if _, err = client.Client.Get(ctx, "health"); err == nil {
 			break
 		}

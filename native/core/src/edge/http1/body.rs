@@ -1,13 +1,14 @@
-//! Where a message's body ends in HTTP/1.1: after so many bytes, after the last chunk, or with the connection.
+//! Finds the end of an HTTP/1.1 message body: after a fixed length, after the last chunk, or when the connection
+//! closes.
 //!
-//! Chunks are taken apart as strictly as Go's server does it: what is no chunk ends the message.
+//! Chunked encoding is parsed as strictly as in Go's server. Any malformed chunk fails the message.
 
-/// Longest line with a chunk's size, and longest trailer line, as in Go.
+/// Maximum length of a chunk size line or a trailer line, as in Go.
 const LINE_BYTES_MAX: usize = 4 << 10;
-/// All trailers of a message.
+/// Maximum total size of a message's trailers.
 const TRAILER_BYTES_MAX: usize = 16 << 10;
 
-/// Why the bytes are no body of this kind, as Go says it.
+/// A body framing error, with Go's error message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
@@ -19,12 +20,12 @@ const TOO_LARGE: Malformed = Malformed("http chunk length too large");
 const LINE_TOO_LONG: Malformed = Malformed("header line too long");
 const TRAILER_TOO_LONG: Malformed = Malformed("http: trailer header too long");
 
-/// What of a body is still to come.
+/// The framing of a body, and how much of the body remains.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Body {
     Length(u64),
     Chunked(ChunkParser),
-    /// It ends with the connection.
+    /// The body ends when the connection closes.
     UntilEnd,
 }
 
@@ -41,7 +42,8 @@ impl Body {
         }
     }
 
-    /// How many of these bytes are the body's; `data` gets those that are no framing.
+    /// Consumes body bytes from the front of `bytes` and returns their count. Passes the payload, without chunk
+    /// framing, to `data`.
     pub fn consume(
         &mut self,
         bytes: &[u8],
@@ -65,26 +67,26 @@ impl Body {
     }
 }
 
-/// Where in a chunked body the next byte is.
+/// The state of the chunked encoding parser.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ChunkState {
-    /// In a line with a size.
+    /// In a chunk size line.
     #[default]
     Size,
-    /// In a chunk's data, of which so much is to come.
+    /// In a chunk's data, with this many bytes remaining.
     Data(u64),
-    /// Before a chunk's line end.
+    /// Expecting the CRLF after a chunk's data.
     DataEnd,
-    /// In a trailer, or in the empty line after all of them.
+    /// In a trailer line, or in the empty line that ends the trailers.
     Trailer,
     Done,
 }
 
-/// See `Body`.
+/// An incremental parser for a chunked body.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ChunkParser {
     state: ChunkState,
-    /// The line under way, without its end.
+    /// The current line, without its terminator.
     line: Vec<u8>,
     trailer_bytes: usize,
 }
@@ -120,7 +122,7 @@ impl ChunkParser {
         Ok(at)
     }
 
-    /// Looks at a line whose end has not come.
+    /// Validates the current line while it is still incomplete.
     fn check_line(&self) -> Result<(), Malformed> {
         match self.state {
             ChunkState::DataEnd if self.line != b"\r" => Err(BAD_END),
@@ -150,7 +152,7 @@ impl ChunkParser {
     }
 }
 
-/// A chunk's size from its line; what follows a semicolon means nothing.
+/// Parses a chunk size line. Chunk extensions after a semicolon are ignored.
 fn size(line: &[u8]) -> Result<u64, Malformed> {
     let end = line
         .iter()

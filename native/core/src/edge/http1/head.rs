@@ -1,15 +1,16 @@
-//! Heads of HTTP/1.1 requests: they are read as Go's server reads them, and become ones that the HTTP server cannot
-//! misread.
+//! Parses HTTP/1.1 request heads as Go's server does, and rewrites them into a form that the HTTP server cannot
+//! misinterpret.
 //!
-//! Of a request's header fields only those go on that the HTTP server looks at: its own limits on heads are small.
-//! A request of HTTP/1.0, as load balancers' health checks send it, becomes one of 1.1.
+//! Only the headers that the HTTP server uses are forwarded, because its own limit on header size is small. HTTP/1.0
+//! requests, which load balancer health checks send, are converted to HTTP/1.1.
 
 use super::body::{Body, Malformed};
 
-/// Go's limit on a request's head.
+/// Maximum size of a request head, as in Go.
 pub const HEAD_BYTES_MAX: usize = (1 << 20) + 4096;
 
-/// What `src/api/http/uws-exchange.ts` reads, beside those that frame the body.
+/// The headers that are forwarded in addition to those that frame the body. These are the ones that
+/// `src/api/http/uws-exchange.ts` reads.
 const FORWARDED_HEADERS: [&[u8]; 14] = [
     b"host",
     b"origin",
@@ -27,58 +28,59 @@ const FORWARDED_HEADERS: [&[u8]; 14] = [
     b"sec-websocket-version",
 ];
 
-/// A request that goes on.
+/// A parsed request that is ready to be forwarded.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Its head, for the HTTP server.
+    /// The normalized head to send to the HTTP server.
     pub head: Vec<u8>,
     pub body: Body,
-    /// Its answer has no body.
+    /// Whether the method is HEAD, so that the response has no body.
     pub is_head: bool,
-    /// The client speaks HTTP/1.0.
+    /// Whether the client uses HTTP/1.0.
     pub is_http10: bool,
-    /// No further request is answered on the connection.
+    /// Whether the connection closes after this request.
     pub closes: bool,
-    /// The client waits for leave to send the body.
+    /// Whether the client waits for "100 Continue" before it sends the body.
     pub expects_continue: bool,
 }
 
 impl Request {
-    /// Adds a field of the edge's own, which no client can send: it is none of `FIELDS`.
+    /// Adds an internal header. Clients cannot forge it, because it is not in `FORWARDED_HEADERS`.
     pub fn put_field(&mut self, line: &[u8]) {
         let end = self.head.len() - b"\r\n".len();
         self.head.splice(end..end, line.iter().copied());
     }
 
-    /// Its path without the query.
+    /// Returns the request path without the query string.
     pub fn path(&self) -> &[u8] {
         let mut words = self.head.split(|&byte| matches!(byte, b' ' | b'?'));
         words.nth(1).unwrap_or_default()
     }
 }
 
-/// Why a request is refused.
+/// The reason why a request is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// It may be of another protocol.
+    /// The request line is not HTTP/1.x. The client may be using another protocol.
     NotHttp,
     BadRequest,
-    /// A bad request, and what is bad.
+    /// A bad request, with an explanation for the client.
     Bad(&'static str),
     TooLarge,
-    /// It expects something else than leave to send its body.
+    /// The `Expect` header has a value other than "100-continue".
     Expectation,
     Encoding,
-    /// Its body is malformed; etcd's gateway says so.
+    /// The body is malformed. The response has the format of etcd's JSON gateway.
     Body(Malformed),
-    /// The client has ended its side while the call might have waited for ever; etcd's gateway says so.
+    /// The client half-closed the connection during a request that can block indefinitely. The response has the format
+    /// of etcd's JSON gateway.
     Canceled,
 }
 
 const CLOSE: &str = "Connection: close\r\n";
 
 impl Rejection {
-    /// As Go's server answers, or etcd's gateway.
+    /// Returns the error response that Go's server or etcd's JSON gateway would send.
     pub fn bytes(&self) -> Vec<u8> {
         const TEXT: &str = "Content-Type: text/plain; charset=utf-8\r\n";
         let plain_error = |line: &str| format!("HTTP/1.1 {line}\r\n{TEXT}{CLOSE}\r\n{line}");
@@ -107,7 +109,8 @@ fn gateway_error(status: &str, code: u8, message: &str) -> String {
     format!("{head}Content-Length: {}\r\n{CLOSE}\r\n{body}", body.len())
 }
 
-/// Where a head ends, if it does; the search starts at `from`, and says where to go on.
+/// Searches for the end of a head, starting at `from`. Returns its end offset, or `Err` with the offset at which to
+/// resume once more bytes have arrived.
 pub fn head_end(bytes: &[u8], from: usize) -> Result<usize, usize> {
     let mut at = from;
     while let Some(found) = bytes[at..].iter().position(|&byte| byte == b'\n') {
@@ -122,10 +125,10 @@ pub fn head_end(bytes: &[u8], from: usize) -> Result<usize, usize> {
     Err(bytes.len())
 }
 
-/// What the fields of a request's head say.
+/// Information collected from a request's headers.
 #[derive(Default)]
 struct Fields {
-    /// The target names the host, whatever the field does.
+    /// Whether the request target includes a host, which overrides the `Host` header.
     has_authority: bool,
     hosts: usize,
     lengths: Vec<u64>,
@@ -136,14 +139,15 @@ struct Fields {
     expects_continue: bool,
 }
 
-/// Reads a request's head, its empty line included.
+/// Parses a request head, including the empty line that ends it.
 pub fn parse_request(bytes: &[u8]) -> Result<Request, Rejection> {
     let mut lines = lines(bytes);
     let line = lines.next().unwrap_or_default();
     let (method, target, is_http10) = request_line(line)?;
     let mut head = Vec::with_capacity(bytes.len().min(8 << 10) + 64);
     let (authority, path) = split_target(method, target)?;
-    // Methods that the HTTP server does not know close the connection there; these are all that handlers tell apart.
+    // The HTTP server closes the connection on methods that it does not know. The handlers distinguish only these four,
+    // so every other method is forwarded as PUT.
     let known = matches!(method, b"GET" | b"HEAD" | b"POST" | b"OPTIONS");
     let forwarded_method = if known { method } else { b"PUT" };
     head.extend_from_slice(forwarded_method);
@@ -160,7 +164,7 @@ pub fn parse_request(bytes: &[u8]) -> Result<Request, Rejection> {
     let mut field = Vec::new();
     for line in lines.take_while(|line| !line.is_empty()) {
         if matches!(line[0], b' ' | b'\t') && !field.is_empty() {
-            // The field goes on.
+            // A folded header continues on this line.
             field.push(b' ');
             field.extend_from_slice(line.trim_ascii());
             continue;
@@ -195,8 +199,8 @@ pub fn parse_request(bytes: &[u8]) -> Result<Request, Rejection> {
     })
 }
 
-/// Writes a path with its query. Bytes beyond ASCII, which Go takes as they are, go on percent-encoded: Node's own HTTP
-/// server refuses them otherwise.
+/// Writes a path and its query string. Go accepts non-ASCII bytes as they are, but Node's HTTP server rejects them, so
+/// they are percent-encoded.
 fn put_path(path: &[u8], head: &mut Vec<u8>) {
     for &byte in path {
         if byte.is_ascii() {
@@ -207,8 +211,8 @@ fn put_path(path: &[u8], head: &mut Vec<u8>) {
     }
 }
 
-/// Writes the Host field. Newer versions of uWebSockets.js refuse an empty one: a colon, with neither name nor port, is
-/// the same host.
+/// Writes the `Host` header. Newer versions of uWebSockets.js reject an empty value, so it is replaced by a lone colon,
+/// which also means no name and no port.
 fn put_host(host: &[u8], head: &mut Vec<u8>) {
     let host = if host.is_empty() { b":" } else { host };
     for part in [b"Host: ", host, b"\r\n"] {
@@ -216,7 +220,7 @@ fn put_host(host: &[u8], head: &mut Vec<u8>) {
     }
 }
 
-/// Method, target, and whether it is HTTP/1.0.
+/// Parses the request line. Returns the method, the target, and whether the version is HTTP/1.0.
 fn request_line(line: &[u8]) -> Result<(&[u8], &[u8], bool), Rejection> {
     let mut parts = line.splitn(3, |&byte| byte == b' ');
     let method = parts.next().unwrap_or_default();
@@ -233,7 +237,7 @@ fn request_line(line: &[u8]) -> Result<(&[u8], &[u8], bool), Rejection> {
     Ok((method, target, is_http10))
 }
 
-/// A target's host, if it names one, and its path with the query.
+/// Splits a request target into its host, if it has one, and its path with the query string.
 fn split_target<'a>(
     method: &[u8],
     target: &'a [u8],
@@ -295,7 +299,7 @@ impl Fields {
         } else if is(b"connection") {
             self.closes |= has_token(value, b"close");
             self.keeps_alive |= has_token(value, b"keep-alive");
-            // When the client's connection ends is not the HTTP server's business.
+            // The edge manages the client connection's lifetime, so this header is forwarded only for upgrades.
             if is_http10 || !has_token(value, b"upgrade") {
                 return Ok(());
             }
@@ -313,7 +317,8 @@ impl Fields {
         Ok(())
     }
 
-    /// Chunks win over a length, as in Go; HTTP/1.0 has no chunks.
+    /// Determines the body's framing. As in Go, chunked encoding takes precedence over Content-Length. HTTP/1.0 has no
+    /// chunked encoding.
     fn body(&self, is_http10: bool) -> Result<Body, Rejection> {
         if self.encodings > 0 && !is_http10 {
             return match (self.encodings, self.is_chunked) {
@@ -331,25 +336,25 @@ impl Fields {
     }
 }
 
-/// A head's lines, without their ends.
+/// Returns the lines of a head, without their terminators.
 pub fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes
         .split(|&byte| byte == b'\n')
         .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
 }
 
-/// A Content-Length.
+/// Parses a Content-Length value.
 pub fn parse_content_length(value: &[u8]) -> Result<u64, Rejection> {
     let is_number = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
     let text = std::str::from_utf8(value).map_err(|_| Rejection::BadRequest)?;
     let length: u64 = text.parse().map_err(|_| Rejection::BadRequest)?;
-    // Go's lengths have a sign.
+    // Go stores the length in an int64.
     (is_number && length <= i64::MAX as u64)
         .then_some(length)
         .ok_or(Rejection::BadRequest)
 }
 
-/// Whether a list separated by commas has this element.
+/// Returns whether a comma-separated list contains `token`, ignoring case.
 pub fn has_token(value: &[u8], token: &[u8]) -> bool {
     value
         .split(|&byte| byte == b',')

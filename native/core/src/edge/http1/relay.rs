@@ -1,8 +1,9 @@
-//! Plain HTTP over HTTP/2, as clients choose it by ALPN: the JSON gateway, health checks and metrics.
+//! Relays non-gRPC requests that arrive over HTTP/2, which clients negotiate through ALPN: the JSON gateway, health
+//! checks and metrics.
 //!
-//! Each such request is a call that JavaScript is not told of, so that windows, bounds and ends are those of gRPC's
-//! streams. A client of its own stands for it, who speaks HTTP/1.1 by `splice.rs` and whose socket is memory: `Tunnel`.
-//! Whoever has something for the other side puts the call's ID into `Context::relayed`.
+//! Each such request is a call that is never dispatched to JavaScript, so it shares flow control, limits and cleanup
+//! with gRPC streams. A virtual client represents the request. That client sends HTTP/1.1 through `splice.rs`, over an
+//! in-memory socket (`Tunnel`). When either side has data for the other, it adds the call's ID to `Context::relayed`.
 
 use super::head::{head_end, lines};
 use super::response::field;
@@ -21,32 +22,32 @@ use crate::edge::socket_io::{Client, ClientState, LIVE};
 use std::io::{self, Read, Write};
 use std::mem;
 
-/// Of an answer so much waits in a tunnel at a time, and what is written at once beyond it.
+/// A tunnel stops accepting writes once it buffers this many response bytes. A single write may exceed the limit.
 const RESPONSE_BUFFER_BYTES: usize = 64 << 10;
 
-/// What is spoken over HTTP/2.
+/// The kinds of requests that an HTTP/2 connection serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServedProtocols {
     Grpc,
     Http,
-    /// A request's content type tells.
+    /// Each request's content type decides between gRPC and plain HTTP.
     Both,
 }
 
-/// The socket of a client that stands for a request.
+/// The in-memory socket of the virtual client that relays one request.
 pub struct Tunnel {
     call: u32,
-    /// Of the request, for the splice to read.
+    /// Request bytes for the splice to read.
     incoming: Vec<u8>,
-    /// Of the answer, as the splice has written it.
+    /// Response bytes that the splice has written.
     outgoing: Vec<u8>,
-    /// The answer's head has been taken, and all that comes is its body.
+    /// Whether the response head has been consumed, so that all further bytes are body.
     is_body: bool,
-    /// Nothing more comes out.
+    /// Whether the splice has finished writing.
     pub ended: bool,
 }
 
-/// A part of an answer.
+/// A part of a response.
 enum ResponsePart {
     Head(Vec<u8>),
     Body(Vec<u8>),
@@ -60,14 +61,14 @@ impl Tunnel {
         }
         let end = head_end(&self.outgoing, 0).ok()?;
         let head: Vec<u8> = self.outgoing.drain(..end).collect();
-        // Behind one of leave to go on the answer's own follows.
+        // An informational (1xx) head is followed by another head.
         self.is_body = status(&head)[0] != b'1';
         Some(ResponsePart::Head(head))
     }
 }
 
 impl Read for Tunnel {
-    /// Never at an end: a client that is gone is dropped.
+    /// Never reports end of stream. When the request is canceled, the virtual client is dropped instead.
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let count = self.incoming.len().min(into.len());
         if count == 0 {
@@ -80,7 +81,7 @@ impl Read for Tunnel {
 }
 
 impl Write for Tunnel {
-    /// All or nothing, so that a head comes whole.
+    /// Writes all of `bytes` or nothing, so that a head is never split.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.outgoing.len() >= RESPONSE_BUFFER_BYTES {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -94,12 +95,12 @@ impl Write for Tunnel {
     }
 }
 
-/// The three digits of an answer's status.
+/// Returns the three-digit status code in a response head.
 fn status(head: &[u8]) -> &[u8] {
     head.get(9..12).unwrap_or(b"500")
 }
 
-/// The request as HTTP/1.1 has it. What is wrong with it the splice finds out.
+/// Formats the request head as HTTP/1.1. The splice validates it later.
 fn request_text(head: &RequestHead, context: &Context, ends_stream: bool) -> Vec<u8> {
     let method = if head.post {
         b"POST"
@@ -121,7 +122,8 @@ fn request_text(head: &RequestHead, context: &Context, ends_stream: bool) -> Vec
 }
 
 impl Connection {
-    /// Whether the request whose head has come is one of plain HTTP: etcd looks for gRPC's name in its content type.
+    /// Returns whether a request is plain HTTP rather than gRPC. Like etcd, this searches the content type for
+    /// "application/grpc".
     pub(in crate::edge) fn is_http_request(&self, head: &RequestHead) -> bool {
         let mentions_grpc = |text: &[u8]| text.windows(16).any(|part| part == b"application/grpc");
         match self.protocols {
@@ -131,7 +133,7 @@ impl Connection {
         }
     }
 
-    /// Begins a request of plain HTTP.
+    /// Opens a call for a non-gRPC request.
     pub(in crate::edge) fn open_http_request(
         &mut self,
         stream: u32,
@@ -166,7 +168,7 @@ impl Connection {
         context.relayed.push(id);
     }
 
-    /// Bytes of a request's body have come.
+    /// Buffers bytes of a non-gRPC request's body.
     pub(in crate::edge) fn handle_http_data(
         &mut self,
         id: u32,
@@ -183,7 +185,8 @@ impl Connection {
         context.relayed.push(id);
     }
 
-    /// What has come of a request's body since the last time, in chunks; the last one tells that this was all.
+    /// Removes the request body received since the last call, and returns it in chunked encoding. Adds the final empty
+    /// chunk once the body is complete.
     fn take_body(&mut self, id: u32, context: &mut Context) -> Vec<u8> {
         let call = context.calls.at(id);
         let body = mem::take(&mut call.assembly);
@@ -231,7 +234,7 @@ impl Connection {
         self.keepalive.sent();
     }
 
-    /// Nothing more comes of an answer; `is_whole` tells whether that was all of it.
+    /// Ends a relayed response. If `is_complete` is false, the response was truncated and the stream is reset.
     fn end_http_response(&mut self, id: u32, is_complete: bool, context: &mut Context) {
         let call = context.calls.at(id);
         if !is_complete || !call.headers_sent {
@@ -251,7 +254,7 @@ impl Connection {
 }
 
 impl Server {
-    /// Moves what has come for either side of the relayed requests.
+    /// Starts, advances or cleans up each relayed request that has work pending.
     pub(in crate::edge) fn relay(&mut self) {
         for id in mem::take(&mut self.context.relayed) {
             let is_live = self.context.calls.get(id).is_some();
@@ -259,7 +262,7 @@ impl Server {
                 (Some(slot), true) => self.pump_relay(slot),
                 (Some(slot), false) => self.drop_client(slot),
                 (None, true) => self.start_relay(id),
-                // It ended in the turn in which it came.
+                // The call ended in the same loop iteration in which it was opened.
                 (None, false) => {}
             }
         }
@@ -295,7 +298,8 @@ impl Server {
         self.mark_readable(slot);
     }
 
-    /// Gives the client that stands for a request what has come of that, and the stream what has come of the answer.
+    /// Moves request body bytes from the HTTP/2 stream to the virtual client, and response bytes in the other
+    /// direction.
     pub(in crate::edge) fn pump_relay(&mut self, slot: u32) {
         let Some(client) = self.clients[slot as usize].as_mut() else {
             return;
@@ -306,7 +310,7 @@ impl Server {
             return;
         };
         let id = tunnel.call;
-        // Without its call it is about to be dropped.
+        // If the call has ended, the virtual client is about to be dropped.
         let Some(call) = self.context.calls.get(id) else {
             return;
         };
@@ -352,7 +356,8 @@ impl Server {
         self.mark_readable(slot);
     }
 
-    /// The client that stood for a request is gone; if its call is there still, nobody answers that any more.
+    /// Called when a virtual client is dropped. If its call is still open, resets the stream, because no response will
+    /// come.
     pub(in crate::edge) fn relay_ended(&mut self, tunnel: &Tunnel) {
         self.relays.remove(&tunnel.call);
         if self.context.calls.get(tunnel.call).is_some() {

@@ -1,31 +1,32 @@
-//! An answer of the HTTP server's on its way to the client, in the client's version of HTTP.
+//! Converts a response from the HTTP server to the client's HTTP version.
 //!
-//! A body whose length is known passes as it is. A stream comes in chunks whose bounds mean nothing, since the HTTP
-//! server cuts them as its buffers have it; in them stand messages, each behind its length in four bytes, as
-//! `messageHead` in src/api/http/exchange.ts writes it. The client gets each message as one chunk, whose end follows the
-//! message's last byte at once. HTTP/1.0 has no chunks: there the messages follow each other up to the connection's end.
+//! A body of known length passes through unchanged. A streamed body arrives in chunks whose boundaries are arbitrary,
+//! because they depend on the HTTP server's buffers. The chunks carry messages, each preceded by a four-byte length,
+//! which `src/api/http/exchange.ts` writes. The client receives each message as one chunk, and the chunk's terminator
+//! immediately follows the message's last byte. HTTP/1.0 has no chunked encoding, so there the messages are
+//! concatenated until the connection closes.
 
 use super::body::{Body, Malformed};
 use super::head::{Request, has_token, head_end, lines, parse_content_length};
 
-/// An answer, as far as it has come.
+/// The conversion state of one response.
 pub struct Response {
-    /// The request had the method HEAD.
+    /// Whether the request's method was HEAD.
     is_head: bool,
-    /// The client speaks HTTP/1.0.
+    /// Whether the client uses HTTP/1.0.
     is_http10: bool,
-    /// The connection ends with it.
+    /// Whether the connection closes after this response.
     closes: bool,
     part: Part,
 }
 
-/// What is to come next.
+/// The part of the response that is expected next.
 enum Part {
-    /// The head, of which these bytes are there.
+    /// The head, with the bytes received so far.
     Head(Vec<u8>),
     Body(Body),
     Stream(Body, MessageSplitter),
-    /// The connection is a WebSocket's from here on.
+    /// The connection was upgraded to a WebSocket, and bytes pass through unchanged.
     Raw,
 }
 
@@ -39,12 +40,12 @@ impl Response {
         }
     }
 
-    /// Whether the connection ends with it, as far as is known.
+    /// Returns whether the connection closes after this response, as far as is known yet.
     pub fn closes(&self) -> bool {
         self.closes
     }
 
-    /// The client has got nothing of it yet.
+    /// Returns whether the response head is still incomplete, so that the client has received none of the response.
     pub fn is_awaiting_head(&self) -> bool {
         matches!(self.part, Part::Head(_))
     }
@@ -60,7 +61,8 @@ impl Response {
         matches!(self.part, Part::Raw)
     }
 
-    /// How many of the HTTP server's bytes belong to it; what they are to the client goes to `out`.
+    /// Consumes bytes from the HTTP server and appends the converted output to `out`. Returns the number of bytes
+    /// consumed.
     pub fn consume(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, Malformed> {
         let is_http10 = self.is_http10;
         match &mut self.part {
@@ -95,8 +97,8 @@ impl Response {
         end - before
     }
 
-    /// Writes a head as the client's version of HTTP has it. Of the connection it says what is true of the client's, not
-    /// of the one to the HTTP server.
+    /// Writes a head in the client's HTTP version. Its `Connection` header describes the client's connection, not the
+    /// one to the HTTP server.
     fn put_head(&mut self, head: &[u8], out: &mut Vec<u8>) {
         if matches!(self.part, Part::Head(_) | Part::Raw) {
             return out.extend_from_slice(head);
@@ -125,14 +127,14 @@ impl Response {
     }
 }
 
-/// Whether a head says that the connection ends after its message.
+/// Returns whether a head contains `Connection: close`.
 fn closes(head: &[u8]) -> bool {
     lines(head)
         .filter_map(field)
         .any(|(name, value)| name.eq_ignore_ascii_case(CONNECTION) && has_token(value, b"close"))
 }
 
-/// What follows an answer's head, which is well-formed.
+/// Determines what follows a response head, which must be well-formed.
 fn after_head(head: &[u8], is_head: bool) -> Part {
     let mut lines = lines(head);
     let line = lines.next().unwrap_or_default();
@@ -160,18 +162,18 @@ fn after_head(head: &[u8], is_head: bool) -> Part {
 const CONNECTION: &[u8] = b"connection";
 const TRANSFER_ENCODING: &[u8] = b"transfer-encoding";
 
-/// A header field's name and value.
+/// Splits a header line into its name and value.
 pub fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
     let colon = line.iter().position(|&byte| byte == b':')?;
     Some((&line[..colon], line[colon + 1..].trim_ascii()))
 }
 
-/// The messages in a stream's data.
+/// Splits a streamed body into its length-prefixed messages.
 #[derive(Default)]
 struct MessageSplitter {
-    /// What of the next message's length has come.
+    /// The bytes of the next length prefix received so far.
     length: Vec<u8>,
-    /// Bytes to come of the message under way.
+    /// Number of bytes remaining in the current message.
     rest: usize,
 }
 
@@ -197,20 +199,20 @@ impl MessageSplitter {
         }
     }
 
-    /// Begins a message whose length has come.
+    /// Starts a message if its length prefix is complete.
     fn begin(&mut self, is_http10: bool, out: &mut Vec<u8>) {
         let Ok(length) = <[u8; LENGTH_BYTES]>::try_from(self.length.as_slice()) else {
             return;
         };
         self.length.clear();
         self.rest = u32::from_be_bytes(length) as usize;
-        // A chunk without data would be the last.
+        // An empty chunk would end the body.
         if self.rest > 0 && !is_http10 {
             out.extend_from_slice(format!("{:x}\r\n", self.rest).as_bytes());
         }
     }
 
-    /// Nothing more comes.
+    /// Ends the body. Fails if it ends in the middle of a message.
     fn end(&self, is_http10: bool, out: &mut Vec<u8>) -> Result<(), Malformed> {
         if self.rest > 0 || !self.length.is_empty() {
             return Err(Malformed("the stream ends within a message"));
@@ -230,7 +232,7 @@ mod tests {
     const GET: &str = "GET / HTTP/1.1";
     const HTTP10_GET: &str = "GET / HTTP/1.0";
 
-    /// A stream of these messages, as the HTTP server sends it in chunks of `chunk_bytes`.
+    /// Encodes these messages as the HTTP server streams them, in chunks of `chunk_bytes`.
     pub fn stream(messages: &[&[u8]], chunk_bytes: usize) -> Vec<u8> {
         let mut data = Vec::new();
         for message in messages {
@@ -247,7 +249,7 @@ mod tests {
         bytes
     }
 
-    /// The answer to a request with this line.
+    /// Creates the response state for a request with this request line and these headers.
     fn response_for(line: &str, fields: &str) -> Response {
         let text = format!("{line}\r\nHost: x\r\n{fields}\r\n");
         Response::new(&parse_request(text.as_bytes()).expect("well-formed"))
@@ -378,7 +380,7 @@ mod tests {
             ),
             (HTTP10_GET, "", known, "", true),
             (HTTP10_GET, keep, known, keep, false),
-            // There its end is the body's.
+            // With HTTP/1.0, only closing the connection can end a body of unknown length.
             (HTTP10_GET, keep, unknown, "", true),
         ] {
             let mut response = response_for(line, request_headers);

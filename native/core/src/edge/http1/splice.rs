@@ -1,14 +1,15 @@
-//! An HTTP/1.1 connection on the gRPC port: its requests go to the HTTP server's Unix socket, the answers come back.
+//! Proxies an HTTP/1.1 connection on the gRPC port to the HTTP server's Unix socket.
 //!
-//! Requests are read here as far as it takes to know where each ends, so that the HTTP server gets well-formed heads,
-//! each whole, and one request at a time: the next waits until the answer before it is with the client. The
-//! connection to the HTTP server, which closes it when nothing moves, is made anew when it is wanted.
+//! Requests are parsed just enough to find where each one ends. The HTTP server therefore gets complete, well-formed
+//! heads and one request at a time. The next request waits until the previous response has been written to the client.
+//! The HTTP server closes idle connections, so the splice reconnects on demand.
 //!
-//! A client may end its side of the connection after its requests and still gets their answers. But from there on nobody
-//! can tell whether it is there at all, so calls that may wait for ever end then, as etcd ends them.
+//! A client may half-close the connection after its requests and still receive the responses. From then on there is no
+//! way to detect that the client has gone, so requests that can block indefinitely are canceled at that point, as in
+//! etcd.
 //!
-//! Invariants: in each direction at most one buffer of bytes waits, and a head; until it is gone its source is not
-//! read. A source is read only after an event has said that it has something, until a read has found it empty.
+//! Invariants: each direction buffers at most one read buffer plus one head, and its source is not read until that data
+//! has been written. A source is read only after a poll event, and then until a read finds it empty.
 
 use super::body::Body;
 use super::head::{self, Rejection};
@@ -16,114 +17,116 @@ use super::response::Response;
 use crate::edge::socket::{ReadResult, Socket, read_some, write_some};
 use std::mem;
 
-/// Seconds within which a head must be there, as etcd sets it.
+/// Seconds within which a request head must arrive completely, as in etcd.
 const HEAD_TIMEOUT_SECS: u32 = 300;
-/// Seconds for a client to read why it was refused.
+/// Seconds that a client has to read the final response before the connection is closed.
 const LINGER_SECS: u32 = 2;
-/// The connection to the HTTP server is given up after so many seconds without a request: before that does.
+/// Seconds without a request after which the splice closes its connection to the HTTP server. This is shorter than that
+/// server's own idle timeout.
 const SERVER_IDLE_SECS: u32 = 5;
-/// Read ahead of the request under way.
+/// Maximum number of pipelined bytes to read ahead of the request in flight.
 const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
 
-/// One of the two sockets' incoming side.
+/// The read state of the client socket or the server socket.
 #[derive(Default)]
 struct Source {
-    /// It may have bytes.
+    /// Whether the socket may have data to read.
     ready: bool,
-    /// Its end has been announced: a short read does not mean that nothing more comes.
+    /// Whether an event has reported that the remote side closed. Reading must then continue after a short read, to
+    /// reach end of stream.
     ending: bool,
     ended: bool,
-    /// Nothing can be written to it either.
+    /// Whether the socket has failed, so that it cannot be written either.
     failed: bool,
 }
 
-/// Where a connection is.
+/// The state of the current request.
 enum Stage {
-    /// A request's head is coming; the search for its end goes on at this offset.
+    /// Reading a request head. The search for its end resumes at this offset.
     Head(usize),
-    /// A head is there, and goes to the HTTP server once there is a connection to it.
+    /// The head is complete, and is forwarded once there is a connection to the HTTP server.
     HeadComplete(head::Request),
-    /// The request's body is coming.
+    /// Forwarding the request body.
     Body(Body),
-    /// The request is with the HTTP server.
+    /// The whole request has been forwarded to the HTTP server.
     Sent,
-    /// A WebSocket's bytes go both ways as they are.
+    /// The connection is a WebSocket. Bytes pass through unchanged in both directions.
     Raw,
-    /// What waits for the client is the last that it gets.
+    /// The connection closes once the buffered output has been written to the client.
     Closing,
 }
 
-/// What the server's settings say of all connections.
+/// Server-wide options that apply to every splice.
 pub struct SpliceOptions<'a> {
-    /// Longest head of a request.
+    /// Maximum size of a request head.
     pub head_bytes_max: usize,
-    /// Paths of calls that may wait for ever.
+    /// Paths of requests that can block indefinitely.
     pub long_running_paths: &'a [String],
 }
 
-/// What becomes of a connection after some of its bytes were moved.
+/// The state of a connection after one round of I/O.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It has ended.
+    /// The connection has ended.
     Closed,
-    /// There is more, and others come first.
+    /// More work is ready, but the connection yields to other connections first.
     Yield,
-    /// An event will tell.
+    /// Nothing can be done until the next poll event.
     Blocked,
 }
 
-/// One of the two sockets.
+/// Identifies the client socket or the socket to the HTTP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     Client,
     Server,
 }
 
-/// See the module.
+/// A proxy between one HTTP/1.1 client and the HTTP server.
 pub struct Splice {
     server: Option<Socket>,
     client_source: Source,
     server_source: Source,
     stage: Stage,
-    /// The answer under way; none is wanted, or all of it has come.
+    /// The response in progress. `None` if no response is expected or it is complete.
     response: Option<Response>,
-    /// The request under way may wait for ever.
+    /// Whether the current request can block indefinitely.
     is_long_running: bool,
-    /// Of the client, and looked at by no stage yet.
+    /// Bytes from the client that have not been parsed yet.
     received: Vec<u8>,
     to_server: Vec<u8>,
     to_client: Vec<u8>,
-    /// The request under way is the last.
+    /// Whether the current request is the last one on this connection.
     closes: bool,
-    /// The HTTP server knows that the client has ended.
+    /// Whether the client's half-close has been passed on to the HTTP server.
     server_write_closed: bool,
-    /// The client knows that nothing more comes.
+    /// Whether the write side of the client socket has been shut down.
     client_write_closed: bool,
-    /// What the sockets did not take, of each direction.
+    /// Lengths of `to_client` and `to_server` after the last attempt to write them.
     unsent: (usize, usize),
-    /// No request of this connection has been read.
+    /// Whether no request has been parsed on this connection yet.
     is_first: bool,
-    /// Seconds in which the stage has not changed.
+    /// Seconds since the stage last changed.
     seconds: u32,
     security: Security,
-    /// "ip:port", which the HTTP server is told.
+    /// The client's "ip:port", which is forwarded to the HTTP server.
     remote: String,
-    /// The client stands for a request that came over HTTP/2.
+    /// Whether the client is a virtual one that relays an HTTP/2 request.
     is_relayed: bool,
 }
 
-/// What the HTTP server is told of how a client's requests come.
+/// The transport security of a client's connection, which is forwarded to the HTTP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Security {
     Plain,
-    /// By TLS.
+    /// TLS, without a certificate that identifies a user.
     Secure,
-    /// By TLS, with a certificate whose common name may stand for a user.
+    /// TLS, with a client certificate whose common name may identify a user.
     ClientCertificate,
 }
 
 impl Splice {
-    /// `received` is what the client has sent so far.
+    /// Creates a splice. `received` holds the bytes that the client has sent so far.
     pub fn new(received: Vec<u8>, security: Security, remote: String) -> Splice {
         Splice {
             security,
@@ -150,8 +153,8 @@ impl Splice {
         }
     }
 
-    /// For one request that came over HTTP/2 and whose head is there, see `relay.rs`. Its answer ends with the connection,
-    /// as that of a client of HTTP/1.0: what follows the head is its body, without chunks.
+    /// Creates a splice for one HTTP/2 request whose head is complete (see `relay.rs`). The response is formatted as
+    /// for an HTTP/1.0 client: the body follows the head without chunked encoding, and ends with the connection.
     pub fn relayed(head: Vec<u8>, security: Security, remote: String) -> Splice {
         Splice {
             is_relayed: true,
@@ -159,18 +162,18 @@ impl Splice {
         }
     }
 
-    /// No answer was cut short.
+    /// Returns whether every response was complete.
     pub fn is_response_complete(&self) -> bool {
         self.response.is_none()
     }
 
-    /// The connection to the HTTP server that was wanted.
+    /// Supplies the connection to the HTTP server after `wants_server` returned true.
     pub fn connected(&mut self, server: Socket) {
         self.server = Some(server);
         self.server_source = Source::default();
     }
 
-    /// This side may have bytes, or has ended; with `ending` its end is known to be among what waits.
+    /// Marks one side as readable. `ending` means that the event also reported that the remote side closed.
     pub fn mark_ready(&mut self, side: Side, ending: bool) {
         let source = match side {
             Side::Client => &mut self.client_source,
@@ -180,7 +183,7 @@ impl Splice {
         source.ending |= ending;
     }
 
-    /// A second has passed. `false`: the client has had its time.
+    /// Called once per second. Returns false if the client has timed out.
     pub fn on_second_tick(&mut self) -> bool {
         self.seconds += 1;
         match self.stage {
@@ -191,36 +194,36 @@ impl Splice {
                 true
             }
             Stage::Head(_) => self.seconds < HEAD_TIMEOUT_SECS,
-            // The client takes the rest as slowly as it likes, like every answer.
+            // As with any response, the client may read the remaining bytes as slowly as it likes.
             Stage::Closing if !self.to_client.is_empty() => {
                 self.seconds = 0;
                 true
             }
-            // By HTTP/2 that is the call's, whose end is this one's, too.
+            // A relayed response may still be buffered in its HTTP/2 call. The splice is dropped when that call ends.
             Stage::Closing if self.is_relayed => true,
             Stage::Closing => self.seconds < LINGER_SECS,
             _ => true,
         }
     }
 
-    /// The member stops. `false`: nothing is under way.
+    /// Called on shutdown to close the connection after the current request. Returns false if no request is in flight.
     pub fn start_shutdown(&mut self) -> bool {
         self.closes = true;
         !matches!(self.stage, Stage::Head(_)) || !self.to_client.is_empty()
     }
 
-    /// Bytes of requests that wait here.
+    /// Returns the number of buffered request bytes.
     pub fn buffered_bytes(&self) -> usize {
         self.received.len()
     }
 
-    /// A request waits for a connection to the HTTP server.
+    /// Returns whether a request is waiting for a connection to the HTTP server.
     pub fn wants_server(&self) -> bool {
         matches!(self.stage, Stage::HeadComplete(_)) && self.server.is_none()
     }
 
-    /// Moves what can be moved both ways, each way a buffer at most: a body that comes and goes as fast as it is moved
-    /// would hold up the other connections.
+    /// Moves data in both directions, reading at most one buffer from each side. Otherwise a fast transfer of a large
+    /// body would starve other connections.
     pub fn run(
         &mut self,
         client: &mut Socket,
@@ -257,14 +260,15 @@ impl Splice {
         }
     }
 
-    /// Whether anything was sent; `None` when the client's socket has failed.
+    /// Writes the buffered data in both directions. Returns whether anything was written, or `None` if the client's
+    /// socket has failed.
     fn send(&mut self, client: &mut Socket) -> Option<bool> {
         let before = (self.to_client.len(), self.to_server.len());
         flush(client, &mut self.to_client)?;
         if let Some(server) = &mut self.server
             && flush(server, &mut self.to_server).is_none()
         {
-            // Its answer may be there nevertheless: its end tells.
+            // The HTTP server may have responded before it closed the connection, so read until end of stream.
             self.to_server.clear();
             self.server_source.ready = true;
         }
@@ -273,7 +277,7 @@ impl Splice {
         Some(before != after)
     }
 
-    /// Something has come to be sent since the last try.
+    /// Returns whether new data was buffered since the last attempt to write.
     fn may_send(&self) -> bool {
         let now = (self.to_client.len(), self.to_server.len());
         now != self.unsent && (now.0 > 0 || now.1 > 0 && self.server.is_some())
@@ -314,11 +318,11 @@ impl Splice {
         }
     }
 
-    /// Bytes of the HTTP server's.
+    /// Processes bytes read from the HTTP server.
     fn handle_response_bytes(&mut self, bytes: &[u8]) {
         let mut rest = bytes;
         while !rest.is_empty() {
-            // Nobody asked for them.
+            // The HTTP server sent data without a request.
             let Some(response) = &mut self.response else {
                 return self.finish();
             };
@@ -336,7 +340,7 @@ impl Splice {
         }
     }
 
-    /// Goes from stage to stage as far as what has come allows.
+    /// Advances through as many stages as the received data allows. Returns whether it made progress.
     fn advance(&mut self, options: &SpliceOptions<'_>) -> bool {
         let mut moved = false;
         while self.step(options) {
@@ -355,7 +359,7 @@ impl Splice {
         moved
     }
 
-    /// Passes on that a WebSocket's client sends no more.
+    /// Passes a WebSocket client's half-close on to the HTTP server, once all of its data has been forwarded.
     fn forward_half_close(&mut self) {
         let all_passed = self.received.is_empty() && self.to_server.is_empty();
         if let (Some(server), true, false) =
@@ -366,7 +370,7 @@ impl Splice {
         }
     }
 
-    /// One stage further, if that is possible.
+    /// Advances by one stage. Returns false if that is not possible yet.
     fn step(&mut self, options: &SpliceOptions<'_>) -> bool {
         match mem::replace(&mut self.stage, Stage::Closing) {
             Stage::Head(from) => self.parse_head(from, options),
@@ -421,7 +425,8 @@ impl Splice {
                 self.stage = Stage::HeadComplete(request);
                 true
             }
-            // Before anything was understood it may be any protocol: etcd says nothing then.
+            // If the first request is not HTTP, the client may be using any protocol. Like etcd, close without a
+            // response.
             Err(Rejection::NotHttp) if self.is_first => {
                 self.finish();
                 true
@@ -474,7 +479,7 @@ impl Splice {
         true
     }
 
-    /// Tells the client why, unless an answer is under way.
+    /// Sends an error response, unless another response has already started, and then closes the connection.
     fn reject(&mut self, rejection: &Rejection) -> bool {
         if self
             .response
@@ -488,7 +493,7 @@ impl Splice {
         true
     }
 
-    /// What waits for the client is the last that it gets.
+    /// Disconnects from the HTTP server, and closes the client connection once its buffered output has been written.
     fn finish(&mut self) {
         self.server = None;
         self.to_server = Vec::new();
@@ -501,7 +506,7 @@ impl Splice {
         if self.server_source.ended && self.server.take().is_some() {
             self.to_server.clear();
             match self.stage {
-                // It has closed a connection that nobody used.
+                // The HTTP server closed an idle connection.
                 Stage::Head(_) | Stage::HeadComplete(_) => {}
                 Stage::Sent if self.response.is_none() => {}
                 _ => self.finish(),
@@ -523,7 +528,7 @@ impl Splice {
 }
 
 impl Source {
-    /// The number of bytes read.
+    /// Reads once and updates the state. Returns the number of bytes read, or `None` if there were none.
     fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> Option<usize> {
         match read_some(socket, buffer) {
             ReadResult::WouldBlock => self.ready = false,
@@ -533,8 +538,8 @@ impl Source {
                 self.failed = true;
             }
             ReadResult::Bytes(count) => {
-                // A short read means that the source is empty now; its next bytes raise an event, but its end may
-                // have come with these.
+                // A short read means that the socket is empty, and new data will raise another event. But if the close
+                // has already been reported, keep reading to reach end of stream.
                 self.ready = count == buffer.len() || self.ending;
                 return Some(count);
             }
@@ -543,7 +548,7 @@ impl Source {
     }
 }
 
-/// Writes what the socket takes; `None` when it has failed.
+/// Writes as much as the socket accepts. Returns `None` if the socket has failed.
 fn flush(socket: &mut Socket, bytes: &mut Vec<u8>) -> Option<()> {
     if !bytes.is_empty() {
         let count = write_some(socket, bytes)?;

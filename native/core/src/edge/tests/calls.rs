@@ -1,4 +1,4 @@
-//! Calls as clients make them, frame by frame.
+//! Tests of well-behaved clients' calls, at the frame level.
 
 use super::{Harness, PUT, SNAPSHOT, WATCH, fields, framed};
 use crate::edge::batch::{call_kind, reply_kind};
@@ -181,7 +181,7 @@ fn graceful_shutdown_lets_calls_finish() {
     assert!(harness.connection.is_drained());
 }
 
-/// A rig whose client came at `now`, has asked for 100,000 bytes and taken none.
+/// Returns a harness whose client connected at `now`, has a 100,000-byte response pending and has read none of it.
 fn slow_reader_since(now: u64) -> Harness {
     let mut harness = Harness::new(|limits| {
         limits.pending_bytes_total_max = 30_000;
@@ -197,7 +197,7 @@ fn slow_reader_since(now: u64) -> Harness {
     harness
 }
 
-/// The same, once the client has taken what its windows let through.
+/// Like `slow_reader_since`, but the client has read as much as its windows allow.
 fn slow_reader() -> Harness {
     let mut harness = slow_reader_since(0);
     harness.out();
@@ -247,7 +247,7 @@ fn client_is_not_stalled_if_it_reads_slowly_or_memory_is_plentiful() {
     assert!(!harness.connection.is_stalled(&harness.context));
 }
 
-/// The messages that went out on a stream, from its DATA frames.
+/// Drains the output, opening the windows as needed, and returns the gRPC messages in its DATA frames.
 fn messages(harness: &mut Harness) -> Vec<Vec<u8>> {
     let mut body = Vec::new();
     loop {

@@ -1,10 +1,10 @@
-//! Clients that send at random, mostly what is valid; seeds make them repeatable.
+//! Fuzz test with clients that send random, mostly valid frames. Fixed seeds make it repeatable.
 
 use super::{Harness, PUT, SNAPSHOT, WATCH, framed, head};
 use crate::edge::batch::reply_kind;
 use crate::edge::frame::{flag, kind};
 
-/// A small generator of random numbers; the seed is all it depends on.
+/// A small deterministic pseudorandom number generator (xorshift).
 struct Random(u64);
 
 impl Random {
@@ -16,7 +16,7 @@ impl Random {
     }
 }
 
-/// One random frame, mostly valid, about one of few streams.
+/// Writes one random, usually valid frame for one of the most recent streams.
 fn random_frame(harness: &mut Harness, random: &mut Random, next_stream: &mut u32) {
     let stream = (*next_stream)
         .saturating_sub(2 * random.next(12) as u32)

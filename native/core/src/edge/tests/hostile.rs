@@ -1,4 +1,4 @@
-//! Clients that send what no client should, and what they can make the edge hold.
+//! Tests with misbehaving clients, which check that the edge's memory and work stay bounded.
 
 use super::{Harness, PUT, WATCH, framed, head};
 use crate::edge::batch::call_kind;
@@ -60,7 +60,7 @@ fn disconnects_a_client_that_floods_frames() {
 #[test]
 fn a_header_list_beyond_the_limit_resets_its_stream_only() {
     let mut harness = Harness::new(|_| {});
-    // One long entry of the table, repeated by its index: a small block that decodes to a large list.
+    // One long table entry, repeated by index, makes a small block that decodes to a large header list.
     let mut block = vec![0x40, 1, b'x', 127, 0x81, 0x17];
     block.extend_from_slice(&[b'y'; 3072]);
     block.extend_from_slice(&[0xbe; 1000]);

@@ -1,11 +1,12 @@
-//! What clients can make the edge hold, and how long one can keep it from the others.
+//! Tests of the limits on the memory that a client can make the edge hold, and on how long it can delay other clients.
 
 use super::{Harness, PUT, SNAPSHOT, WATCH, framed, head, literal, string};
 use crate::edge::batch::{reply_kind, tag};
 use crate::edge::context::Limits;
 use crate::edge::frame::{self, Reason, flag, kind};
 
-/// A field that puts a name of 3,900 bytes into the table, then `times` that spell it out by its index.
+/// Returns a field that adds a 3,900-byte name to the HPACK table, followed by `times` literals that reuse the name by
+/// index.
 fn repeated_long_name(times: usize) -> Vec<u8> {
     [
         vec![0x40],
@@ -57,7 +58,7 @@ fn yields_when_small_requests_cause_large_error_responses() {
     .concat();
     harness.frame(kind::HEADERS, flags, 1, &first);
     for stream in 1..2000 {
-        // All of it from the table: 13 bytes that are answered with 12,000.
+        // A fully indexed request: 13 bytes that cause a 12,000-byte response.
         let again = [0x83, 0x86, 0xbf, 0xbe];
         harness.frame(kind::HEADERS, flags, 2 * stream + 1, &again);
     }
@@ -115,7 +116,7 @@ fn yields_between_gzip_bombs() {
     );
 }
 
-/// A client that keeps to its windows sends messages of 10,000 bytes as long as it may; returns how many.
+/// Sends 10,000-byte messages for as long as the connection window allows. Returns the number sent.
 fn send_while_allowed(harness: &mut Harness, next_stream: &mut u32, window: &mut i64) -> usize {
     let message = framed(&[7; 10_000]);
     for sent in 0.. {
@@ -220,7 +221,7 @@ fn limits_the_calls_of_a_connection_by_their_memory_overhead() {
     harness.check_invariants();
 }
 
-/// One that came again would let a call go on as that of another user, who has the number from before.
+/// A reused number would let a call run as the user whose token had that number before.
 #[test]
 fn does_not_reuse_token_numbers_when_they_run_out() {
     let mut harness = Harness::new(|_| {});
@@ -229,7 +230,7 @@ fn does_not_reuse_token_numbers_when_they_run_out() {
         let block = head(WATCH, &[("token", token)]);
         harness.frame(kind::HEADERS, flag::END_HEADERS, stream, &block);
         harness.deliver().expect("allowed");
-        // The first of the record's metadata, which are behind its head.
+        // The token number is the first metadata item, right after the record header.
         let record = std::mem::take(&mut harness.context.records);
         assert_eq!(record[32], tag::TOKEN_NUMBER);
         record[36..40].to_vec()
@@ -239,7 +240,7 @@ fn does_not_reuse_token_numbers_when_they_run_out() {
     assert_eq!(number_of(5, "c"), [0; 4]);
 }
 
-/// To look for each of them would cost the more the more there are.
+/// Removing each reset stream from the list would take quadratic time.
 #[test]
 fn removes_reset_streams_from_the_grant_queue_lazily() {
     let mut harness = Harness::new(|limits| {

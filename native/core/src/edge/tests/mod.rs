@@ -1,4 +1,5 @@
-//! Tests of whole connections without sockets. Here: a connection, and a client that writes frames.
+//! Tests of whole HTTP/2 connections, without sockets. This file contains the harness: a `Connection` and a fake client
+//! that writes frames to it.
 
 mod calls;
 mod fuzz;
@@ -38,7 +39,7 @@ pub fn context(change: impl FnOnce(&mut Limits)) -> Context {
     Context::new(limits, methods, counters)
 }
 
-/// A server that listens nowhere, and what JavaScript's threads have of it.
+/// Returns a server without listeners, and the state that it shares with JavaScript threads.
 pub fn server() -> (Server, Arc<Shared>) {
     let poll = Poll::new().expect("poll");
     let waker = Waker::new(poll.registry(), Token(0)).expect("waker");
@@ -48,7 +49,7 @@ pub fn server() -> (Server, Arc<Shared>) {
     (server, shared)
 }
 
-/// A connection and a client that writes frames.
+/// A connection and a fake client that writes frames to it.
 pub struct Harness {
     pub context: Context,
     pub connection: Connection,
@@ -82,7 +83,7 @@ impl Harness {
         self.frame(kind::DATA, u8::from(end), stream, payload)
     }
 
-    /// Gives all that was written to the connection.
+    /// Feeds all of the client's buffered frames to the connection.
     pub fn deliver(&mut self) -> Result<(), Fatal> {
         let sent = std::mem::take(&mut self.sent);
         let mut at = 0;
@@ -97,8 +98,8 @@ impl Harness {
         Ok(())
     }
 
-    /// Gives what was written to the connection turn by turn, the socket taking all that goes out between; after each
-    /// turn `look` is told what the connection holds for others to take.
+    /// Feeds the client's buffered frames to the connection, and drains its output and records each time it yields.
+    /// Calls `inspect` before each drain. Returns the number of iterations.
     pub fn deliver_with_yields(
         &mut self,
         mut inspect: impl FnMut(&mut Harness),
@@ -124,7 +125,7 @@ impl Harness {
         self.deliver().expect("a valid request");
     }
 
-    /// Kind, call ID and message of the records so far.
+    /// Removes the call records produced so far, and returns the kind, call ID and message of each.
     pub fn records(&mut self) -> Vec<(u8, u32, Vec<u8>)> {
         let bytes = std::mem::take(&mut self.context.records);
         let mut records = Vec::new();
@@ -164,7 +165,7 @@ impl Harness {
         }
     }
 
-    /// The frames that went out, with what the socket is to have taken.
+    /// Drains the connection's output as if the socket had accepted all of it, and returns the frames.
     pub fn out(&mut self) -> Vec<(Header, Vec<u8>)> {
         let mut frames = Vec::new();
         self.connection.pump(&mut self.context);
@@ -183,7 +184,7 @@ impl Harness {
         frames
     }
 
-    /// All that the connection counts is what its calls hold.
+    /// Asserts that the connection's counters match the state of its calls, and that its lists are bounded.
     pub fn check_invariants(&mut self) {
         let ids: Vec<u32> = self.connection.streams.values().copied().collect();
         assert_eq!(self.context.calls.live(), ids.len());
@@ -228,7 +229,7 @@ impl Harness {
     }
 }
 
-/// A string of HPACK without Huffman codes.
+/// Encodes an HPACK string literal without Huffman coding.
 pub fn string(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut rest = text.len();

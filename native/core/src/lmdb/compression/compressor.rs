@@ -1,4 +1,4 @@
-//! Compresses the records of a write transaction before LMDB gets them, and makes dictionaries of what goes by.
+//! Compresses the records of a write transaction before LMDB stores them, and trains dictionaries on samples of them.
 
 use super::instructions::Instructions;
 use super::{PLAIN_BYTES_MAX, dictionary};
@@ -9,59 +9,60 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use zstd_safe::{CCtx, CParameter, DictAttachPref, ParamSwitch};
 
-/// Of zstd. Its faster levels leave more of a record and expand it no sooner. LZ4 with the same dictionary expands a pod in
-/// two thirds of the time or more, and leaves 1.7 times as much.
+/// zstd compression level. Faster levels compress less and do not decompress faster. With the same dictionary, LZ4
+/// needs at least two thirds of the time to decompress a pod, and its output is 1.7 times as large.
 pub const LEVEL: i32 = 1;
-/// A record is read more often than written, so these favour its expansion.
+/// Records are read more often than written, so these parameters favor decompression speed.
 const PARAMETERS: [CParameter; 4] = [
     CParameter::CompressionLevel(LEVEL),
-    // The greatest: few and long copies.
+    // The maximum value, for few and long matches.
     CParameter::MinMatch(7),
-    // What no dictionary has, IDs and hashes, stays as it is. Huffman's code would take up to a third off a record, and
-    // make its expansion twice as long.
+    // Store literals, such as IDs and hashes, as they are. Huffman coding would shrink a record by up to a third, but
+    // double its decompression time.
     CParameter::LiteralCompressionMode(ParamSwitch::Disable),
-    // Else the dictionary's tables are copied for each record of more than 8 KiB.
+    // Otherwise zstd copies the dictionary's tables for every record larger than 8 KiB.
     CParameter::ForceAttachDict(DictAttachPref::ForceAttach),
 ];
-/// Shorter records are hardly more than their keys.
+/// Shorter records consist of little more than their keys and are not compressed.
 const PLAIN_BYTES_MIN: usize = 64;
-/// A dictionary is made of so many bytes of samples. One of 4 MB leaves 1 % less of a kube-apiserver's objects, but comes so
-/// late that much of a fast first load is stored plain.
+/// Total size of the samples for one dictionary. With 4 MB, kube-apiserver objects get only 1% smaller, and the
+/// dictionary is ready so late that much of a fast initial load is stored uncompressed.
 const SAMPLES_BYTES: usize = 512 << 10;
-/// Of each record, at most.
+/// Maximum size of the sample taken from one record.
 const SAMPLE_BYTES_MAX: usize = 64 << 10;
-/// Each dictionary is made of samples out of so many times more records than the one before: the first comes soon, the
-/// next ones have seen what a cluster is used for.
+/// Each dictionary samples records this many times more sparsely than the previous one. The first is ready quickly, and
+/// later ones reflect the cluster's long-term workload.
 const SAMPLING_INTERVAL_FACTOR: u64 = 8;
-/// An environment has no more.
+/// Maximum number of dictionaries in an environment.
 pub const DICTIONARIES_MAX: u32 = 8;
-/// Of the thread that makes a dictionary while there is one: it can wait, and puts cannot.
+/// Niceness of the training thread when a dictionary already exists. Retraining can wait; puts cannot.
 const RETRAINING_NICENESS: i32 = 19;
-/// Compressed records lie in pieces of this size, which do not move.
+/// Compressed records are buffered in chunks of this size, which are never reallocated.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Compresses the records of write transactions and trains new dictionaries.
 #[derive(Default)]
 pub struct Compressor {
     state: Mutex<State>,
-    /// A dictionary that is not stored yet.
+    /// A newly trained dictionary that has not been stored yet.
     trained: Mutex<Option<Vec<u8>>>,
 }
 
 #[derive(Default)]
 struct State {
-    /// It has the dictionary; `None`: there is none.
+    /// Compression context with the current dictionary, or `None` if there is no dictionary yet.
     context: Option<CCtx<'static>>,
     frame: Vec<u8>,
-    /// Records of the transaction under way.
+    /// Compressed records of the transaction in progress.
     chunks: Vec<Vec<u8>>,
     samples: Samples,
     training: Option<JoinHandle<Option<Vec<u8>>>>,
 }
 
 impl Compressor {
-    /// Compresses with this dictionary from now on, the `number`th of the environment; none (0): records stay plain until
-    /// there is one. False: it is no dictionary. No `pack` may be under way.
+    /// Sets the dictionary for future records. `number` is its 1-based position in the environment; with 0, records
+    /// stay uncompressed until there is a dictionary. Returns false if `bytes` is not a valid dictionary. Must not run
+    /// concurrently with `compress_transaction`.
     #[must_use]
     pub fn set_dictionary(&self, bytes: &[u8], number: u32) -> bool {
         if number > 0 && !dictionary::register(bytes) {
@@ -73,14 +74,15 @@ impl Compressor {
         true
     }
 
-    /// A dictionary made since the last call. It is to be stored, then set.
+    /// Returns the dictionary trained since the last call, if any. The caller must store it and then call
+    /// `set_dictionary`.
     #[must_use]
     pub fn take_trained_dictionary(&self) -> Option<Vec<u8>> {
         lock(&self.trained).take()
     }
 
-    /// Compresses the records among the values that a transaction puts into their database. What LMDB reads then is here
-    /// until the next call.
+    /// Compresses the values that a transaction puts into `database`. The instructions then point into buffers of this
+    /// compressor, which remain valid until the next call.
     pub fn compress_transaction(&self, instructions: &mut Instructions, database: u32) {
         let state = &mut *lock(&self.state);
         state.chunks.clear();
@@ -97,7 +99,8 @@ impl Compressor {
 }
 
 impl State {
-    /// Leaves a frame that is shorter than the value with what else is stored; `None`: there is none.
+    /// Compresses `value` into `self.frame`. Returns `None` if the value is not eligible, or if the frame and its extra
+    /// checksum would not be smaller.
     fn compress(&mut self, value: &[u8]) -> Option<()> {
         let context = self.context.as_mut()?;
         if !(PLAIN_BYTES_MIN..=PLAIN_BYTES_MAX).contains(&value.len()) {
@@ -109,7 +112,7 @@ impl State {
         (length.ok()? + CHECKSUM_BYTES < value.len()).then_some(())
     }
 
-    /// Puts the frame where LMDB will read it, with its checksums.
+    /// Copies the frame and its two checksums into a chunk. Returns the address and length for LMDB to read.
     fn store_frame(&mut self, key: &[u8], checksum: &[u8]) -> (*const u8, usize) {
         let length = self.frame.len() + 2 * CHECKSUM_BYTES;
         let has_space = |chunk: &&mut Vec<u8>| chunk.capacity() - chunk.len() >= length;
@@ -126,7 +129,7 @@ impl State {
         (chunk[start..].as_ptr(), length)
     }
 
-    /// Has a dictionary made once there are samples; returns it when it is ready.
+    /// Starts training once there are enough samples. Returns the dictionary when training has finished.
     fn poll_training(&mut self) -> Option<Vec<u8>> {
         if let Some(training) = self.training.take_if(|training| training.is_finished()) {
             let trained = training.join().expect("a panic aborts the process");
@@ -166,13 +169,13 @@ fn context_with(dictionary: &[u8]) -> CCtx<'static> {
     context
 }
 
-/// Records from which the next dictionary is made.
+/// Samples for training the next dictionary.
 #[derive(Default)]
 struct Samples {
     bytes: Vec<u8>,
     lengths: Vec<usize>,
     is_collecting: bool,
-    /// That of the dictionary before.
+    /// Position of the previous dictionary in the environment.
     number: u32,
     offered: u64,
 }
@@ -186,7 +189,7 @@ impl Samples {
         };
     }
 
-    /// Takes one of so many.
+    /// Offers a record as a sample. One in `SAMPLING_INTERVAL_FACTOR.pow(number)` is kept.
     fn offer(&mut self, value: &[u8]) {
         if !self.is_collecting {
             return;

@@ -1,7 +1,8 @@
-//! Expands frames, with a context for each thread and dictionary.
+//! Decompresses frames, with one context per thread and dictionary.
 //!
-//! A context that is given another dictionary than before takes that for one that is not in the processor's caches, and
-//! decodes in a slower way. The records of a list alternate between the dictionaries of the times when they were written.
+//! When a zstd context switches dictionaries, it assumes that the new one is not in the CPU cache and uses a slower
+//! decoder. Switches would be frequent, because the records of one range were written at different times, with
+//! different dictionaries.
 
 use super::compressor::DICTIONARIES_MAX;
 use super::dictionary::{self, Dictionary};
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use zstd_safe::{DCtx, WriteBuf};
 
 thread_local! {
-    /// The oldest first.
+    /// Oldest first.
     static DECOMPRESSORS: RefCell<Vec<Decompressor>> = RefCell::default();
 }
 
@@ -19,7 +20,7 @@ struct Decompressor {
     dictionary: Arc<Dictionary>,
 }
 
-/// Returns the plain length; `None`: the frame is damaged, its dictionary is unknown, or there is no room for it.
+/// Returns the plain length, or `None` if the frame is corrupt, its dictionary is unknown, or `buffer` is too small.
 pub fn decompress<B: WriteBuf + ?Sized>(
     frame: &[u8],
     dictionary: u32,

@@ -1,19 +1,19 @@
-//! Dictionaries: made of samples, and known to all threads by the numbers that zstd makes of their contents.
+//! Trains zstd dictionaries, and keeps a process-wide registry of them by the ID that zstd derives from their contents.
 
 use super::compressor::LEVEL;
 use std::sync::{Arc, PoisonError, RwLock};
 use zstd_safe::DDict;
 use zstd_safe::zstd_sys::{self, ZDICT_fastCover_params_t, ZDICT_params_t};
 
-/// Larger ones take longer to be read into the processor's caches than they save.
+/// Maximum size of a dictionary. A larger one costs more time in CPU cache misses than it saves.
 const BYTES_MAX: usize = 64 << 10;
-/// A dictionary consists of pieces of the samples that are long enough for whole objects, so that a record is few and long
-/// copies out of it. Left to itself zstd takes 50 to 2,000 bytes, whatever suits a handful of samples: that may leave
-/// twice as much of a pod, which expands half as fast.
+/// Training parameters. The segment size `k` is large enough for whole objects, so that a record compresses to a few
+/// long matches. By default zstd picks 50 to 2,000 bytes based on a handful of samples, which can double both the
+/// compressed size of a pod and its decompression time.
 const TRAINING: ZDICT_fastCover_params_t = ZDICT_fastCover_params_t {
     k: 8000,
     d: 8,
-    // Zeros are zstd's defaults.
+    // Zero selects zstd's default.
     f: 0,
     steps: 0,
     nbThreads: 0,
@@ -30,21 +30,23 @@ const TRAINING: ZDICT_fastCover_params_t = ZDICT_fastCover_params_t {
 
 pub struct Dictionary {
     pub id: u32,
-    /// Of all its bytes. The number is made of its pieces alone, without its tables of codes.
+    /// Checksum of the whole dictionary. The ID covers only its content segments, not its entropy tables.
     checksum: u32,
     pub decoder: DDict<'static>,
 }
 
-/// Few: an environment has no more than `packer::DICTIONARIES_MAX`, and hands the newest on when it is rebuilt.
+/// The registry. It stays small: an environment has at most `compressor::DICTIONARIES_MAX` dictionaries, and a rebuild
+/// carries over only the newest.
 static REGISTRY: RwLock<Vec<Arc<Dictionary>>> = RwLock::new(Vec::new());
 
-/// A dictionary's number; `None`: it is none.
+/// Returns a dictionary's ID, or `None` if `bytes` is not a dictionary.
 #[must_use]
 pub fn id_of(bytes: &[u8]) -> Option<u32> {
     zstd_safe::get_dict_id_from_dict(bytes).map(Into::into)
 }
 
-/// Lets all threads expand what was compressed with a dictionary; false: it is none, or another one has its number.
+/// Registers a dictionary, so that all threads can decompress records that use it. Returns false if it is invalid or a
+/// different dictionary has the same ID.
 #[must_use]
 pub fn register(bytes: &[u8]) -> bool {
     let Some(id) = id_of(bytes) else {
@@ -71,13 +73,13 @@ pub fn find(id: u32) -> Option<Arc<Dictionary>> {
     known.iter().find(|known| known.id == id).cloned()
 }
 
-/// Makes and learns a dictionary of samples that lie one behind the other; `None` when they are too few, or its number is
-/// taken. Of 512 KiB it takes 10 ms.
+/// Trains and registers a dictionary from concatenated samples. Returns `None` if there are too few samples or the ID
+/// is already in use. Takes 10 ms for 512 KiB.
 pub fn train(samples: &[u8], lengths: &[usize]) -> Option<Vec<u8>> {
     assert_eq!(lengths.iter().sum::<usize>(), samples.len());
     let count = u32::try_from(lengths.len()).ok()?;
     let mut dictionary = vec![0; BYTES_MAX];
-    // SAFETY: the dictionary has that room, and the samples have these lengths.
+    // SAFETY: `dictionary` has the given capacity, and `lengths` adds up to the length of `samples`.
     let length = unsafe {
         zstd_sys::ZDICT_trainFromBuffer_fastCover(
             dictionary.as_mut_ptr().cast(),
@@ -88,7 +90,7 @@ pub fn train(samples: &[u8], lengths: &[usize]) -> Option<Vec<u8>> {
             TRAINING,
         )
     };
-    // Errors are the greatest numbers.
+    // zstd's error codes are very large numbers, so they fail this bounds check.
     let dictionary = dictionary.get(..length)?;
     register(dictionary).then(|| dictionary.to_vec())
 }

@@ -1,5 +1,5 @@
-//! The instructions of a write transaction, as JavaScript has written them for LMDB: `src/storage/backend/lmdb-native.ts`
-//! has the layout.
+//! Walks and patches the instruction buffer that JavaScript writes for an LMDB write transaction. The layout is
+//! documented in `src/storage/backend/lmdb-native.ts`.
 
 use std::{ptr, slice};
 
@@ -8,7 +8,7 @@ const PUT: u32 = 15;
 const DELETE: u32 = 13;
 const POINTER: u32 = 3;
 
-/// Where what is stored instead begins, and its length; or nothing is.
+/// Address and length of the value to store instead, or `None` to keep the original.
 pub type Replacement = Option<(*const u8, usize)>;
 
 pub struct Instructions {
@@ -16,16 +16,18 @@ pub struct Instructions {
 }
 
 impl Instructions {
+    /// Wraps the instruction list that starts at address `first`.
+    ///
     /// # Safety
-    /// `first` is an address that LMDB could be given: there are whole instructions up to an end. Until these are dropped
-    /// nobody else touches them, and nobody writes the values that they point to.
+    /// `first` must point to a complete, terminated instruction list that LMDB would accept. Until the result is
+    /// dropped, no other code may access the instructions or write the values that they point to.
     #[must_use]
     pub unsafe fn at(first: usize) -> Self {
         Self { first }
     }
 
-    /// Visits key and stored value of each put into a database. What the visitor returns is stored instead; it must stay
-    /// where it is until LMDB has done its work.
+    /// Visits the key and stored value of each put into `database`. A replacement that the visitor returns must stay
+    /// valid and in place until LMDB has executed the transaction.
     pub fn replace_values(
         &mut self,
         database: u32,
@@ -60,26 +62,26 @@ impl Instructions {
     }
 
     fn word(&self, at: usize) -> u32 {
-        // SAFETY: `at` is where an instruction has a word, see `Instructions::at`.
+        // SAFETY: `at` is the address of a word in an instruction; see `Instructions::at`.
         unsafe { ptr::read(at as *const u32) }
     }
 
-    /// Addresses are written as doubles.
+    /// Reads an address. JavaScript writes addresses as doubles.
     fn address(&self, at: usize) -> usize {
-        // SAFETY: `at` is where an instruction has an address, see `Instructions::at`.
+        // SAFETY: `at` points to an address field in an instruction; see `Instructions::at`.
         let address = unsafe { ptr::read(at as *const f64) };
         address as usize
     }
 
     fn bytes(&self, at: usize, length: usize) -> &[u8] {
-        // SAFETY: an instruction names these bytes, which nobody writes meanwhile, see `Instructions::at`.
+        // SAFETY: an instruction refers to these bytes, and they are not written concurrently; see `Instructions::at`.
         unsafe { slice::from_raw_parts(at as *const u8, length) }
     }
 
     fn set_value(&mut self, after_key: usize, value: *const u8, length: usize) {
-        // SAFETY: the length of a put's value stands there, see `Instructions::at`.
+        // SAFETY: this is the value length field of a put; see `Instructions::at`.
         unsafe { ptr::write((after_key - 4) as *mut u32, length as u32) };
-        // SAFETY: likewise its address.
+        // SAFETY: this is the value address field of the same put.
         unsafe { ptr::write(after_key as *mut f64, value as usize as f64) };
     }
 }

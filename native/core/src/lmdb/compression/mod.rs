@@ -1,12 +1,19 @@
-//! Records that are stored compressed: what Kubernetes keeps is so much alike that a dictionary of it leaves little of
-//! each record.
+//! Record compression with zstd dictionaries. Kubernetes objects are so similar that a shared dictionary shrinks each
+//! record to a fraction of its size.
 //!
-//! A plain record is a marshalled KeyValue, which begins with the tag of its key, and its checksum. A compressed one is a
-//! frame of zstd, which begins with a magic number and names its dictionary and the plain length; the checksum that the
-//! plain record has; and a checksum of all this, as every stored value has. So a file is checked without expanding
-//! anything, and a record that is read is verified as it was written.
+//! A plain record is a marshaled KeyValue, which starts with the tag of its key field, followed by its checksum. A
+//! compressed record consists of:
 //!
-//! Dictionaries are entries of `checks`. Whoever opens an environment lets all threads know those that it has.
+//! - a zstd frame, which starts with a magic number and gives the dictionary ID and the plain length;
+//! - the checksum of the plain record;
+//! - a checksum of all of the above, as every stored value has.
+//!
+//! A file can therefore be checked without decompressing anything, and every read is verified against the record as it
+//! was originally written.
+//!
+//! Dictionaries are stored in the `checks` database. Code that opens an environment must `register` its dictionaries,
+//! which makes them available to all threads. `Compressor` compresses records before a commit; `decode` reads them on
+//! any thread.
 
 mod compressor;
 mod decompressor;
@@ -24,7 +31,7 @@ use super::{CHECKSUM_BYTES, entry_checksum, split_checked};
 use zstd_safe::WriteBuf;
 
 const MAGIC: [u8; 4] = zstd_safe::MAGICNUMBER.to_le_bytes();
-/// Longer records are stored plain: what a frame says of its length must not take any amount of memory.
+/// Longer records are stored uncompressed. This bounds the allocation that a frame's length field can cause.
 pub const PLAIN_BYTES_MAX: usize = 16 << 20;
 
 #[must_use]
@@ -32,15 +39,15 @@ pub fn is_compressed(stored: &[u8]) -> bool {
     stored.starts_with(&MAGIC)
 }
 
-/// The number of the dictionary of a compressed record; 0: it has none.
+/// Returns a compressed record's dictionary ID, which is 0 if it uses none. Returns `None` for a plain record.
 #[must_use]
 pub fn dictionary_of(stored: &[u8]) -> Option<u32> {
     let id = || zstd_safe::get_dict_id_from_frame(stored).map_or(0, Into::into);
     is_compressed(stored).then(id)
 }
 
-/// The checksum that counts for an entry in the digests: that of its plain value. `value` and `checksum` are what
-/// `split_checked` gives.
+/// Returns the checksum that an entry contributes to the digests, which is that of its plain value. `value` and
+/// `checksum` are the results of `split_checked`.
 #[must_use]
 pub fn plain_checksum(value: &[u8], checksum: u32) -> u32 {
     match value.last_chunk() {
@@ -49,7 +56,8 @@ pub fn plain_checksum(value: &[u8], checksum: u32) -> u32 {
     }
 }
 
-/// The plain length of a compressed record; `None` when it cannot be one.
+/// Returns the plain length of a compressed record, or `None` if its frame header is invalid or the length is too
+/// large.
 #[must_use]
 pub fn plain_length(stored: &[u8]) -> Option<usize> {
     let length = zstd_safe::get_frame_content_size(stored).ok()??;
@@ -57,8 +65,8 @@ pub fn plain_length(stored: &[u8]) -> Option<usize> {
     (length <= PLAIN_BYTES_MAX).then_some(length)
 }
 
-/// The plain value of a stored record: where it lies or, when it was compressed, in `room`. `None` when it is not what was
-/// written.
+/// Verifies a stored record and returns its plain value, borrowed from `stored` or decompressed into `buffer`. Returns
+/// `None` if the record is corrupt.
 pub fn decode<'a>(key: &[u8], stored: &'a [u8], buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     if !is_compressed(stored) {
         return split_checked(key, stored).map(|(value, _)| value);
@@ -69,8 +77,8 @@ pub fn decode<'a>(key: &[u8], stored: &'a [u8], buffer: &'a mut Vec<u8>) -> Opti
     Some(buffer)
 }
 
-/// Goes on with a CRC over key and plain value of a stored record; returns that and their length. `None` when the record is
-/// not what was written.
+/// Extends `crc` with a stored record's key and plain value. Returns the new CRC and the number of bytes hashed, or
+/// `None` if the record is corrupt.
 pub fn hash(crc: u32, key: &[u8], stored: &[u8], buffer: &mut Vec<u8>) -> Option<(u32, usize)> {
     if is_compressed(stored) {
         let value = decode(key, stored, buffer)?;
@@ -82,7 +90,7 @@ pub fn hash(crc: u32, key: &[u8], stored: &[u8], buffer: &mut Vec<u8>) -> Option
     (checksum.to_le_bytes() == *trailer).then_some((crc, key.len() + value.len()))
 }
 
-/// Expands a compressed record into `room`, which has its plain length, and verifies it.
+/// Decompresses a record into `buffer`, which must have capacity for its plain length, and verifies it.
 pub fn decompress<B: WriteBuf + ?Sized>(key: &[u8], stored: &[u8], buffer: &mut B) -> Option<()> {
     let (frame, checksums) =
         stored.split_at_checked(stored.len().checked_sub(2 * CHECKSUM_BYTES)?)?;

@@ -1,4 +1,4 @@
-//! Records on their way through a transaction and back, and what is not as it was written.
+//! Tests of compression round trips through a transaction, and of corrupt records.
 
 use super::*;
 use std::sync::OnceLock;
@@ -16,7 +16,7 @@ fn noise(state: &mut u64, length: usize) -> Vec<u8> {
     (0..length).map(|_| random(state) as u8).collect()
 }
 
-/// As alike as objects of one kind are.
+/// Returns a pod-like object. All results are as similar as Kubernetes objects of one kind.
 fn object(state: &mut u64) -> Vec<u8> {
     let (name, port, zone) = (random(state), random(state) % 9999, random(state) % 5);
     let labels = format!("\"labels\":{{\"app\":\"{name:x}\",\"zone\":\"{zone}\"}}");
@@ -40,14 +40,14 @@ fn new_compressor() -> Compressor {
     compressor
 }
 
-/// A transaction's instructions in two blocks, a delete and a put into another database among them.
+/// A transaction's instructions in two blocks, including deletes and puts into another database.
 struct Transaction {
     blocks: [Vec<u64>; 2],
     values: Vec<Vec<u8>>,
 }
 
 fn key_of(i: usize) -> Vec<u8> {
-    // Of either length that records' keys have.
+    // Covers both lengths of a record key: put and tombstone.
     let mut key = format!("{i:017}").into_bytes();
     key.extend(i.is_multiple_of(3).then_some(b't'));
     key
@@ -96,11 +96,11 @@ impl Transaction {
     }
 
     fn instructions(&mut self) -> Instructions {
-        // SAFETY: they are whole, and nobody else has them.
+        // SAFETY: the instructions are complete, and no other code has access to them.
         unsafe { Instructions::at(self.blocks[0].as_mut_ptr() as usize) }
     }
 
-    /// What LMDB would store.
+    /// Returns the values that LMDB would store.
     fn stored(&mut self, database: u32) -> Vec<Vec<u8>> {
         let mut stored = Vec::new();
         self.instructions()
@@ -140,7 +140,7 @@ fn records_survive_a_round_trip() {
     }
 }
 
-/// What is stored of one record.
+/// Returns the stored form of one record.
 fn stored_form(compressor: &Compressor, record: &[u8]) -> Vec<u8> {
     let mut transaction = Transaction::of(&[record.to_vec()]);
     compressor.compress_transaction(&mut transaction.instructions(), DATABASE);
@@ -154,7 +154,7 @@ fn decodes_records_of_many_dictionaries_in_any_order() {
     let pack = |id: u32| {
         let mut bytes = dictionary().to_vec();
         bytes[4..8].copy_from_slice(&id.to_le_bytes());
-        // With other contents, too: the wrong one gives another record.
+        // Vary the contents too, so that the wrong dictionary would yield a different record.
         let end = bytes.len() - 1 - id as usize % 100;
         bytes.truncate(end);
         assert!(compressor.set_dictionary(&bytes, 1));
@@ -215,7 +215,7 @@ fn stores_literals_raw_but_also_reads_huffman_coded_ones() {
     let stored = stored_form(&new_compressor(), &record);
     assert!(is_compressed(&stored) && has_literals(&stored));
 
-    // As zstd compresses unless it is told otherwise, and as earlier releases have stored records.
+    // Compress with zstd's defaults, as earlier releases did.
     let mut stored = Vec::with_capacity(record.len());
     let result =
         zstd_safe::CCtx::create().compress_using_dict(&mut stored, &record, dictionary(), 1);

@@ -1,4 +1,5 @@
-//! The running hash of a HashKV over records of the file; `src/storage/mvcc/key-hasher.ts` has its rules.
+//! Computes the HashKV checksum over the records in the file. The rules are documented in
+//! `src/storage/mvcc/key-hasher.ts`.
 
 use super::{CorruptRecord, Read, ReadStep, lock, submit, thread_count};
 use crate::lmdb::{KEY_BYTES, Records, Subtree};
@@ -6,16 +7,17 @@ use crate::queue::mailbox::Mailbox;
 use std::mem;
 use std::sync::{Arc, Mutex};
 
-/// A set of revisions as `src/storage/mvcc/key-index-revision-set.ts` has it, by open addressing.
+/// The revisions that survive compaction: an open-addressing hash set with the layout of
+/// `src/storage/mvcc/key-index-revision-set.ts`.
 #[derive(Default)]
 pub struct KeptRevisionSet {
-    /// 0: a free slot.
+    /// Main revision of each slot, or 0 if the slot is empty.
     mains: Vec<f64>,
     subs: Vec<u32>,
 }
 
 impl KeptRevisionSet {
-    /// The next slots.
+    /// Appends the next slots of the table.
     pub fn append(&mut self, mains: &[f64], subs: &[u32]) {
         self.mains.extend_from_slice(mains);
         self.subs.extend_from_slice(subs);
@@ -42,20 +44,21 @@ fn slot_of(main: u64, sub: u64, slots: usize) -> usize {
     (f64::from(hash) / 4_294_967_296.0 * slots as f64) as usize
 }
 
-/// Which records count.
+/// Selects the records to hash.
 pub struct HashRules {
-    /// Records up to here count only if they are kept, and not as tombstones exactly here.
+    /// Records at or below this revision are hashed only if they are in `kept`. Tombstones at exactly this revision are
+    /// skipped.
     pub compact_revision: i64,
-    /// Records from here on do not count.
+    /// Records at or above this revision are not hashed.
     pub end_revision: u64,
-    /// Without slots: all are.
+    /// A set with no slots keeps every record.
     pub kept: KeptRevisionSet,
 }
 
-/// CRC-32C over key and value of the records that count. All threads read them, piece by piece.
+/// A CRC-32C over the keys and values of the selected records. All reader threads work on it, one chunk at a time.
 pub struct HashKvRead {
     records: Arc<Records>,
-    /// Of what comes before.
+    /// CRC of the data that precedes the records.
     crc: u32,
     rules: HashRules,
     progress: Mutex<Progress>,
@@ -63,18 +66,18 @@ pub struct HashKvRead {
 
 #[derive(Default)]
 struct Progress {
-    /// What is still to be read, the last records first.
+    /// Stack of subtrees that remain to be read, with the next one on top.
     pending: Vec<Subtree>,
-    /// CRC and length in bytes of each piece that has been begun.
+    /// CRC and length in bytes of each chunk that has been started, in order.
     chunks: Vec<(u32, usize)>,
-    /// Pieces under way.
+    /// Number of chunks being read.
     in_flight: usize,
     is_corrupt: bool,
     is_reported: bool,
 }
 
 impl HashKvRead {
-    /// Goes on from `crc`; `done` gets the number and the CRC.
+    /// Starts hashing, continuing from `crc`. On completion, `completions` receives `number` and the final CRC.
     pub fn start(
         records: Arc<Records>,
         crc: u32,
@@ -97,7 +100,7 @@ impl HashKvRead {
         }
     }
 
-    /// Reads the next piece; false: there was none.
+    /// Hashes the next chunk. Returns false if none was left.
     fn read_chunk(&self) -> bool {
         let mut progress = lock(&self.progress);
         let Some(part) = progress.pending.pop() else {
@@ -124,7 +127,8 @@ impl HashKvRead {
 }
 
 impl Read for Arc<HashKvRead> {
-    /// The thread that finds all read tells of it. A fault's place is not told: who reads the records again finds it.
+    /// The thread that finishes last reports the result. On corruption it reports a placeholder revision; the caller
+    /// finds the actual one by rereading the records.
     fn read(&self) -> Result<ReadStep, CorruptRecord> {
         let did_read = self.read_chunk();
         let mut progress = lock(&self.progress);
@@ -144,7 +148,7 @@ impl Read for Arc<HashKvRead> {
 }
 
 impl HashRules {
-    /// Whether a record does; `None`: neither does any later one.
+    /// Returns whether to hash the record with this key, or `None` if neither it nor any later record is hashed.
     fn includes(&self, key: &[u8]) -> Option<bool> {
         let (main, sub) = revision_of(key)?;
         if main >= self.end_revision {
@@ -160,7 +164,7 @@ impl HashRules {
     }
 }
 
-/// Main and sub revision.
+/// Decodes the main and sub revision from a record's key.
 fn revision_of(key: &[u8]) -> Option<(u64, u64)> {
     let main = key.get(..8)?.try_into().ok()?;
     let sub = key.get(9..KEY_BYTES)?.try_into().ok()?;
@@ -173,7 +177,7 @@ mod tests {
 
     #[test]
     fn slots_match_the_javascript_implementation() {
-        // Of slotOf(main, sub, slots) there.
+        // Expected values come from `slotOf(main, sub, slots)` in TypeScript.
         for (main, sub, slots, slot) in [
             (1, 0, 1000, 781),
             ((1 << 40) + 77, 3, 12_345, 6146),

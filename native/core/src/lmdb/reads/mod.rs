@@ -1,12 +1,14 @@
-//! Long reads of records, on threads of their own: apply's thread names the records of a pinned state and goes on, and
-//! these read them, verify their checksums, and answer.
+//! Runs large reads on a pool of reader threads. The apply thread lists the records to read from a pinned state and
+//! continues with other work. The reader threads read them, verify their checksums and send the response.
 //!
-//! There are as many threads as cores, made for the first read; while the system gives none, apply's thread reads. Reads are
-//! begun in the order in which they come, and one that takes long lets others have their turn. What has been done is said in
-//! the mailbox that the read names, as four numbers (doubles): the read's own number, its result, and, of a record that is
-//! damaged or not there, main and sub revision.
+//! The pool has one thread per core, up to `THREADS_MAX`, and starts with the first read. If no thread can be created,
+//! the apply thread does the reading. Reads start in submission order, and a long one yields to the others between
+//! steps.
 //!
-//! Fetches of single records have threads apart from these, as a client waits for each and they for the disk.
+//! `submit` takes a read, an ID and a mailbox. On completion the mailbox receives four doubles: the ID, the result, and
+//! the main and sub revision of a corrupt or missing record (both 0 on success).
+//!
+//! Prefetches of single records have their own pool, because they block on the disk and a client is waiting for each.
 
 mod hash;
 mod prefetch;
@@ -31,35 +33,35 @@ use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// More of them would wait for apply's thread.
+/// Maximum number of reader threads. The apply thread could not keep more of them busy.
 const THREADS_MAX: usize = 8;
 /// Niceness of the reader threads, so that large scans cannot starve puts and point reads.
 const NICENESS: i32 = 10;
 /// How long reads run at normal priority after a reader thread was starved, as it is on a busy host.
 const PROMOTION: Duration = Duration::from_secs(30);
-/// So many reads the disk has at a time.
+/// Number of prefetch threads, and so the maximum of concurrent disk reads.
 const PREFETCH_THREADS: usize = 8;
 
-/// A record that is not what was written.
+/// The revision of a corrupt or missing record.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CorruptRecord {
     pub main: u64,
     pub sub: u64,
 }
 
-/// What came of a thread's turn at a read.
+/// The outcome of one step of a read.
 pub enum ReadStep {
-    /// All is read; the result is a number for whoever has asked.
+    /// The read is complete. The value is its result, which is reported to the submitter.
     Done(f64),
     /// There is more to read.
     Continue,
-    /// Other threads read the rest.
+    /// This task is finished, but other threads complete the read and report the result.
     Detached,
 }
 
-/// Something to be read.
+/// A read that can run on a reader thread.
 pub trait Read: Send {
-    /// Reads some of it.
+    /// Performs the next step of the read.
     fn read(&self) -> Result<ReadStep, CorruptRecord>;
 }
 
@@ -85,7 +87,7 @@ static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_coun
 static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, None);
 
-/// Has a read done; `done` then gets its number and result.
+/// Queues a read. On completion, `completions` receives `number` and the result.
 pub fn submit(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
     // Threads inherit their creator's priority, so a low-priority thread must not start these.
     PROMOTED_READERS.ensure_started();
@@ -101,14 +103,14 @@ fn is_promoted() -> bool {
     lock(&PROMOTED_UNTIL).is_some_and(|until| Instant::now() < until)
 }
 
-/// The same for a fetch.
+/// Queues a prefetch. Completion is reported as for `submit`.
 pub fn submit_prefetch(fetch: Prefetch, number: u32, completions: Arc<Mailbox>) {
     let read = Box::new(fetch);
     PREFETCHERS.submit(Task::new(read, number, completions));
 }
 
 fn thread_count() -> usize {
-    /// The system's answer takes longer than many a read.
+    /// Cached, because querying the operating system takes longer than many reads do.
     static COUNT: LazyLock<usize> = LazyLock::new(|| {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         cores.min(THREADS_MAX)
@@ -226,7 +228,7 @@ impl Task {
             Ok(ReadStep::Detached) => return,
             Err(corrupt) => (0.0, corrupt),
         };
-        // The state that was read may be let go of as soon as this has been said.
+        // Drop the read first: its pinned state may be released as soon as completion is reported.
         drop(self.read);
         let numbers = [
             f64::from(self.number),

@@ -1,13 +1,14 @@
-//! Waits for the disk in apply's place: a thread fetches a record, and tells whether the system's cache has lacked it.
+//! Runs prefetches, so that a pool thread waits for the disk instead of the apply thread. Each reports whether it
+//! missed the page cache.
 
 use super::{CorruptRecord, Read, ReadStep};
 use crate::lmdb::Prefetch;
 
 impl Read for Prefetch {
-    /// The result is 1 when the disk was read, else 0.
+    /// The result is 1 if the prefetch read from disk, otherwise 0.
     fn read(&self) -> Result<ReadStep, CorruptRecord> {
         let before = usage().ru_inblock;
-        // A record that is not found is left to the one who reads it.
+        // A missing record is reported later, by the actual read.
         let _ = self.run();
         Ok(ReadStep::Done(
             u8::from(usage().ru_inblock != before).into(),
@@ -15,18 +16,18 @@ impl Read for Prefetch {
     }
 }
 
-/// How often the calling thread has waited for a page of a mapped file; 0 where the system does not tell.
+/// Returns the calling thread's number of major page faults, or 0 on platforms that do not report it.
 #[must_use]
 pub fn major_page_faults() -> u64 {
     usage().ru_majflt as u64
 }
 
-/// Of the calling thread.
+/// Returns the resource usage of the calling thread.
 fn usage() -> libc::rusage {
-    // SAFETY: it consists of numbers.
+    // SAFETY: `rusage` contains only integers, for which zero is valid.
     let mut usage = unsafe { std::mem::zeroed() };
     #[cfg(target_os = "linux")]
-    // SAFETY: the place is one for the result.
+    // SAFETY: the pointer refers to a valid `rusage`.
     unsafe {
         libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage)
     };

@@ -1,28 +1,28 @@
-//! Records that are read and framed for apply's thread, which makes a message of a RangeStream of them.
+//! Reads and encodes records for the apply thread, which assembles them into RangeStream messages.
 
 use super::record_refs::{RecordRefs, Sink, frame};
 use super::{CorruptRecord, Read, ReadStep, lock};
 use std::sync::{Arc, Mutex};
 
-/// Fields of a RangeResponse.
+/// Records encoded as fields of a RangeResponse.
 #[derive(Default)]
 pub struct FramedBuffer {
     pub bytes: Vec<u8>,
-    /// Where the last one begins.
+    /// Offset of the last record in `bytes`.
     pub last_start: usize,
     records: usize,
 }
 
-/// Fills a `Framed`.
+/// A read that fills a `FramedBuffer`.
 pub struct FramingRead {
     pub refs: RecordRefs,
-    /// No record is begun beyond so many bytes.
+    /// No further record is added once the output exceeds this size.
     pub bytes_max: usize,
     pub output: Arc<Mutex<FramedBuffer>>,
 }
 
 impl Read for FramingRead {
-    /// The result is how many of the records were taken.
+    /// The result is the number of records that were added.
     fn read(&self) -> Result<ReadStep, CorruptRecord> {
         let mut framed = FramedBuffer::default();
         let has_space = |framed: &FramedBuffer| framed.bytes.len() <= self.bytes_max;

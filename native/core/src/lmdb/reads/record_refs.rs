@@ -1,36 +1,39 @@
-//! Records as apply's thread names them for the threads that read: by their revisions, or as copies.
+//! The list of records that the apply thread passes to a reader thread. Each record is either referenced by revision or
+//! included as a copy.
 
 use super::CorruptRecord;
 use crate::lmdb::{LOOKUP_BATCH_SIZE, LeafFinder, Records, Revision, StoredRecord};
 use std::sync::Arc;
 
-/// Field 2 of a RangeResponse: a KeyValue.
+/// Protobuf tag of field 2 of RangeResponse, a KeyValue.
 pub const KVS_TAG: u8 = 0x12;
 
-/// In place of a main revision's upper half: the record is the next bytes of `Named::bytes`, as many as the lower half says.
+/// Marker in place of a main revision's upper half: the record is the next bytes of `RecordRefs::bytes`, and the lower
+/// half is its length.
 pub const RECORD: u32 = u32::MAX;
-/// Likewise of bytes that are fields of the response already.
+/// Like `RECORD`, for bytes that are already encoded as response fields.
 pub const FIELDS: u32 = u32::MAX - 1;
 
-/// See the module.
+/// The records and other fields of one slice of a response, in order.
 pub struct RecordRefs {
-    /// Three words a record: lower and upper half of its main revision, and its sub revision. See `RECORD` and `FIELDS`.
+    /// Three words per record: the lower and upper half of its main revision, and its sub revision. See also `RECORD`
+    /// and `FIELDS`.
     pub table: Vec<u32>,
-    /// What is not in the file yet.
+    /// Inline data: encoded fields, and records that have not been committed to the file yet.
     pub bytes: Vec<u8>,
-    /// The state that the table's records are of; `None` when all are in `bytes`.
+    /// The pinned state that the revisions refer to, or `None` if all records are in `bytes`.
     pub records: Option<Arc<Records>>,
 }
 
-/// Takes an answer's records, and the fields that stand between them.
+/// Receives the records of a response and the other fields around them.
 pub trait Sink {
-    /// A marshalled KeyValue.
+    /// Receives a marshaled KeyValue.
     fn record(&mut self, record: &[u8]);
     fn fields(&mut self, bytes: &[u8]);
 }
 
 impl RecordRefs {
-    /// Gives the records, each verified, for as long as more are wanted.
+    /// Verifies the records and passes them to `sink` for as long as `wants_more` returns true.
     pub(super) fn write_to<S: Sink>(
         &self,
         sink: &mut S,
@@ -63,7 +66,7 @@ impl RecordRefs {
         Ok(())
     }
 
-    /// The records that the entries name, in order.
+    /// Looks up the records that `entries` reference by revision, in order.
     fn find(
         &self,
         finder: &mut LeafFinder,
@@ -88,7 +91,7 @@ fn corrupt_record((main, sub): Revision) -> CorruptRecord {
     CorruptRecord { main, sub }
 }
 
-/// Of an entry that names one.
+/// Returns the revision of a table entry for which `is_revision` is true.
 fn revision_of(entry: &[u32]) -> Revision {
     (
         u64::from(entry[1]) << 32 | u64::from(entry[0]),
@@ -96,7 +99,7 @@ fn revision_of(entry: &[u32]) -> Revision {
     )
 }
 
-/// Whether an entry of the table tells where the record is.
+/// Returns whether a table entry references a record by revision, as opposed to inline data.
 fn is_revision(entry: &[u32]) -> bool {
     entry[1] < FIELDS
 }

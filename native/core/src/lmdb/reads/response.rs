@@ -1,4 +1,5 @@
-//! The answer to a range of many keys. It is read in slices, several at a time, and leaves in parts, in order.
+//! Builds the response to a large range request. Several slices are read concurrently, and their output is sent in
+//! order, in parts.
 
 use super::record_refs::{RecordRefs, Sink, frame};
 use super::sort::{SortBuffer, SortOrder};
@@ -7,28 +8,28 @@ use crate::edge::{REPLY_HEADER_BYTES, reply_kind, reply_to_call, seal_reply};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
-/// A part leaves once it has this size.
+/// A part is sent once it reaches this size.
 const PART_BYTES: usize = 256 << 10;
-/// What a slice may hold while those before it are read.
+/// Maximum number of bytes that a slice buffers while earlier slices are still being read.
 const BUFFERED_BYTES_MAX: usize = 2 << 20;
-/// How long one response may be: gRPC's limit as etcd sets it.
+/// Maximum size of a response: the gRPC limit that etcd sets.
 pub const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// What the slices of an answer share.
+/// State shared by all slices of one range response.
 pub struct RangeResponse {
     call: u32,
-    /// The slice whose parts may leave.
+    /// Number of the slice that may send its parts now.
     turn: Mutex<u32>,
     turn_changed: Condvar,
-    /// What the slices before have read, if the records are to be sorted.
+    /// The records of all earlier slices, if the response must be sorted.
     sort_buffer: Option<Mutex<SortBuffer>>,
     sent_bytes: AtomicUsize,
-    /// Nobody waits for it any more, or it cannot be read.
+    /// Set when the client is gone or the read has failed.
     is_canceled: AtomicBool,
 }
 
 impl RangeResponse {
-    /// Without an order the records leave as they come.
+    /// Creates the response for `call`. Without an `order`, records are sent in the order of the slices.
     #[must_use]
     pub fn new(call: u32, order: Option<SortOrder>) -> Self {
         Self {
@@ -41,12 +42,12 @@ impl RangeResponse {
         }
     }
 
-    /// Replies to its call, behind the parts that have left.
+    /// Sends reply records to the call, after the parts already sent.
     pub fn reply(&self, records: &[u8]) {
         reply_to_call(records.to_vec());
     }
 
-    /// Nothing more need be read of it.
+    /// Cancels the response, so that its slices stop reading.
     pub fn cancel(&self) {
         self.is_canceled.store(true, Ordering::Relaxed);
     }
@@ -55,7 +56,8 @@ impl RangeResponse {
         *lock(&self.turn) == slice
     }
 
-    /// Those before are under way already, on other threads.
+    /// Blocks until `slice` may send. This cannot deadlock, because all earlier slices are already running on other
+    /// threads.
     fn wait_for_turn_of(&self, slice: u32) {
         let mut turn = lock(&self.turn);
         while *turn != slice {
@@ -72,17 +74,18 @@ impl RangeResponse {
     }
 }
 
-/// Some of an answer's records.
+/// A consecutive run of a response's records.
 pub struct Slice {
     pub response: Arc<RangeResponse>,
-    /// From 0 on; they are begun in this order.
+    /// Zero-based position in the response. Slices must be submitted in this order.
     pub number: u32,
     pub is_last: bool,
     pub refs: RecordRefs,
 }
 
 impl Read for Slice {
-    /// The result is how many bytes of the response these were; infinite when they have made it longer than it may be.
+    /// The result is the number of response bytes that this slice sent, or infinity if the response exceeded its size
+    /// limit.
     fn read(&self) -> Result<ReadStep, CorruptRecord> {
         let mut parts = PartWriter::new(self);
         let read = match &self.response.sort_buffer {
@@ -102,7 +105,7 @@ impl Read for Slice {
 }
 
 impl Slice {
-    /// Adds the records to those of the slices before. The last slice gives all of them.
+    /// Adds this slice's records to those of the earlier slices. The last slice sends all of them in sorted order.
     fn collect_and_sort(
         &self,
         before: &Mutex<SortBuffer>,
@@ -129,10 +132,10 @@ impl Slice {
     }
 }
 
-/// The slice's bytes on their way to the edge.
+/// Buffers a slice's output and sends it to the edge in parts.
 struct PartWriter<'s> {
     slice: &'s Slice,
-    /// A reply's header, then its message.
+    /// A reply header followed by the message bytes.
     buffer: Vec<u8>,
     result: f64,
 }
@@ -181,13 +184,13 @@ impl<'s> PartWriter<'s> {
         reply_to_call(reply);
     }
 
-    /// The response is longer than it may be.
+    /// Cancels the response because it exceeds the size limit.
     fn fail_too_large(&mut self) {
         self.slice.response.cancel();
         self.result = f64::INFINITY;
     }
 
-    /// Sends what is left; it is the slice's turn.
+    /// Sends the remaining bytes. Must be called during this slice's turn.
     fn finish(&mut self) {
         let is_first_part = self.slice.response.sent_bytes.load(Ordering::Relaxed) == 0;
         match (self.slice.is_last, is_first_part) {
@@ -226,7 +229,7 @@ mod tests {
     use crate::lmdb::reads::submit;
     use crate::queue::mailbox::{Mailbox, PREFIX_BYTES};
 
-    /// Of the gateway, whose replies come into a mailbox.
+    /// A gateway call ID, so that the replies arrive in a mailbox.
     const CALL: u32 = 0x8000_0001;
 
     fn slice(response: &Arc<RangeResponse>, number: u32, record: &[u8], records: usize) -> Slice {
@@ -259,7 +262,7 @@ mod tests {
         let mut expected = Vec::new();
         for number in 0..50 {
             let record = vec![number as u8; 100];
-            // Slices of one record to some parts.
+            // Slice sizes range from one record to several parts.
             let records = 1 + number as usize * 7919 % 5000;
             for _ in 0..records {
                 expected.extend_from_slice(&[KVS_TAG, 100]);

@@ -1,4 +1,4 @@
-//! Records of an answer that come in another order than that of their keys: they gather until all are there.
+//! Sorts a range response by something other than key order. Records are buffered until all have been read.
 
 use super::record_refs::Sink;
 use super::response::RESPONSE_BYTES_MAX;
@@ -6,28 +6,28 @@ use crate::protobuf::varint;
 use std::mem;
 use std::ops::Range;
 
-/// By what the records are sorted; equal ones stay in order of key.
+/// The requested sort order. Records that compare equal stay in key order.
 #[derive(Clone, Copy)]
 pub struct SortOrder {
-    /// The number of a field of KeyValue.
+    /// Protobuf field number in KeyValue to sort by.
     pub field: u64,
     pub is_descending: bool,
-    /// So many of them are wanted.
+    /// Maximum number of records to return.
     pub limit: usize,
 }
 
-/// Some of the records.
+/// Collects records and sorts them.
 pub struct SortBuffer {
     order: SortOrder,
     bytes: Vec<u8>,
     records: Vec<Record>,
-    /// Fields of the response: the first ones stand before the records, the others behind them.
+    /// The other fields of the response. The first element precedes the records, and the rest follow them.
     fields: Vec<Vec<u8>>,
 }
 
 struct Record {
     range: Range<usize>,
-    /// What it is sorted by: a number, or bytes within the record.
+    /// The sort key: either a number, or a byte range within the record.
     number: i64,
     text: Range<usize>,
 }
@@ -42,7 +42,7 @@ impl SortBuffer {
         }
     }
 
-    /// For records of the same answer.
+    /// Returns an empty buffer with the same sort order.
     pub fn empty_like(&self) -> Self {
         Self::new(self.order)
     }
@@ -51,7 +51,7 @@ impl SortBuffer {
         self.bytes.len()
     }
 
-    /// Adds those that come next.
+    /// Appends the records of the next slice.
     pub fn append(&mut self, next: Self) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&next.bytes);
@@ -66,7 +66,7 @@ impl SortBuffer {
         }
     }
 
-    /// Puts them in order, and drops those that are not wanted.
+    /// Sorts the records and drops those beyond the limit.
     pub fn sort(&mut self) {
         let sort_key = |record: &Record| {
             let text = &self.bytes[record.range.clone()][record.text.clone()];
@@ -92,7 +92,7 @@ impl SortBuffer {
         }
     }
 
-    /// Gives the whole answer.
+    /// Writes the complete, sorted response to `sink`.
     pub fn write_to(&mut self, sink: &mut impl Sink) {
         self.sort();
         for (i, fields) in self.fields.iter().enumerate() {
@@ -123,7 +123,7 @@ impl Sink for SortBuffer {
     }
 }
 
-/// The number in a field, or where its bytes are; `None`: it has not been set.
+/// Returns a field's numeric value or the range of its bytes, or `None` if the field is not set.
 fn value_of(record: &[u8], field: u64) -> Option<(i64, Range<usize>)> {
     let mut rest = record;
     loop {

@@ -1,11 +1,11 @@
-//! A log line in fixed memory.
+//! Formats a log line in a fixed-size buffer, for use in a signal handler.
 
 use core::fmt::{self, Write};
 
 const LINE_BYTES: usize = 8192;
 const SECONDS_PER_DAY: u64 = 86_400;
 
-/// What does not fit is left out, the line's end apart.
+/// A log line. Text that does not fit is truncated, but space is reserved for the end of the line.
 pub(super) struct Line {
     bytes: [u8; LINE_BYTES],
     length: usize,
@@ -30,10 +30,10 @@ impl Line {
         self.length = end;
     }
 
-    /// The inner part of a JSON string.
+    /// Appends bytes, escaped for use inside a JSON string.
     pub fn text(&mut self, bytes: &[u8]) {
         for &byte in bytes {
-            // Room for the line's end.
+            // Reserve space for the end of the line.
             if self.length + 64 > LINE_BYTES {
                 return;
             }
@@ -45,7 +45,7 @@ impl Line {
         }
     }
 
-    /// Time as the log has it, in UTC.
+    /// Appends a UTC timestamp in the log format.
     pub fn time(&mut self, seconds: u64, microseconds: u32) {
         let (year, month, day) = date(seconds / SECONDS_PER_DAY);
         let (hour, minute, second) = (
@@ -58,7 +58,7 @@ impl Line {
         ));
     }
 
-    /// Numbers and texts that need no escapes.
+    /// Appends formatted text, which must not need escaping.
     pub fn print(&mut self, arguments: fmt::Arguments<'_>) {
         // Writing to a `Line` cannot fail.
         let _ = self.write_fmt(arguments);
@@ -72,10 +72,11 @@ impl Write for Line {
     }
 }
 
-/// Year, month and day of a day since 1970, counted in years that begin in March: leap days then end a year.
+/// Converts days since 1970 to year, month and day. The calculation uses years that start in March, so that a leap day
+/// is the last day of a year.
 fn date(day: u64) -> (u64, u64, u64) {
     const DAYS_IN_400_YEARS: u64 = 146_097;
-    /// From 1 March 0000 to 1 January 1970.
+    /// Number of days from March 1, 0000 to January 1, 1970.
     const TO_1970: u64 = 719_468;
     let days = day + TO_1970;
     let era = days / DAYS_IN_400_YEARS;

@@ -1,13 +1,15 @@
-//! The end of a process whose database cannot be read through LMDB's map.
+//! Logs a useful message when the process crashes, in particular while reading the memory-mapped database.
 //!
-//! LMDB reads its file through memory: a page that the disk cannot give is SIGBUS, and one that has rotted may lead it
-//! to an address that does not exist, SIGSEGV, or to an assertion, SIGABRT. All of them end a process without a word
-//! that an operator could act on. Here such an end gets a fatal line in the log's form on stderr, and exit code 1;
-//! faults elsewhere get a line, too, and go to who handled them before.
+//! LMDB reads its file through a mapping. An I/O error therefore raises SIGBUS, and a corrupt page can cause an invalid
+//! access (SIGSEGV) or a failed assertion (SIGABRT). By default, all three kill the process with no message that an
+//! operator could act on. This handler writes a fatal line to stderr in the usual log format and exits with code 1.
+//! Faults elsewhere are logged too, and then passed to the previous handler.
 //!
-//! The handler finds out where it is by `/proc/self/maps`: whether the address lies in a mapped file named `db`, or the
-//! instruction, or one of those to which the last few calls return, in LMDB's library. Everything that it calls is
-//! async-signal-safe, and it allocates nothing.
+//! The handler classifies a fault using `/proc/self/maps`. It is a database fault if the address lies in a mapped file
+//! named `db`, or if the instruction or a recent return address lies in the LMDB library. The handler runs on the
+//! faulting thread, calls only async-signal-safe functions, and does not allocate.
+//!
+//! Call `install` once at startup.
 
 #[cfg(target_os = "linux")]
 mod log_line;
@@ -19,7 +21,7 @@ mod signals;
 #[cfg(target_os = "linux")]
 pub use signals::install;
 
-/// Elsewhere than on Linux such an end stays as it is.
+/// Does nothing: the handler is implemented only for Linux.
 #[cfg(not(target_os = "linux"))]
 pub fn install() -> std::io::Result<()> {
     Ok(())

@@ -1,11 +1,11 @@
-//! Reads the lines of `/proc/self/maps` as they come, in fixed memory.
+//! Parses `/proc/self/maps` incrementally, without allocating.
 
 use std::ops::Range;
 
-/// Linux's longest path, and the numbers before it.
+/// Maximum line length: Linux's longest path plus the fields before it.
 const LINE_BYTES: usize = 4096 + 128;
 const DATABASE: &[u8] = b"/db";
-/// In the path of lmdb's library (`@lmdb/lmdb-<platform>/…`, or `lmdb/build/…`).
+/// Substring of the LMDB library's path (`@lmdb/lmdb-<platform>/…` or `lmdb/build/…`).
 const LIBRARY: &[u8] = b"lmdb";
 
 /// A mapped part of a file.
@@ -21,31 +21,31 @@ impl Region {
         &self.path[..self.path_bytes]
     }
 
-    /// Where in the file an address of the region is.
+    /// Converts an address in the region to an offset in the file.
     pub fn file_offset(&self, address: u64) -> u64 {
         address - self.start + self.offset
     }
 }
 
-/// What a fault's addresses lie in.
+/// Finds the mappings that contain the addresses of a fault.
 pub(super) struct MapsSearch {
     address: u64,
     instruction: u64,
     stack: u64,
     line: [u8; LINE_BYTES],
     line_bytes: usize,
-    /// The database's part in which `address` lies.
+    /// The database mapping that contains `address`.
     pub database: Option<Region>,
-    /// The program or library in which `instruction` lies; none: it was compiled by V8.
+    /// The executable or library that contains `instruction`, or `None` for code that V8 generated.
     pub code: Option<Region>,
-    /// LMDB's instructions.
+    /// Address range of LMDB's code.
     pub library: Range<u64>,
-    /// Where the memory ends in which the thread's stack is; 0: not known.
+    /// End of the mapping that contains the thread's stack, or 0 if unknown.
     pub stack_end: u64,
 }
 
 impl MapsSearch {
-    /// `address`: what could not be reached; then the thread's instruction and stack pointer.
+    /// The arguments are the faulting address and the thread's instruction and stack pointers.
     pub fn new(address: u64, instruction: u64, stack: u64) -> Self {
         Self {
             address,
@@ -60,7 +60,7 @@ impl MapsSearch {
         }
     }
 
-    /// The next bytes of the file, which may end within a line.
+    /// Parses the next bytes of the file, which may end in the middle of a line.
     pub fn feed(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             if byte == b'\n' {
@@ -73,7 +73,7 @@ impl MapsSearch {
         }
     }
 
-    /// `start-end rights offset device inode   path`
+    /// Parses a complete line: `start-end permissions offset device inode path`.
     fn end_line(&mut self) {
         let line = &self.line[..self.line_bytes];
         let Some((start, rest)) = parse_hex(line) else {
@@ -120,7 +120,7 @@ fn contains(whole: &[u8], part: &[u8]) -> bool {
     whole.windows(part.len()).any(|window| window == part)
 }
 
-/// A hexadecimal number at the front, and what follows it.
+/// Parses a leading hexadecimal number. Returns it and the remaining bytes.
 fn parse_hex(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let digits = bytes.iter().take_while(|b| b.is_ascii_hexdigit()).count();
     let (front, rest) = bytes.split_at(digits);

@@ -1,4 +1,4 @@
-//! The handler, and all that is unsafe of it.
+//! The signal handler. All unsafe code of the crash handler is in this file.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -14,19 +14,19 @@ use crate::sys::exit::exit_now;
 
 const PAGE_BYTES: u64 = 4096;
 const EXIT_CODE: i32 = 1;
-/// So much of the stack is searched for calls from LMDB: enough for `memcpy`, and for `abort` with its callers.
+/// Number of stack bytes to scan for return addresses in LMDB. Enough for `memcpy`, and for `abort` and its callers.
 const STACK_BYTES_MAX: u64 = 2048;
 
 const SIGNALS: [c_int; 3] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGABRT];
-/// Who handled each of them before.
+/// The previous handler of each of `SIGNALS`.
 static PREVIOUS: [OnceLock<sigaction>; 3] = [const { OnceLock::new() }; 3];
-/// A thread is writing the line already.
+/// Set once a thread has started to write the log line.
 static IS_REPORTING: AtomicBool = AtomicBool::new(false);
 
-/// Lets faults in the database end the process by name, from now on in all threads.
+/// Installs the crash handler for all threads.
 ///
 /// # Errors
-/// What the system says; then faults end the process as before.
+/// Fails if `sigaction` fails. The affected signals then keep their previous behavior.
 pub fn install() -> io::Result<()> {
     SIGNALS
         .iter()
@@ -38,51 +38,51 @@ fn install_for(signal: c_int, previous: &OnceLock<sigaction>) -> io::Result<()> 
     if previous.get().is_some() {
         return Ok(());
     }
-    // SAFETY: all of its fields are numbers or an optional pointer, for which zero is a value.
+    // SAFETY: all fields are integers or optional pointers, for which zero is valid.
     let mut action: sigaction = unsafe { MaybeUninit::zeroed().assume_init() };
     let handler: extern "C" fn(c_int, *mut siginfo_t, *mut c_void) = on_fault;
     action.sa_sigaction = handler as usize;
-    // On the thread's own stack: one that is set aside for handlers may be too small for the line.
+    // No `SA_ONSTACK`: an alternate signal stack may be too small for the log line.
     action.sa_flags = libc::SA_SIGINFO;
     let mut before = MaybeUninit::<sigaction>::zeroed();
-    // SAFETY: it is asked for the present action alone, and writes it.
+    // SAFETY: this only queries the current action, into a valid buffer.
     if unsafe { libc::sigaction(signal, ptr::null(), before.as_mut_ptr()) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: it was written, and any bytes would do.
+    // SAFETY: the call initialized it, and any bit pattern is valid.
     let before = unsafe { before.assume_init() };
-    // Known before the handler can run.
+    // Save the previous action before the new handler can run.
     if previous.set(before).is_err() {
         return Ok(());
     }
-    // SAFETY: `action` is complete, and its handler calls only what is async-signal-safe.
+    // SAFETY: `action` is fully initialized, and its handler is async-signal-safe.
     if unsafe { libc::sigaction(signal, &raw const action, ptr::null_mut()) } != 0 {
         return Err(io::Error::last_os_error());
     }
     Ok(())
 }
 
-/// What a signal says.
+/// The details of a fatal signal.
 #[derive(Clone, Copy)]
 struct Fault {
     signal: c_int,
-    /// What could not be reached; 0: no memory can have that address, or none is meant.
+    /// The faulting address, or 0 if it is non-canonical or the signal has none.
     address: u64,
     instruction: u64,
     stack: u64,
 }
 
 extern "C" fn on_fault(signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
-    // SAFETY: the kernel hands over a whole record.
+    // SAFETY: the kernel passes a valid `siginfo_t`.
     let information = unsafe { &*info };
-    // An abort is sent by this process itself; faults that others send have no address.
+    // Handle kernel faults and this process's own aborts. Signals from other senders have no address.
     let is_abort = signal == libc::SIGABRT && information.si_code == libc::SI_TKILL;
     if information.si_code > 0 || is_abort {
         let (instruction, stack) = registers(context);
         let address = if is_abort {
             0
         } else {
-            // SAFETY: a fault of the kernel's has an address.
+            // SAFETY: a fault raised by the kernel has an address.
             unsafe { information.si_addr() as u64 }
         };
         report_fault(Fault {
@@ -95,9 +95,9 @@ extern "C" fn on_fault(signal: c_int, info: *mut siginfo_t, context: *mut c_void
     forward_signal(signal, info, context);
 }
 
-/// Where the thread was: its instruction and its stack pointer.
+/// Returns the interrupted thread's instruction pointer and stack pointer.
 fn registers(context: *mut c_void) -> (u64, u64) {
-    // SAFETY: with SA_SIGINFO the kernel hands over the thread's whole context.
+    // SAFETY: with `SA_SIGINFO`, the kernel passes a valid `ucontext_t`.
     let context = unsafe { &*context.cast::<ucontext_t>() };
     let machine = &context.uc_mcontext;
     #[cfg(target_arch = "x86_64")]
@@ -111,7 +111,7 @@ fn registers(context: *mut c_void) -> (u64, u64) {
     return (0, 0);
 }
 
-/// Whether LMDB is what runs, or what has called it.
+/// Returns whether the fault occurred in LMDB or in a function that LMDB called.
 fn is_in_library(fault: Fault, search: &MapsSearch) -> bool {
     if search.library.contains(&fault.instruction) {
         return true;
@@ -119,7 +119,7 @@ fn is_in_library(fault: Fault, search: &MapsSearch) -> bool {
     let mut at = fault.stack.next_multiple_of(8);
     let end = search.stack_end.min(at.saturating_add(STACK_BYTES_MAX));
     while at + 8 <= end {
-        // SAFETY: it is aligned, and lies between the stack pointer and the end of the mapped memory.
+        // SAFETY: the address is aligned, and lies between the stack pointer and the end of the stack's mapping.
         let word = unsafe { (at as *const u64).read_volatile() };
         if search.library.contains(&word) {
             return true;
@@ -133,21 +133,21 @@ fn report_fault(fault: Fault) {
     let mut search = MapsSearch::new(fault.address, fault.instruction, fault.stack);
     read_maps(&mut search);
     let is_database_fault = search.database.is_some() || is_in_library(fault, &search);
-    // An abort says why by itself; and WebAssembly, which V8 compiles, may fault without harm.
+    // An abort prints its own reason, and V8-generated WebAssembly code can fault harmlessly.
     let is_crash = fault.signal != libc::SIGABRT && search.code.is_some();
     if !is_database_fault && !is_crash {
         return;
     }
     if IS_REPORTING.swap(true, Ordering::SeqCst) {
-        // The first thread ends the process.
+        // Another thread is already reporting, and will terminate the process.
         loop {
-            // SAFETY: it takes nothing.
+            // SAFETY: `pause` has no arguments.
             unsafe { libc::pause() };
         }
     }
     let line = describe(fault, &search, is_database_fault);
     let bytes = line.as_bytes();
-    // SAFETY: `bytes` is readable for its length; what stderr does not take is lost.
+    // SAFETY: `bytes` is readable for its length. A short write is not retried.
     let _ = unsafe { libc::write(libc::STDERR_FILENO, bytes.as_ptr().cast(), bytes.len()) };
     if is_database_fault {
         exit_now(EXIT_CODE);
@@ -155,7 +155,7 @@ fn report_fault(fault: Fault) {
 }
 
 fn read_maps(search: &mut MapsSearch) {
-    // SAFETY: the path ends with a zero.
+    // SAFETY: the path is a C string.
     let fd = unsafe {
         libc::open(
             c"/proc/self/maps".as_ptr(),
@@ -174,7 +174,7 @@ fn read_maps(search: &mut MapsSearch) {
         }
         search.feed(&bytes[..count as usize]);
     }
-    // SAFETY: it was opened above.
+    // SAFETY: the descriptor was opened above.
     unsafe { libc::close(fd) };
 }
 
@@ -240,7 +240,7 @@ fn describe_location(line: &mut Line, fault: Fault, search: &MapsSearch, is_data
     }
 }
 
-/// To who handled the signal before, or to the system.
+/// Passes the signal to the previous handler, or to the default action.
 fn forward_signal(signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
     let index = SIGNALS.iter().position(|each| *each == signal);
     match index.and_then(|index| PREVIOUS[index].get()) {
@@ -256,25 +256,26 @@ fn forward_signal(signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
 fn call_handler(action: &sigaction, signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
     let handler = action.sa_sigaction as *const ();
     if action.sa_flags & libc::SA_SIGINFO != 0 {
-        // SAFETY: with this flag, who set the action has given such a function.
+        // SAFETY: with `SA_SIGINFO`, the handler has this signature.
         let handler: extern "C" fn(c_int, *mut siginfo_t, *mut c_void) =
             unsafe { std::mem::transmute(handler) };
         handler(signal, info, context);
     } else {
-        // SAFETY: without the flag, such a one.
+        // SAFETY: without `SA_SIGINFO`, the handler has this signature.
         let handler: extern "C" fn(c_int) = unsafe { std::mem::transmute(handler) };
         handler(signal);
     }
 }
 
-/// A fault comes again at once; a signal that somebody sent has to be raised again.
+/// Restores the default action. A hardware fault recurs when the handler returns, but a signal that was sent must be
+/// raised again.
 fn terminate_by_signal(signal: c_int, info: *mut siginfo_t) {
-    // SAFETY: the default action takes any signal.
+    // SAFETY: `SIG_DFL` is valid for any signal.
     unsafe { libc::signal(signal, libc::SIG_DFL) };
-    // SAFETY: the kernel hands over a whole record.
+    // SAFETY: the kernel passes a valid `siginfo_t`.
     let code = unsafe { (*info).si_code };
     if code <= 0 {
-        // SAFETY: it takes any signal; this one is blocked until the handler has returned.
+        // SAFETY: `raise` accepts any signal. This one is blocked until the handler returns.
         unsafe { libc::raise(signal) };
     }
 }

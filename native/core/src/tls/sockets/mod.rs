@@ -1,10 +1,12 @@
-//! Connections by TLS of which JavaScript has the plain end, a Unix socket. Peers and our own clients use them.
+//! TLS connections for JavaScript, which reads and writes plaintext on a Unix socket. Used for peer connections and by
+//! our own clients.
 //!
-//! JavaScript's thread uses `TlsSockets`. `Pump`, on a thread of its own, moves the bytes of all connections; clients shake
-//! hands on further ones (`tls/handshake_pool.rs`), and whoever is dialled on one that ends with that.
+//! The JavaScript thread calls `TlsSockets`: `listen` and `dial` create connections, and `take_events` returns what has
+//! happened after each wake-up. `Pump` copies the data of all connections on its own thread. Incoming handshakes run in
+//! a pool (`tls/handshake_pool.rs`), and each outgoing one on a short-lived thread.
 //!
-//! Bounds: `CONNECTIONS_MAX` and `DIALS_MAX`. A connection holds one buffer of bytes each way; until they are taken, it reads
-//! no more there.
+//! Resources are bounded by `CONNECTIONS_MAX` and `DIALS_MAX`. A connection holds at most one buffer per direction, and
+//! stops reading in that direction until the buffer has been written.
 
 use crate::edge::socket::{Address, ListenError, Listener, Socket, prepare, write_some};
 use crate::tls::{
@@ -27,25 +29,25 @@ use std::time::{Duration, Instant};
 
 pub use crate::tls::{DialConfig, Rejected};
 
-/// Clients beyond it wait to be accepted until others have gone.
+/// Maximum number of connections. Further clients wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 1024;
-/// Maximum number of dials in flight; more of them fail.
+/// Maximum number of dials in flight. Further dials fail.
 const DIALS_MAX: usize = 64;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// When clients wait, or the process has no file descriptor left, accepting is tried again after so long.
+/// Delay before retrying to accept, while at the connection limit or out of file descriptors.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const BUFFER_BYTES: usize = 64 << 10;
-/// What JavaScript has sent before it closed a connection goes on to whoever takes it; who does not has so long.
+/// How long to keep flushing buffered data to the peer after JavaScript closes a connection.
 const LINGER: Duration = Duration::from_secs(10);
-/// Members are few, and connect seldom.
+/// One thread is enough, because peers are few and rarely connect.
 const HANDSHAKE_THREADS: usize = 1;
 
 const WAKER: Token = Token(0);
 const LISTENERS: Token = Token(1);
-/// From here on a connection has two, the first for its side with TLS.
+/// Each connection has two consecutive tokens from here on: first the TLS socket, then the plaintext socket.
 const FIRST_CONNECTION_TOKEN: usize = 2;
 
-/// What has happened since the last time.
+/// Events since the last call to `take_events`.
 #[derive(Default)]
 pub struct SocketEvents {
     pub accepted: Vec<Accepted>,
@@ -53,46 +55,47 @@ pub struct SocketEvents {
     pub failed: Vec<DialFailure>,
 }
 
-/// A client that has been let in.
+/// An incoming connection that passed the handshake.
 pub struct Accepted {
     pub plain: OwnedFd,
-    /// The number of the `listen` by which it has come.
+    /// Index of the listener, in the order of the calls to `listen`.
     pub listener: usize,
-    /// "ip:port"
+    /// The remote address, as "ip:port".
     pub remote: String,
 }
 
-/// A connection that was dialled, and could not be made or has broken.
+/// An outgoing connection that could not be established or has broken.
 pub struct DialFailure {
     pub dial: u32,
-    /// Of the system, or 0.
+    /// The operating system's error number, or 0.
     pub errno: i32,
     pub why: String,
-    /// JavaScript's end ends with it: the reason is known there first.
+    /// Keeps JavaScript's socket open until this event is consumed, so that JavaScript learns the reason before it sees
+    /// the close.
     _plain: Socket,
 }
 
-/// See the module.
+/// Handle that the JavaScript thread uses to listen, dial and collect events.
 pub struct TlsSockets {
     shared: Arc<Shared>,
-    /// There are some if clients may come.
+    /// The listeners' configuration, or `None` if incoming connections are not accepted.
     listener_config: Option<TlsConfigHandle>,
     dials: AtomicU32,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What all threads share.
+/// State shared by all threads.
 struct Shared {
     waker: Waker,
     inbox: Mutex<Vec<PumpItem>>,
     socket_events: Mutex<SocketEvents>,
-    /// Tells JavaScript that there is news.
+    /// Notifies JavaScript that there are events.
     wake: Mutex<Option<Box<dyn Fn() + Send>>>,
     dials_in_flight: AtomicUsize,
     closing: AtomicBool,
 }
 
-/// For the pump.
+/// A listener or connection that is handed to the pump.
 enum PumpItem {
     Listener(OpenListener),
     Dialed(Connection),
@@ -103,17 +106,18 @@ struct OpenListener {
     checks_hosts: bool,
 }
 
-/// Whom to dial.
+/// The target of a dial.
 pub struct Destination {
     pub address: Address,
     /// The host that the server's certificate must be valid for.
     pub server_name: String,
-    /// From where, if it matters.
+    /// The source address to bind to, if any.
     pub local: Option<IpAddr>,
 }
 
 impl TlsSockets {
-    /// `listening` is for clients, if any may come. `wake` is called when there is news. Errors are worded as Go's.
+    /// Starts the threads. `listening` configures incoming connections, if there are to be any. `wake` is called when
+    /// there are events. Errors use Go's wording.
     pub fn start(
         listening: Option<&TlsSettings>,
         wake: Box<dyn Fn() + Send>,
@@ -161,7 +165,8 @@ impl TlsSockets {
         })
     }
 
-    /// What the listener is bound to. With `checks_hosts` a client's certificate must be good for where it comes from.
+    /// Opens a listener and returns its bound address. With `checks_hosts`, a client's certificate must match its
+    /// address.
     pub fn listen(&self, address: &Address, checks_hosts: bool) -> Result<String, ListenError> {
         let listener = Listener::open(address, false)?;
         let bound = listener.local_address();
@@ -172,7 +177,8 @@ impl TlsSockets {
         Ok(bound)
     }
 
-    /// The connection's number and its plain end, which takes bytes at once. `News` tells if it fails.
+    /// Starts connecting. Returns the dial's ID and the plaintext socket, which can be written to immediately. A
+    /// failure is reported through `SocketEvents`.
     pub fn dial(&self, destination: Destination, config: DialConfig) -> io::Result<(u32, OwnedFd)> {
         let dial = self.dials.fetch_add(1, Ordering::Relaxed);
         let (near, far) = plain_pair()?;
@@ -209,7 +215,7 @@ impl TlsSockets {
         std::mem::take(&mut lock(&self.shared.socket_events))
     }
 
-    /// For handshakes from now on. Where an error is returned, all stays as it was.
+    /// Replaces the configuration for future incoming handshakes. On error, the previous one stays in effect.
     pub fn set_tls(&self, listening: &TlsSettings) -> Result<(), String> {
         if let Some(handle) = &self.listener_config {
             handle.set(TlsConfig::new(listening, &[])?);
@@ -217,12 +223,12 @@ impl TlsSockets {
         Ok(())
     }
 
-    /// No wake-up is made after this.
+    /// Removes the wake-up callback. It is never called after this returns.
     pub fn clear_wake(&self) {
         *lock(&self.shared.wake) = None;
     }
 
-    /// Ends all connections and threads.
+    /// Closes all connections and stops the threads.
     pub fn close(&self) {
         self.shared.closing.store(true, Ordering::SeqCst);
         self.shared.wake_pump();
@@ -235,7 +241,7 @@ impl TlsSockets {
 
 impl Shared {
     fn wake_pump(&self) {
-        // Fails only if the pump's poll is gone, and then nothing matters any more.
+        // This fails only if the pump has already exited.
         let _ = self.waker.wake();
     }
 
@@ -256,7 +262,7 @@ impl Shared {
     }
 }
 
-/// A connection that has shaken hands; or why there is none, with the system's number for that or 0.
+/// Connects and completes the handshake. An error is the operating system's error number, or 0, and a message.
 fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, (i32, String)> {
     let Destination {
         address,
@@ -286,7 +292,7 @@ fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, (i3
     client_handshake(socket, config, name).map_err(|why| (0, why))
 }
 
-/// Words a system error as Go does: "connect: connection refused".
+/// Formats an operating system error as Go does: "connect: connection refused".
 fn connect_error_text(error: &io::Error) -> String {
     let text = error.to_string();
     match text.split_once(" (os error") {
@@ -348,12 +354,12 @@ fn client_handshake(
         }
     }
     let mut socket = Socket::Tls(Box::new(stream));
-    // The pump registers it anew.
+    // The pump registers the socket with its own poll.
     socket.deregister(poll.registry()).map_err(to_text)?;
     Ok(socket)
 }
 
-/// This side's end of a plain connection, and JavaScript's.
+/// Returns a socket pair: the pump's end and JavaScript's end.
 fn plain_pair() -> io::Result<(Socket, OwnedFd)> {
     let (near, far) = UnixStream::pair()?;
     near.set_nonblocking(true)?;
@@ -361,7 +367,7 @@ fn plain_pair() -> io::Result<(Socket, OwnedFd)> {
     Ok((Socket::Unix(near), far.into()))
 }
 
-/// See the module.
+/// The event loop that accepts connections and copies data between their TLS and plaintext sockets.
 struct Pump {
     poll: Poll,
     shared: Arc<Shared>,
@@ -369,9 +375,9 @@ struct Pump {
     listeners: Vec<OpenListener>,
     connections: HashMap<usize, Connection>,
     next: usize,
-    /// Connections that may have something to move.
+    /// IDs of the connections that may have data to transfer.
     busy: Vec<usize>,
-    /// Clients may wait to be accepted.
+    /// Whether a listener may have connections waiting to be accepted.
     accept_pending: bool,
     buffer: Vec<u8>,
 }
@@ -460,7 +466,7 @@ impl Pump {
                     Err(error) => match error.kind() {
                         ErrorKind::WouldBlock => break,
                         ErrorKind::Interrupted | ErrorKind::ConnectionAborted => {}
-                        // No file descriptor or memory: clients in the backlog wait until there is.
+                        // Out of file descriptors or memory. Clients wait in the backlog until the next retry.
                         _ => return,
                     },
                 }
@@ -479,7 +485,7 @@ impl Pump {
                         .push_event(|socket_events| socket_events.rejected.push(*rejected));
                 }
                 HandshakeOutcome::Admitted(admitted) => {
-                    // Without a file descriptor it goes as it has come.
+                    // Without file descriptors, the connection is dropped.
                     let Ok((near, plain)) = plain_pair() else {
                         continue;
                     };
@@ -518,7 +524,7 @@ impl Pump {
         connection.is_busy = false;
         match connection.transfer(&mut self.buffer) {
             Ok(true) => connection.mark_busy(id, &mut self.busy),
-            // JavaScript sends no more, and so wants no more either.
+            // JavaScript has finished sending, which means that it has closed the connection.
             Ok(false) if connection.outgoing.ended => {
                 self.connections.remove(&id);
             }
@@ -541,17 +547,17 @@ impl Pump {
 struct Connection {
     secure: Socket,
     plain: Socket,
-    /// Its number, if it was dialled.
+    /// The dial's ID, for an outgoing connection.
     dial: Option<u32>,
     incoming: Flow,
     outgoing: Flow,
-    /// It is in `busy`.
+    /// Whether the connection is in `Pump::busy`.
     is_busy: bool,
 }
 
 impl Connection {
     fn new(secure: Socket, plain: Socket, dial: Option<u32>) -> Connection {
-        // What came with the end of the handshake has been read already: no event tells of it.
+        // Data that arrived with the end of the handshake is already buffered, so no event will announce it.
         let incoming = Flow {
             ready: true,
             ..Flow::default()
@@ -572,46 +578,47 @@ impl Connection {
         }
     }
 
-    /// Nobody waits for it any more.
+    /// Limits the time for flushing to `LINGER`, after JavaScript has closed its end.
     fn start_linger(&mut self) {
         if let Socket::Tls(stream) = &mut self.secure
             && let Socket::Tcp(tcp) = stream.socket_mut()
         {
-            // Where that cannot be set, the connection ends when the other side does.
+            // If this fails, the connection lasts until the remote side closes it.
             let _ = SockRef::from(&*tcp).set_tcp_user_timeout(Some(LINGER));
         }
     }
 
-    /// Moves a buffer each way at most. `true`: there may be more. An error is one of the side with TLS.
+    /// Transfers at most one buffer in each direction. Returns true if there may be more. Errors come from the TLS
+    /// socket.
     fn transfer(&mut self, buffer: &mut [u8]) -> io::Result<bool> {
         let (secure, plain) = (&mut self.secure, &mut self.plain);
         let Ok(mut more) = self.outgoing.transfer(plain, secure, buffer) else {
-            // JavaScript has closed its end and not read all.
+            // JavaScript closed its end with data still unread.
             self.outgoing.ended = true;
             return Ok(false);
         };
-        // If the other side takes no more, it may have said why.
+        // If the remote side no longer accepts data, it may have sent an alert with the reason.
         self.incoming.ready |= self.outgoing.ended;
         more |= self.incoming.transfer(secure, plain, buffer)?;
         Ok(more)
     }
 }
 
-/// One way of a connection.
+/// One direction of a connection.
 #[derive(Default)]
 struct Flow {
-    /// Read, and not taken yet.
+    /// Bytes that were read but not yet written.
     unsent: Vec<u8>,
-    /// There may be something to read.
+    /// Whether the source may be readable.
     ready: bool,
-    /// The end is known to be among that: a short read does not mean that nothing more comes.
+    /// The source has reported EOF, so reading must continue after a short read until the EOF is consumed.
     eof_pending: bool,
-    /// The end has been passed on.
+    /// The EOF has been forwarded, or the destination is gone.
     ended: bool,
 }
 
 impl Flow {
-    /// Moves a buffer at most. `true`: there may be more. An error is one of `from`.
+    /// Transfers at most one buffer. Returns true if there may be more. Errors come from `from`.
     fn transfer(
         &mut self,
         from: &mut Socket,
@@ -641,7 +648,7 @@ impl Flow {
         Ok(self.ready && !self.ended && self.unsent.is_empty())
     }
 
-    /// What is not taken now is held; who has gone takes nothing.
+    /// Writes `bytes` and buffers what the socket does not accept. Ends the flow if the write fails.
     fn write_or_buffer(&mut self, bytes: &[u8], to: &mut Socket) {
         match write_some(to, bytes) {
             Some(count) => self.unsent.extend_from_slice(&bytes[count..]),

@@ -1,4 +1,4 @@
-//! Both ends of connections, as JavaScript has them.
+//! Tests of `TlsSockets` that use both plaintext ends of a connection, as JavaScript does.
 
 use super::*;
 use std::io::Write;
@@ -8,7 +8,7 @@ const CA: &[u8] = include_bytes!("../testdata/ca.pem");
 const OWN: &[u8] = include_bytes!("../testdata/client.pem");
 const OWN_KEY: &[u8] = include_bytes!("../testdata/client.key");
 
-/// Of members that show one certificate, with the common name "client", and take only those with `common_name`.
+/// Returns settings that present a certificate with the common name "client", and accept only `common_name`.
 fn settings(common_name: &str) -> TlsSettings {
     TlsSettings {
         certificate: OWN.into(),
@@ -67,13 +67,13 @@ impl Harness {
             .into()
     }
 
-    /// What is told next.
+    /// Waits for the next events.
     fn events(&self) -> SocketEvents {
         self.woken.recv().expect("the sockets are open");
         self.sockets.take_events()
     }
 
-    /// Both ends of a connection.
+    /// Opens a connection and returns both plaintext ends.
     fn connected(&self) -> (UnixStream, UnixStream) {
         let dialed = self.dial(self.port);
         let accepted = self
@@ -118,7 +118,7 @@ fn applies_backpressure_when_the_receiver_does_not_read() {
     let harness = Harness::new("client", "client");
     let (mut dialed, mut accepted) = harness.connected();
     let sent = bytes(64 << 20);
-    // Nothing is taken for so long: all that holds anything is full.
+    // If a write blocks for this long, all buffers are full.
     let timeout = Some(Duration::from_millis(500));
     dialed.set_write_timeout(timeout).expect("a socket");
     let mut written = 0;

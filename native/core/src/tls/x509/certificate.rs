@@ -45,9 +45,9 @@ impl KeyType {
 pub struct Certificate {
     pub der: Vec<u8>,
     pub version: u64,
-    /// Without leading zeros.
+    /// The serial number, without leading zeros.
     pub serial: Vec<u8>,
-    /// The names in DER. Go compares them byte by byte.
+    /// The issuer and subject names in DER. Go compares them byte by byte.
     pub issuer: Vec<u8>,
     pub subject: Vec<u8>,
     /// The subject's last common name; empty if it has none.
@@ -57,7 +57,7 @@ pub struct Certificate {
     /// SubjectPublicKeyInfo in DER.
     pub public_key: Vec<u8>,
     pub key_type: KeyType,
-    /// Whether Go accepts the algorithm that signed it. It rejects MD5 and SHA-1, among others.
+    /// Whether Go accepts the certificate's signature algorithm. It rejects MD5 and SHA-1, among others.
     pub has_secure_signature: bool,
     pub extensions: Extensions,
 }

@@ -1,8 +1,8 @@
-//! Verifies a presented chain. AWS-LC builds the path and checks signatures, validity and policies; Go's further rules
-//! are then applied to that path, including its trust anchor.
+//! Verifies a presented chain. AWS-LC builds the path and checks signatures, validity and policies. Go's additional
+//! rules are then applied to that path, including its trust anchor.
 //!
-//! AWS-LC follows the first issuer that has the right name, whereas Go tries them all. The difference shows during a CA
-//! rotation, so AWS-LC is asked once for each plausible anchor and each choice of first intermediate.
+//! AWS-LC follows the first issuer that has the right name, whereas Go tries them all. The difference matters during a
+//! CA rotation, so AWS-LC is called once for each plausible anchor and each choice of first intermediate.
 
 use super::libcrypto::{self, KeyIds, PathError};
 use super::{Certificate, KeyType, Roots};
@@ -13,7 +13,7 @@ const ATTEMPTS_MAX: usize = 64;
 const INTERMEDIATES_MAX: usize = 16;
 /// Maximum number of possible causes in one error.
 const HINTS_MAX: usize = 4;
-/// Go's limit in handshakes.
+/// Maximum RSA key size, the same as Go's limit in handshakes.
 const RSA_BITS_MAX: usize = 8192;
 const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 0x25, 0x00];
 const UNKNOWN_AUTHORITY: &str = "x509: certificate signed by unknown authority";
@@ -56,7 +56,8 @@ pub fn parse_presented<'a>(
 }
 
 impl Roots {
-    /// `now` is in seconds since 1970.
+    /// Verifies that `leaf` chains to one of the roots, using `others` as intermediates. `now` is in seconds since
+    /// 1970.
     pub fn verify(
         &self,
         leaf: &Certificate,
@@ -102,7 +103,7 @@ impl Roots {
     }
 }
 
-/// `hints` say why candidate issuers were not used.
+/// Builds the "unknown authority" error. `hints` explain why candidate issuers were not used.
 fn unknown_authority(mut hints: Vec<String>) -> ChainError {
     hints.dedup();
     hints.truncate(HINTS_MAX);
@@ -115,7 +116,8 @@ fn unknown_authority(mut hints: Vec<String>) -> ChainError {
     })
 }
 
-/// Go uses key identifiers only to order the candidates, so they are ignored in a second round.
+/// Yields the combinations to try: key identifier mode, anchor and first intermediate. Go uses key identifiers only to
+/// order the candidates, so they are ignored in a second round.
 fn attempts<'a>(
     anchors: &[&'a Certificate],
     intermediates: usize,
@@ -126,7 +128,7 @@ fn attempts<'a>(
     })
 }
 
-/// The checks that apply to a certificate in any position.
+/// Runs the checks that apply to a certificate in any position of the chain.
 fn check_certificate(certificate: &Certificate, now: i64) -> Result<(), ChainError> {
     let Certificate {
         not_before,
@@ -197,7 +199,7 @@ fn check_path(path: &[&Certificate], purpose: Purpose) -> Result<(), ChainError>
     Ok(())
 }
 
-/// Checks the certificates below `issuer`, of which it signed the last.
+/// Checks the certificates below `issuer` in the path. `issuer` signed the last of them.
 fn check_issued(issuer: &Certificate, below: &[&Certificate]) -> Result<(), String> {
     let child = below[below.len() - 1];
     if child.issuer != issuer.subject {
@@ -229,7 +231,8 @@ fn check_issued(issuer: &Certificate, below: &[&Certificate]) -> Result<(), Stri
     })
 }
 
-/// Go never uses two such certificates in one path.
+/// Returns whether two certificates have the same subject, key and alternative names. Go never uses two such
+/// certificates in one path.
 fn is_same_entity(one: &Certificate, other: &Certificate) -> bool {
     let (a, b) = (&one.extensions, &other.extensions);
     one.subject == other.subject

@@ -10,7 +10,7 @@ pub const GENERALIZED_TIME: u8 = 0x18;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 
-/// The unread rest of a series of DER values.
+/// The unread remainder of a sequence of DER values.
 #[derive(Clone, Copy)]
 pub struct Der<'a>(pub &'a [u8]);
 

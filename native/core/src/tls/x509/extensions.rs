@@ -22,10 +22,10 @@ pub struct Extensions {
     pub ip_addresses: Vec<IpAddr>,
     pub(super) emails: Vec<String>,
     pub(super) uris: Vec<String>,
-    /// `None` without basic constraints.
+    /// The CA flag, or `None` if there is no basic constraints extension.
     pub(super) is_ca: Option<bool>,
     pub(super) path_length_max: Option<u64>,
-    /// There is a key usage, and it lacks keyCertSign.
+    /// Whether there is a key usage extension that lacks keyCertSign.
     pub(super) forbids_signing_certificates: bool,
     /// The OIDs of the extended key usages.
     pub(super) purposes: Vec<Vec<u8>>,

@@ -6,7 +6,7 @@ use super::libcrypto::{Key, KeyFormat};
 use super::pem::{self, Block};
 
 pub struct KeyPair {
-    /// In DER, the leaf first.
+    /// The certificates in DER, leaf first.
     pub chain: Vec<Vec<u8>>,
     pub key: Key,
     pub key_type: KeyType,
@@ -73,7 +73,7 @@ fn key_block(mut blocks: Vec<Block>) -> Result<Block, String> {
     })
 }
 
-/// The content determines the format. The label does not.
+/// Parses a private key. The format is detected from the content, not from the PEM label.
 fn private_key(block: &Block) -> Result<Key, String> {
     let key = key_format(&block.der).and_then(|format| Key::private(format, &block.der));
     key.ok_or_else(|| {

@@ -5,7 +5,7 @@ use aws_lc_sys as lc;
 use std::ffi::{CStr, c_int, c_long, c_ulong};
 use std::ptr::{null, null_mut};
 
-/// A non-null object of AWS-LC, and the function that frees it.
+/// A non-null AWS-LC object, and the function that frees it.
 #[derive(Debug)]
 struct Owned<T>(*mut T, unsafe extern "C" fn(*mut T));
 
@@ -195,7 +195,7 @@ pub(super) enum KeyIds {
 pub(super) enum PathError {
     /// No path leads to the anchor.
     NoIssuer,
-    /// The cause, in AWS-LC's words.
+    /// Any other failure, with AWS-LC's description.
     Other(String),
 }
 

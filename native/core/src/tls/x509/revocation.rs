@@ -15,7 +15,7 @@ impl RevokedSerials {
             .into_iter()
             .filter(|block| block.label == "X509 CRL");
         let lists: Vec<Vec<u8>> = blocks.map(|block| block.der).collect();
-        // PEM skips a damaged block, which would reinstate the certificates in it.
+        // The PEM decoder skips a corrupt block, which would silently reinstate the certificates in it.
         let begin_count = file
             .windows(19)
             .filter(|text| text == b"-----BEGIN X509 CRL")

@@ -1,20 +1,20 @@
-//! Batches: records sealed for one write, and opened again.
+//! Batches: seals records for a single write, and verifies them when they are read back.
 
 use super::record::{
     HEADER_BYTES, Kind, Malformed, RECORD_BYTES_MAX, put_record, record_at, u32_at, u64_at,
 };
 
-/// Unit of writing: batches start and end at multiples of it.
+/// The unit of writing. Batches start and end at multiples of it.
 pub const BLOCK_BYTES: usize = 4096;
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 pub const SECTOR_BYTES: usize = 512;
-/// Bytes of the record that opens each batch.
+/// Size of the record that starts each batch.
 pub const BATCH_HEAD_BYTES: usize = HEADER_BYTES + 24;
 
 const BATCH_MAGIC: u32 = 0x5774_4531;
 const PADDING_BYTE: u8 = 0xff;
 
-/// Where a batch lies; its head's CRC starts from this.
+/// The location of a batch, which seeds the CRC of its head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLocation {
     pub segment_id: u32,
@@ -32,21 +32,22 @@ impl BatchLocation {
     }
 }
 
-/// What links a batch to the one before it.
+/// Links a batch to the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Chain {
     /// Number of the next batch.
     pub number: u64,
-    /// Last CRC of the batch before it.
+    /// Last CRC of the previous batch.
     pub crc: u32,
 }
 
-/// `length` up to whole blocks.
+/// Rounds `length` up to whole blocks.
 pub fn padded(length: usize) -> usize {
     length.next_multiple_of(BLOCK_BYTES)
 }
 
-/// Whether all bytes are zero. Ordinary data is known by its first byte, long zeros go by `memcmp`.
+/// Returns whether all bytes are zero. Ordinary data usually fails on the first byte, and long runs of zeros are
+/// compared with `memcmp`.
 pub fn is_zero(bytes: &[u8]) -> bool {
     static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
     bytes
@@ -54,8 +55,8 @@ pub fn is_zero(bytes: &[u8]) -> bool {
         .all(|chunk| chunk[0] == 0 && *chunk == ZEROS[..chunk.len()])
 }
 
-/// Completes a batch in place: `batch[..used]` holds room for the head and then records without CRC,
-/// `batch.len()` is `used` in whole blocks. Returns the chain for the next batch.
+/// Completes a batch in place. `batch[..used]` must hold space for the head followed by records without CRCs, and
+/// `batch.len()` must be `used` rounded up to whole blocks. Returns the chain for the next batch.
 pub fn seal(batch: &mut [u8], used: usize, location: BatchLocation, chain: Chain) -> Chain {
     assert_eq!(batch.len(), padded(used), "seal: batch length");
     put_batch_head(batch, used, chain);
@@ -98,8 +99,8 @@ fn has_zero_sector(batch: &[u8]) -> bool {
     batch.chunks_exact(SECTOR_BYTES).any(is_zero)
 }
 
-/// Chooses a mask that leaves no sector zero, and redoes the CRCs, since the head names the mask.
-/// At most one mask a sector can fail, so the search ends.
+/// Masks the batch so that no sector is all zero, and recomputes the CRCs, because the head stores the mask. Each
+/// sector rules out at most one mask, so the search terminates.
 #[cold]
 fn seal_masked(batch: &mut [u8], used: usize, location: BatchLocation) -> u32 {
     let mut mask = 0x9e37_79b9_7f4a_7c15u64;
@@ -126,23 +127,23 @@ fn apply_mask(batch: &mut [u8], mask: u64) {
     }
 }
 
-/// What a valid batch head says.
+/// A decoded, valid batch head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHead {
     pub chain: Chain,
-    /// Bytes of records, the head included.
+    /// Total length of the records, including the head.
     pub used: usize,
     mask: u64,
 }
 
 impl BatchHead {
-    /// Whole blocks.
+    /// Returns the batch's length on disk, in bytes, rounded up to whole blocks.
     pub fn length(&self) -> usize {
         padded(self.used)
     }
 }
 
-/// Reads a batch's first sector. It is whole or not there at all, so an error is damage.
+/// Decodes the head from a batch's first sector. Sectors are written atomically, so an error means corruption.
 pub fn read_batch_head(sector: &[u8], location: BatchLocation) -> Result<BatchHead, Malformed> {
     let record = record_at(&sector[..BATCH_HEAD_BYTES], 0)?;
     if record.kind != Kind::BatchHead
@@ -172,13 +173,13 @@ pub fn read_batch_head(sector: &[u8], location: BatchLocation) -> Result<BatchHe
     })
 }
 
-/// Whether a sector that belongs to the batch was never written.
+/// Returns whether any sector of the batch was never written.
 pub fn is_torn(batch: &[u8]) -> bool {
     has_zero_sector(batch)
 }
 
-/// Unmasks a batch in place and checks every CRC and the padding. Returns the last CRC,
-/// or the position of the first damage.
+/// Unmasks a batch in place and verifies every CRC and the padding. Returns the last CRC, or the offset of the first
+/// corruption.
 pub fn verify_batch(batch: &mut [u8], head: &BatchHead) -> Result<u32, (usize, Malformed)> {
     if head.mask != 0 {
         apply_mask(batch, head.mask);

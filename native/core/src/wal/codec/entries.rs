@@ -1,11 +1,11 @@
-//! Entries records: a whole entry batch each.
+//! Encodes and decodes entries records, each of which holds one batch of Raft entries.
 
 use super::record::{Kind, Malformed, Record, SAFE_INTEGER_MAX, put_record, u32_at, u64_at};
 
-/// Bytes of an entries record's data before `ends`.
+/// Size of the fixed part of an entries record's data, which precedes `ends`.
 pub const ENTRIES_HEAD_BYTES: usize = 16;
 
-/// Appends an entries record. `ends` are positions in `bytes`, as in EntryBatch.
+/// Appends an entries record. `ends` holds each entry's end offset in `bytes`, as in `EntryBatch`.
 pub fn put_entries(
     out: &mut Vec<u8>,
     term: u64,
@@ -32,12 +32,12 @@ pub fn put_entries(
     );
 }
 
-/// The data of an entries record, checked.
+/// The validated data of an entries record.
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a> {
     pub term: u64,
     pub first_index: u64,
-    /// u32 each, little-endian.
+    /// End offset of each entry in `bytes`, as a little-endian u32.
     ends: &'a [u8],
     pub types: &'a [u8],
     pub bytes: &'a [u8],
@@ -99,7 +99,7 @@ impl<'a> Entries<'a> {
         self.first_index + self.count() as u64 - 1
     }
 
-    /// Data of the entry with this index.
+    /// Returns the data of the entry with this index.
     #[cfg(test)]
     pub fn entry(&self, index: u64) -> &'a [u8] {
         let i = (index - self.first_index) as usize;
@@ -107,7 +107,7 @@ impl<'a> Entries<'a> {
         &self.bytes[start..self.end(i)]
     }
 
-    /// Appends the entries `first..=last` as a record of their own.
+    /// Appends the entries `first..=last` as a separate record.
     pub fn put_slice(&self, out: &mut Vec<u8>, first: u64, last: u64) {
         let (lo, hi) = (
             (first - self.first_index) as usize,

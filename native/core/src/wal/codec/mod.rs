@@ -1,26 +1,26 @@
-//! Records and batches as they lie on disk. `src/storage/wal/record.ts` is the twin for records.
+//! The on-disk format of records and batches. `src/storage/wal/record.ts` is the TypeScript counterpart for records.
 //!
-//! A record, little-endian, its length a multiple of 8:
+//! A record is little-endian, and its length is a multiple of 8:
 //!
 //! ```text
-//!  0 u32 crc      CRC32C of bytes 4.., continued from the record before it in the batch
-//!  4 u32 length   of the whole record, this header and the padding included
+//!  0 u32 crc      CRC32C of bytes 4.., continued from the previous record in the batch
+//!  4 u32 length   of the whole record, including this header and the padding
 //!  8 u8  kind     see [`Kind`]
-//!  9 u8  padding  zero bytes at the end, 0..=7
+//!  9 u8  padding  number of zero bytes at the end, 0..=7
 //! 10 u16 flags
 //! 12 u32 0
-//! 16 u64 index    of the record's first entry, of a mark, or what the kind says
+//! 16 u64 index    of the first entry, of the snapshot mark, or as defined by the kind
 //! 24 data
 //! ```
 //!
-//! A batch is what one `pwrite` and one `fdatasync` make durable: a [`Kind::BatchHead`] record, then
-//! further records, then `0xff` up to the next 4 KiB. The head's CRC starts from segment ID, sequence
-//! and offset, so that a block at the wrong place or left from another life of the file never counts,
-//! and the head names the last CRC of the batch before it, across segments.
+//! A batch is the unit that one `pwrite` and one `fdatasync` make durable: a [`Kind::BatchHead`] record, further
+//! records, and `0xff` padding up to the next 4 KiB boundary. The head's CRC is seeded with the segment ID, sequence
+//! number and offset, so a misplaced block, or one left from before the file was recycled, is never valid. The head
+//! also holds the last CRC of the previous batch, which chains batches across segments.
 //!
-//! No 512-byte sector of a batch is all zero: where the data would make one, everything behind the
-//! first sector is XORed with a mask that the head names. A sector of zeros inside a batch is therefore
-//! always one that was never written, which is what tells a torn batch from a damaged one.
+//! No 512-byte sector of a batch is all zero. If the data would produce one, everything after the first sector is XORed
+//! with a mask stored in the head. An all-zero sector inside a batch is therefore always one that was never written,
+//! which distinguishes a torn batch from a corrupt one.
 
 mod batch;
 mod entries;

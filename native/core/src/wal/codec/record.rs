@@ -1,34 +1,34 @@
-//! Single records: header, and the data of all kinds but entries.
+//! Encodes and decodes record headers, and the data of all record kinds except entries.
 
 use std::fmt;
 
-/// Bytes of a record before its data.
+/// Size of a record's header.
 pub const HEADER_BYTES: usize = 24;
-/// No record, and no batch, is longer; a length beyond it is damage.
+/// Maximum length of a record or a batch. A larger length indicates corruption.
 pub const RECORD_BYTES_MAX: usize = 1 << 30;
-/// Indexes and terms are JavaScript numbers.
+/// Maximum index or term, because JavaScript represents them as doubles.
 pub(super) const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 const FORMAT_VERSION: u64 = 1;
 
-/// What a record says.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
-    /// Opens a batch; index = the batch's number.
+    /// Starts a batch. `index` is the batch number.
     BatchHead = 1,
-    /// Opens a segment; index = the last entry's index before it.
+    /// Starts a segment. `index` is that of the last entry before the segment.
     SegmentHead = 2,
-    /// Cluster and member ID, opaque here.
+    /// The cluster and member IDs, which are opaque to the WAL.
     Metadata = 3,
     HardState = 4,
-    /// Entries up to index are in the store. With [`FLAG_INSTALL`] the log starts anew behind it.
+    /// The store contains all entries up to `index`. With [`FLAG_INSTALL`], the Raft log restarts after that index.
     SnapshotMark = 5,
-    /// One whole entry batch; index = that of its first entry.
+    /// One batch of Raft entries. `index` is that of the first.
     Entries = 6,
 }
 
-/// Of a snapshot mark: all entries before the mark are void, also those with a higher index.
+/// Snapshot mark flag: all entries written before the mark are invalid, even those with a higher index.
 const FLAG_INSTALL: u16 = 1;
 
 impl Kind {
@@ -45,7 +45,7 @@ impl Kind {
     }
 }
 
-/// Why bytes are not what the format says. Segment and offset are added by the reader.
+/// Describes a format violation. The reader adds the segment and offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
@@ -63,12 +63,12 @@ pub struct HardState {
     pub commit: u64,
 }
 
-/// Entries up to `index` are in the store, and the members were `conf_state` there.
+/// Records that the store contains all entries up to `index`, and that the membership at that index was `conf_state`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SnapshotMark {
     pub index: u64,
     pub term: u64,
-    /// The snapshot came from another member: the log starts anew behind it.
+    /// Whether the snapshot was received from a peer, so that the Raft log restarts after it.
     pub install: bool,
     pub conf_state: Vec<u8>,
 }
@@ -85,21 +85,21 @@ pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-/// One record as read: a view of its batch.
+/// A decoded record, which borrows from its batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     pub kind: Kind,
     pub flags: u16,
     pub index: u64,
-    /// Without the padding.
+    /// The record's data, without the padding.
     pub data: &'a [u8],
-    /// Where in the batch the record starts.
+    /// Offset of the record in its batch.
     pub at: usize,
-    /// Its whole length.
+    /// Total length, including the header and the padding.
     pub length: usize,
 }
 
-/// Reads the record at `at` of `bytes` without looking at its CRC.
+/// Decodes the record at offset `at` of `bytes`, without verifying its CRC.
 pub fn record_at(bytes: &[u8], at: usize) -> Result<Record<'_>, Malformed> {
     let rest = bytes
         .get(at..)
@@ -179,7 +179,8 @@ pub fn put_snapshot_mark(out: &mut Vec<u8>, mark: &SnapshotMark) {
     );
 }
 
-/// The head of a segment of `segment_bytes`; `last_index` is the log's last index before it.
+/// Appends the head record for a segment of size `segment_bytes`. `last_index` is the last entry index before the
+/// segment.
 pub fn put_segment_head(out: &mut Vec<u8>, segment_bytes: u64, last_index: u64) {
     let parts = [FORMAT_VERSION.to_le_bytes(), segment_bytes.to_le_bytes()];
     put_record(
@@ -223,7 +224,7 @@ pub fn read_snapshot_mark(record: &Record<'_>) -> Result<SnapshotMark, Malformed
     })
 }
 
-/// A segment's size as its head says.
+/// Returns the segment size that a segment head records.
 pub fn read_segment_head(record: &Record<'_>) -> Result<u64, Malformed> {
     if record.data.len() != 16 {
         return Err(Malformed("invalid segment head length"));
@@ -234,7 +235,7 @@ pub fn read_segment_head(record: &Record<'_>) -> Result<u64, Malformed> {
     Ok(u64_at(record.data, 8))
 }
 
-/// Walks the records after the head of a batch that `open_batch` has checked, or of an unsealed one.
+/// Visits the records after the head of a batch, which is either unsealed or has passed `verify_batch`.
 pub fn for_each_record<'a, E>(
     records: &'a [u8],
     mut visit: impl FnMut(Record<'a>) -> Result<(), E>,

@@ -1,4 +1,5 @@
-//! A small log cut, flipped, zeroed and overwritten at every sector: each outcome is the right one.
+//! Truncates, flips, zeroes and overwrites every sector of a small WAL, and checks that recovery gives the right result
+//! each time.
 
 use super::mem_disk::{Faults, MemDisk};
 use super::model::{Model, create, normalized, open, options, read_log};
@@ -6,14 +7,14 @@ use super::random::{Random, seed};
 use crate::wal::codec::{SECTOR_BYTES, is_zero, record_at};
 use crate::wal::error::WalError;
 
-/// A log of one batch an append, and where each batch lies.
+/// A WAL with one batch per append, and the location of each batch.
 struct Sample {
     disk: MemDisk,
-    /// After each append; the first is the empty log.
+    /// The expected state after each append. The first element is the empty WAL.
     models: Vec<Model>,
-    /// Segment name, start, end of each batch; those that open segments, too.
+    /// Segment name, start and end of each batch, including segment heads.
     batches: Vec<(String, usize, usize)>,
-    /// Number of appends before the batch, for each batch.
+    /// For each batch, the number of appends before it.
     appends_before: Vec<usize>,
 }
 
@@ -74,7 +75,7 @@ impl Sample {
         disk
     }
 
-    /// The log as it was after so many appends.
+    /// Asserts that `disk` holds the WAL as it was after `appends` appends.
     fn expect(&self, disk: &MemDisk, appends: usize, what: &str) {
         let found = read_log(disk).unwrap_or_else(|error| panic!("{what}: {error}"));
         assert!(
@@ -98,7 +99,7 @@ impl Sample {
     }
 }
 
-/// (a) What was written after some moment is not there: that moment's acknowledged appends are.
+/// If all writes after some point are missing, the appends acknowledged before that point are recovered.
 #[test]
 fn recovers_all_earlier_batches_when_the_wal_ends_at_any_sector() {
     let sample = sample(40, 3000, 1);
@@ -124,7 +125,7 @@ fn recovers_all_earlier_batches_when_the_wal_ends_at_any_sector() {
     }
 }
 
-/// (a) A file that was shortened is not one that a crash left.
+/// A crash cannot shorten a segment, so a short one is corrupt.
 #[test]
 fn rejects_a_truncated_segment() {
     let sample = sample(30, 3000, 2);
@@ -146,7 +147,7 @@ fn rejects_a_truncated_segment() {
     }
 }
 
-/// (b) A damaged sector is named, unless it is one of zeros in the newest batch.
+/// A corrupt sector is reported with its location, unless it is a zeroed sector in the last batch.
 #[test]
 fn reports_the_location_of_every_corrupt_sector() {
     let sample = sample(40, 3000, 3);
@@ -195,7 +196,7 @@ fn flipped(sector: &[u8], random: &mut Random) -> Vec<u8> {
     sector
 }
 
-/// (b) A batch that is whole, and at its place, but belongs to another history of the same segment.
+/// The batch is intact and at the right location, but comes from a different history of the same segment.
 #[test]
 fn rejects_a_batch_that_breaks_the_chain() {
     let history = |fill: u8| {
@@ -216,7 +217,7 @@ fn rejects_a_batch_that_breaks_the_chain() {
         locations,
         "both histories have the same batch locations"
     );
-    // The head and the first batch of a history have nothing but what is the same before them.
+    // Skip the segment head and the first batch, whose predecessors are identical in both histories.
     for (name, start, end) in &locations[2..] {
         let disk = one.copy();
         let mut bytes = disk.bytes(name);
@@ -236,13 +237,13 @@ fn rejects_a_batch_that_breaks_the_chain() {
     }
 }
 
-/// (b) Bits behind the log's end, where there should be zeros.
+/// Nonzero bytes after the end of the WAL, where there should be zeros.
 #[test]
 fn rejects_garbage_directly_after_the_end() {
     let sample = sample(10, 3000, 4);
     let (name, _, end) = sample.newest().clone();
     for at in (end..sample.disk.bytes(&name).len()).step_by(4096) {
-        // A block that begins with zeros looks like a batch whose first sector was lost.
+        // Garbage after a zero block looks like a torn batch whose first sector was lost.
         let disk = sample.corrupted_copy(&name, |bytes| bytes[at] = 1);
         if at == end {
             let rejected = sample.expect_rejection(&disk, "first block after the end");
@@ -253,7 +254,7 @@ fn rejects_garbage_directly_after_the_end() {
     }
 }
 
-/// (c) Any sectors of the newest batch may be missing.
+/// Any subset of the last batch's sectors may be missing.
 #[test]
 fn truncates_a_last_batch_with_missing_sectors() {
     for (entry_bytes_max, seed) in [(60, 5), (5000, 6), (9000, 7)] {
@@ -302,7 +303,8 @@ fn zeroes_a_torn_batch_before_appending() {
     }
 }
 
-/// A power cut while the first batch after a cut is written: what is left of the one that was cut must not count.
+/// If power fails while the first batch after a truncation is written, the remains of the torn batch must not be
+/// recovered.
 #[test]
 fn a_power_failure_after_truncation_does_not_revive_the_torn_batch() {
     let sample = sample(12, 9000, 6);
@@ -341,7 +343,7 @@ fn a_power_failure_after_truncation_does_not_revive_the_torn_batch() {
     assert!(images > 50, "{images} images");
 }
 
-/// Seeded mutations of a whole log: no panic, and never anything but a first part of the log.
+/// Seeded mutations of a whole WAL never cause a panic, and never yield anything but a prefix of the original.
 #[test]
 fn mutated_logs_never_read_as_another_log() {
     let seed = seed(77);

@@ -1,4 +1,5 @@
-//! Power cuts at any operation: what was acknowledged is there, and the log is one that was once.
+//! Simulates a power failure at arbitrary operations. Every acknowledged append must survive, and the recovered WAL
+//! must equal one of its earlier states.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +9,7 @@ use super::model::{Model, TestWal, create, model_of, normalized, open, options};
 use super::random::{Random, seed};
 use crate::wal::error::WalError;
 
-/// Appends at random until an image of the disk was taken. Returns the models after each append.
+/// Appends random records until a disk image has been captured. Returns the model after each append.
 fn write(log: &TestWal, random: &mut Random, start: Model, captured: &AtomicU64) -> Vec<Model> {
     let mut models = vec![start];
     while captured.load(Ordering::SeqCst) == u64::MAX && models.len() < 300 {
@@ -27,7 +28,8 @@ fn write(log: &TestWal, random: &mut Random, start: Model, captured: &AtomicU64)
     models
 }
 
-/// One life of a log up to a power cut at the operation `at`, and what is left behind.
+/// Runs the WAL until a power failure at operation `at`. Returns the surviving disk, the model after each append, and
+/// the number of acknowledged appends.
 fn run_until_crash(
     disk: &MemDisk,
     log: &TestWal,

@@ -1,4 +1,4 @@
-//! Rolling, recycling, releasing, group commit, failures.
+//! Tests of segment rollover, recycling and release, group commit, inline appends, and failures.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -60,7 +60,7 @@ fn segments(disk: &MemDisk) -> Vec<String> {
         .collect()
 }
 
-/// Until the preparer has come so far.
+/// Waits until the preallocation thread has brought the number of segments to `count`.
 fn wait_for_segments(disk: &MemDisk, count: usize) {
     while segments(disk).len() != count {
         std::thread::yield_now();
@@ -141,7 +141,8 @@ fn random_appends_read_back_over_many_segments() {
     assert_eq!(normalized(&read_log(&disk).unwrap()), normalized(&model));
 }
 
-/// A log of 16 entries on a quick disk, with its first spare. It never rolls, so that only appends write.
+/// Returns a WAL with 16 entries on a fast disk, with its first spare ready. It never rolls over, so only appends cause
+/// writes.
 fn fast_wal(disk: &MemDisk) -> TestWal {
     let large = Options {
         segment_bytes: 1 << 20,
@@ -156,7 +157,8 @@ fn fast_wal(disk: &MemDisk) -> TestWal {
     log
 }
 
-/// The writer's thread rests a moment after it has told of its last batch.
+/// Appends from index `first` on until one append is written inline, and returns its index. The writer thread may still
+/// be busy just after it reports a batch.
 fn append_until_inline(log: &TestWal, records: impl Fn(u64) -> Vec<u8>, first: u64) -> u64 {
     for index in first.. {
         if log.wal.append_inline(&records(index), index) {
@@ -223,7 +225,7 @@ fn a_failed_inline_sync_is_final() {
         ..Faults::default()
     });
     assert!(!log.wal.append_inline(&entry(last + 1, b"lost"), last + 1));
-    // Was the disk slow a moment ago, the thread has taken it.
+    // If the disk was just slow, the writer thread handles the append instead.
     log.tracker.wait(|_, flags| flags & FLAG_FAILED != 0);
     let writes = disk.counts().0;
     assert!(!log.wal.append_inline(&entry(last + 1, b"lost"), last + 2));
@@ -259,7 +261,7 @@ fn queued_appends_share_one_sync() {
     log.tracker.wait_durable(1000);
     let syncs = disk.counts().1 - before;
     log.wal.close();
-    // One for the spare, and less than one for every ten appends.
+    // One sync is for the spare, and there is less than one per ten appends.
     assert!(syncs < 100, "{syncs} syncs");
     assert!(log.tracker.wakes() <= syncs);
     assert_eq!(read_log(&disk).unwrap().entries.len(), 1000);
@@ -278,7 +280,7 @@ fn a_single_append_may_exceed_the_batch_size_limit() {
     let model = read_log(&disk).unwrap();
     assert_eq!(model.entries[&2].2, large);
     assert_eq!(model.entries[&3].2, b"small");
-    // It got a segment larger than the others.
+    // The large append got an enlarged segment.
     assert!(
         segments(&disk)
             .iter()
@@ -296,7 +298,7 @@ fn recycles_or_removes_released_segments_but_keeps_those_after_the_mark() {
     let log = create(&disk, options()).unwrap();
     append_each(&log, 1, 100);
     wait_for_segments(&disk, 16);
-    // Without a mark everything is needed.
+    // Without a snapshot mark, every segment is still needed.
     log.wal.release(100);
     log.wal.close();
     assert_eq!(segments(&disk).len(), 16);
@@ -326,7 +328,7 @@ fn recycles_or_removes_released_segments_but_keeps_those_after_the_mark() {
         normalized(&model_of(&recovered, &mut replay).unwrap()),
         normalized(&model)
     );
-    // A temporary file of the last run is gone.
+    // The temporary file from the previous run has been removed.
     log.wal.close();
     assert!(disk.names().iter().all(|name| !name.ends_with(".tmp")));
 }
@@ -339,7 +341,7 @@ fn a_recycled_segment_is_zero_before_it_is_used() {
         append_each(&log, round * 10 + 1, round * 10 + 10);
         let mut records = Vec::new();
         mark(&mut records, round * 10 + 10);
-        // The token may stay: it says no more than that everything before is durable.
+        // Reusing a token is fine: it only means that everything before it is durable.
         log.wal.append(&records, round * 10 + 10);
         log.wal.release(round * 10 + 10);
     }
@@ -349,7 +351,7 @@ fn a_recycled_segment_is_zero_before_it_is_used() {
     assert_eq!((model.entries.len(), model.mark.unwrap().index), (0, 300));
 }
 
-/// Space that is only allocated costs a write of the file system's own at each sync of a fresh block.
+/// With space that is only allocated, each sync of a fresh block also has to write file system metadata.
 #[test]
 fn every_segment_is_fully_written_before_use() {
     let disk = MemDisk::default();
@@ -408,14 +410,15 @@ fn a_failed_sync_is_final() {
     );
 }
 
-/// The writer waits for a spare that cannot be made: it is told, whoever comes first, and nothing is written after.
+/// A writer waiting for a spare that cannot be created must see the failure, whichever thread runs first, and nothing
+/// is written afterward.
 #[test]
 fn a_preallocation_failure_stops_the_wal_and_wakes_a_waiting_writer() {
     for round in 0..100 {
         let disk = MemDisk::default();
         let log = create(&disk, options()).unwrap();
         wait_for_segments(&disk, 2);
-        // The roll's own writes and those of the next spare begin here; one of them fails.
+        // The next writes belong to the rollover and to the next spare. One of them fails.
         append_each(&log, 1, 6);
         disk.set_faults(Faults {
             write: Some((disk.counts().0 + 3 + round % 8, libc::EIO)),
@@ -468,7 +471,7 @@ fn reports_low_space_early_and_clears_it_when_space_returns() {
         capacity: Some(2 * (64 << 10) + 1000),
         ..Faults::default()
     });
-    // Into the spare; another one cannot be made.
+    // Roll over into the spare. There is no space for another one.
     append_each(&log, 1, 10);
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
     append_each(&log, 11, 12);
@@ -610,7 +613,7 @@ fn segments_of_another_size_are_read_and_followed_by_new_ones() {
     );
 }
 
-/// Whether this process has a segment below `dir` open past the page cache, as the system says.
+/// Returns whether this process has a segment under `dir` open with `O_DIRECT`, according to /proc.
 #[cfg(target_os = "linux")]
 fn is_open_with_direct_io(dir: &std::path::Path) -> bool {
     let is_direct = |entry: std::fs::DirEntry| -> Option<bool> {

@@ -1,4 +1,4 @@
-//! A disk in memory that forgets what was not synced, sector by sector, and fails on request.
+//! An in-memory disk that injects faults, and loses unsynced sectors in a simulated power failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,13 +12,13 @@ use crate::wal::shared::lock;
 
 #[derive(Clone, Default)]
 struct Inode {
-    /// What a reader sees.
+    /// The contents that a reader sees.
     data: Vec<u8>,
-    /// What survives for certain.
+    /// The contents that are guaranteed to survive a power failure.
     durable: Vec<u8>,
-    /// Sectors written since the last sync, in order; any of them may survive.
+    /// Sectors written since the last sync, in order. Any subset of them may survive.
     pending: Vec<(usize, Vec<u8>)>,
-    /// Sectors that were ever written, not only allocated.
+    /// Sectors that have been written, as opposed to only allocated.
     written: BTreeSet<usize>,
 }
 
@@ -29,20 +29,20 @@ enum DirChange {
     Remove(String),
 }
 
-/// What goes wrong, and when.
+/// The faults to inject, and when.
 #[derive(Clone, Default)]
 pub struct Faults {
     /// The sync with this number (counted from 0) and all later ones fail.
     pub sync: Option<u64>,
     /// The write with this number fails with this error.
     pub write: Option<(u64, i32)>,
-    /// Bytes that files may take in all.
+    /// Maximum total size of all files.
     pub capacity: Option<u64>,
-    /// Direct access is refused.
+    /// Opening a file for direct I/O fails.
     pub no_direct: bool,
-    /// The folder cannot be listed, for this reason.
+    /// Listing the directory fails with this error number.
     pub list: Option<i32>,
-    /// At the operation with this number an image of the disk is kept.
+    /// An image of the disk is captured at the operation with this number.
     pub capture: Option<u64>,
 }
 
@@ -59,7 +59,7 @@ struct State {
     writes: u64,
     operations: u64,
     captured: Option<Box<State>>,
-    /// Names that were opened with direct access, for tests of it.
+    /// Names of the files that were opened for direct I/O.
     direct: BTreeSet<String>,
 }
 
@@ -68,7 +68,7 @@ type OnCapture = Box<dyn FnMut() + Send>;
 #[derive(Clone, Default)]
 pub struct MemDisk {
     state: Arc<Mutex<State>>,
-    /// Called just before the image is taken; must not use the disk.
+    /// Called just before the image is captured. Must not use the disk.
     on_capture: Arc<Mutex<Option<OnCapture>>>,
 }
 
@@ -108,8 +108,8 @@ impl State {
             .sum()
     }
 
-    /// What a power cut leaves: synced data, any of the unsynced sectors, some first part of the
-    /// changes of the directory.
+    /// Returns the state after a power failure: all synced data, a random subset of the unsynced sectors, and a random
+    /// prefix of the directory changes.
     fn crashed(&self, random: &mut Random) -> State {
         let mut after = State {
             next_inode: self.next_inode,
@@ -162,7 +162,7 @@ impl MemDisk {
         *lock(&self.on_capture) = Some(call);
     }
 
-    /// The disk as a power cut at the captured moment leaves it.
+    /// Returns the disk as it would be after a power failure at the time of the capture.
     pub fn captured(&self, random: &mut Random) -> Option<MemDisk> {
         let state = lock(&self.state);
         state
@@ -171,12 +171,12 @@ impl MemDisk {
             .map(|captured| Self::of(captured.crashed(random)))
     }
 
-    /// The disk as a power cut now leaves it.
+    /// Returns the disk as it would be after a power failure now.
     pub fn crashed(&self, random: &mut Random) -> MemDisk {
         Self::of(lock(&self.state).crashed(random))
     }
 
-    /// A copy to be damaged, with everything durable.
+    /// Returns an unlocked copy without faults, for a test to corrupt.
     pub fn copy(&self) -> MemDisk {
         let mut state = lock(&self.state).clone();
         (state.locked, state.faults) = (false, Faults::default());
@@ -212,7 +212,7 @@ impl MemDisk {
         );
     }
 
-    /// How many bytes of a file were written at least once.
+    /// Returns the number of bytes of a file that were written at least once.
     pub fn written_bytes(&self, name: &str) -> usize {
         let state = lock(&self.state);
         state.inodes[&state.names[name]].written.len() * SECTOR_BYTES
@@ -227,7 +227,7 @@ impl MemDisk {
         let number = state.operations;
         state.operations += 1;
         if state.faults.capture == Some(number) && state.captured.is_none() {
-            // What was acknowledged is asked for first: another thread may go on meanwhile.
+            // Record what has been acknowledged before capturing, because another thread may make progress in between.
             if let Some(call) = lock(&self.on_capture).as_mut() {
                 call();
             }

@@ -1,4 +1,4 @@
-//! Tests of the whole log on a disk in memory.
+//! Tests of the whole WAL on an in-memory disk.
 
 mod corruption;
 mod crash;

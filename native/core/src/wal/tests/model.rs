@@ -1,4 +1,4 @@
-//! An obvious model of the log, a random member that writes to both, and helpers.
+//! A simple reference model of the WAL, a generator of random appends for both the model and the WAL, and test helpers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::wal::replay::Replay;
 use crate::wal::scan::scan;
 use crate::wal::shared::{FLAG_FAILED, Notify, Options, Progress, lock};
 
-/// What the log says: entries behind the mark, and the rest of the state.
+/// The logical contents of a WAL: the entries after the snapshot mark, and the remaining state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model {
     pub hard_state: Option<HardState>,
@@ -74,7 +74,7 @@ impl Model {
         self.mark = Some(mark);
     }
 
-    /// One append as a member could make it.
+    /// Generates one append that a member could make, applies it to the model, and returns its records.
     pub fn random_append(&mut self, random: &mut Random, entry_bytes_max: u64) -> Vec<u8> {
         let mut records = Vec::new();
         match random.below(20) {
@@ -99,7 +99,7 @@ impl Model {
         records
     }
 
-    /// One entry of 100 bytes.
+    /// Generates an append of one 100-byte entry.
     pub fn append_one(&mut self, fill: u8) -> Vec<u8> {
         let mut records = Vec::new();
         let first = self.last_index() + 1;
@@ -112,7 +112,7 @@ impl Model {
         let data: Vec<Vec<u8>> = (0..1 + random.below(4))
             .map(|_| {
                 let length = random.below(entry_bytes_max) as usize;
-                // Zeros are what torn batches are told by, so data is often full of them.
+                // Torn batches are detected by zeros, so the data is often all zeros.
                 if random.below(3) == 0 {
                     vec![0; length]
                 } else {
@@ -135,7 +135,7 @@ impl Model {
         }
     }
 
-    /// A new leader rewrites the uncommitted tail.
+    /// Simulates a new leader that overwrites the uncommitted tail.
     fn append_new_term(&mut self, records: &mut Vec<u8>, random: &mut Random) {
         let term = self.term() + 1;
         let first = self.commit() + 1 + random.below(self.last_index() - self.commit() + 1);
@@ -170,7 +170,7 @@ impl Model {
     }
 }
 
-/// What a log says when it is opened.
+/// Builds the model from the state recovered when a WAL was opened.
 pub fn model_of(recovered: &Recovered, replay: &mut Replay) -> Result<Model, WalError> {
     let mut entries = BTreeMap::new();
     let mut chunk = Vec::new();
@@ -205,7 +205,7 @@ pub fn model_of(recovered: &Recovered, replay: &mut Replay) -> Result<Model, Wal
     })
 }
 
-/// Models are compared with marks as plain ones: a segment head keeps only that.
+/// Clears the mark's `install` flag for comparison, because segment heads do not preserve it.
 pub fn normalized(model: &Model) -> Model {
     let mut model = model.clone();
     if let Some(mark) = &mut model.mark {
@@ -223,7 +223,7 @@ pub fn options() -> Options {
     }
 }
 
-/// Reads a log without opening it for writing.
+/// Reads a WAL without opening it for writing.
 pub fn read_log(disk: &MemDisk) -> Result<Model, WalError> {
     let mut scan = scan(disk, Path::new("/wal"))?;
     let recovered = Recovered {
@@ -240,7 +240,7 @@ pub fn read_log(disk: &MemDisk) -> Result<Model, WalError> {
     )
 }
 
-/// Follows a log's progress.
+/// Tracks a WAL's progress, so that tests can wait for it.
 #[derive(Default)]
 pub struct ProgressTracker {
     wal: OnceLock<Weak<Wal>>,
@@ -268,7 +268,8 @@ impl ProgressTracker {
 
     fn poll(&self) {
         if let Some(wal) = self.wal.get().and_then(Weak::upgrade) {
-            // Both threads of a log tell of news: whoever looks first must also note it first.
+            // Both WAL threads notify. Poll under the lock, so that results are recorded in the order in which they
+            // were read.
             let mut progress = lock(&self.progress);
             let Progress { durable, flags } = wal.poll();
             assert!(durable >= progress.0, "the durable token decreased");
@@ -278,7 +279,7 @@ impl ProgressTracker {
         }
     }
 
-    /// Waits until `wanted` holds of (durable, flags).
+    /// Waits until `wanted(durable, flags)` is true.
     pub fn wait(&self, wanted: impl Fn(u64, u32) -> bool) {
         let mut progress = lock(&self.progress);
         while !wanted(progress.0, progress.1) {
@@ -286,7 +287,7 @@ impl ProgressTracker {
         }
     }
 
-    /// Waits until the token is durable, or the log has failed.
+    /// Waits until the token is durable or the WAL has failed.
     pub fn wait_durable(&self, token: u64) {
         self.wait(|durable, flags| durable >= token || flags & FLAG_FAILED != 0);
     }
@@ -296,14 +297,14 @@ impl ProgressTracker {
     }
 }
 
-/// An open log with its follower.
+/// An open WAL and its progress tracker.
 pub struct TestWal {
     pub wal: Arc<Wal>,
     pub tracker: Arc<ProgressTracker>,
 }
 
 impl Drop for TestWal {
-    /// The follower may hold the log for a moment, so it is closed here, not when the last one drops it.
+    /// Closes the WAL explicitly, because the tracker may briefly hold the last reference.
     fn drop(&mut self) {
         self.wal.close();
     }

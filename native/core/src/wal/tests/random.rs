@@ -1,4 +1,4 @@
-//! Seeded randomness (xorshift64*).
+//! A seeded pseudorandom number generator (xorshift64*).
 
 pub struct Random(u64);
 
@@ -23,7 +23,7 @@ impl Random {
     }
 }
 
-/// The seed of a test run: `SEED` in the environment, else this one.
+/// Returns the seed for a test run: the `SEED` environment variable, or `default`.
 pub fn seed(default: u64) -> u64 {
     std::env::var("SEED")
         .ok()

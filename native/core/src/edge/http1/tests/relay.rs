@@ -1,18 +1,18 @@
-//! Requests of plain HTTP over HTTP/2, and their answers, at the connection.
+//! Tests of non-gRPC requests over HTTP/2 and their responses, at the level of a `Connection`.
 
 use super::*;
 use crate::edge::frame::kind;
 use crate::edge::hpack::Decoder;
 use crate::edge::tests::{Harness, fields, framed, literal};
 
-/// A connection of a client that speaks both.
+/// Returns a harness whose connection serves both gRPC and plain HTTP.
 fn mixed_harness() -> Harness {
     let mut harness = Harness::new(|_| {});
     harness.connection.protocols = ServedProtocols::Both;
     harness
 }
 
-/// The head of a POST.
+/// Returns the header block of a POST request.
 fn post(content_type: &str) -> Vec<u8> {
     let mut block = vec![0x83, 0x87];
     literal(&mut block, ":path", "/v3/kv/range");
@@ -93,7 +93,7 @@ fn detects_grpc_by_content_type() {
     harness.unary(1, b"x");
     assert_eq!(harness.calls().len(), 1);
     assert!(harness.context.relayed.is_empty());
-    // What only looks like it is refused as by gRPC.
+    // A content type that only resembles gRPC's is rejected by the gRPC path instead of being relayed.
     harness
         .frame(
             kind::HEADERS,

@@ -1,4 +1,4 @@
-//! An HTTP/1.1 connection between a client and an HTTP server, over pairs of Unix sockets.
+//! Tests of the HTTP/1.1 proxy between a client and an HTTP server, over Unix socket pairs.
 
 use super::*;
 use crate::edge::http1::head::HEAD_BYTES_MAX;
@@ -57,7 +57,7 @@ impl Harness {
         }
     }
 
-    /// The client sends.
+    /// Sends `text` from the client.
     fn client_send(&mut self, text: &str) -> Step {
         let mut rest = text.as_bytes();
         loop {
@@ -72,13 +72,13 @@ impl Harness {
         }
     }
 
-    /// What the HTTP server has got.
+    /// Returns the new data that the HTTP server has received.
     fn server_read(&mut self) -> String {
         self.run();
         self.server.as_mut().map(read_all).unwrap_or_default()
     }
 
-    /// The HTTP server answers.
+    /// Sends `text` from the HTTP server.
     fn server_send(&mut self, text: &str) -> Step {
         let server = self.server.as_mut().expect("connected");
         server
@@ -87,7 +87,7 @@ impl Harness {
         self.run()
     }
 
-    /// What the client has got.
+    /// Returns the new data that the client has received.
     fn client_read(&mut self) -> String {
         self.run();
         read_all(&mut self.client)
@@ -96,7 +96,7 @@ impl Harness {
 
 fn read_all(socket: &mut UnixStream) -> String {
     let mut all = Vec::new();
-    // Ends with what is there: the socket does not block.
+    // The socket is non-blocking, so this returns after reading the available data.
     let _ = socket.read_to_end(&mut all);
     String::from_utf8(all).expect("text")
 }
@@ -107,7 +107,7 @@ fn is_at_eof(socket: &mut UnixStream) -> bool {
 
 const GET: &str = "GET /a HTTP/1.1\r\nHost: x\r\n\r\n";
 const HI: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
-/// A stream with one message, as the HTTP server sends it, and as the client gets it.
+/// A streamed response with one message, as the HTTP server sends it. `CHUNKED` is what the client receives.
 const STREAM: &str =
     "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n6\r\n\0\0\0\x02hi\r\n0\r\n\r\n";
 const CHUNKED: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n";
@@ -212,7 +212,7 @@ fn reconnects_after_the_http_server_closes_an_idle_connection() {
         harness.server = None;
         assert_eq!(harness.run(), Step::Blocked);
     }
-    // And we give it up before that.
+    // The splice also closes an idle connection itself, before the HTTP server would.
     harness.client_send(GET);
     harness.server_send(HI);
     for _ in 0..SERVER_IDLE_SECS {
@@ -330,7 +330,7 @@ fn aborts_the_request_when_the_client_disconnects() {
     let mut harness = Harness::new();
     harness.client_send(GET);
     harness.server_read();
-    // What it has not read breaks the connection when it goes.
+    // Closing a socket that has unread data resets the connection.
     harness.server_send("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nab");
     harness.client = UnixStream::pair().expect("a pair").0;
     assert_eq!(harness.run(), Step::Closed);
