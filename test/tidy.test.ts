@@ -11,10 +11,13 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { packageRoot } from "../src/platform/base/index.js";
 import { options } from "../src/platform/config/index.js";
+import { unusedExportFindings } from "./tidy/exports.js";
 import { importTable, layerOrder } from "./tidy/import-table.js";
 import { cycleFindings, importFindings, layerFindings } from "./tidy/imports.js";
+import { linkFindings } from "./tidy/links.js";
 import * as rules from "./tidy/rules.js";
 import { readTree, type Tree } from "./tidy/tree.js";
+import { vocabularyFindings } from "./tidy/vocabulary.js";
 
 const tree = readTree(packageRoot());
 
@@ -119,6 +122,8 @@ interface Example {
 
 const path = "src/low/a.ts";
 
+const oldTerm = "folder";
+
 const examples: Readonly<Record<string, Example>> = {
   "code named in the docs exists": {
     rule: rules.namedCodeFindings,
@@ -173,6 +178,48 @@ const examples: Readonly<Record<string, Example>> = {
     rule: rules.todoFindings,
     bad: [file(path, `// ${"TO"}DO later`)],
     good: [file(path, `// ${"TO"}DO(#4): watch`)],
+  },
+  "every export is imported": {
+    rule: unusedExportFindings,
+    bad: [
+      file(path, "export const a = 1;"),
+      treeOf({
+        [path]: "export type A = 1;",
+        "src/low/index.ts": 'export type { A } from "./a.js";',
+        "test/a.ts": 'import type { A } from "../src/low/a.js";',
+      }),
+    ],
+    good: [
+      treeOf({
+        [path]: "export const a = 1;",
+        "src/low/index.ts": 'export { a as b } from "./a.js";',
+        "test/a.ts": 'import { b } from "../src/low/index.js";',
+      }),
+    ],
+  },
+  "links lead to a page and a heading": {
+    rule: linkFindings,
+    bad: [file("README.md", "[a](b.md)"), file("README.md", "# One\n[a](#two)"), file(path, `// See ${"docs"}/a.md.`)],
+    good: [
+      treeOf({
+        "README.md": "[a](src/), [b](a.md#the-x-flag), [c](https://etcd.io)",
+        "a.md": "## The `x` flag",
+        [path]: "",
+      }),
+    ],
+  },
+  "text uses standard terms": {
+    rule: vocabularyFindings,
+    bad: [
+      file("README.md", `The data ${oldTerm} is locked.`),
+      file(path, `/** Locks the ${oldTerm}. */`),
+      file(path, `logger.warn("the ${oldTerm} is locked");`),
+      file("native/core/src/a.rs", `/// Requests ${"under"}\n/// way.`),
+    ],
+    good: [
+      file("README.md", `Use --${oldTerm}.`),
+      file(path, `const ${oldTerm} = "${oldTerm}"; // See \`${oldTerm}\`.`),
+    ],
   },
   "top-level layout": {
     rule: rules.layoutFindings,

@@ -36,7 +36,7 @@ export type PasswordJob =
   | { readonly kind: "hash"; readonly password: Uint8Array; readonly cost: number }
   | { readonly kind: "fits"; readonly password: Uint8Array; readonly hash: Uint8Array };
 
-/** What a worker is given that loads `backup.worker.ts`. */
+/** A task for `backup.worker.ts`. */
 export interface BackupTask {
   readonly kind: "backup";
   readonly init: BackupInit;

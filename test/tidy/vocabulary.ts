@@ -61,7 +61,9 @@ function proseOfSource(text: string): string {
 function proseOf(path: string, text: string): string {
   if (exempt.test(path)) return "";
   if (/\.(?:ts|mjs|rs|go)$/.test(path)) return proseOfSource(text);
-  return /\.(?:md|svg|ya?ml|sh|toml|py)$|^scripts\/.*\.json$|^\.ci\//.test(path) ? text : "";
+  // A one-word code span is a literal, such as a field name or a status that scripts parse.
+  if (path.endsWith(".md")) return text.replace(/`[\w-]+`/g, blank);
+  return /\.(?:svg|ya?ml|sh|toml|py)$|^scripts\/.*\.json$|^\.ci\//.test(path) ? text : "";
 }
 
 export function vocabularyFindings(tree: Tree): string[] {

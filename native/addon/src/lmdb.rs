@@ -1,5 +1,5 @@
 //! N-API bindings for verifying, compressing and bulk loading LMDB files (`etcd_core::lmdb`).
-//! `src/platform/native/environment.ts` declares the same names.
+//! `src/platform/native/lmdb.ts` declares the same names.
 
 use etcd_core::lmdb::{self, BboltBucket, BboltReader, BulkLoader, compression};
 use napi::bindgen_prelude::{AsyncTask, Env, Error, Result, Task, Uint8Array, Uint8ArraySlice};

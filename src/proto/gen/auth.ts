@@ -8,7 +8,7 @@ import {
 } from "../descriptor.js";
 import * as wire from "../wire.js";
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const PermissionType = { READ: 0, WRITE: 1, READWRITE: 2 } as const;
 export const PermissionTypeDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "authpb.Permission.Type",

@@ -8,7 +8,7 @@ import {
 } from "../descriptor.js";
 import * as wire from "../wire.js";
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const ServingStatus = { UNKNOWN: 0, SERVING: 1, NOT_SERVING: 2, SERVICE_UNKNOWN: 3 } as const;
 export const ServingStatusDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "grpc.health.v1.HealthCheckResponse.ServingStatus",

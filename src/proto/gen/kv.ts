@@ -8,7 +8,7 @@ import {
 } from "../descriptor.js";
 import * as wire from "../wire.js";
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const EventType = { PUT: 0, DELETE: 1 } as const;
 export const EventTypeDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum("mvccpb.Event.EventType", EventType);
 

@@ -8,11 +8,11 @@ import {
 } from "../descriptor.js";
 import * as wire from "../wire.js";
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const RaftEntryType = { EntryNormal: 0, EntryConfChange: 1, EntryConfChangeV2: 2 } as const;
 export const RaftEntryTypeDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum("raftpb.EntryType", RaftEntryType);
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const RaftMessageType = {
   MsgHup: 0,
   MsgBeat: 1,
@@ -44,7 +44,7 @@ export const RaftMessageTypeDescriptor: EnumDescriptor = /* @__PURE__ */ describ
   RaftMessageType,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const RaftConfChangeType = {
   ConfChangeAddNode: 0,
   ConfChangeRemoveNode: 1,
@@ -56,7 +56,7 @@ export const RaftConfChangeTypeDescriptor: EnumDescriptor = /* @__PURE__ */ desc
   RaftConfChangeType,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const RaftConfChangeTransition = {
   ConfChangeTransitionAuto: 0,
   ConfChangeTransitionJointImplicit: 1,

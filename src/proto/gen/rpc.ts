@@ -63,53 +63,53 @@ import {
   writeDowngradeInfoSetRequest,
 } from "./membership.js";
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const AlarmType = { NONE: 0, NOSPACE: 1, CORRUPT: 2 } as const;
 export const AlarmTypeDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum("etcdserverpb.AlarmType", AlarmType);
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const SortOrder = { NONE: 0, ASCEND: 1, DESCEND: 2 } as const;
 export const SortOrderDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "etcdserverpb.RangeRequest.SortOrder",
   SortOrder,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const SortTarget = { KEY: 0, VERSION: 1, CREATE: 2, MOD: 3, VALUE: 4 } as const;
 export const SortTargetDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "etcdserverpb.RangeRequest.SortTarget",
   SortTarget,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const CompareResult = { EQUAL: 0, GREATER: 1, LESS: 2, NOT_EQUAL: 3 } as const;
 export const CompareResultDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "etcdserverpb.Compare.CompareResult",
   CompareResult,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const CompareTarget = { VERSION: 0, CREATE: 1, MOD: 2, VALUE: 3, LEASE: 4 } as const;
 export const CompareTargetDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "etcdserverpb.Compare.CompareTarget",
   CompareTarget,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const FilterType = { NOPUT: 0, NODELETE: 1 } as const;
 export const FilterTypeDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "etcdserverpb.WatchCreateRequest.FilterType",
   FilterType,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const AlarmAction = { GET: 0, ACTIVATE: 1, DEACTIVATE: 2 } as const;
 export const AlarmActionDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "etcdserverpb.AlarmRequest.AlarmAction",
   AlarmAction,
 );
 
-/** Fields hold any number; these have names. */
+/** Named values of this enum. A field may also hold any other number. */
 export const DowngradeAction = { VALIDATE: 0, ENABLE: 1, CANCEL: 2 } as const;
 export const DowngradeActionDescriptor: EnumDescriptor = /* @__PURE__ */ describeEnum(
   "etcdserverpb.DowngradeRequest.DowngradeAction",

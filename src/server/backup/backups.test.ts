@@ -89,9 +89,9 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
   assert.deepEqual(lines, [
     "continuous backup is enabled",
     "the leader is not configured for backups; nothing is being backed up",
-    "backup failed; retrying",
+    "failed to back up; retrying",
     "the backup is late",
-    "backup snapshot is available",
+    "the backup has a snapshot",
     "the backup is up to date again",
     "the backup is late",
   ]);

@@ -212,9 +212,9 @@ export class Backups {
     const { logger, config } = this.#options;
     const { failure } = state;
     if (failure !== null && failure !== this.#state.failure)
-      logger.warn("backup failed; retrying", { "backup-to": config.backupTo, error: failure });
+      logger.warn("failed to back up; retrying", { "backup-to": config.backupTo, error: failure });
     if (state.snapshotMs !== null && state.snapshotMs !== this.#state.snapshotMs)
-      logger.info("backup snapshot is available", { "backup-to": config.backupTo, time: timeText(state.snapshotMs) });
+      logger.info("the backup has a snapshot", { "backup-to": config.backupTo, time: timeText(state.snapshotMs) });
     if (conflictKey(state.conflict) !== conflictKey(this.#state.conflict)) this.#logConflict(state.conflict);
     this.#state = state;
   }

@@ -1,5 +1,5 @@
 /** The hashes of the local key-value store that corruption checks compare between members. */
-import { EtcdError } from "../../proto/errors/index.js";
+import type { EtcdError } from "../../proto/errors/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";
 

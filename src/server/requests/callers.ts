@@ -41,7 +41,7 @@ export class Callers {
     this.#state = state;
   }
 
-  /** Whether authentication is enabled. If not, every caller is `anonymous`. */
+  /** Whether authentication is enabled. If not, every caller is `anonymousCaller`. */
   get isAuthOn(): boolean {
     return this.#state.isEnabled;
   }

@@ -40,7 +40,7 @@ class Report {
       const failure = toCommandError(error);
       if (!(failure instanceof CommandError)) throw failure;
       this.#failureCount++;
-      this.#printLine(name, "corrupt", failure.message);
+      this.#printLine(name, "damaged", failure.message);
       return null;
     }
   }
@@ -87,7 +87,7 @@ async function checkEtcdTsMember(dirs: DataDirs, report: Report): Promise<void> 
   const held = lockStoppedMember(dirs);
   try {
     const { paths } = held;
-    const log = await report.checkPart("wal", async () => {
+    const log = await report.checkPart("log", async () => {
       const { log: found, cut } = await readMemberLog(held);
       const torn = cut === null ? "" : `; a torn write at byte ${cut.offset} of ${cut.segment} was truncated`;
       return {
@@ -116,7 +116,7 @@ async function checkEtcdMember(member: MemberPaths, report: Report, timeoutMs: n
   if (etcdSegments(walDir).length === 0) checkDataDirComplete(member);
   const lock = await lockDatabase(path, timeoutMs);
   try {
-    await report.checkPart("wal", () => {
+    await report.checkPart("log", () => {
       const head = readEtcdLog(walDir);
       const mark = head.snapshots.at(-1)?.index ?? 0;
       for (const _ of entriesAfter(walDir, mark));

@@ -21,7 +21,7 @@ export const ours = ourCommand();
 export const etcdutl = join(packageRoot, "dist", "bin", "etcdutl");
 export const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");
 
-/** The peer URL that `optionsAlike` advertises. */
+/** The peer URL that `optionsWithFixedIds` advertises. */
 export const peerUrl = "http://127.0.0.1:7";
 /** Makes `snapshot restore` create the member that `Site.launch` starts. */
 export const asMember = [`--initial-cluster=default=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`];
