@@ -113,7 +113,7 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
 }
 
 /**
- * Runs h2load. It has a single request body, so it puts only one key, and it judges success by the HTTP status alone.
+ * Runs h2load. It has a single request body, so it puts only one key, and it determines success by the HTTP status alone.
  */
 export async function runH2load(target: Target, settings: LoadSettings): Promise<LoadResult> {
   const log = join(settings.dir, "h2load.log");

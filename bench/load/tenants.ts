@@ -115,9 +115,9 @@ async function noisyNeighbor(server: Server, into: Readings): Promise<void> {
   // Warm up the JIT compiler.
   await load(server, { measureMs: 1000 });
   await measureP99("p99 ms of 100 puts/s", true);
-  await measureP99("beside a greedy tenant", false);
+  await measureP99("next to a greedy tenant", false);
   await changeSetting(server, { rate });
-  await measureP99("beside one with a rate", false);
+  await measureP99("next to one with a rate", false);
   await changeSetting(server, { rate }, true);
 }
 

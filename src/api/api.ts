@@ -178,7 +178,7 @@ class ClientApi implements Api {
       data: this.#httpData(),
       metricsTexts: (counts) => this.#metricsTexts(counts),
       debugVars: () => debugVars(commandLine, this.#server?.core.raft.status() ?? null),
-      profiles: (question) => this.#profiles(question),
+      profiles: (request) => this.#profiles(request),
       earlyRead: (isSerializable) => this.#earlyRead(isSerializable),
       onCallEnded: (callId) => this.#dispatcher?.callEnded(callId),
       logger: this.#logger,

@@ -33,10 +33,10 @@ const post = (message: FromApply): void => port.postMessage(message);
 function handleWorkerMessage(message: ToApply | ToApplyWorker, logger: PortLogger): message is ToApplyWorker {
   if (message.type === "logLevel") logger.level = message.level;
   if (message.type === "profile") {
-    const { id, question } = message;
+    const { id, request } = message;
     const respond = (profile: string | null): void =>
       port.postMessage({ type: "profile", id, profile } satisfies ProfileResponse);
-    profileThread("apply", question).then(respond, () => respond(null));
+    profileThread("apply", request).then(respond, () => respond(null));
   }
   return message.type === "logLevel" || message.type === "profile";
 }

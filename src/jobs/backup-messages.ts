@@ -27,19 +27,19 @@ export type BackupRequest =
   /** Opens a snapshot and returns its `Point`. */
   | { readonly type: "snapshot" }
   /** Returns the next chunk of the snapshot file, or null at its end. */
-  | { readonly type: "piece" }
+  | { readonly type: "chunk" }
   /** Abandons the open snapshot. */
   | { readonly type: "drop" };
 
 /** Messages from the job to the main thread. */
 export type FromBackup =
-  | { readonly type: "question"; readonly id: number; readonly request: BackupRequest }
-  | { readonly type: "damage"; readonly problem: BackupFileProblem }
+  | { readonly type: "request"; readonly id: number; readonly request: BackupRequest }
+  | { readonly type: "corruption"; readonly problem: BackupFileProblem }
   | { readonly type: "checked" }
   | { readonly type: "state"; readonly state: BackupState };
 
 /** Messages from the main thread to the job. */
 export type ToBackup =
-  | { readonly type: "answer"; readonly id: number; readonly value: unknown }
-  | { readonly type: "refusal"; readonly id: number; readonly error: string }
+  | { readonly type: "response"; readonly id: number; readonly value: unknown }
+  | { readonly type: "error"; readonly id: number; readonly error: string }
   | { readonly type: "stop" };

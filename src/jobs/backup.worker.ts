@@ -55,7 +55,7 @@ class MemberProxy implements BackupSource {
   async *#chunks(): AsyncGenerator<Uint8Array, void> {
     let chunk: Uint8Array | null = null;
     try {
-      while ((chunk = await this.#request<Uint8Array | null>({ type: "piece" })) !== null) yield chunk;
+      while ((chunk = await this.#request<Uint8Array | null>({ type: "chunk" })) !== null) yield chunk;
     } finally {
       if (chunk !== null) void this.#request({ type: "drop" });
     }
@@ -64,7 +64,7 @@ class MemberProxy implements BackupSource {
   /** Sends a request to the main thread. `BackupRequest` documents the result type of each request. */
   #request<T>(request: BackupRequest): Promise<T> {
     const id = this.#id++;
-    this.#port.postMessage({ type: "question", id, request } satisfies FromBackup);
+    this.#port.postMessage({ type: "request", id, request } satisfies FromBackup);
     return new Promise((resolve, reject) => {
       this.#pending.set(id, { resolve: resolve as PendingRequest["resolve"], reject });
     });
@@ -73,7 +73,7 @@ class MemberProxy implements BackupSource {
   handleResponse(response: Exclude<ToBackup, { type: "stop" }>): void {
     const pending = this.#pending.get(response.id)!;
     this.#pending.delete(response.id);
-    if (response.type === "answer") pending.resolve(response.value);
+    if (response.type === "response") pending.resolve(response.value);
     else pending.reject(new BackupError(response.error));
   }
 }
@@ -91,7 +91,7 @@ export async function work({ init, port }: BackupTask): Promise<void> {
     intervalMs,
     retentionMs,
     onState: (state) => post({ type: "state", state }),
-    onFileProblem: (problem) => post({ type: "damage", problem }),
+    onFileProblem: (problem) => post({ type: "corruption", problem }),
     onSnapshotChecked: init.checksSnapshot ? () => post({ type: "checked" }) : undefined,
     randomId: () => randomBytes(historyIdBytes).toString("hex"),
     wallMs: () => Date.now(),

@@ -61,11 +61,11 @@ describe("a corrupt database", () => {
     const cluster = await Cluster.start([ours, ours, other], stableLeaderFlags);
     started.push(cluster);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];
-    await put(member, "a", "what is damaged");
+    await put(member, "a", "value to corrupt");
     const id = await member.id();
     await member.member!.stopCleanly();
-    await put(second, "b", "written meanwhile");
-    await corrupt(databaseOf(member), "what is damaged");
+    await put(second, "b", "written while down");
+    await corrupt(databaseOf(member), "value to corrupt");
     const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
     const repaired = member.launch(ours, all);
     await repaired.ready();
@@ -92,10 +92,10 @@ describe("a corrupt database", () => {
     const cluster = await Cluster.start([ours]);
     started.push(cluster);
     const [member] = cluster.members as [ClusterMember];
-    await put(member, "a", "what is damaged");
+    await put(member, "a", "value to corrupt");
     await member.member!.stopCleanly();
     const path = databaseOf(member);
-    await corrupt(path, "what is damaged");
+    await corrupt(path, "value to corrupt");
     const before = await readFile(path);
     const rejected = member.launch(ours, `${member.name}=${member.peerUrl}`);
     assert.equal((await rejected.exited).code, 1);
@@ -119,7 +119,7 @@ describe("a member that has lost its WAL", () => {
       const path = join(walDir, name);
       if ((await readFile(path)).includes("what the log lost")) await corrupt(path, "what the log lost");
     }
-    await put(second, "b", "written meanwhile");
+    await put(second, "b", "written while down");
     const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
     const rejected = member.launch(ours, all);
     assert.equal((await rejected.exited).code, 1);

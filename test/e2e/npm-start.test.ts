@@ -16,7 +16,7 @@ let dir: Awaited<ReturnType<typeof temporaryDir>>;
 
 const launch = async (...flags: readonly string[]): Promise<Member> => {
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const dataDir = join(dir.path, "a folder");
+  const dataDir = join(dir.path, "a directory");
   return (member = Member.launch({ command, cwd: packageRoot, dataDir, clientPort, peerPort, flags }));
 };
 

@@ -63,8 +63,8 @@ export class LeaseClients {
       this.#world,
       at,
       checkedWrite(this.#world, field.compaction, message, () => "compact()"),
-      (answer) => {
-        if (answer.reply?.code !== 0) return;
+      (response) => {
+        if (response.reply?.code !== 0) return;
         this.counts.compactions++;
         if (checker.oracle.compactRevision < revision) this.#world.fail("compaction", `${revision} is not compacted`);
       },

@@ -262,7 +262,7 @@ export class SimulatedMember implements CheckedMember {
 
   #noteCorruptionDetected(component: "log" | "database"): void {
     this.stoppedOnCorruption = true;
-    this.world.faultCounts.note(`damaged ${component} refused`);
+    this.world.faultCounts.note(`corrupt ${component} rejected`);
     this.world.trace?.note(this, "refuse");
     this.world.refusals++;
   }

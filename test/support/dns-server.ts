@@ -27,7 +27,7 @@ const typeA = 1;
 const typePtr = 12;
 const typeSrv = 33;
 const noSuchName = 3;
-/** Offset of the question's name, after the 12-byte header. Answer records point to it. */
+/** Offset of the question's name, after the 12-byte header. Response records point to it. */
 const questionAt = 12;
 
 const uint16 = (...values: readonly number[]): Buffer =>

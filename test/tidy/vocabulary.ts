@@ -38,8 +38,8 @@ const rules = glossary.map(([pattern, replacement]) => ({
 /** Generated code, stored test data, and this rule's own examples. */
 const exempt = /\/(?:gen|fixtures|testdata)\/|^test\/tidy\/vocabulary/;
 
-/** Texts that must match etcd, Go or another program byte for byte. */
-const quotations: readonly string[] = [];
+/** Literal texts that are allowed: names, and statuses of `etcdutl check` that scripts may parse. */
+const literals: readonly string[] = ["the user nobody", "answered=", "log damaged,", ",database damaged"];
 
 const commentsAndStrings =
   /\/\/[^\n]*|\/\*[\s\S]*?\*\/|"(?:[^"\\]|\\[\s\S])*"|'(?:[^'\\\n]|\\.)'|`(?:[^`\\]|\\[\s\S])*`/g;
@@ -68,7 +68,7 @@ function proseOf(path: string, text: string): string {
 
 export function vocabularyFindings(tree: Tree): string[] {
   return [...tree].flatMap(([path, text]) => {
-    const prose = quotations.reduce((rest, quotation) => rest.replaceAll(quotation, blank), proseOf(path, text));
+    const prose = literals.reduce((rest, literal) => rest.replaceAll(literal, blank), proseOf(path, text));
     return rules.flatMap(({ term, replacement }) =>
       [...prose.matchAll(term)].map(
         ({ 0: found, index }) =>

@@ -336,7 +336,7 @@ impl FramedRecords {
 
     /// Moves the encoded records to the start of `into`. Returns the offset of the last record.
     #[napi]
-    pub fn take(&self, mut into: Uint8ArraySlice<'_>) -> u32 {
+    pub fn copy_into(&self, mut into: Uint8ArraySlice<'_>) -> u32 {
         let framed = mem::take(&mut *self.lock());
         // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
         let into = unsafe { into.as_mut() };

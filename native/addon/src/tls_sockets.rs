@@ -148,7 +148,7 @@ impl TlsSocketsHandle {
 
     /// Returns and clears the pending connection events.
     #[napi]
-    pub fn take(&self) -> TlsSocketEvents {
+    pub fn drain_events(&self) -> TlsSocketEvents {
         let events = self.sockets.take_events();
         TlsSocketEvents {
             accepted: events.accepted.into_iter().map(accepted).collect(),

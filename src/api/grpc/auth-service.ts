@@ -126,13 +126,13 @@ export class AuthService implements AuthListener {
     if (invalidatedUser !== null) this.#tokens.invalidateUser(invalidatedUser);
     if (login !== null) this.#tokens.loggedIn(login.user, login.token);
     if (callId === 0) return;
-    if (login === null) return this.#server.replies.answer(callId, response);
+    if (login === null) return this.#server.replies.respond(callId, response);
     const pending = this.#logins.get(callId);
     this.#logins.delete(callId);
     if (pending !== undefined && pending.revision !== auth.revision) return this.#retryLogin(callId, pending);
     try {
       const token = this.#tokens.tokenFor(login.user, login.token, auth.revision);
-      this.#server.replies.answer(callId, Buffer.concat([response, encodeAuthenticateResponse({ token })]));
+      this.#server.replies.respond(callId, Buffer.concat([response, encodeAuthenticateResponse({ token })]));
     } catch (error) {
       this.#fail(callId, error);
     }

@@ -142,7 +142,7 @@ export class ClusterService {
   }
 
   #respond(callId: number, message: Uint8Array): void {
-    if (this.#calls.delete(callId)) this.#server.replies.answer(callId, message);
+    if (this.#calls.delete(callId)) this.#server.replies.respond(callId, message);
   }
 
   #fail(callId: number, error: EtcdError): void {

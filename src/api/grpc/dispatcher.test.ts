@@ -53,7 +53,7 @@ class Harness {
   constructor() {
     const replies = {
       error: (callId: number, error: EtcdError) => this.errors.push({ callId, error }),
-      answer: () => this.reached.push("answer"),
+      respond: () => this.reached.push("respond"),
       message: () => this.reached.push("message"),
       flush: () => {},
     };
@@ -135,7 +135,7 @@ test("serves calls as soon as the cluster version is set", () => {
     harness.errors.map(({ callId }) => callId),
     [1],
   );
-  assert.deepEqual(harness.reached, ["propose", "answer", "apply", "snapshot", "call"]);
+  assert.deepEqual(harness.reached, ["propose", "respond", "apply", "snapshot", "call"]);
 });
 
 test("a token with an uncommitted index waits for the commit index, not for its own index", () => {

@@ -29,7 +29,7 @@ class Harness {
       if (wantsWritable && this.fastReaders.has(callId)) queueMicrotask(() => this.service.writable(callId));
     };
     // The fake has only the methods that the service uses.
-    const replies = { answer: recordStatus, message, flush: () => {} } as unknown as Replies;
+    const replies = { respond: recordStatus, message, flush: () => {} } as unknown as Replies;
     this.#defragmentations = new Defragmentations(replies);
     this.service = new HealthService(
       { replies, defragmentations: this.#defragmentations },

@@ -77,13 +77,13 @@ export class HealthService implements DefragmentListener {
     if (text !== undefined) return this.#replies.error(callId, unmarshalRequestError(text));
     const { service } = decodeHealthCheckRequest(bytes, start, end);
     if (service !== "") return this.#replies.error(callId, new EtcdError(GrpcCode.NotFound, "unknown service"));
-    this.#replies.answer(callId, encodeHealthCheckResponse({ status: this.#status }));
+    this.#replies.respond(callId, encodeHealthCheckResponse({ status: this.#status }));
   }
 
   list(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const text = validate(HealthListRequestDescriptor, bytes, start, end);
     if (text !== undefined) return this.#replies.error(callId, unmarshalRequestError(text));
-    this.#replies.answer(
+    this.#replies.respond(
       callId,
       encodeHealthListResponse({ statuses: [{ key: "", value: { status: this.#status } }] }),
     );

@@ -351,7 +351,7 @@ describe("a client may pause for a long time", { ...withTimeout, concurrency: tr
       body: (sink) =>
         request.onBody((chunk) => {
           received.push(Buffer.from(chunk).toString());
-          sink.write(Buffer.from("answer"));
+          sink.write(Buffer.from("response"));
         }),
     }));
     const head = "HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -367,7 +367,7 @@ describe("a client may pause for a long time", { ...withTimeout, concurrency: tr
     await blockedReader.until(() => blockedReader.length > 12 << 10);
     sender.socket.write("1\r\nb\r\n");
     reader.socket.resume();
-    await sender.until(() => sender.bytes.toString().split("answer").length === 3);
+    await sender.until(() => sender.bytes.toString().split("response").length === 3);
     assert.equal(received.join(""), "ab");
     await reader.until(() => reader.length > long.length);
     for (const { socket } of [sender, reader, blockedReader]) socket.destroy();

@@ -193,7 +193,7 @@ export class HttpService {
     const { corsOrigins, hostWhitelist, serverVersion } = this.#data;
     const requestLog = this.#requestLog;
     const profiles =
-      profiling === null ? [] : pprofHandlers({ ...profiling, profiles: (question) => this.#profiles(question) });
+      profiling === null ? [] : pprofHandlers({ ...profiling, profiles: (request) => this.#profiles(request) });
     return new Router({
       gateway: enableGateway ? new Gateway(this.client, { served, messageBytesMax, requestLog }) : undefined,
       handlers: new Map([...handlers, ...profiles, ["/debug/vars", (request) => this.#debugVars(request)]]),

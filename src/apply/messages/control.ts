@@ -267,7 +267,7 @@ export type FromApply =
 /** Messages from the main thread that concern the worker itself, rather than `ApplyThread`. */
 export type ToApplyWorker =
   /** Requests a profile of the thread. The response is a "profile" message with the same ID. */
-  | { readonly type: "profile"; readonly id: number; readonly question: ProfileRequest }
+  | { readonly type: "profile"; readonly id: number; readonly request: ProfileRequest }
   /** Sets the minimum log level. */
   | { readonly type: "logLevel"; readonly level: string };
 

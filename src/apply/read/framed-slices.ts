@@ -88,7 +88,7 @@ export class FramedSlices {
     const { framed, requested, read } = this.#slices.shift()!;
     const end = at + framed.length();
     writer.ensure(end);
-    const lastStart = at + framed.take(writer.bytes.subarray(at, end));
+    const lastStart = at + framed.copyInto(writer.bytes.subarray(at, end));
     this.#idle.push(framed);
     return { records: read!, lastStart, end, isTruncated: read! < requested };
   }

@@ -9,7 +9,7 @@
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../proto/errors/index.js";
 import {
-  newListAnswer,
+  newLargeRangeResponse,
   ReplyBatchWriter,
   type LargeRangeResponse,
   type ListOrder,
@@ -133,7 +133,7 @@ export class LargeRangeReader {
   /** Creates the native response. As a side effect, decodes the request into `#fields`. */
   #newResponse({ callId, request }: LongRead): LargeRangeResponse {
     this.#fields.read(request, 0, request.length);
-    return newListAnswer(callId, orderOf(this.#fields));
+    return newLargeRangeResponse(callId, orderOf(this.#fields));
   }
 
   #advance(range: LargeRange): void {
@@ -228,7 +228,7 @@ export class LargeRangeReader {
     if (ending === null && range.isStale) {
       this.#discardParts(range, null);
       Object.assign(range, {
-        answer: this.#newResponse(read),
+        response: this.#newResponse(read),
         bytes: 0,
         isBegun: false,
         isNamed: false,

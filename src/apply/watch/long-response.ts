@@ -92,7 +92,7 @@ export class LongResponse {
   /** Starts a response with the slot's deliveries, and releases the slot. */
   begin(slot: number, batch: EventBatch, revision: number): void {
     if (this.#batch !== null)
-      fail("watch: started a long response while another is in progress", { revision, underWay: this.#revision });
+      fail("watch: started a long response while another is in progress", { revision, inFlight: this.#revision });
     const { pending } = batch;
     this.#watcher = pending.watcher(slot);
     this.#prevKv = this.#watchers.prevKv(this.#watcher);

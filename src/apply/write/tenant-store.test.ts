@@ -103,7 +103,7 @@ test("the first setting requires confirmation from all members, and a member add
   const setting = { quota: { prefix: bytes("a") } };
   addMember(harness, 1n);
   addMember(harness, 2n);
-  assert.match(harness.changeTenants({ setting, members: [1n] }), /a member was added meanwhile/);
+  assert.match(harness.changeTenants({ setting, members: [1n] }), /a member was added concurrent/);
   assert.equal(harness.changeTenants({ setting, members: [1n, 2n, 3n] }), "");
   addMember(harness, 3n);
   assert.equal(harness.changeTenants({ setting: { quota: { prefix: bytes("b") } }, members: [] }), "");

@@ -82,7 +82,7 @@ export { verifyPassword, hashPassword } from "./password.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
   newFramedRecords,
-  newListAnswer,
+  newLargeRangeResponse,
   noRecords,
   openRecordFile,
   majorPageFaults,
@@ -106,13 +106,13 @@ export {
 } from "./tls-sockets.js";
 export {
   WalFlag,
-  createWalDoor,
-  openWalDoor,
+  createWalHandle,
+  openWalHandle,
   walBuckets,
   walStatsNumbers,
   withWalErrors,
   type WalHandle,
-  type WalDoorOptions,
+  type WalHandleOptions,
   type WalRecovered,
 } from "./wal.js";
 export {

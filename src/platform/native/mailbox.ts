@@ -19,13 +19,13 @@ interface MailboxHandle {
   clearWake(): void;
   close(): void;
 }
-interface MailboxDoorClass {
+interface MailboxHandleClass {
   new (capacityBytes: number): MailboxHandle;
   attach(handle: number): MailboxHandle;
 }
 
 // The cast is safe because the addon is built from this tree or published with this version.
-const { MailboxHandle: NativeMailboxClass } = addon as { MailboxHandle: MailboxDoorClass };
+const { MailboxHandle: NativeMailboxClass } = addon as { MailboxHandle: MailboxHandleClass };
 
 /** Size of the `{u32 length, u32 0}` prefix of each received message. */
 export const mailboxPrefixBytes = 8;

@@ -4,7 +4,7 @@
  * calling thread.
  *
  *   const state = file.newest();                      // while an LMDB read transaction pins that state
- *   const response = newListAnswer(callId, order);
+ *   const response = newLargeRangeResponse(callId, order);
  *   list.addRef(main, sub); list.addRecord(bytes, …); // RecordList: one slice of the response, in order
  *   reads.slice(response, state, list, isLast, onRead); // RecordReads: reads the slice and sends it to the edge
  *
@@ -114,7 +114,7 @@ export interface FramedRecords {
   ): void;
   length(): number;
   /** Moves the bytes to the start of `into`, and returns the offset of the last record. */
-  take(into: Uint8Array): number;
+  copyInto(into: Uint8Array): number;
   clear(): void;
 }
 
@@ -130,7 +130,7 @@ const native = addon as {
 
 export const openRecordFile = (path: string): RecordFile => native.RecordFile.open(path);
 /** Creates a range response. If `order` is null, records are sent in the order in which they are listed. */
-export const newListAnswer = (callId: number, order: ListOrder | null): LargeRangeResponse =>
+export const newLargeRangeResponse = (callId: number, order: ListOrder | null): LargeRangeResponse =>
   new native.LargeRangeResponse(callId, order);
 export const newFramedRecords = (): FramedRecords => new native.FramedRecords();
 /** Returns the number of major page faults on this thread. */

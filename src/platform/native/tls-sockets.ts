@@ -59,7 +59,7 @@ export interface TlsDialConfig {
 interface TlsSocketsHandle {
   listen(host: string, port: number, checksHosts: boolean): string;
   dial(destination: TlsDestination, config: TlsDialConfig): { dial: number; fd: number };
-  take(): {
+  drainEvents(): {
     accepted: TlsAccepted[];
     rejected: TlsRejected[];
     failed: { dial: number; errno: number; error: string }[];
@@ -116,7 +116,7 @@ export class TlsSockets {
   }
 
   takeEvents(): SocketEvents {
-    const { accepted, rejected, failed } = this.#native.take();
+    const { accepted, rejected, failed } = this.#native.drainEvents();
     return { accepted, rejected, failed: failed.map(({ dial, ...cause }) => ({ dial, error: errorOf(cause) })) };
   }
 

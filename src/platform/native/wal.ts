@@ -10,7 +10,7 @@
 import { addon } from "./addon.js";
 import { walErrorOf } from "./wal-errors.js";
 
-export interface WalDoorOptions {
+export interface WalHandleOptions {
   readonly dir: string;
   readonly segmentBytes: number;
   readonly batchBytesMax: number;
@@ -68,20 +68,24 @@ export const walBuckets: readonly number[] = Array.from({ length: 14 }, (_, i) =
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
-  walCreate(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle>;
-  walOpen(options: WalDoorOptions, onWake: () => void): Promise<WalHandle>;
+  walCreate(options: WalHandleOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle>;
+  walOpen(options: WalHandleOptions, onWake: () => void): Promise<WalHandle>;
 };
 
 /**
  * Creates a WAL. `onWake` is called when `poll` has something new, possibly before the promise resolves. Throws
  * WalError.
  */
-export function createWalDoor(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle> {
+export function createWalHandle(
+  options: WalHandleOptions,
+  metadata: Uint8Array,
+  onWake: () => void,
+): Promise<WalHandle> {
   return withWalErrors(native.walCreate(options, metadata, onWake));
 }
 
 /** Opens an existing WAL, verifies all of it, and truncates a torn write at its end. Throws WalError. */
-export function openWalDoor(options: WalDoorOptions, onWake: () => void): Promise<WalHandle> {
+export function openWalHandle(options: WalHandleOptions, onWake: () => void): Promise<WalHandle> {
   return withWalErrors(native.walOpen(options, onWake));
 }
 

@@ -65,7 +65,7 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
   const reportState = async (state: BackupState): Promise<void> => {
     started[0]!.postMessage({ type: "state", state });
     // Messages are handled in order, so the response to this request shows that the state has been received.
-    started[0]!.postMessage({ type: "question", id: 1, question: { type: "entries", index: 1 } });
+    started[0]!.postMessage({ type: "request", id: 1, request: { type: "entries", index: 1 } });
     await once(started[0]!, "message");
   };
   advanceSeconds(120);

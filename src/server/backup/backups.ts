@@ -176,12 +176,12 @@ export class Backups {
 
   #onMessage(message: FromBackup): void {
     if (message.type === "state") return this.#stateChanged(message.state);
-    if (message.type === "damage") return this.#logCorruption(message.problem);
+    if (message.type === "corruption") return this.#logCorruption(message.problem);
     if (message.type === "checked") return void (this.#isSnapshotChecked = true);
     const { id, request } = message;
     this.#handleRequest(request).then(
-      (value) => this.#post({ type: "answer", id, value }, buffersOf(value)),
-      (error: Error) => this.#post({ type: "refusal", id, error: error.message }),
+      (value) => this.#post({ type: "response", id, value }, buffersOf(value)),
+      (error: Error) => this.#post({ type: "error", id, error: error.message }),
     );
   }
 
@@ -193,7 +193,7 @@ export class Backups {
         return this.#lineage.segments;
       case "snapshot":
         return this.#openSnapshot();
-      case "piece":
+      case "chunk":
         return (await this.#snapshotChunks!.next()).value ?? null;
       case "drop":
         await this.#snapshotChunks!.return();

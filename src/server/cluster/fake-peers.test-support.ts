@@ -20,9 +20,9 @@ export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest
     this.#onRequest = onRequest;
   }
 
-  sendRequest<T extends PeerTopic>(peer: Member, question: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
+  sendRequest<T extends PeerTopic>(peer: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
     // The casts are safe as long as the test's response matches the request's topic.
-    const recorded = { peer, request: question as PeerRpcRequest, respond: done as (answer: PeerRpcResponse) => void };
+    const recorded = { peer, request: request as PeerRpcRequest, respond: done as (response: PeerRpcResponse) => void };
     if (this.#onRequest === undefined) this.pending.push(recorded);
     else this.#onRequest(recorded);
   }

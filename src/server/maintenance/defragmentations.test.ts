@@ -7,7 +7,7 @@ import { Defragmentations, type DefragmentEvent } from "./defragmentations.js";
 function traceEvents(...events: readonly DefragmentEvent[]): string[] {
   const list: string[] = [];
   const defragmentations = new Defragmentations({
-    answer: (callId, message) => list.push(`answer ${callId}, ${message.length} bytes`),
+    respond: (callId, message) => list.push(`respond ${callId}, ${message.length} bytes`),
     error: (callId, { code, message }) => list.push(`error ${callId}: ${code} ${message}`),
     flush: () => list.push("flush"),
   });
@@ -18,7 +18,7 @@ function traceEvents(...events: readonly DefragmentEvent[]): string[] {
 
 test("responds only after listeners have been notified that the defragmentation ended", () => {
   const list = traceEvents({ type: "defragmenting" }, { type: "defragmented", callId: 7, failure: null });
-  assert.deepEqual(list, ["active", "idle", "answer 7, 0 bytes", "flush"]);
+  assert.deepEqual(list, ["active", "idle", "respond 7, 0 bytes", "flush"]);
 });
 
 test("reports a failed defragmentation as ended, and handles the next one", () => {

@@ -14,7 +14,7 @@ export type DefragmentEvent = Extract<ApplyEvent, { type: "defragmenting" | "def
 /** An empty Maintenance.DefragmentResponse. */
 const emptyResponse = new Uint8Array(0);
 
-type ReplySink = Pick<Replies, "answer" | "error" | "flush">;
+type ReplySink = Pick<Replies, "respond" | "error" | "flush">;
 
 /** Notified when a defragmentation starts and when it ends. */
 export interface DefragmentListener {
@@ -37,7 +37,7 @@ export class Defragmentations {
     for (const listener of this.#listeners) listener.defragmenting(event.type === "defragmenting");
     if (event.type === "defragmenting") return;
     const { callId, failure } = event;
-    if (failure === null) this.#replies.answer(callId, emptyResponse);
+    if (failure === null) this.#replies.respond(callId, emptyResponse);
     else this.#replies.error(callId, new EtcdError(GrpcCode.Unknown, failure));
     this.#replies.flush();
   }

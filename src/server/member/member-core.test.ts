@@ -281,14 +281,14 @@ test("sends the ReadIndex for a waiting read as soon as a leader is known", () =
 });
 
 test("--strict-reconfig-check: rejects adding a member to an unhealthy cluster, unless disabled", () => {
-  for (const [flags, refusal] of [
+  for (const [flags, expectedError] of [
     [[], "etcdserver: unhealthy cluster"],
     [["--strict-reconfig-check=false"], undefined],
   ] as const) {
     const harness = new Harness(3, flags);
     let text: string | undefined;
     harness.core.cluster.reconfiguration.add(["http://d:1"], false, ({ error }) => (text = error?.message));
-    assert.equal(text, refusal);
+    assert.equal(text, expectedError);
   }
 });
 

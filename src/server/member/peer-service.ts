@@ -171,10 +171,10 @@ export class PeerService implements PeerHandler {
     });
   }
 
-  #handleHashKv(revision: number, done: PeerRpcCallback<"hashKv">): void {
+  #handleHashKv(revision: number, respond: PeerRpcCallback<"hashKv">): void {
     const { hashes } = this.#options;
-    if (hashes === undefined) return done(null);
-    void hashes.hashAt(revision).then((hash) => done(hash instanceof EtcdError ? { error: hash } : { value: hash }));
+    if (hashes === undefined) return respond(null);
+    void hashes.hashAt(revision).then((hash) => respond(hash instanceof EtcdError ? { error: hash } : { value: hash }));
   }
 
   /** Responds with the downgrade state, read linearizably. */

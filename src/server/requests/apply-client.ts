@@ -178,7 +178,7 @@ export class ApplyClient implements MemberHashes {
     const id = ++this.#profileId;
     return new Promise((resolve) => {
       this.#pendingProfiles.set(id, resolve);
-      this.#worker.postMessage({ type: "profile", id, question: request } satisfies ToApplyWorker);
+      this.#worker.postMessage({ type: "profile", id, request } satisfies ToApplyWorker);
     });
   }
 

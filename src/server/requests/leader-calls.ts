@@ -50,7 +50,7 @@ export class LeaderCalls {
     this.#try(waiting, now);
   }
 
-  /** Stops tracking a call that was answered or canceled. Returns false if it had already finished. */
+  /** Stops tracking a call that has completed or was canceled. Returns false if it had already finished. */
   end(call: LeaderCall): boolean {
     return this.#waiting.delete(call);
   }

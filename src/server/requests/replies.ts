@@ -26,7 +26,7 @@ export class Replies implements ErrorSink {
   }
 
   /** Sends the response to a unary call. */
-  answer(callId: number, message: Uint8Array): void {
+  respond(callId: number, message: Uint8Array): void {
     this.#writer.message(callId, ReplyKind.MessageAndEnd, message);
   }
 

@@ -37,7 +37,7 @@ function writeEntry(backend: LmdbBackend, n: number): void {
 
 /** Writes entries until the process is killed, and prints each flushed index. */
 async function writeForEver(): Promise<void> {
-  const backend = openIn(process.env["BACKEND_TEST_FOLDER"]!, {
+  const backend = openIn(process.env["BACKEND_TEST_DIR"]!, {
     transactionChangesMax: 100,
     batchIntervalMs: 3,
     onCommit: (report) => console.log(`flushed ${report.flushedIndex}`),
@@ -51,7 +51,7 @@ async function writeForEver(): Promise<void> {
 
 /** Commits ten times, and writes a marker before and after each flush so that it can be found in the trace. */
 async function writeMarked(): Promise<void> {
-  const backend = openIn(process.env["BACKEND_TEST_FOLDER"]!, { batchIntervalMs: 60_000 });
+  const backend = openIn(process.env["BACKEND_TEST_DIR"]!, { batchIntervalMs: 60_000 });
   for (let n = 1; n <= 10; n++) {
     writeEntry(backend, n);
     writeSync(1, `begin ${n}\n`);
@@ -69,7 +69,7 @@ async function writeMarked(): Promise<void> {
 function spawnWriter(kind: string, dir: string, trace: readonly string[] = []): ChildProcess {
   // strace counts calls per thread, so use a single pool thread.
   const pool = trace.length > 0 ? { UV_THREADPOOL_SIZE: "1" } : {};
-  const environment = { ...process.env, ...pool, BACKEND_TEST_ROLE: kind, BACKEND_TEST_FOLDER: dir };
+  const environment = { ...process.env, ...pool, BACKEND_TEST_ROLE: kind, BACKEND_TEST_DIR: dir };
   const [command, ...rest] = [...trace, process.execPath, thisFile];
   return spawn(command!, rest, { env: environment, stdio: ["ignore", "pipe", "inherit"] });
 }

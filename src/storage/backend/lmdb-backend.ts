@@ -403,15 +403,15 @@ export class LmdbBackend implements Backend {
     const stores = LmdbStores.reopen(this.#options);
     // Queued instructions refer to buckets by their LMDB database number, so the numbers must not change.
     for (const bucket of buckets) {
-      const [dbi, formerDbi] = [stores.dbiOf(bucket), previous.dbiOf(bucket)];
-      if (dbi !== formerDbi)
-        fail("backend: a bucket's database number changed in the rebuild", { bucket, dbi, formerDbi });
+      const [dbi, previousDbi] = [stores.dbiOf(bucket), previous.dbiOf(bucket)];
+      if (dbi !== previousDbi)
+        fail("backend: a bucket's database number changed in the rebuild", { bucket, dbi, previousDbi });
     }
     const { checksDbi } = stores;
     if (checksDbi !== previous.checksDbi) {
       fail("backend: the number of the checks database changed in the rebuild", {
         checksDbi,
-        formerDbi: previous.checksDbi,
+        previousDbi: previous.checksDbi,
       });
     }
     this.#stores = stores;

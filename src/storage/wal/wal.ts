@@ -11,13 +11,13 @@ import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { assert, type EntryBatch, fail } from "../../platform/base/index.js";
 import {
-  createWalDoor,
-  openWalDoor,
+  createWalHandle,
+  openWalHandle,
   walErrorOf,
   WalFlag,
   withWalErrors,
   type WalHandle,
-  type WalDoorOptions,
+  type WalHandleOptions,
   type WalError,
   type WalRecovered,
 } from "../../platform/native/index.js";
@@ -58,11 +58,11 @@ export interface WalOptions {
 
 /** Creates or opens the WAL's underlying storage: files written by Rust, or a simulated disk. */
 export interface WalHandleFactory {
-  readonly create: typeof createWalDoor;
-  readonly open: typeof openWalDoor;
+  readonly create: typeof createWalHandle;
+  readonly open: typeof openWalHandle;
 }
 
-const nativeHandleFactory: WalHandleFactory = { create: createWalDoor, open: openWalDoor };
+const nativeHandleFactory: WalHandleFactory = { create: createWalHandle, open: openWalHandle };
 
 /** The contents of one append. */
 export interface WalAppend {
@@ -287,7 +287,7 @@ export class Wal {
   }
 }
 
-function toNativeOptions(options: WalOptions): WalDoorOptions {
+function toNativeOptions(options: WalOptions): WalHandleOptions {
   return {
     dir: options.dir,
     segmentBytes: options.segmentBytes ?? 64 << 20,

@@ -74,14 +74,14 @@ export function complete(root: Command, args: readonly string[]): boolean {
 const scripts: Readonly<Record<string, (tool: string) => string>> = {
   bash: (tool) => `# bash completion for ${tool}
 _${tool}() {
-  local line="\${COMP_LINE:0:COMP_POINT}" words answer current
+  local line="\${COMP_LINE:0:COMP_POINT}" words output current
   read -ra words <<<"$line"
   [[ "$line" == *[[:space:]] ]] && words+=("")
-  answer=$("\${words[0]}" __completeNoDesc "\${words[@]:1}" 2>/dev/null) || return
+  output=$("\${words[0]}" __completeNoDesc "\${words[@]:1}" 2>/dev/null) || return
   current="\${words[-1]}"
   [[ "$current" == --*=* ]] && current="\${current#*=}"
-  mapfile -t COMPREPLY < <(compgen -W "\${answer%:*}" -- "$current")
-  [[ "\${answer##*:}" == ${Directive.NoFiles} ]] && compopt +o default
+  mapfile -t COMPREPLY < <(compgen -W "\${output%:*}" -- "$current")
+  [[ "\${output##*:}" == ${Directive.NoFiles} ]] && compopt +o default
 }
 complete -o default -F _${tool} ${tool}
 `,

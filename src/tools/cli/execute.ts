@@ -1,7 +1,7 @@
 /** Runs a command line: finds the command, parses its flags, and reports errors with the same text as Go's cobra. */
 import { suggestionText, type Environment } from "../../platform/base/index.js";
 import { reportFailure } from "./failure.js";
-import { boolFlag, FlagError, FlagSet, UnknownFlagError } from "./flags.js";
+import { boolFlag, FlagError, type FlagSet, UnknownFlagError } from "./flags.js";
 import { ExitCode, print, printError } from "./output.js";
 import { quoted } from "./text.js";
 import { helpText, usageText } from "./usage.js";
