@@ -13,13 +13,13 @@ const leases: readonly Mutation[] = [
     rule: "only the leader expires leases",
     // A demoted leader's lease clock reports no expiries, so demotion has to be disabled too.
     edits: [
-      edit("state/lease/lease-clock", "demote() {", "demote() {\n        if (this.#leads)\n            return;"),
+      edit("state/lease/lease-clock", "demote() {", "demote() {\n        if (this.#isLeader)\n            return;"),
       edit(
         "server/leases/lease-keeper",
-        "if (isLate || !raft.isLeader)\n            return;\n        if (!this.#isSettled)",
-        "if (isLate)\n            return;\n        if (raft.isLeader && !this.#isSettled)",
+        "if (isLate || !raft.isLeader)\n            return;\n        if (!this.#isCaughtUp)",
+        "if (isLate)\n            return;\n        if (raft.isLeader && !this.#isCaughtUp)",
       ),
-      edit("server/leases/lease-keeper", "if (!raft.isLeader || !this.#isSettled)\n            return;", ""),
+      edit("server/leases/lease-keeper", "if (!raft.isLeader || !this.#isCaughtUp)\n            return;", ""),
     ],
   },
   {
@@ -36,14 +36,18 @@ const leases: readonly Mutation[] = [
   {
     name: "renewals are ignored",
     rule: "a renewal restores the full TTL",
-    edits: [edit("state/lease/lease-clock", "this.#refresh(slot, now, Math.max(0, givenAt - now));", "")],
+    edits: [edit("state/lease/lease-clock", "this.#refresh(slot, now, Math.max(0, extendedUntil - now));", "")],
   },
   {
     name: "a leader renews on a stale quorum confirmation",
     rule: "a leader that may have been deposed confirms its quorum before it renews (thesis §6.4.1)",
     // Check-quorum is disabled too, because it would almost always make the leader step down in time.
     edits: [
-      edit("server/leases/lease-keeper", "const confirmedFor = 0.5;", "const confirmedFor = 4;"),
+      edit(
+        "server/leases/lease-keeper",
+        "const confirmationValidTimeouts = 0.5;",
+        "const confirmationValidTimeouts = 4;",
+      ),
       edit("raft/step", "checkQuorum(raft);", ";"),
     ],
   },
@@ -53,7 +57,7 @@ const leases: readonly Mutation[] = [
     edits: [
       edit(
         "state/lease/lease-clock",
-        "if (this.#remainingTtl[slot] > 0 || this.#checkpoints.isUnderWay(slot))",
+        "if (this.#remainingTtl[slot] > 0 || this.#checkpoints.isInFlight(slot))",
         "if (false)",
       ),
     ],
@@ -61,7 +65,7 @@ const leases: readonly Mutation[] = [
   {
     name: "a renewal ignores an in-flight checkpoint",
     rule: "a checkpoint written before a renewal does not apply after it",
-    edits: [edit("state/lease/lease-clock", " || this.#checkpoints.isUnderWay(slot)", "")],
+    edits: [edit("state/lease/lease-clock", " || this.#checkpoints.isInFlight(slot)", "")],
   },
   {
     name: "a new leader ignores checkpoints",
@@ -91,8 +95,8 @@ const leases: readonly Mutation[] = [
     edits: [
       edit(
         "server/leases/lease-keeper",
-        "return false;\n        if (!this.#isSettled) {\n            this.#settle();",
-        "return false;\n        if (false) {\n            this.#settle();",
+        "return false;\n        if (!this.#isCaughtUp) {\n            this.#catchUp();",
+        "return false;\n        if (false) {\n            this.#catchUp();",
       ),
     ],
   },
@@ -100,7 +104,11 @@ const leases: readonly Mutation[] = [
     name: "an unknown lease is assumed to be gone",
     rule: "a leader may lag its followers in applying a grant",
     edits: [
-      edit("server/leases/lease-keeper", "return this.#doubted.isGone(leaseIdOf(low, high)) ? 0 : null;", "return 0;"),
+      edit(
+        "server/leases/lease-keeper",
+        "return this.#unconfirmedLookups.confirmMissing(leaseIdOf(low, high)) ? 0 : null;",
+        "return 0;",
+      ),
     ],
   },
   {
@@ -198,8 +206,8 @@ const membership: readonly Mutation[] = [
     edits: [
       edit(
         "apply/write/cluster-applier",
-        "const refusal = membership.apply(change);",
-        "membership.apply(change); const refusal = membership.apply(change);",
+        "const rejection = membership.apply(change);",
+        "membership.apply(change); const rejection = membership.apply(change);",
       ),
     ],
   },
@@ -312,8 +320,8 @@ const database: readonly Mutation[] = [
     name: "database checksums are not verified",
     rule: "corruption is detected",
     edits: [
-      edit("storage/backend/memory-backend", "if (damaged)", "if (false)"),
-      edit("storage/backend/memory-backend", "if (this.#damagedSmall.get(bucket).has(text))", "if (false)"),
+      edit("storage/backend/memory-backend", "if (isCorrupt)", "if (false)"),
+      edit("storage/backend/memory-backend", "if (this.#corruptSmall.get(bucket).has(text))", "if (false)"),
     ],
   },
 ];

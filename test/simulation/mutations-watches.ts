@@ -35,7 +35,7 @@ const events: readonly Mutation[] = [
     edits: [
       edit(
         "apply/watch/catch-up",
-        "this.#watchers.setMinRevision(watcher, touches.firstRevision(touch));",
+        "this.#watchers.setMinRevision(watcher, pending.firstRevision(slot));",
         "this.#watchers.setMinRevision(watcher, 1);",
       ),
     ],
@@ -75,15 +75,15 @@ const events: readonly Mutation[] = [
     edits: [
       edit(
         "apply/watch/synced-watchers",
-        "this.#fallBehind(this.#toldRevision + 1, false);",
-        "this.#fallBehind(this.#toldRevision, false);",
+        "this.#fallBehind(this.#notifiedRevision + 1, false);",
+        "this.#fallBehind(this.#notifiedRevision, false);",
       ),
     ],
   },
   {
     name: "watchers are not notified of a snapshot",
     rule: "a watcher sees the events that an installed snapshot adds",
-    edits: [edit("apply/watch/synced-watchers", "this.#fallBehind(this.#toldRevision + 1, false);", "")],
+    edits: [edit("apply/watch/synced-watchers", "this.#fallBehind(this.#notifiedRevision + 1, false);", "")],
   },
   {
     name: "watchers become synced one revision early",
@@ -91,8 +91,8 @@ const events: readonly Mutation[] = [
     edits: [
       edit(
         "apply/watch/catch-up",
-        "return this.#position.main > this.#surroundings.store.currentRevision;",
-        "return this.#position.main >= this.#surroundings.store.currentRevision;",
+        "return this.#position.main > this.#dependencies.store.currentRevision;",
+        "return this.#position.main >= this.#dependencies.store.currentRevision;",
       ),
       edit(
         "apply/watch/catch-up",
@@ -116,7 +116,7 @@ const events: readonly Mutation[] = [
   {
     name: "watchers of compacted revisions are not canceled",
     rule: "a watcher is notified when its revision has been compacted",
-    edits: [edit("apply/watch/catch-up", "this.#refuseCompacted();", "")],
+    edits: [edit("apply/watch/catch-up", "this.#cancelCompacted();", "")],
   },
 ];
 
@@ -129,7 +129,7 @@ const requireLeader: readonly Mutation[] = [
   {
     name: "streams that require a leader stay open without one",
     rule: "hasleader: a stream ends after three election timeouts without a leader",
-    edits: [edit("api/grpc/leader-streams", "if (this.#looks >= looksMax) {", "if (false) {")],
+    edits: [edit("api/grpc/leader-streams", "if (this.#leaderlessChecks >= leaderlessChecksMax) {", "if (false) {")],
   },
 ];
 

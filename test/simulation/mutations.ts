@@ -213,7 +213,7 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "apply/write/cluster-applier",
-        "return refusal === null ? membership.confStateBytes() : undefined;",
+        "return rejection === null ? membership.confStateBytes() : undefined;",
         "return change.id === 0n ? membership.confStateBytes() : undefined;",
       ),
     ],
@@ -222,7 +222,7 @@ const raftMutations: readonly Mutation[] = [
     name: "rejected config changes take effect",
     rule: "a config change that is rejected when applied has no effect",
     edits: [
-      edit("apply/write/cluster-applier", "nodeId: refusal === null ? change.nodeId : 0n,", "nodeId: change.nodeId,"),
+      edit("apply/write/cluster-applier", "nodeId: rejection === null ? change.nodeId : 0n,", "nodeId: change.nodeId,"),
       edit("server/raft/raft-node", "nodeId: accepted ? nodeId : none", "nodeId"),
     ],
   },
@@ -270,7 +270,7 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "server/requests/request-id",
-        "this.#sequence = (known + unknownMax + prng.uint32()) % sequenceEnd;",
+        "this.#sequence = (known + unloggedRequestsMax + prng.uint32()) % sequenceEnd;",
         "this.#sequence = known;",
       ),
     ],
@@ -291,8 +291,8 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "raft/step",
-        "takeHigherTerm(raft, m);",
-        'if (raft.role !== Role.Leader) takeHigherTerm(raft, m); else return "ok";',
+        "handleHigherTerm(raft, m);",
+        'if (raft.role !== Role.Leader) handleHigherTerm(raft, m); else return "ok";',
       ),
     ],
   },
