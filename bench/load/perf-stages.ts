@@ -44,7 +44,7 @@ const engineRules: readonly Rule[] = [rule("garbage collection", /Heap::CollectG
 const sourceFileRules: readonly Rule[] = [
   rule("dispatch and validate calls", /src\/api\/|src\/proto\//),
   rule("edge: drain", /src\/platform\/native\/(edge|call-batch)/),
-  rule("replies: encode and send", /src\/platform\/native\/reply-batch|src\/apply\/response/),
+  rule("replies: encode and send", /src\/platform\/native\/reply-batch|src\/apply\/requests\/response/),
   rule("mailboxes", /src\/platform\/native\/mailbox|src\/apply\/messages|src\/server\/requests\/apply-client/),
   rule("WAL: encode and submit records", /src\/storage\/wal|src\/platform\/native\/wal/),
   rule("Raft", /src\/raft\//),
