@@ -35,8 +35,8 @@ const rules = glossary.map(([pattern, replacement]) => ({
   replacement,
 }));
 
-/** Generated code, stored test data, and this rule's own examples. */
-const exempt = /\/(?:gen|fixtures|testdata)\/|^test\/tidy\/vocabulary/;
+/** Generated code, stored test data, this rule's own examples, and the changelog, which quotes replaced messages. */
+const exempt = /\/(?:gen|fixtures|testdata)\/|^test\/tidy\/vocabulary|^CHANGELOG\.md$/;
 
 /** Literal texts that are allowed: names, and statuses of `etcdutl check` that scripts may parse. */
 const literals: readonly string[] = ["the user nobody", "answered=", "log damaged,", ",database damaged"];
