@@ -12,11 +12,12 @@ import { describeMachine, isMemoryFileSystem, type Machine } from "./machine.js"
 import type { BenchOptions } from "./options.js";
 import { drawCurves, drawLatencies, type Curve } from "./plot.js";
 import { measureContent, type ContentRun } from "./content.js";
-import { buildExamples, toolVersion } from "./programs.js";
+import { buildPrograms, toolVersion } from "./programs.js";
 import {
   contentRows,
   noiseWarningOf,
-  scenarioRows,
+  latencyRows,
+  throughputRows,
   serverRows,
   table,
   goalRows,
@@ -36,7 +37,6 @@ import {
   evaluateGoals,
   type ServerKind,
   type RunsByServer,
-  type GoalResult,
 } from "./summary.js";
 import {
   WorkloadContext,
@@ -133,7 +133,7 @@ export async function compare(options: BenchOptions): Promise<Report> {
     ours: { name: "ours", command: ourCommand() },
     etcd: { name: "etcd", command: [cached.binaries.etcd] },
   };
-  const [load, walBench] = buildExamples(["load", "wal_bench"]) as [string, string];
+  const [load, walBench] = buildPrograms(["load", "wal_bench"]) as [string, string];
   const machine = describeMachine(options.folder);
   printHeader(options, machine, h2load);
   const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
@@ -198,7 +198,6 @@ interface Measurements {
 export interface Report {
   readonly machine: Machine;
   readonly tables: readonly Rows[];
-  readonly goals: readonly GoalResult[];
   /** A warning if other processes used a significant share of the CPU, otherwise null. */
   readonly noiseWarning: string | null;
 }
@@ -210,7 +209,7 @@ function report({ options, machine, chosen, runs, content, wal, workloadSummarie
   const walSummary = summarizeWal(wal);
   const goals = [...evaluateGoals(summaries, runs, wal), ...workloadSummaries.flatMap(evaluateWorkloadGoals)];
   const tables = [
-    ...(chosen.length > 0 ? [scenarioRows(summaries), serverRows(servers)] : []),
+    ...(chosen.length > 0 ? [throughputRows(summaries), latencyRows(summaries), serverRows(servers)] : []),
     ...(content.ours.length > 0 ? [contentRows(contents)] : []),
     ...(wal.length > 0 ? [walRows(walSummary)] : []),
     ...workloadSummaries.map(workloadRows),
@@ -238,7 +237,7 @@ function report({ options, machine, chosen, runs, content, wal, workloadSummarie
   writeFileSync(join(resultsDir, "bench.json"), `${line}\n`);
   plot(machine, chosen, runs);
   for (const [name, svg] of drawCurves(curves, captionOf(machine))) writePlot(`${name}.svg`, svg);
-  return { machine, tables, goals, noiseWarning };
+  return { machine, tables, noiseWarning };
 }
 
 /** Rounds to five significant digits, which exceeds the precision of any measurement. */

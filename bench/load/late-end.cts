@@ -1,6 +1,6 @@
 /**
- * Preloaded into a server that runs with --cpu-prof: when it would end itself by a signal, it waits for its workers to
- * write their profiles, and then exits so that its own is written.
+ * Preloaded into a server that runs with --cpu-prof. The server normally exits by raising a signal, which would lose the
+ * profiles. This makes it wait for its workers to write theirs, and then exit normally so that its own is written.
  */
 const waitMs = 1000;
 

@@ -1,7 +1,7 @@
 /**
- * Preloaded into a server that is profiled (node --require): gives its threads names in /proc, which Node 20 does not.
- * Workers get their file's name; the rest is told apart by when it was there: V8's helpers are before anything else, and
- * what keeps the name "node" is the main thread (by its ID) and libuv's pool.
+ * Preloaded into a profiled server (node --require) to name its threads in /proc, which Node 20 does not do. A worker is
+ * named after its file. Threads that already exist at preload time belong to V8. The main thread, identified by its ID,
+ * and libuv's pool keep the name "node".
  */
 const { readdirSync, readlinkSync, writeFileSync } = process.getBuiltinModule("node:fs");
 const { basename } = process.getBuiltinModule("node:path");
@@ -14,14 +14,14 @@ function nameThread(id: string, name: string): void {
   try {
     writeFileSync(`/proc/self/task/${id}/comm`, name);
   } catch {
-    // It has ended.
+    // The thread has exited.
   }
 }
 
 const ownId = (): string => basename(readlinkSync("/proc/thread-self"));
 
 if (threads.isMainThread) {
-  // A new thread inherits its maker's name, so the main thread keeps its own.
+  // A new thread inherits its creator's name, so the main thread is not renamed.
   for (const id of readdirSync("/proc/self/task")) if (id !== ownId()) nameThread(id, "v8");
   const { Worker } = threads;
   class NamedWorker extends Worker {

@@ -1,40 +1,60 @@
 /**
  * `npm run bench -- --page`: measures all results of docs/benchmarks.md in one invocation and writes them to that page.
- * The sizes are chosen so that this takes about 15 minutes on an idle machine.
+ * The sizes are chosen so that this takes about 20 minutes on an idle machine.
  */
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { etcdVersion, packageRoot } from "../../test/support/index.js";
 import { compare, resultsDir, type Report } from "./compare.js";
 import type { BenchOptions } from "./options.js";
-import { markdown, goalRows } from "./report.js";
+import { markdown } from "./report.js";
 
 interface Part {
   readonly title: string;
   readonly members: number;
   /** Names of the scenarios and workloads in this part. */
   readonly only: readonly string[];
+  /** Number of runs of each server. Results that the README quotes need at least three. */
+  readonly runs: number;
+  /** A chart that this part draws in bench/results/, to be copied to docs/. */
+  readonly chart?: string;
 }
 
 const parts: readonly Part[] = [
-  { title: "One server", members: 1, only: ["put-100x10", "put-10x10", "put-1x1", "put-10k", "get-linearizable"] },
+  {
+    title: "One member",
+    members: 1,
+    runs: 3,
+    only: ["put-100x10", "put-10x10", "put-1x1", "put-10k", "get-linearizable"],
+  },
   {
     title: "Three members",
     members: 3,
+    runs: 3,
     only: ["put-100x10", "put-1x1", "follower-100x10", "follower-1x1", "put-2k", "get-linearizable"],
   },
   {
-    title: "Leader failover with three members",
+    title: "Leader failover",
     members: 3,
+    runs: 1,
     only: ["failover-kill", "failover-pause", "failover-stop"],
+    chart: "failover.svg",
   },
-  { title: "Adding a fourth member", members: 3, only: ["join"] },
-  { title: "Startup time, memory and WAL latency", members: 1, only: ["content", "wal"] },
+  { title: "Startup time, memory and WAL latency", members: 1, runs: 1, only: ["content", "wal"] },
   {
-    title: "Watches, leases, compaction and snapshot",
+    title: "TLS and authentication",
     members: 1,
-    only: ["watch-fanout", "lease-calls", "compaction", "snapshot"],
+    runs: 1,
+    only: ["tls-puts", "tls-connect", "auth-calls", "auth-logins"],
   },
+  {
+    title: "Watches, leases and maintenance",
+    members: 1,
+    runs: 1,
+    only: ["watch-fanout", "lease-calls", "hash", "compaction", "snapshot"],
+  },
+  { title: "Large ranges and history", members: 1, runs: 1, only: ["list-10000", "beside-lists", "watch-history"] },
+  { title: "Adding a member", members: 3, runs: 1, only: ["join"] },
 ];
 
 const docs = join(packageRoot, "docs");
@@ -60,8 +80,8 @@ function introductionOf(reports: readonly Report[], options: BenchOptions): stri
     `Node ${node}, ${fileSystem}`;
   if (options.kubernetes) return `${machineText}.`;
   return (
-    `${machineText}; one run of ${options.measureMs / 1000} s per scenario, ` +
-    `values of ${options.valueBytes} bytes.${noiseWarning === null ? "" : ` The machine was busy: ${noiseWarning}.`}`
+    `${machineText}. Each scenario is measured for ${options.measureMs / 1000} s, ` +
+    `with values of ${options.valueBytes} bytes.${noiseWarning === null ? "" : ` The machine was busy: ${noiseWarning}.`}`
   );
 }
 
@@ -77,21 +97,27 @@ export async function writeKubernetes(options: BenchOptions): Promise<void> {
  * Updates the page after each part, so that an interrupted invocation keeps its results. Returns false if a part
  * failed.
  */
-export async function writePage(given: BenchOptions): Promise<boolean> {
-  const options = { ...given, turns: 1, all: false };
+export async function writePage(options: BenchOptions): Promise<boolean> {
   const written: string[] = [];
   const reports: Report[] = [];
-  for (const { title, members, only } of parts) {
+  for (const { title, members, runs, only, chart } of parts) {
     try {
-      const report = await compare({ ...options, members, only });
+      const report = await compare({ ...options, all: false, members, turns: runs, only });
       reports.push(report);
-      written.push(`### ${title}`, ...report.tables.map(markdown));
+      written.push(
+        `### ${title}`,
+        runs === 1 ? "One run." : `Medians of ${runs} runs.`,
+        ...report.tables.map(markdown),
+      );
+      if (chart !== undefined) {
+        copyFileSync(join(resultsDir, chart), join(docs, chart));
+        written.push(`![${title}](${chart})`);
+      }
     } catch (error) {
       console.error(`bench: ${title}:`, error);
       continue;
     }
-    const goals = goalRows(reports.flatMap((report) => report.goals));
-    const results = [introductionOf(reports, options), ...written, "### Goals", markdown(goals)].join("\n\n");
+    const results = [introductionOf(reports, options), ...written].join("\n\n");
     writeFileSync(path, replaceResults(readFileSync(path, "utf8"), results));
   }
   console.error(`bench: wrote ${path}`);

@@ -13,7 +13,7 @@ import { readProfiles } from "./cpu-profile.js";
 import { runLoad, type LoadResult, type LoadSettings, type ThreadCpu } from "./generators.js";
 import { describeMachine } from "./machine.js";
 import { readStages } from "./perf-stages.js";
-import { buildExamples, toolVersion } from "./programs.js";
+import { buildPrograms, toolVersion } from "./programs.js";
 import { table } from "./report.js";
 import { Server } from "./server.js";
 import { rangeKey } from "./system-under-test.js";
@@ -50,7 +50,7 @@ const shownUsMin = 0.01;
 
 async function main(): Promise<void> {
   if (values.help === true) return console.log(usage);
-  const [load] = buildExamples(["load"]) as [string];
+  const [load] = buildPrograms(["load"]) as [string];
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-profile-"));
   const { cpu, cores, kernel, node, fileSystem } = describeMachine(dir);
   const settings = loadSettings(dir);

@@ -13,7 +13,7 @@ const outputBytesMax = 64 << 20;
 const run = promisify(execFile);
 
 /** Builds `load` (native/loadgen) or examples of native/core in release mode, and returns their paths. */
-export function buildExamples(names: readonly string[]): string[] {
+export function buildPrograms(names: readonly string[]): string[] {
   const native = join(packageRoot(), "native");
   const target = process.env["CARGO_TARGET_DIR"] ?? join(native, "target");
   const cargoBin = join(process.env["CARGO_HOME"] ?? join(homedir(), ".cargo"), "bin");

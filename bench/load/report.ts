@@ -30,30 +30,24 @@ const comparisonCells = (ours: number, etcd: number, digits: number): string[] =
   Number.isFinite(ours / etcd) ? `${(ours / etcd).toFixed(2)} ×` : "–",
 ];
 
-export function scenarioRows(summaries: readonly ScenarioSummary[]): Rows {
-  const head = [
-    "scenario",
-    "etcd-ts req/s",
-    "etcd req/s",
-    "ratio",
-    "etcd-ts CPU µs",
-    "etcd CPU µs",
-    "ratio",
-    "etcd-ts mean ms",
-    "etcd mean ms",
-    "ratio",
-    "etcd-ts p50 ms",
-    "etcd p50 ms",
-    "etcd-ts p99 ms",
-    "etcd p99 ms",
-  ];
+export function throughputRows(summaries: readonly ScenarioSummary[]): Rows {
+  const head = ["throughput", "etcd-ts req/s", "etcd req/s", "ratio", "etcd-ts CPU µs/req", "etcd CPU µs/req", "ratio"];
   const row = ({ scenario, ours, etcd }: ScenarioSummary): string[] => [
     scenario.title,
     ...comparisonCells(ours.requestsPerSecond, etcd.requestsPerSecond, 0),
     ...comparisonCells(ours.cpuUs, etcd.cpuUs, 1),
-    ...comparisonCells(ours.latency?.mean ?? Number.NaN, etcd.latency?.mean ?? Number.NaN, 2),
-    ...[ours, etcd].map((results) => formatNumber(results.latency?.p50 ?? Number.NaN, 2)),
-    ...[ours, etcd].map((results) => formatNumber(results.latency?.p99 ?? Number.NaN, 2)),
+  ];
+  return [head, ...summaries.map(row)];
+}
+
+export function latencyRows(summaries: readonly ScenarioSummary[]): Rows {
+  const statistics = ["mean", "p50", "p99"] as const;
+  const head = ["latency, ms", ...statistics.flatMap((name) => [`etcd-ts ${name}`, `etcd ${name}`, "ratio"])];
+  const row = ({ scenario, ours, etcd }: ScenarioSummary): string[] => [
+    scenario.title,
+    ...statistics.flatMap((name) =>
+      comparisonCells(ours.latency?.[name] ?? Number.NaN, etcd.latency?.[name] ?? Number.NaN, 2),
+    ),
   ];
   return [head, ...summaries.map(row)];
 }

@@ -19,7 +19,7 @@ import { parseImplementations } from "./interference.js";
 import { flatness, soakMetrics, type SoakReading } from "./flatness.js";
 import { describeMachine, residentMiB } from "./machine.js";
 import { drawCurves, type Curve } from "./plot.js";
-import { buildExamples } from "./programs.js";
+import { buildPrograms } from "./programs.js";
 import { table, goalRows } from "./report.js";
 import { Server } from "./server.js";
 import type { Implementation } from "./system-under-test.js";
@@ -75,7 +75,7 @@ async function measure(context: WorkloadContext, name: string, minutes: number):
   return readings;
 }
 
-const [program] = buildExamples(["load"]) as [string];
+const [program] = buildPrograms(["load"]) as [string];
 
 /** Runs the load on a newly started server and returns one reading per minute. */
 async function soak(implementation: Implementation, name: string, minutes: number): Promise<SoakReading[]> {

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { ourCommand } from "../../test/support/index.js";
 import { describeMachine } from "./machine.js";
 import type { BenchOptions, Grid } from "./options.js";
-import { buildExamples } from "./programs.js";
+import { buildPrograms } from "./programs.js";
 import { formatNumber, table } from "./report.js";
 import { ServerCluster } from "./server-cluster.js";
 import { WorkloadContext, type Readings } from "./workloads/index.js";
@@ -63,7 +63,7 @@ export async function tune(options: BenchOptions): Promise<void> {
   const settings = settingsOf(options.grid);
   if (settings.length === 0)
     throw new Error(`the election timeout must be at least ${heartbeatsMin} times the heartbeat interval`);
-  const [program] = buildExamples(["load"]) as [string];
+  const [program] = buildPrograms(["load"]) as [string];
   const { cpu, cores, fileSystem } = describeMachine(options.folder);
   console.log(`${members} members on one machine: ${cpu}, ${cores} cores, ${fileSystem}\n`);
   const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-"));

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { BenchOptions } from "../options.js";
-import { buildExamples } from "../programs.js";
+import { buildPrograms } from "../programs.js";
 import { clusterScenarios, measureChecked, type Scenario } from "../scenarios.js";
 import { confirmLoad } from "./consent.js";
 import { resolveEndpoint } from "./endpoint.js";
@@ -24,7 +24,7 @@ export async function benchRunningCluster(options: BenchOptions): Promise<boolea
   const otherKeys = await cluster.countOtherKeys();
   cluster.isOnlyWriter = otherKeys === 0;
   if (!(await confirmLoad(otherKeys, options.yes))) return false;
-  const [load] = buildExamples(["load"]) as [string];
+  const [load] = buildPrograms(["load"]) as [string];
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bench-"));
   const interruption = new Interruption(join(dir, "load"));
   try {

@@ -44,7 +44,7 @@
 //! - `call=snapshot`: downloads one snapshot.
 //! - `call=connect`: `connections` clients connect simultaneously and send one get each.
 //! - `call=watch watched=one-key|each-key|all-keys|lease-keys watches=N [drained=0] [from=REVISION] [answered=FILE
-//!   ttl=N]`: see watch.rs. `answered` is the file written by a `grant` run.
+//!   ttl=N]`: see watch.rs. The last file is the one written by a `grant` run.
 //! - `call=kubernetes [event-ttl=3600]`: simulates a kube-apiserver; see kubernetes/mod.rs.
 
 mod calls;
