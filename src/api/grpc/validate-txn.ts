@@ -1,5 +1,5 @@
 /**
- * The checks that etcd applies to a Txn request before proposing it (reference/errors.md §5, semantics.md). The
+ * The checks that etcd applies to a Txn request before proposing it. The
  * functions are pure. The first problem found determines the error, so the order of the loops must match etcd's.
  */
 import { latin1Of } from "../../platform/base/index.js";

@@ -1,4 +1,4 @@
-/** Maps each path of the JSON gateway to its RPC (reference/rpc.md §11). All routes use POST. */
+/** Maps each path of the JSON gateway to its RPC. All routes use POST. */
 export const gatewayRoutes: Readonly<Record<string, string>> = {
   "/v3/kv/range": "/etcdserverpb.KV/Range",
   "/v3/kv/put": "/etcdserverpb.KV/Put",

@@ -1,6 +1,6 @@
 /**
- * The JSON gateway. It turns a POST to /v3/… with a JSON request into a call, and converts the response back to JSON
- * (reference/rpc.md §11). It is driven by the protobuf descriptors, so a route works as soon as the main thread serves
+ * The JSON gateway. It turns a POST to /v3/… with a JSON request into a call, and converts the response back to JSON.
+ * It is driven by the protobuf descriptors, so a route works as soon as the main thread serves
  * its RPC.
  */
 import {

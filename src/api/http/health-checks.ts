@@ -1,5 +1,5 @@
 /**
- * Serves /livez and /readyz, and each of their checks at its own subpath (reference/http.md). The response is plain
+ * Serves /livez and /readyz, and each of their checks at its own subpath. The response is plain
  * text, and lists every check if `?verbose` is given or one fails. The checks run in a fixed order, whereas etcd's
  * order is random.
  */

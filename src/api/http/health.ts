@@ -1,5 +1,5 @@
 /**
- * Serves GET /health (reference/http.md). It checks alarms, the leader and storage progress, then reads one key within
+ * Serves GET /health. It checks alarms, the leader and storage progress, then reads one key within
  * the request timeout.
  */
 import { goJsonString } from "../../platform/base/index.js";

@@ -1,7 +1,6 @@
 /**
  * Routes HTTP requests, with etcd's steps in etcd's order: rewrite legacy gateway paths, reject unknown Host headers,
- * add CORS headers, respond to OPTIONS, redirect non-canonical paths, and then run the handler (reference/http.md,
- * rpc.md §11).
+ * add CORS headers, respond to OPTIONS, redirect non-canonical paths, and then run the handler.
  */
 import { quoteText, type Logger } from "../../platform/base/index.js";
 import {

@@ -12,8 +12,8 @@ import { writeDelimited } from "../requests/response.js";
 import { responseBytesMax, tooLargeError } from "../requests/errors.js";
 
 /** Maximum keys and bytes per slice: about 1 ms of work. */
-const sliceKeys = 2000;
-const sliceBytes = 256 << 10;
+const sliceKeysMax = 2000;
+const sliceBytesMax = 256 << 10;
 /** Maximum number of waiting calls. */
 const callsMax = 1000;
 const keysTag = 0x2a;
@@ -96,7 +96,7 @@ export class LeaseKeyLists {
     const walk = this.#walk(list);
     for (let isLast = false; !isLast;) {
       const keys: Uint8Array[] = [];
-      for (let size = 0; keys.length < sliceKeys && size < sliceBytes && !isLast;) {
+      for (let size = 0; keys.length < sliceKeysMax && size < sliceBytesMax && !isLast;) {
         const key = walk === null ? null : walk.keys.nextOf(walk);
         isLast = key === null;
         if (key !== null) size += keys[keys.push(copyOf(key)) - 1]!.length;
@@ -115,10 +115,10 @@ export class LeaseKeyLists {
     let isLast = false;
     for (let first = true; !isLast && !list.isCanceled; first = false) {
       const writer = this.#writer;
-      const start = writer.begin(callId, ReplyKind.Part, head.length + sliceBytes);
+      const start = writer.begin(callId, ReplyKind.Part, head.length + sliceBytesMax);
       if (first) writer.bytes.set(head, start);
       let at = first ? start + head.length : start;
-      for (let left = sliceKeys; left > 0 && at - start < sliceBytes && !isLast; left--) {
+      for (let left = sliceKeysMax; left > 0 && at - start < sliceBytesMax && !isLast; left--) {
         const key = walk === null ? null : walk.keys.nextOf(walk);
         if (key === null) isLast = true;
         else at = writeDelimited(writer, at, keysTag, key, 0, key.length);

@@ -12,13 +12,15 @@ export function emptySafeguards(given: OptionValues, isBlank: (name: OptionName)
   return safeguards.filter((name) => given.get(name) === "" || isBlank(name));
 }
 
-/** Returns the lines to log at startup. `empty` are the options that are explicitly empty. Throws ConfigError. */
-export function checkBackupSettings(config: Config, empty: readonly OptionName[]): ConfigWarning[] {
-  if (config.backupTo !== "" && empty.includes("backup-encryption-key-file"))
+/** Returns the lines to log at startup. `emptyOptions` were explicitly set to "". Throws ConfigError. */
+export function checkBackupSettings(config: Config, emptyOptions: readonly OptionName[]): ConfigWarning[] {
+  if (config.backupTo !== "" && emptyOptions.includes("backup-encryption-key-file"))
     throw new ConfigError("--backup-encryption-key-file is empty; name a key file, or omit it for unencrypted backups");
   const warnings: ConfigWarning[] = [];
-  if (empty.includes("backup-to")) warnings.push({ message: "--backup-to is empty; backups are disabled", fields: {} });
-  if (empty.includes("audit-log")) warnings.push({ message: "--audit-log is empty; auditing is disabled", fields: {} });
+  if (emptyOptions.includes("backup-to"))
+    warnings.push({ message: "--backup-to is empty; backups are disabled", fields: {} });
+  if (emptyOptions.includes("audit-log"))
+    warnings.push({ message: "--audit-log is empty; auditing is disabled", fields: {} });
   return config.backupTo === "" || config.backupTo.includes("://")
     ? warnings
     : [...warnings, ...checkDirectory(config)];

@@ -1,5 +1,5 @@
 /**
- * Declares every metric of an etcd 3.7 server, with etcd's type, help, labels and buckets (reference/metrics.md), and
+ * Declares every metric of an etcd 3.7 server, with etcd's type, help, labels and buckets, and
  * the metrics that etcd-ts adds. Metrics are created by a name from this table, so a misspelled name does not compile.
  */
 

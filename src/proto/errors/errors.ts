@@ -1,6 +1,6 @@
 /**
- * Defines one class for every error that clients can see, with its gRPC code and etcd's exact message
- * (reference/errors.md). Errors whose message has variable parts (unmarshaling, unknown methods, message sizes) are
+ * Defines one class for every error that clients can see, with its gRPC code and etcd's exact message.
+ * Errors whose message has variable parts (unmarshaling, unknown methods, message sizes) are
  * built by the functions at the end.
  */
 import { defineError, errorClass, EtcdError, type EtcdErrorClass } from "./etcd-error.js";
@@ -264,7 +264,7 @@ export const ErrNoInflightDowngrade = defineError(
   "etcdserver: no inflight downgrade job",
 );
 
-// etcd defines other codes for these errors, but they reach clients as Unknown (reference/errors.md, section 3)
+// etcd defines other codes for these errors, but they reach clients as Unknown
 
 export const ErrMemberNotEnoughStarted = defineError(
   "ErrMemberNotEnoughStarted",

@@ -92,7 +92,7 @@ const segmentFile = /^[0-9a-f]{16}-[0-9a-f]{8}\.seg(\.tmp)?$/;
 
 export class Wal {
   readonly #options: WalOptions;
-  readonly #writer = new RecordWriter();
+  readonly #encoder = new RecordWriter();
   readonly #progress = new Float64Array(2);
   #handle: WalHandle | null = null;
   #recovered: WalRecovered = { metadata: new Uint8Array(0), lastIndex: 0, direct: true };
@@ -187,16 +187,16 @@ export class Wal {
   appendInline(work: WalAppend): boolean {
     this.#encode(work);
     this.#checkToken(work.token);
-    const writer = this.#writer;
-    const isDurable = this.#opened().appendInline(writer.bytes, writer.length, work.token);
-    writer.clear();
+    const encoder = this.#encoder;
+    const isDurable = this.#opened().appendInline(encoder.bytes, encoder.length, work.token);
+    encoder.clear();
     if (isDurable) this.#durableToken = work.token;
     return isDurable;
   }
 
   /** Appends a snapshot mark, which records that the entries up to it are durable in the store. */
   appendSnapshotMark(mark: SnapshotMark, token: number): number {
-    this.#writer.snapshotMark({ ...mark, install: false, confState: encodeRaftConfState(mark.confState) });
+    this.#encoder.snapshotMark({ ...mark, install: false, confState: encodeRaftConfState(mark.confState) });
     return this.#send(token);
   }
 
@@ -204,15 +204,15 @@ export class Wal {
    * Records the installation of a peer's snapshot. All earlier entries are discarded, and the WAL restarts after it.
    */
   appendInstall(mark: SnapshotMark, hardState: HardState, token: number): number {
-    this.#writer.snapshotMark({ ...mark, install: true, confState: encodeRaftConfState(mark.confState) });
-    this.#writer.hardState(hardState);
+    this.#encoder.snapshotMark({ ...mark, install: true, confState: encodeRaftConfState(mark.confState) });
+    this.#encoder.hardState(hardState);
     return this.#send(token);
   }
 
   #encode({ batches, hardState }: WalAppend): void {
-    const writer = this.#writer;
-    for (let i = 0; i < batches.length; i++) writer.entries(batches[i]!);
-    if (hardState !== null) writer.hardState(hardState);
+    const encoder = this.#encoder;
+    for (let i = 0; i < batches.length; i++) encoder.entries(batches[i]!);
+    if (hardState !== null) encoder.hardState(hardState);
   }
 
   #checkToken(token: number): void {
@@ -223,9 +223,9 @@ export class Wal {
 
   #send(token: number): number {
     this.#checkToken(token);
-    const writer = this.#writer;
-    const waiting = this.#opened().append(writer.bytes, writer.length, token);
-    writer.clear();
+    const encoder = this.#encoder;
+    const waiting = this.#opened().append(encoder.bytes, encoder.length, token);
+    encoder.clear();
     return waiting;
   }
 

@@ -166,12 +166,12 @@ impl Connection {
     ) -> Result<(), MessageError> {
         self.return_window_credit(id, PREFIX_BYTES + message.len(), context);
         match flag {
-            0 => self.handle_decoded_message(id, message, context),
+            0 => self.handle_decompressed_message(id, message, context),
             1 if context.calls.at(id).gzip => {
                 let max = context.limits.receive_bytes_max;
                 let message = gunzip(message, max);
                 self.work_bytes += message.as_ref().map_or(max, Vec::len);
-                self.handle_decoded_message(id, &message?, context)
+                self.handle_decompressed_message(id, &message?, context)
             }
             1 => {
                 let text = "grpc: compressed flag set with identity or empty encoding";
@@ -185,7 +185,7 @@ impl Connection {
     }
 
     /// Handles one complete, decompressed message.
-    fn handle_decoded_message(
+    fn handle_decompressed_message(
         &mut self,
         id: u32,
         message: &[u8],
