@@ -44,7 +44,7 @@ const mutations: readonly Mutation[] = [
   {
     bug: "retention prunes every history in the location",
     edits: [
-      ["ownership", "isRefused: isTaken &&", "isRefused: false &&"],
+      ["ownership", "isBlocked: isTaken &&", "isBlocked: false &&"],
       [
         "backup-job",
         "const baseName = ages.base;",
@@ -59,7 +59,7 @@ const mutations: readonly Mutation[] = [
   {
     bug: "the history with the latest start time hides the others",
     edits: [
-      ["ownership", "isRefused: isTaken &&", "isRefused: false &&"],
+      ["ownership", "isBlocked: isTaken &&", "isBlocked: false &&"],
       [
         "restore",
         "if (matches.length === 1)",
@@ -96,7 +96,7 @@ const mutations: readonly Mutation[] = [
   {
     bug: "a snapshot's name is trusted",
     edits: [
-      ["snapshot-check", "if (fault !== null)", "if (false)"],
+      ["snapshot-check", "if (problem !== null)", "if (false)"],
       ["snapshot-check", "if (recorded !== undefined &&", "if (false &&"],
     ],
     detectedAs: /differs from the source|misreports its state|failed although intact files/,

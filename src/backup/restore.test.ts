@@ -152,7 +152,7 @@ test("a valid snapshot of another state counts as corrupt", async () => {
     "it holds revision 6, not 7": withDigest(snapshotOf({ ...state, revision: 6 }, term)),
     "it holds a state of term 9, not 2": withDigest(snapshotOf(state, 9)),
     "it is not the file that the leader stored": withDigest(snapshotOf({ ...state, hash: "another cluster" }, term)),
-    "bolt: the file has no sound meta page": withDigest(new Uint8Array(100)),
+    "bolt: the file has no valid meta page": withDigest(new Uint8Array(100)),
   };
   for (const [problem, bytes] of Object.entries(wrongSnapshots)) {
     store.files.set(newer, bytes);

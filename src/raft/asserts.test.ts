@@ -125,7 +125,7 @@ const violations: Readonly<Record<string, () => unknown>> = {
   "entry-deque: truncation of compacted entries": () => deque().truncateFrom(2),
   "entry-deque: compaction outside of the log": () => deque().compact(5),
   "entry-deque: log slice out of range": () => deque().slice(2, 3, 100),
-  "inflights: inflights: no room for any message": () => new Inflights(0, 1),
+  "inflights: inflights: the message limit must be positive": () => new Inflights(0, 1),
   "inflights: inflights: add to a full window": () => {
     const window = new Inflights(1, 100);
     window.add(1, 1);
@@ -134,7 +134,7 @@ const violations: Readonly<Record<string, () => unknown>> = {
   "log: committed entries never change (§5.4)": () => log().append([entries(2, 1)], 1),
   "log: log gap": () => log().append([entries(2, 4)], 4),
   "log: commit index beyond the log": () => log().commitTo(3),
-  "log: snapshot behind the commit index": () => log().restore(snapshotAt(1)),
+  "log: snapshot is at or before the commit index": () => log().restore(snapshotAt(1)),
   "log: log: applying although the limit is reached": () => {
     const full = log(1);
     full.acceptApplying(full.nextCommitted(true), true);
@@ -165,18 +165,19 @@ const violations: Readonly<Record<string, () => unknown>> = {
     nonMember.becomeLeader();
   },
   "raft: the term never goes back (§5.1)": () => raftWith().becomeFollower(0, 2n),
-  "raft: one vote a term (§5.2)": () => {
+  "raft: a member votes once per term (§5.2)": () => {
     const raft = raftWith();
     raft.castVote(2n);
     raft.castVote(3n);
   },
-  "raft: message to this member itself": () => leader().send({ type: MessageType.Heartbeat, to: 1n }),
-  "raft: only a leader appends on its own": () => raftWith().appendAsLeader([entries(0, 0)]),
+  "raft: message addressed to this member itself": () => leader().send({ type: MessageType.Heartbeat, to: 1n }),
+  "raft: only a leader appends new entries": () => raftWith().appendAsLeader([entries(0, 0)]),
   "raft: only a leader counts acknowledgements": () => raftWith().maybeCommit(),
   "raw-node: bootstrap of a log that is not empty": () =>
     new RawNode(config({ entries: [entries(1, 1)] })).bootstrap(entries(1, 1), [1n]),
-  "raw-node: bootstrap entries start the log": () => new RawNode(config()).bootstrap(entries(1, 2), [1n]),
-  "raw-node: bootstrap needs one entry a voter": () => new RawNode(config()).bootstrap(entries(1, 1), [1n, 2n]),
+  "raw-node: bootstrap entries must start at term 1, index 1": () =>
+    new RawNode(config()).bootstrap(entries(1, 2), [1n]),
+  "raw-node: bootstrap needs one entry per voter": () => new RawNode(config()).bootstrap(entries(1, 1), [1n, 2n]),
   "raw-node: not a configuration change": () =>
     new RawNode(config()).proposeConfChange(EntryType.Normal, new Uint8Array(0)),
   "raw-node: response for another member": () =>
@@ -192,14 +193,14 @@ const violations: Readonly<Record<string, () => unknown>> = {
     node.ready();
   },
   "raw-node: advance() with asynchronous storage writes": () => new RawNode(config()).advance(),
-  "read-only: read-only: too many reads wait": () => {
+  "read-only: read-only: too many pending reads": () => {
     const reads = new ReadOnly();
     for (let i = 0; i <= pendingReadsMax; i++) reads.add(unboundedReads);
   },
   "read-only: read-only: position that was never sent": () => new ReadOnly().acknowledge(2n, 1),
   "read-only: read-only: release beyond the last read": () => new ReadOnly().releaseTo(1),
-  "replication: snapshot of what is not committed": () => sendSnapshot(snapshotAt(4)),
-  "replication: snapshot from which the log cannot go on": () => sendSnapshot(snapshotAt(1)),
+  "replication: snapshot index is not committed": () => sendSnapshot(snapshotAt(4)),
+  "replication: snapshot is older than the start of the log": () => sendSnapshot(snapshotAt(1)),
   "tracker: configuration: ": () => new Tracker(limits).switchTo({ confState: invalidConf, fresh: new Set() }, 0),
 };
 

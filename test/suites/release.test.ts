@@ -87,7 +87,7 @@ describe("a release", { skip }, () => {
     rmSync(join(packages, addonPackage(hostPlatform)), { recursive: true });
     const { status, stderr } = server();
     assert.notEqual(status, 0);
-    assert.ok(stderr.includes(`nor the package ${addonPackage(hostPlatform)} is there`), stderr);
+    assert.ok(stderr.includes(`nor the package ${addonPackage(hostPlatform)} was found`), stderr);
   });
 
   test("rejects an addon for an unsupported platform", () => {

@@ -134,6 +134,6 @@ test("rejects malformed rates", () => {
   for (const text of ["a", "a=", "=5", "a=0", "a=-1", "a=1.5"])
     assert.throws(
       () => requestRates({ prefixRates: [], userRates: [text] }),
-      /--user-rates: ".*" is not like alice=100/,
+      /--user-rates: invalid rate ".*", expected a value like alice=100/,
     );
 });

@@ -150,6 +150,6 @@ test("rejects invalid settings", async () => {
   const harness = await Harness.open();
   const errorFor = (quota?: PrefixQuotaInit): string => harness.changeTenants({ setting: { quota } });
   for (const quota of [undefined, { keys: -1 }, { bytes: -1 }, { prefix: new Uint8Array(1025) }])
-    assert.match(errorFor(quota), /no valid setting for tenants/);
-  assert.match(harness.changeTenants({ setting: { quota: {} }, remove: true }), /there is no such setting/);
+    assert.match(errorFor(quota), /invalid tenant setting/);
+  assert.match(harness.changeTenants({ setting: { quota: {} }, remove: true }), /tenant setting not found/);
 });

@@ -288,7 +288,7 @@ for (const kind of kinds)
     corrupted.fill(0xee, 40_960, 1 << 20);
     writeFileSync(path, corrupted);
     const before = contentsOf(target);
-    await assert.rejects(target.beginInstall(path), kind === "lmdb" ? /it is damaged/ : /bolt/);
+    await assert.rejects(target.beginInstall(path), kind === "lmdb" ? /file is corrupt/ : /bolt/);
     assert.deepEqual(contentsOf(target), before);
     await assert.rejects(target.beginInstall(snapshotPath(snapDir, 1)), /ENOENT/);
     assert.equal(existsSync(`${snapDir}/../target.rebuild`), false);

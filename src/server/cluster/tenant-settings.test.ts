@@ -49,8 +49,8 @@ test("proposes a change together with the members that support it", () => {
 });
 
 test("the error names a member that lacks support or is unreachable", () => {
-  assert.match(String(outcomeOf([true, false])), /member m3 \(3\) does not say so/);
-  assert.match(String(outcomeOf([null, true])), /member m2 \(2\) does not say so/);
+  assert.match(String(outcomeOf([true, false])), /member m3 \(3\) has not confirmed support/);
+  assert.match(String(outcomeOf([null, true])), /member m2 \(2\) has not confirmed support/);
   assert.deepEqual(
     outcomeOf([null, true], true),
     [1n, 2n, 3n],

@@ -301,5 +301,3 @@ test("a partitioned leader renews for half an election timeout after requesting 
   harness.isLeader = true;
   assert.equal(renews(), false);
 });
-
-/** A LEASES event's TTL that says: a checkpoint. */

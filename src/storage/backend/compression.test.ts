@@ -155,7 +155,7 @@ test("detects a corrupt or missing dictionary at the next start", async (t) => {
   assert.throws(() => openIn(dbPath, false), /"dictionary 0001" of bucket "checks" fails its checksum/);
   await changeChecks(dbPath, (checks) => checks.removeSync(dictionaryKey));
   assert.throws(() => openIn(dbPath, false), StoreCorruptError);
-  assert.throws(() => openIn(dbPath, false), /needs a dictionary that is not there/);
+  assert.throws(() => openIn(dbPath, false), /needs a missing compression dictionary/);
   await changeChecks(dbPath, (checks) => checks.putSync(dictionaryKey, stored));
   const reopened = openIn(dbPath, false);
   assert.ok(reopened.readRecord(1, 0, false, emptyRecordView()));

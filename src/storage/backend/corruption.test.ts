@@ -177,7 +177,7 @@ test("rejects an environment with an unknown layout", async (t) => {
   const checks = root.openDB<Uint8Array, Uint8Array>({ name: "checks", encoding: "binary", keyEncoding: "binary" });
   checks.removeSync(Buffer.from("layout"));
   await root.close();
-  assert.throws(() => openIn(dbPath), /its layout is not known to this version/);
+  assert.throws(() => openIn(dbPath), /unsupported file layout/);
 });
 
 test("detects entries that are missing entirely", async (t) => {
@@ -191,7 +191,7 @@ test("detects entries that are missing entirely", async (t) => {
   const alarm = root.openDB<Uint8Array, Uint8Array>({ name: "alarm", encoding: "binary", keyEncoding: "binary" });
   alarm.removeSync(Buffer.from("one"));
   await root.close();
-  assert.throws(() => openIn(dbPath), /bucket "alarm" has 1 entries .* written were 2/);
+  assert.throws(() => openIn(dbPath), /bucket "alarm" has 1 entries .* expected 2/);
 });
 
 test("the in-memory backend detects corruption, and overwriting an entry repairs it", async () => {

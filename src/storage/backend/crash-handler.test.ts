@@ -37,7 +37,7 @@ test("reports an unreadable page and exits with status 1", { skip }, (t) => {
   assert.equal(code, 1);
   const { msg, error, ts, caller } = fatalLine(stderr);
   assert.equal(msg, "failed to read the database");
-  assert.match(error, /^page \d+ of \/\S+\/db cannot be read \(SIGBUS\): .*Start again/);
+  assert.match(error, /^page \d+ of \/\S+\/db cannot be read \(SIGBUS\): .*Restart the member/);
   assert.ok(Math.abs(Date.parse(ts) - Date.now()) < 600_000, ts);
   assert.match(caller, /^\S+\/\S+:\d+$/);
 });
@@ -45,7 +45,7 @@ test("reports an unreadable page and exits with status 1", { skip }, (t) => {
 test("exits with status 1 and advice when LMDB aborts on a corrupt page", { skip }, (t) => {
   const { code, stderr } = run(t, "rot");
   assert.equal(code, 1, stderr);
-  assert.match(fatalLine(stderr).error, /^a page of it is not what LMDB expects \(SIGABRT\): .*Start again/);
+  assert.match(fatalLine(stderr).error, /^a database page failed an LMDB assertion \(SIGABRT\): .*Restart the member/);
 });
 
 for (const name of ["SIGABRT", "SIGBUS", "SIGSEGV"]) {

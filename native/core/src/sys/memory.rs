@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn detects_a_page_that_was_copied_on_write() {
         let program = File::open("/proc/self/exe").expect("this program");
-        let pagemap = File::open("pagemap").expect("a map of pages");
+        let pagemap = File::open("/proc/self/pagemap").expect("pagemap");
         let (length, permissions) = (2 * page_bytes(), libc::PROT_READ | libc::PROT_WRITE);
         let file = program.as_raw_fd();
         // SAFETY: this creates a new mapping, which nothing else uses.

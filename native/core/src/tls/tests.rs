@@ -83,7 +83,7 @@ fn connected_with_groups<T: Send + 'static>(
     let mut stream = TlsStream::new(socket, &config).expect("a stream");
     let thread = std::thread::spawn(move || {
         let mut client = client(far, groups);
-        client.write_all(b"write").expect("served");
+        client.write_all(b"hello").expect("write");
         run(client)
     });
     while stream.handshake().expect("a handshake") != HandshakeProgress::Done {
@@ -118,7 +118,7 @@ fn data_retried_after_a_full_socket_arrives_exactly_once() {
         client.read_exact(&mut received).expect("read");
         assert!(received == expected, "received data differs from sent data");
         // Signal that the socket is drained, because a full socket would not accept close_notify.
-        client.write_all(b"write").expect("served");
+        client.write_all(b"all").expect("write");
         client.read(&mut [0; 1]).expect("close_notify")
     });
     let mut buffer = [0; 100];
