@@ -108,7 +108,7 @@ test("a store process that cannot be killed is not replaced, and does not block 
   for (let i = 0; i < 25; i++) await assertCommits(hung.clientPort);
   assert.deepEqual(childrenOf(member.pid), [child]);
   await member.stopCleanly();
-  assert.ok(!member.log.some((line) => line.includes("thread has failed")));
+  assert.ok(!member.log.some((line) => line.includes("backup thread failed")));
 });
 
 /** Environment variables that name a file that the store process reads. glibc reads the first during a DNS lookup. */

@@ -32,7 +32,7 @@ async function assertFollowerWarns(t: TestContext, leaderCommand: readonly strin
   const [own, other] = cluster.members as [ClusterMember, ClusterMember];
   const isLate = async (): Promise<boolean> => (await readMetric(own.clientPort, "etcd_backup_late")) === 1;
   await cluster.moveLeader(other);
-  await own.member!.waitForLog("the leader makes no backups; nothing is being backed up");
+  await own.member!.waitForLog("the leader is not configured for backups; nothing is being backed up");
   await until(isLate, "the follower reports a late backup");
   await cluster.moveLeader(own);
   await until(async () => !(await isLate()), "the metric is cleared");

@@ -43,13 +43,13 @@ describe("a running cluster", () => {
   test("is not benchmarked without --yes if it holds other data", async () => {
     const { exited, output } = load();
     assert.deepEqual(await exited, [1, null], output());
-    assert.match(output(), /holds 1 keys that are not the bench's.*--yes/s);
+    assert.match(output(), /holds 1 keys that the benchmark did not write.*--yes/s);
   });
 
   test("is benchmarked, gets a diagnosis, and keeps only its original data", async () => {
     const { exited, output } = load("--yes", "--seconds=0.5");
     assert.deepEqual(await exited, [0, null], output());
-    assert.match(output(), /fsync of the log, p99.*Puts a second are limited by/s);
+    assert.match(output(), /WAL fsync, p99.*Put throughput is limited by/s);
     assert.equal(await written(), 0);
     assert.equal(await count("\0", "\0"), 1);
   });

@@ -14,6 +14,6 @@ test("both servers handle the kube-apiserver workload", async (t) => {
   const { code, stdout, stderr } = await runProgram(process.execPath, [bench, "--kubernetes", "--scale=0.01"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /ours, 10 nodes: .*etcd, 10 nodes: /s);
-  assert.doesNotMatch(stderr, /calls failed|not answered/);
-  assert.match(stdout, /largest cluster that is served/);
+  assert.doesNotMatch(stderr, /calls failed|calls timed out/);
+  assert.match(stdout, /largest cluster sustained/);
 });

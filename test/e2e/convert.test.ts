@@ -162,8 +162,8 @@ test("rejects corrupt, truncated or missing files, reports where, and leaves no 
   };
   const erased = (bytes: Buffer): Buffer => bytes.fill(0, 2 * 4096);
   const corruptions: readonly [corrupt: (dir: string) => void, expected: RegExp][] = [
-    [(dir) => flip(join(dir, wal), 300), /\.wal: the record at byte \d+ is damaged/],
-    [(dir) => truncateSync(join(dir, database), 5000), /the file has 5000 bytes, but \d+ pages/],
+    [(dir) => flip(join(dir, wal), 300), /\.wal: the record at byte \d+ is corrupt/],
+    [(dir) => truncateSync(join(dir, database), 5000), /the file has 5000 bytes, too few for \d+ pages/],
     [(dir) => writeFileSync(join(dir, database), erased(readFileSync(join(dir, database)))), /page \d+/],
     [(dir) => rmSync(join(dir, wal)), /it has no WAL in/],
     [(dir) => rmSync(join(dir, database)), /it has no .*db/],
@@ -219,7 +219,7 @@ test("etcdutl check verifies a whole etcd or etcd-ts data directory and reports 
   writeFileSync(data, withoutValue, "latin1");
   const [code, withoutDatabase, advice] = await check(at("damaged"));
   assert.deepEqual([code, withoutDatabase], [1, "log ok,database damaged"], advice);
-  assert.match(advice, /bucket .*key[^]*replaced: member remove/);
+  assert.match(advice, /bucket .*key[^]*replace the member: run member remove/);
 });
 
 test("does not touch the data directory of a running etcd", async (t) => {

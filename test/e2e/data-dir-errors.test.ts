@@ -77,7 +77,7 @@ const unusable: readonly UnusableDir[] = [
       await writeFile(join(dir, "data"), "");
       return join(dir, "data");
     },
-    expectedLog: /data is not a folder\. Choose another --data-dir/,
+    expectedLog: /data is not a directory\. Choose another --data-dir/,
   },
   {
     name: "a directory below a file",
@@ -85,7 +85,7 @@ const unusable: readonly UnusableDir[] = [
       await writeFile(join(dir, "file"), "");
       return join(dir, "file", "data");
     },
-    expectedLog: /file is not a folder\. Choose another --data-dir/,
+    expectedLog: /file is not a directory\. Choose another --data-dir/,
   },
   {
     name: "a directory without write permission",
@@ -200,7 +200,7 @@ test("on a full disk reads continue, freeing space clears the alarm, and acknowl
   t.diagnostic(`exited with ${JSON.stringify(exit)} after ${acknowledged.length} more puts`);
   if (!isAlive) {
     assert.equal(exit.code, 1);
-    assert.match(logTail(member), /"level":"fatal".*(No space left|ENOSPC|EIO).*make room/i);
+    assert.match(logTail(member), /"level":"fatal".*(No space left|ENOSPC|EIO).*free (up )?disk space and restart/i);
   }
   // A start on the full disk may or may not succeed, but it must not lose data.
   const onFullDisk = Member.launch(options);

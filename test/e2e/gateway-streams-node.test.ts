@@ -14,7 +14,7 @@ test("without uWebSockets.js the server logs that it uses the fallback", async (
   const options = await optionsWithFixedIds([command], `${dir.path}/data`);
   const member = await Member.start(options);
   assert.equal((await fetch(`http://127.0.0.1:${options.clientPort}/health`)).status, 200);
-  assert.match(await member.waitForLog("serving HTTP/1.1 by Node's own server"), /"level":"info"/);
+  assert.match(await member.waitForLog("serving HTTP/1.1 with Node's built-in server"), /"level":"info"/);
   assert.deepEqual(await member.stop(), { code: null, signal: "SIGTERM" });
 });
 

@@ -69,7 +69,7 @@ describe("a corrupt database", () => {
     const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
     const repaired = member.launch(ours, all);
     await repaired.ready();
-    assert.ok(repaired.log.some((line) => line.includes("took the state of another member")));
+    assert.ok(repaired.log.some((line) => line.includes("fetched a snapshot from a peer")));
     assert.equal(await member.id(), id);
     const revision = await put(member, "c", "written afterwards");
     const hashes = await cluster.hashes(revision);
@@ -78,7 +78,7 @@ describe("a corrupt database", () => {
     await repaired.kill();
     const again = member.launch(ours, all);
     await again.ready();
-    assert.ok(!again.log.some((line) => line.includes("the database is damaged")));
+    assert.ok(!again.log.some((line) => line.includes("database is corrupt")));
 
     await again.stopCleanly();
     await corrupt(databaseOf(member), "written afterwards");

@@ -27,7 +27,7 @@ async function run(...args: readonly string[]) {
     for (const output of [child.stdout, child.stderr])
       createInterface({ input: output }).on("line", (line) => {
         lines.push(line);
-        if (line.startsWith("The cluster serves")) resolve(true);
+        if (line.startsWith("The cluster is ready")) resolve(true);
       });
     void exited.then(() => resolve(false));
   });

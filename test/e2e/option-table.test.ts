@@ -72,16 +72,20 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "max-snapshots": [
     "purges older .snap files, which etcd-ts does not keep",
     "docs/configuration.md",
-    "no other is kept",
+    "no snapshot files are retained",
   ],
-  "max-wals": ["purges older WAL files, which etcd-ts removes earlier", "docs/configuration.md", "nothing needs it"],
+  "max-wals": [
+    "purges older WAL files, which etcd-ts removes earlier",
+    "docs/configuration.md",
+    "as soon as they are no longer needed",
+  ],
   "memory-mlock": ["locks the database's pages in memory", here],
   "quota-backend-bytes": [
     "rejects writes once the database reaches this size",
     "test/e2e/defrag.test.ts",
     "--quota-backend-bytes",
   ],
-  "backend-bbolt-freelist-type": ["selects bbolt's freelist type", "docs/configuration.md", "the database is LMDB"],
+  "backend-bbolt-freelist-type": ["selects bbolt's freelist type", "docs/configuration.md", "the backend is LMDB"],
   "backend-batch-interval": ["commits after that time", "src/storage/backend/backend.test.ts", "batchIntervalMs: 10"],
   "backend-batch-limit": ["commits after this many changes", here],
   "backend-compression": ["has no such option", here],
@@ -100,13 +104,21 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "src/platform/native/edge.test.ts",
     "reusePort: true",
   ],
-  "socket-reuse-address": ["sets SO_REUSEADDR, which etcd-ts always sets", "docs/configuration.md", "it is always set"],
+  "socket-reuse-address": [
+    "sets SO_REUSEADDR, which etcd-ts always sets",
+    "docs/configuration.md",
+    "SO_REUSEADDR is always set",
+  ],
   "enable-grpc-gateway": ["serves JSON under /v3/", here],
-  "raft-read-timeout": ["closes peer connections that receive nothing", "src/peer/http-network.test.ts", "silenceMs"],
+  "raft-read-timeout": [
+    "closes peer connections that receive nothing",
+    "src/peer/http-network.test.ts",
+    "idleTimeoutMs",
+  ],
   "raft-write-timeout": [
     "closes peer connections whose writes block",
     "docs/configuration.md",
-    "noticed by its silence",
+    "an unresponsive peer is detected by",
   ],
   "feature-gates": ["enables or disables features", here],
   "initial-advertise-peer-urls": ["advertises these URLs to peers", member, "--initial-advertise-peer-urls="],
@@ -134,11 +146,11 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "src/server/bootstrap/discovery.ts",
     "discoveryRequestTimeout",
   ],
-  "discovery-keepalive-time": ["pings the discovery service", "docs/configuration.md", "a time limit of its own"],
+  "discovery-keepalive-time": ["pings the discovery service", "docs/configuration.md", "has its own timeout"],
   "discovery-keepalive-timeout": [
     "disconnects from an unresponsive discovery service",
     "docs/configuration.md",
-    "a time limit of its own",
+    "has its own timeout",
   ],
   "discovery-insecure-transport": ["dials without TLS", discovery, "--discovery-insecure-transport"],
   "discovery-insecure-skip-tls-verify": ["accepts any certificate", discovery, "--discovery-insecure-skip-tls-verify"],
@@ -330,7 +342,7 @@ const readByConfig = new Set([
 test("every option that has an effect is referenced by the code that implements it", async () => {
   const source = join(packageRoot, "src");
   const files = (await readdir(source, { recursive: true })).filter(
-    (name) => name.endsWith(".ts") && !name.startsWith("config/") && !name.includes(".test"),
+    (name) => name.endsWith(".ts") && !name.startsWith("platform/config/") && !name.includes(".test"),
   );
   const texts = await Promise.all(files.map((name) => readFile(join(source, name), "utf8")));
   const words = new Set(texts.flatMap((text) => text.match(/\w+/g) ?? []));
@@ -482,7 +494,7 @@ describe("a member with many options", () => {
     for (const name of ["", "allocs", "cmdline", "goroutine", "threadcreate", "block", "mutex", "symbol"])
       assert.equal((await get(`/debug/pprof/${name}`)).status, 200, name);
     assert.match((await get("/debug/pprof/heap?debug=1")).body.toString(), /^inuse_space\/bytes\n/);
-    assert.match((await get("/debug/pprof/trace")).body.toString(), /no Go program/);
+    assert.match((await get("/debug/pprof/trace")).body.toString(), /not a Go program/);
     assert.equal((await get("/debug/pprof/nope")).status, 404);
     const profileStrings = async (name: string): Promise<readonly string[]> =>
       decodeProfile(gunzipSync((await get(`/debug/pprof/${name}`)).body)).stringTable;

@@ -401,5 +401,5 @@ test("own etcdctl: get --tree, edit, diff and top", { skip }, async () => {
   );
   await runOwn("compaction", String(revision));
   assert.match(await runOwn("diff", "1"), /compacted/);
-  assert.match(await runOwn("top", "--interval=100ms"), / leader .*\n(no key was changed|PREFIX)/s);
+  assert.match(await runOwn("top", "--interval=100ms"), / leader .*\n(no keys changed|PREFIX)/s);
 });

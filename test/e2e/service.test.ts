@@ -211,7 +211,7 @@ describe("log output", () => {
     member!.readLog("later");
     await fill(port);
     member!.readLog("on");
-    await member!.waitForLog("the log could not be written, lines are missing");
+    await member!.waitForLog("dropped log lines: log output is not writable");
     member!.readLog("never");
     await fill(port);
   });
@@ -236,7 +236,7 @@ describe("a failed start", () => {
     for (const [flag, message, reason] of [
       [`--listen-client-urls=http://127.0.0.1:${port}`, "failed to listen", /address already in use/],
       [`--listen-peer-urls=http://127.0.0.1:${port}`, "failed to listen", /address already in use/],
-      [`--data-dir=${file}`, "failed to open the data directory", /is not a folder/],
+      [`--data-dir=${file}`, "failed to open the data directory", /is not a directory/],
       ["--initial-cluster=other=http://127.0.0.1:7", "failed to bootstrap the cluster", /couldn't find local name/],
     ] as const) {
       const { code, line } = await lastLine(flag);

@@ -167,7 +167,7 @@ test("an interrupted installation is repeated at every start until it completes"
   renameSync(stagedFile, snapshotPath(snapDir, mark.index));
   for (let n = 0; n < 2; n++) {
     const killed = await launch("target");
-    await killed.waitForLog("repeating the installation of a snapshot that was cut short");
+    await killed.waitForLog("repeating an interrupted snapshot installation");
     await killed.kill();
   }
   const installed = await start("target");
@@ -187,5 +187,5 @@ test("an interrupted installation is repeated at every start until it completes"
   const later = await historyOf(restarted);
   assert.deepEqual(later.slice(0, -1), history);
   assert.equal((later.at(-1)!["kv"] as JsonObject)["key"], base64("new"));
-  assert.ok(!restarted.log.some((line) => line.includes("repeating the installation")));
+  assert.ok(!restarted.log.some((line) => line.includes("repeating an interrupted snapshot")));
 });

@@ -44,7 +44,7 @@ test("a quota and a rate set through one member are enforced on all, also after 
   await second.relaunch().ready();
   for (const member of [first, second]) {
     assert.equal(await ctl(member, "quota", "list"), '"a/", 3 of 3 keys, 9 bytes\n');
-    assert.equal(await ctl(member, "rate", "list"), 'prefix, "slow/", 1 a second\n');
+    assert.equal(await ctl(member, "rate", "list"), 'prefix, "slow/", 1 per second\n');
   }
   const delayed = 'etcd_rate_limited_requests_total\\{limit="prefix slow/",outcome="delayed"\\}';
   await until(async () => {
@@ -122,13 +122,19 @@ etcdTest(
     for (const key of ["a/0", "a/1", "a/2"]) await put(first, key);
     await assert.rejects(put(first, "a/3"), /quota of 3 keys/);
     const joining = cluster.add([etcd], { isLearner: true });
-    await Promise.race([joining, first.member!.waitForLog("refused a member that does not know tenants' settings")]);
+    await Promise.race([
+      joining,
+      first.member!.waitForLog("rejected a peer that does not support this cluster's tenant settings"),
+    ]);
     await put(first, "b");
     assert.equal(await ctl(first, "quota", "delete", "a/"), "Quota of a/ deleted\n");
     const joined = await joining;
     await put(second, "a/3");
     const { header } = (await first.call("KV/Range", { key: base64("b") })) as { header: { revision: string } };
     assert.equal(new Set(await cluster.hashes(header.revision)).size, 1);
-    assert.match(await ctl(second, "quota", "set", "a/"), new RegExp(`member ${joined.name} .* does not say so`));
+    assert.match(
+      await ctl(second, "quota", "set", "a/"),
+      new RegExp(`member ${joined.name} .* has not confirmed support`),
+    );
   },
 );

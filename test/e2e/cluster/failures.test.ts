@@ -72,7 +72,7 @@ describe("a cluster", () => {
     await cluster.moveLeader(slow);
     const checker = new ConsistencyChecker(cluster, load);
     await checker.load.progress(100, "with one slow disk");
-    await slow.member!.waitForLog("the log's disk stands still: handing leadership over");
+    await slow.member!.waitForLog("WAL fsync stalled; transferring leadership");
     await until(async () => (await cluster.leader()) !== slow, "another member becomes leader");
     await checker.load.progress(50, "under the new leader");
     await killMember(slow);

@@ -105,7 +105,7 @@ test("truncated, corrupt and ambiguous inputs are rejected with the cause, and l
   const wrongChecksum = zipOf({ s: snapshot });
   wrongChecksum[wrongChecksum.lastIndexOf("PK\x01\x02") + 16]! ^= 1;
   const inputs: readonly [Buffer, RegExp][] = [
-    [database.subarray(0, 9000), /cannot be used: .*cut short.*can be torn/],
+    [database.subarray(0, 9000), /cannot be used: .*truncated.*can be torn/],
     [Buffer.from(database.toString("latin1").replaceAll("stored3", "stored9"), "latin1"), /fails its checksum/],
     [gzipSync(snapshot).subarray(0, -9), /cannot decompress the gzip file .*unexpected end/],
     [zipOf({ s: snapshot }).subarray(0, -30), /cannot decompress the zip file/],
@@ -281,7 +281,7 @@ test("errors name wrong paths and missing files, and their remedies work", async
     .filter((name) => name.endsWith(".seg"))
     .map((name) => join(site.walDir, name));
   writeFileSync(segments[0]!, "");
-  assert.match(await site.startAndFail(ours), /is damaged at offset .*--rejoin-after-loss/);
+  assert.match(await site.startAndFail(ours), /is corrupt at offset .*--rejoin-after-loss/);
   for (const path of [dbPath, ...segments]) rmSync(path);
   await (await site.start(ours, "--force-new-cluster")).waitForLog("--force-new-cluster found no data");
 });
