@@ -122,7 +122,7 @@ describe("the tiers", () => {
       test("etcd", () => support.etcdBinaries());
       test("Go", () => support.alertsProgram());
       test("Python", () => support.pythonWith([]));
-      test("Node", () => support.nodeFolder("20.19.0"));
+      test("Node", () => support.nodeBinDir("20.19.0"));
       test("strace", { skip: !support.hasStrace }, () => new support.TracedMember());`;
     let output = "";
     const { counts } = await runFiles([text], { tier: "basic", write: (more) => void (output += more) });
