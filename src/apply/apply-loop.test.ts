@@ -318,7 +318,10 @@ test("serves calls while the backend is too full for more entries", async () => 
   let freeCapacity = (): void => {};
   const capacity = new Promise<void>((resolve) => (freeCapacity = resolve));
   let isFull = true;
-  Object.defineProperties(harness.backend, { isFull: { get: () => isFull }, room: { value: () => capacity } });
+  Object.defineProperties(harness.backend, {
+    isFull: { get: () => isFull },
+    waitForCapacity: { value: () => capacity },
+  });
   loop.wake();
   settle();
   inbox.messages.push(entriesMessage(1, 2), callMessage(0, 50), callMessage(1, 51));

@@ -227,13 +227,9 @@ export class LargeRangeReader {
     const { ending, read } = range;
     if (ending === null && range.isStale) {
       this.#discardParts(range, null);
-      Object.assign(range, {
-        response: this.#newResponse(read),
-        bytes: 0,
-        isBegun: false,
-        isNamed: false,
-        isStale: false,
-      });
+      range.response = this.#newResponse(read);
+      range.bytes = 0;
+      range.isStarted = range.isDispatched = range.isStale = false;
       return;
     }
     this.#active.splice(this.#active.indexOf(range), 1);
