@@ -29,14 +29,14 @@ import type { Calls } from "./calls.js";
 import type { SnapshotInstaller } from "./maintenance/snapshot-installer.js";
 import type { Watches } from "./watch/index.js";
 
-/** A receive of up to this many bytes holds only a few small requests. */
+/** A mailbox read of up to this many bytes holds only a few small requests, so it has probably emptied the mailbox. */
 const smallReceiveBytes = 4096;
 
 /**
  * Progress is reported to the main thread after this many entries, and at each backend flush (within
- * --backend-batch-interval). No client waits for the report, and waking the main thread every turn would cost as much
- * as the turn itself. A term's first entry is reported immediately, because a new leader accepts no membership change
- * until it is applied.
+ * --backend-batch-interval). No client waits for the report, and waking the main thread in every loop iteration would
+ * cost as much as the iteration itself. A term's first entry is reported immediately, because a new leader accepts no
+ * membership change until it is applied.
  */
 const progressEntries = 256;
 
@@ -61,9 +61,9 @@ interface ApplyLoopOptions {
   readonly replies: ReplyBatchWriter;
   readonly fromMain: Inbox;
   readonly toMain: Outbox;
-  /** Sends a reply batch to the edge. */
+  /** Sends a batch of encoded responses to the edge (the Rust network front end). */
   readonly reply: (bytes: Uint8Array, length: number) => void;
-  /** Schedules a turn to run after the other tasks queued on this thread. */
+  /** Schedules one iteration of the apply loop to run after the other tasks queued on this thread. */
   readonly schedule: (turn: () => void) => void;
   readonly fatal: (error: unknown) => void;
 }
@@ -76,7 +76,9 @@ export class ApplyLoop {
   readonly #progressView = new DataView(new ArrayBuffer(progressMessageBytes));
   readonly #progressBytes = new Uint8Array(this.#progressView.buffer);
   readonly #inbox = new InboxBuffer();
-  /** True while the applier is partway through a message, applying a long delete or transaction in slices. */
+  /**
+   * True while the applier is partway through a batch of entries, applying a long delete or transaction in time slices.
+   */
   #suspended = false;
   /** True while a snapshot is being installed. No entry is applied during that time. */
   #installing = false;
@@ -96,7 +98,7 @@ export class ApplyLoop {
     this.#publishApplied();
   }
 
-  /** Schedules a turn, because a message has arrived or there is something to send. */
+  /** Schedules an iteration of the apply loop, because a message has arrived or there is something to send. */
   readonly wake = (): void => {
     if (this.#scheduled || this.#ended) return;
     this.#scheduled = true;
@@ -117,7 +119,7 @@ export class ApplyLoop {
     });
   }
 
-  /** Stops the loop. No further turn runs. */
+  /** Stops the apply loop. No further iteration runs. */
   end(): void {
     this.#ended = true;
   }
@@ -158,7 +160,10 @@ export class ApplyLoop {
     return !this.#suspended && !this.#installing && !this.#full;
   }
 
-  /** Resumes a suspended long write, then processes as many queued bytes as one turn would normally receive. */
+  /**
+   * Resumes a long delete or transaction that was suspended between time slices, then processes queued messages, up to
+   * the number of bytes that one loop iteration would normally receive.
+   */
   #resume(): void {
     if (this.#suspended) this.#suspended = !this.#options.applier.resume();
     let done = 0;
@@ -171,9 +176,9 @@ export class ApplyLoop {
   }
 
   /**
-   * Receives and handles one buffer of messages. Returns false if the mailbox is empty, in which case the next message
-   * will wake this thread. A small receive has usually emptied the mailbox, so that is checked immediately instead of
-   * in a separate turn.
+   * Receives and handles one buffer of messages from the main thread. Returns false if the mailbox is empty, in which
+   * case the next message will wake this thread. A small read has usually emptied the mailbox, so that is checked
+   * immediately instead of in a separate loop iteration.
    */
   #receiveMessages(): boolean {
     const length = this.#receive();
@@ -244,15 +249,19 @@ export class ApplyLoop {
   }
 
   /**
-   * Publishes the applied index to waiting calls, but only once all lease events are sent: a barrier among those calls
-   * promises the main thread that it has them.
+   * Releases the calls that wait for the applied index, but only once all lease events are sent to the main thread. One
+   * of those calls may be an `InternalOp.Barrier`, whose acknowledgment tells the main thread that it has all lease
+   * events up to that index.
    */
   #publishApplied(): void {
     const { applier, calls } = this.#options;
     if (this.#sendLeaseEvents()) calls.applied(applier.appliedIndex);
   }
 
-  /** Returns false if the main thread's mailbox is full. The next turn retries. */
+  /**
+   * Sends the buffered lease events to the main thread. Returns false if its mailbox is full, in which case the next
+   * loop iteration retries.
+   */
   #sendLeaseEvents(): boolean {
     const { applier, leaseEvents, toMain } = this.#options;
     const isSent = leaseEvents.send(toMain);
@@ -280,7 +289,7 @@ export class ApplyLoop {
     progress.dbSize = sizes.total;
     progress.dbSizeInUse = sizes.inUse;
     writeProgress(this.#progressView, progress);
-    // If the main thread's mailbox is full, the next turn retries.
+    // If the main thread's mailbox is full, the next loop iteration retries.
     this.#progressDue = !toMain.send(this.#progressBytes, progressMessageBytes);
     this.#reportedTerm = applier.appliedTerm;
     if (this.#progressDue) this.wake();

@@ -46,7 +46,10 @@ interface ApplyDependencies {
   readonly fromMain: Inbox;
   readonly toMain: Outbox;
   readonly reply: (bytes: Uint8Array, length: number) => void;
-  /** Like `reply`, but at a lower priority than other replies. Used for all watch responses. */
+  /**
+   * Sends a batch of responses to the network front end, at a lower priority than those sent with `reply`. Used for all
+   * watch responses.
+   */
   readonly replyInBulk?: (bytes: Uint8Array, length: number) => void;
   /** Returns the bytes of replies that clients have not read yet. */
   readonly pendingReplyBytes?: () => number;
@@ -96,14 +99,16 @@ export class ApplyThread {
   readonly #calls: Calls;
   #failed = false;
 
-  /** Opens the state, which can take as long as reading all keys, then posts "ready" to the main thread. */
+  /**
+   * Opens the backend and the store, which can take as long as reading all keys, then posts "ready" to the main thread.
+   */
   static async start(init: ApplyInit, dependencies: ApplyDependencies): Promise<ApplyThread> {
     const metrics = new ApplyMetrics(dependencies.registry);
     const { timeOrigin = 0 } = dependencies.clock;
     metrics.mainClockOffsetMs = (init.mainTimeOrigin ?? timeOrigin) - timeOrigin;
     let thread: ApplyThread | null = null;
     const mvcc = mvccDependencies(dependencies);
-    // Load the checkpoint first, because opening the backend blocks until its file has been verified.
+    // Load the key index checkpoint first, because opening the backend blocks until its file has been verified.
     const isOnDisk = dependencies.openBackend === undefined;
     const checkpoint = isOnDisk ? await loadCheckpoint(checkpointPathOf(init), mvcc, dependencies.logger) : null;
     const openBackend = dependencies.openBackend ?? ((events) => openLmdb(init, dependencies.startRebuild, events));
@@ -346,7 +351,7 @@ function newCompactor(
 
 const checkpointPathOf = ({ backendPath }: ApplyInit): string => `${backendPath}.key-index`;
 
-/** Returns null if the store is not on disk. */
+/** Creates the writer of key index checkpoints. Returns null if the store is not on disk. */
 function newCheckpointer(
   init: ApplyInit,
   dependencies: ApplyDependencies,

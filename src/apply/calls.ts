@@ -45,22 +45,25 @@ import { loggedRequest, RangeFields } from "../proto/index.js";
 /** Maximum number and total bytes of waiting calls. Further calls are rejected. */
 const waitingCallsMax = 100_000;
 const waitingBytesMax = 64 << 20;
-/** Maximum size of a get request that may be deferred while its record is prefetched. */
+/** Maximum size of a single-key Range request that may be deferred while its record is prefetched from disk. */
 const prefetchRequestBytesMax = 4096;
-/** Maximum number of sliced reads in progress at once. */
+/** Maximum number of long reads (those that need several time slices) in progress at once. */
 const longReadsMax = 2;
-/** Work that a read may do before it yields: about 1–2 ms. */
+/** Work that a read may do in one time slice, before it yields to other work: about 1–2 ms. */
 const slice: SliceLimits = { keys: 512, bytes: 256 << 10 };
-/** Maximum number of calls, and bytes of responses, in one turn. */
+/** Maximum number of calls, and bytes of responses, in one iteration of the apply loop. */
 const turnCallsMax = 512;
 const turnBytesMax = 512 << 10;
-/** Smaller slice, enough for a few keys. Used while clients have too many unread replies. */
+/** Smaller time slice for a read, enough for a few keys. Used while clients have too many unread replies. */
 const shortSlice: SliceLimits = { keys: 16, bytes: 64 << 10 };
-/** A call that used a whole slice counts as this many calls in the turn's budget. */
+/**
+ * A read that used a whole time slice counts as this many calls against `turnCallsMax`, the budget of one apply loop
+ * iteration.
+ */
 const callsPerSlice = 128;
 /**
- * A call that waited for the disk counts as this many calls per millisecond. That ends the turn early, which matters
- * because responses are only sent at the end of a turn.
+ * A call that waited for the disk counts as this many calls per millisecond against `turnCallsMax`. That ends the apply
+ * loop's iteration early, which matters because responses are only sent at the end of an iteration.
  */
 const callsPerDiskMs = 128;
 
@@ -98,7 +101,10 @@ const handlers: Readonly<Record<string, Handler>> = {
   "/etcdserverpb.Watch/Watch": "watch",
 };
 
-/** Sends a reply batch. A turn's responses are sent together at its end; a long read sends its own batch. */
+/**
+ * Sends a batch of responses to the network front end. The responses of one apply loop iteration are sent together at
+ * its end; a long read sends its own batch.
+ */
 type SendReplies = (bytes: Uint8Array, length: number) => void;
 
 interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<PrefetcherOptions, "majorPageFaults"> {
@@ -113,10 +119,10 @@ interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<Prefetc
   readonly send: SendReplies;
   /** Posts an infrequent event to the main thread. */
   readonly post: (event: FromApply) => void;
-  /** Schedules a turn, to send a response that was produced outside of one. */
+  /** Schedules an iteration of the apply loop, to send a response that was produced outside of one. */
   readonly wake: () => void;
   readonly metrics: ApplyMetrics;
-  /** Counters to which ranges are added. */
+  /** Operation counters for metrics, to which the ranges served here are added. */
   readonly counts: KvCounts;
   readonly compactor: Compactor;
   readonly defragmenter: Defragmenter;
@@ -127,20 +133,26 @@ interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<Prefetc
   readonly logger: Logger;
   /** Notified of canceled calls, because the call may have been waiting for a write. */
   readonly writes: { cancel(callId: number): void };
-  /** Receives the records of watch streams, which arrive among the calls. */
+  /** Handles the requests of watch streams, which arrive in the same batches as the other calls. */
   readonly watches: Watches;
-  /** Awaited between the slices of work that is not driven by turns. */
+  /**
+   * Yields to other tasks on this thread. Awaited between the time slices of asynchronous work that the apply loop does
+   * not drive, such as listing leases.
+   */
   readonly yield: () => Promise<void>;
   /** Called when a read fails for a reason that no client can cause. */
   readonly fatal: (error: unknown) => void;
 }
 
 interface Header extends CallsHeader {
-  /** Set on a get whose record has already been prefetched. */
+  /** Set on a single-key Range whose record has already been prefetched from disk. */
   readonly isPrefetched?: true;
 }
 
-/** Call records that wait together. `bytes[from, bytes.length)` have not been handled yet. */
+/**
+ * Encoded calls that arrived in one message from the main thread and are queued together. `bytes[from, bytes.length)`
+ * have not been handled yet.
+ */
 interface CallGroup {
   readonly header: Header;
   readonly bytes: Uint8Array;
@@ -158,17 +170,19 @@ export class Calls {
   readonly #options: CallsOptions;
   readonly #handlers: readonly Handler[];
   readonly #records = new CallBatchReader();
-  /** Separate reader for counting the records that are enqueued. */
+  /** Separate reader for counting the encoded calls that are enqueued, so that `#records` keeps its position. */
   readonly #recordCounter = new CallBatchReader();
-  /** Serves the reads that fit in one slice. */
+  /** Serves the reads that finish within one time slice. */
   readonly #shortRead: ReadCall;
-  /** Sliced reads in progress, served round-robin. Each has its own reply batch. */
+  /**
+   * Long reads in progress, advanced round-robin by one time slice each. Each writes its response to its own buffer.
+   */
   readonly #active: { read: LongRead; call: ReadCall }[] = [];
   readonly #idle: ReadCall[] = [];
   readonly #waitingLongReads: LongRead[] = [];
   /** Calls that wait for an index to be applied, lowest index first. */
   readonly #waiting: CallGroup[] = [];
-  /** Calls whose index is applied, and that wait for a turn. */
+  /** Calls whose required Raft index is applied, and that wait for an iteration of the apply loop to serve them. */
   readonly #ready: CallGroup[] = [];
   readonly #pressure: ReplyPressure;
   #waitingCalls = 0;
@@ -185,7 +199,7 @@ export class Calls {
   readonly #leaseKeyLists: LeaseKeyLists;
   #appliedIndex = 0;
   #turnCalls = 0;
-  /** Number of records that the last `#handleRecords` handled. */
+  /** Number of call records (encoded requests and cancellations) that the last `#handleRecords` handled. */
   #handledCount = 0;
 
   constructor(options: CallsOptions) {
@@ -217,7 +231,7 @@ export class Calls {
   get pendingBytes(): number {
     return this.#waitingBytes;
   }
-  /** Whether another turn is needed. */
+  /** Whether work remains, so that the apply loop must run another iteration. */
   get hasWork(): boolean {
     const canStart = this.#pressure.canStart(this.#waitingLongReads, this.#active.length);
     const isReading = this.#active.length > 0 || this.#streams.hasWork || this.#largeRanges.hasWork;
@@ -225,8 +239,8 @@ export class Calls {
   }
 
   /**
-   * Accepts the call records `bytes[from, end)`. Serves those that can be served in this turn, and queues a copy of the
-   * rest.
+   * Accepts the encoded calls in `bytes[from, end)`. Serves those that can be served in this iteration of the apply
+   * loop, and queues a copy of the rest.
    */
   accept(header: CallsHeader, bytes: Uint8Array, from: number, end: number): void {
     if (header.minAppliedIndex > this.#appliedIndex) {
@@ -247,12 +261,12 @@ export class Calls {
     if (released > 0) this.#ready.push(...this.#waiting.splice(0, released));
   }
 
-  /** Resets the work budget for a new turn. */
+  /** Resets the work budget for a new iteration of the apply loop. */
   beginTurn(): void {
     this.#turnCalls = 0;
   }
 
-  /** Serves ready calls, then advances each kind of long read by one slice. */
+  /** Serves the calls whose required index is applied, then advances each kind of long read by one time slice. */
   work(): void {
     if (this.hasWork) this.#pressure.poll();
     while (this.#ready.length > 0 && this.#hasTurnBudget) {
@@ -304,14 +318,20 @@ export class Calls {
     this.#options.replies.status(callId, error.code, error.message);
   }
 
-  /** Handles a record that does not start a call: a cancellation, a watch request or a Writable notification. */
+  /**
+   * Handles a record from the network front end that does not start a call: a cancellation, a request on a watch
+   * stream, or a Writable notification (the client can accept more data).
+   */
   #handleControlRecord(): void {
     if (this.#records.kind === CallKind.Cancel) this.#cancel(this.#records.callId);
     else if (this.#handlers[this.#records.method] === "watch") this.#options.watches.handleRecord(this.#records);
     else if (this.#records.kind === CallKind.Writable) this.#streams.writable(this.#records.callId);
   }
 
-  /** Handles records until the turn's budget is used up. Returns the offset of the first unhandled record. */
+  /**
+   * Handles encoded calls until the work budget of this apply loop iteration is used up. Returns the offset of the
+   * first unhandled one.
+   */
   #handleRecords(header: Header, bytes: Uint8Array, from: number, end: number): number {
     const records = this.#records;
     this.#handledCount = 0;
@@ -327,7 +347,7 @@ export class Calls {
     return from;
   }
 
-  /** Serves the call in the current record. */
+  /** Serves the call on which the `#records` reader is positioned. */
   #handleCall(header: Header): void {
     const { callId, method, caller, bytes, messageStart, messageEnd } = this.#records;
     const { authorizer, replies } = this.#options;
@@ -387,8 +407,8 @@ export class Calls {
   }
 
   /**
-   * Checks the permissions for the current record, whose caller is already set in the authorizer. Returns an error, or
-   * null if allowed. `ReadCall` checks ranges and transactions itself.
+   * Checks the permissions for the call being served, whose caller is already set in the authorizer. Returns an error,
+   * or null if allowed. `ReadCall` checks ranges and transactions itself.
    */
   #authorize(handler: Exclude<Handler, "range" | "txn">): EtcdErrorClass | null {
     const { authorizer } = this.#options;
@@ -484,7 +504,7 @@ export class Calls {
     return milliseconds;
   }
 
-  /** Advances the next long read by one slice. */
+  /** Advances the next long read, in round-robin order, by one time slice. */
   #stepLongRead(): void {
     this.#activate();
     const active = this.#active.shift();
@@ -504,7 +524,7 @@ export class Calls {
     this.#idle.push(call);
   }
 
-  /** Advances the current RangeStream message by one slice. */
+  /** Advances the RangeStream message being built by one time slice, and sends it if it is complete. */
   #stepStream(): void {
     const { writer } = this.#streams;
     if (!this.#streams.work(slice)) return;

@@ -61,7 +61,7 @@ export const methods = [
   "/tenantspb.Tenants/List",
 ];
 
-/** One reply as the edge would send it. */
+/** One decoded response, as the network front end would send it to the client. */
 export interface Reply {
   readonly callId: number;
   readonly kind: number;
@@ -88,7 +88,7 @@ export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   return replies;
 }
 
-/** Encodes one call-batch record. */
+/** Encodes one call in the binary record format in which the network front end delivers calls. */
 export function callRecord(
   callId: number,
   method: number,
@@ -141,7 +141,7 @@ export class Harness {
   readonly store: MvccStore;
   readonly membership: MembershipStore;
   readonly alarms: AlarmStore;
-  /** Shared board on which active alarms are published to other threads. */
+  /** Shared memory in which active alarms are published to other threads. */
   readonly alarmBoard = new AlarmBoard();
   readonly leases: LeaseTable;
   readonly tenants: TenantStore;
@@ -162,10 +162,10 @@ export class Harness {
   isEntryOpen = false;
   readonly #writer = new ApplyMessageWriter();
   readonly #message = new ApplyMessageReader();
-  /** Called between the slices of an entry. `turns` counts these calls. */
+  /** Called between the time slices of an entry that takes several to apply. `turns` counts these calls. */
   betweenSlices: () => void = () => {};
   turns = 0;
-  /** Number of times that asynchronous sliced reads have yielded. */
+  /** Number of times that asynchronous reads, such as lease listings, have yielded between time slices. */
   pauses = 0;
   #nextCall = 1;
 
@@ -351,13 +351,13 @@ export class Harness {
     if (replies.length !== 0) throw new Error("unexpected response to an entry without a call");
   }
 
-  /** Submits call records as the main thread would. */
+  /** Submits encoded calls as the main thread would. */
   accept(records: Uint8Array, header: Partial<CallsHeader> = {}): void {
     const full = { raftTerm, minAppliedIndex: 0, commitIndex: 0, leaderId: memberId, startMs: 0, ...header };
     this.calls.accept(full, records, 0, records.length);
   }
 
-  /** Runs turns until no work is left, and returns all responses. */
+  /** Runs the read path as the apply loop would until no work is left, and returns all responses. */
   finishReads(turnsMax = 100_000): Reply[] {
     for (let turn = 0; this.calls.hasWork; turn++) {
       if (turn === turnsMax) throw new Error("reads did not finish");

@@ -62,7 +62,10 @@ async function* decrypt(source: PeekableSource, { name, keys }: DecryptOptions):
   }
 }
 
-/** The stream pulls chunks on demand. Cancelling it leaves the iterator to its owner. */
+/**
+ * Wraps an iterator in a web stream that pulls chunks on demand. Canceling the stream does not close the iterator; the
+ * caller must do that.
+ */
 function webStreamOf(chunks: Pick<AsyncIterator<Uint8Array>, "next">): ReadableStream<Uint8Array> {
   const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
     const next = await chunks.next();

@@ -30,14 +30,20 @@ import { VerifiedWriter } from "./verified-writer.js";
 
 /** Poll interval. Must be much shorter than the time it takes to fill the member's entry buffer. */
 const pollMs = 200;
-/** Skip throttling when a file fills faster than this, or the backup would fall behind. */
+/**
+ * A Raft log file is uploaded without throttling if its entries accumulated in less than this time, because the backup
+ * would otherwise fall behind.
+ */
 const unthrottledBelowMs = 2000;
 /** Pending entries are stored when the oldest has waited `logMsMax`, or when they reach `logBytesMax`. */
 const logMsMax = 5000;
 const logBytesMax = 16 << 20;
 /** Number of small log files that are merged into one. */
 const filesMergedMax = 60;
-/** Time between listings of the location, which reveal missing files and other histories. */
+/**
+ * Time between listings of the backup location, which reveal missing files and backup histories that this cluster did
+ * not write.
+ */
 const surveyMs = { writing: 45_000, blocked: 10_000, max: 5 * 60_000 };
 /** A slow listing is repeated less often, so that listings take at most this share of the time. */
 const surveyShareMax = 1 / 20;
@@ -46,7 +52,7 @@ const retryMs = 5000;
 const snapshotRetryMs = { min: 10_000, max: 30 * 60_000 };
 /** A snapshot is abandoned if the stored Raft log has not caught up with it after this many polls. */
 const catchUpPollsMax = 100;
-/** A round of deletions is abandoned after this many failures. */
+/** Deletion of obsolete backup files is abandoned after this many failures in one pass. */
 const failedDeletesMax = 100;
 
 /** A snapshot file that is being produced. */
@@ -108,14 +114,17 @@ interface BackupOptions {
   readonly sleep: (milliseconds: number) => Promise<void>;
 }
 
-/** The history that the job writes. */
+/**
+ * The backup history (a directory of snapshots and Raft log files) that this job writes, with its head file and
+ * snapshot ages.
+ */
 interface Claim {
   readonly id: string;
   readonly head: HistoryHead;
   readonly ages: SnapshotAges;
 }
 
-/** A recently stored log file and the consecutive parts that it contains. */
+/** A recently stored Raft log file and the consecutive runs of encoded entries that it contains. */
 interface RecentLog {
   readonly name: string;
   readonly parts: readonly EntriesPart[];
@@ -126,7 +135,10 @@ export class BackupJob {
   readonly #store: TrackedStore;
   readonly #ownership: OwnershipCheck;
   readonly #writer: VerifiedWriter;
-  /** Null if the location has not been read yet, or belongs to another history. */
+  /**
+   * The backup history that this job writes. Null if the backup location has not been read yet, or belongs to a history
+   * that is not this cluster's.
+   */
   #claim: Claim | null = null;
   #conflict: BackupConflict | null = null;
   #surveyAtMs = -Infinity;
@@ -134,7 +146,8 @@ export class BackupJob {
   #pending: EntriesPart[] = [];
   #pendingSinceMs = 0;
   /**
-   * Whether `#pending` is closed to new entries, because it is full, a gap follows it, or its write is being retried.
+   * Whether `#pending` accepts no more Raft entries, because it is full, the next available entry does not follow its
+   * last one, or its upload is being retried.
    */
   #isSealed = false;
   #isHeadDue = false;
@@ -143,7 +156,10 @@ export class BackupJob {
   #restorableMs: number | null = null;
   /** The newest snapshot, and when it was taken by the monotonic clock. */
   #snapshot: (StoredSnapshot & { readonly takenMs: number }) | null = null;
-  /** The newest state can be restored only from a snapshot at this index or later, because of a gap. */
+  /**
+   * Because Raft entries are missing from the backup, the newest state can be restored only from a snapshot at this
+   * index or later.
+   */
   #snapshotIndexMin = 0;
   /** The newest snapshot is corrupt or has disappeared. */
   #isSnapshotLost = false;
@@ -183,7 +199,10 @@ export class BackupJob {
     this.#wake();
   }
 
-  /** Runs all work that is due: surveying the location, storing entries, and starting a snapshot. */
+  /**
+   * Runs one iteration of the job: lists the backup location and starts a snapshot if their intervals have elapsed, and
+   * fetches and stores new Raft entries.
+   */
   async poll(): Promise<void> {
     const { wallMs, monotonicMs, onState } = this.#options;
     const startMs = wallMs();
@@ -220,7 +239,9 @@ export class BackupJob {
     }
   }
 
-  /** Reads the location, and decides whether and where to write. */
+  /**
+   * Lists the backup location, and decides whether this member may write to it and which backup history it continues.
+   */
   async #survey(): Promise<void> {
     const { monotonicMs, onFileProblem } = this.#options;
     const startMs = monotonicMs();
@@ -240,7 +261,10 @@ export class BackupJob {
     this.#recent = [];
   }
 
-  /** Continues the first of `own`, or starts a history if there is none. */
+  /**
+   * Resumes the most advanced backup history that this cluster wrote (the first of `own`), or starts a new one if there
+   * is none.
+   */
   #resume({ own, clockSteps, others }: Ownership, { vanished, isConsistent }: Survey): void {
     const { cluster, retentionMs, wallMs, monotonicMs, randomId } = this.#options;
     const [history] = own;
@@ -262,7 +286,10 @@ export class BackupJob {
     this.#startSnapshotCheck(history);
   }
 
-  /** Reports files and entries that the head lists but that are missing, unless they were just `reported` by name. */
+  /**
+   * Reports snapshots and Raft entries that are missing although the history's head file records them as stored.
+   * Reports nothing if the caller has just `reported` missing files by name.
+   */
   #recordLosses(head: HistoryHead, reported: readonly string[]): void {
     const { snapshots, entries } = head.recordLosses();
     const details = [...snapshots, ...entries.map((gap) => `entries ${gap.firstIndex} to ${gap.lastIndex}`)];
@@ -308,7 +335,10 @@ export class BackupJob {
     }
   }
 
-  /** Fetches new entries, and stores those that are due, or all of them. */
+  /**
+   * Fetches new Raft entries from the member. Stores them once they fill a log file, precede a gap, or have waited
+   * `logMsMax`; with `storesAll`, stores them immediately.
+   */
   async #storeEntries(storesAll: boolean): Promise<void> {
     const { source, monotonicMs } = this.#options;
     for (let hasMore = true; hasMore && this.#claim !== null;) {
@@ -321,7 +351,8 @@ export class BackupJob {
       if (claim === null) return;
       if (isLogDue && this.#pending.length > 0) await this.#storeLog(claim);
       this.#isHeadDue = false;
-      // The log files are usable without the head, so a store that forbids overwriting it must not stop the backup.
+      // The log files are usable without the history's head file, so a store that forbids overwriting that file must
+      // not stop the backup.
       await this.#attempt(async () => claim.head.write(await source.lineage()));
       await this.#mergeRecent(claim, !hasMore);
     }
@@ -406,7 +437,7 @@ export class BackupJob {
     return this.#needsSnapshot || nowMs - this.#snapshot!.takenMs >= this.#options.intervalMs;
   }
 
-  /** Runs concurrently with the polls. Never rejects. */
+  /** Stores a snapshot and then deletes expired files, concurrently with `poll`. Never rejects. */
   async #runSnapshotTask(history: string): Promise<void> {
     if (await this.#attempt(() => this.#storeSnapshot(history))) {
       this.#snapshotRetry = { atMs: -Infinity, delayMs: snapshotRetryMs.min };
@@ -437,8 +468,8 @@ export class BackupJob {
   }
 
   /**
-   * Yields a snapshot followed by its SHA-256. The file is completed only after the stored Raft log has caught up with
-   * it, because the Raft log is what identifies the history.
+   * Yields a snapshot followed by its SHA-256. The file is completed only after the backed-up Raft log has reached the
+   * snapshot's index, because the Raft log is what proves which cluster a backup history belongs to.
    */
   async *#snapshotFile(
     history: string,
@@ -463,7 +494,10 @@ export class BackupJob {
     }
   }
 
-  /** Waits for a poll that confirms the claim and stores all entries and the head. */
+  /**
+   * Waits for a `poll` that stores all pending Raft entries and the head file. Throws if this job no longer writes the
+   * backup history named `history`.
+   */
   async #flush(history: string): Promise<Claim> {
     this.#throwIfStopping();
     await new Promise<void>((resolve, reject) => (this.#flushWaiter = { resolve, reject }));
@@ -486,7 +520,7 @@ export class BackupJob {
     if (expired.length === 0) return;
     // If this snapshot is corrupt, restores within the retention period depend on the older files.
     await checkSnapshot(history!, base, this.#writer.read(base.name));
-    // The stored head must not name a deleted snapshot, which would then count as missing.
+    // The history's stored head file must not name a deleted snapshot, which would then count as missing.
     if (ages.forget(expired)) await this.#flush(id);
     await this.#delete(expired);
     this.#claim?.head.forgetUpTo(base.index);

@@ -24,7 +24,10 @@ export interface StoredLog extends Point {
 export interface History {
   /** Name of the directory that receives new files. */
   readonly id: string;
-  /** `id`, followed by the directories that its head has merged. */
+  /**
+   * The directories that hold this history's files: `id`, followed by those that its head file lists as part of the
+   * same history.
+   */
   readonly directories: readonly string[];
   /** Null if the head file is missing or corrupt. */
   readonly head: Head | null;
@@ -54,10 +57,16 @@ export const timeText = (ms: number): string => new Date(ms).toISOString();
 
 export const pointText = ({ revision, timeMs }: Point): string => `${revision} (${timeText(timeMs)})`;
 
-/** Bytes in the random ID of a new history. Early versions, which wrote no head, used a member ID of 8 bytes. */
+/**
+ * Bytes in the random ID of a new backup history. Early versions, which wrote no head file, used a member ID of 8
+ * bytes.
+ */
 export const historyIdBytes = 12;
 
-/** Returns whether a history had a head that can no longer be read. The end of its log is then unknown. */
+/**
+ * Returns whether a backup history had a head file (0-head.json) that can no longer be read. The end of its Raft log is
+ * then unknown.
+ */
 export const isHeadLost = ({ id, head, isHeadCorrupt }: History): boolean =>
   head === null && (isHeadCorrupt || id.split("-")[1]!.length >= 2 * historyIdBytes);
 
@@ -76,7 +85,10 @@ export function logName(history: string, { firstIndex, index, revision, timeMs }
 /** Returns the directories that hold files of a backup. */
 export const directoriesOf = (names: readonly string[]): string[] => [...filesByDirectory(names).keys()];
 
-/** Groups files by history, and ignores those that are not part of a backup. A null head is a corrupt one. */
+/**
+ * Groups file names by backup history, and ignores those that are not part of a backup. `heads` holds each directory's
+ * decoded head file, or null if that file is corrupt.
+ */
 export function historiesOf(names: readonly string[], heads: ReadonlyMap<string, Head | null>): History[] {
   const files = filesByDirectory(names);
   const headIndex = (directory: string): number => heads.get(directory)?.end.index ?? 0;

@@ -8,9 +8,15 @@ import { removeLargeFile, writeThrough } from "../platform/native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { historyNamePattern } from "./catalog.js";
 
-/** Bytes between two flushes. Where `writeThrough` has no effect, a larger flush would delay a WAL on the same disk. */
+/**
+ * Bytes written between two fdatasync calls. Where `writeThrough` (incremental writeback) has no effect, a larger flush
+ * would delay a WAL on the same disk.
+ */
 const flushBytes = 32 << 20;
-/** Bytes between two calls of `writeThrough`. The amount grows with a call's latency, to sustain 100 MB/s. */
+/**
+ * Bytes between two calls of `writeThrough`, which writes file data back and evicts it from the page cache. The amount
+ * grows with a call's latency, to sustain 100 MB/s.
+ */
 const writeThroughBytes = { min: 128 << 10, perMs: 100_000, max: 2 << 20 };
 const readBytes = 256 << 10;
 
@@ -34,7 +40,7 @@ export class DirectoryStore implements BackupStore {
   async list(): Promise<string[]> {
     const entries = await readdir(this.#directory).catch(emptyOn("ENOENT"));
     const names = entries.map(async (entry) => {
-      // An unreadable lost+found is normal, but an unreadable history must not look empty.
+      // An unreadable lost+found is normal, but an unreadable backup history directory must not look empty.
       const ignored = historyNamePattern.test(entry) ? [] : ["EACCES"];
       // The leader may delete a directory during the listing.
       const inner = await readdir(join(this.#directory, entry)).catch(emptyOn("ENOENT", "ENOTDIR", ...ignored));

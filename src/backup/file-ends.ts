@@ -27,7 +27,10 @@ export class FileEnds implements ByteSource {
     while (this.#last.length > 1 && this.size - this.#last[1]!.at >= lastBytesMin) this.#last.shift();
   }
 
-  /** Throws NotRetainedError. */
+  /**
+   * Copies the bytes at file offset `at` into `into`. Throws NotRetainedError unless they are among the retained first
+   * or last bytes of the file.
+   */
   read(at: number, into: Uint8Array): void {
     let copied = 0;
     for (const chunk of [...this.#first, ...this.#last]) {

@@ -50,7 +50,10 @@ export const isBlockedInKernel = (pid: number): boolean =>
     .map(Number)
     .some((thread) => thread !== pid && statusOf(thread)?.state === "D");
 
-/** Includes a killed child that cannot be reaped because one of its threads is blocked. */
+/**
+ * Returns the IDs of a process's children, including a killed child that cannot be reaped because one of its threads is
+ * blocked.
+ */
 export const childrenOf = (parent: number): number[] =>
   readdirSync("/proc")
     .map(Number)

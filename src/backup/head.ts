@@ -7,7 +7,7 @@ import { BackupError } from "./backup-error.js";
 import { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
 import type { EntryDigest, Segment } from "./lineage.js";
 
-/** A state of the cluster. */
+/** Identifies a state of the cluster by its Raft index, revision and time. */
 export interface Point {
   /** Index of the last entry that was applied. */
   readonly index: number;
@@ -53,15 +53,24 @@ export interface Head {
   readonly cluster: string;
   /** The last entry that was stored. A restore that finds fewer files knows that the tail is missing. */
   readonly end: Point;
-  /** The newest part of the Raft log's lineage, up to `end`. */
+  /**
+   * The newest part of the Raft log's lineage (a per-term summary that proves which cluster wrote the log), up to
+   * `end`.
+   */
   readonly segments: readonly Segment[];
   readonly lastRequest: EntryDigest | null;
-  /** Other directories that were proven to hold the same history. */
+  /**
+   * Other directories in the backup location that were proven to hold the same Raft log, and so count as part of this
+   * history.
+   */
   readonly merged: readonly string[];
   readonly clockSteps: readonly ClockStep[];
-  /** Entries that the leader no longer had when the destination became writable again. */
+  /**
+   * Raft entries that were never backed up, because the leader no longer had them when the destination became writable
+   * again.
+   */
   readonly skipped: readonly Gap[];
-  /** Ages of the tracked snapshots, oldest first. */
+  /** Ages of the snapshots that are tracked to enforce the retention period, oldest first. */
   readonly ages: readonly SnapshotAge[];
   /** Digests of the newest snapshots. */
   readonly digests?: readonly SnapshotDigest[];

@@ -1,4 +1,7 @@
-/** Maintains the head of the history that a leader is writing, and checks that the stored file still matches it. */
+/**
+ * Maintains the head file (0-head.json) of the backup history that a leader is writing, and checks that the stored file
+ * still matches the copy in memory.
+ */
 import { readWhole, type BackupStore } from "./backup-store.js";
 import { endOf, gapsOf, headName, isWithin, parseFileName, type History } from "./catalog.js";
 import { encodeHead, type ClockStep, type Gap, type Losses, type Point, type SnapshotDigest } from "./head.js";
@@ -7,7 +10,7 @@ import type { TimedBatch } from "./log-file.js";
 import type { SnapshotAges } from "./retention.js";
 import { clockStepsIn, lastRequestIn } from "./tail.js";
 
-/** Maximum lengths of the lists in a head, which is rewritten every few seconds. */
+/** Maximum lengths of the lists in a backup's head file, which is rewritten every few seconds. */
 const segmentsMax = 32;
 const clockStepsMax = 64;
 const skippedMax = 64;
@@ -18,9 +21,11 @@ interface HistoryHeadOptions {
   readonly store: BackupStore;
   readonly id: string;
   readonly cluster: string;
-  /** The histories that are continued; empty for a new one. */
+  /** The stored backup histories that this cluster wrote and now continues; empty when it starts a new one. */
   readonly own: readonly History[];
-  /** Clock steps in those histories that their heads do not record. */
+  /**
+   * Backward jumps of the leader's clock that occur in the `own` histories, but that their head files do not record.
+   */
   readonly clockSteps: readonly ClockStep[];
   readonly ages: SnapshotAges;
 }
@@ -34,7 +39,7 @@ export class HistoryHead {
   #skipped: Gap[];
   #digests: readonly SnapshotDigest[];
   #lost: Losses;
-  /** The file as it was last read or written; null if there is none. */
+  /** Content of the head file as it was last read or written; null if there is none. */
   #stored: Uint8Array | null;
 
   constructor(options: HistoryHeadOptions) {
@@ -86,7 +91,7 @@ export class HistoryHead {
     const [history] = own;
     if (history === undefined) return { snapshots: [], entries: [] };
     const listed = new Set(own.flatMap(({ snapshots }) => snapshots.map(({ name }) => name)));
-    // A snapshot that the stored head does not name may have been completed after the listing.
+    // A snapshot that the stored head file does not name may have been completed after the backup location was listed.
     const isConfirmed = (name: string): boolean => history.head?.ages.some((age) => age.name === name) ?? false;
     const snapshots = ages.ages.map(({ name }) => name).filter((name) => !listed.has(name) && isConfirmed(name));
     const known = [...this.#skipped, ...this.#lost.entries];
@@ -103,12 +108,15 @@ export class HistoryHead {
   #addClockStep(step: ClockStep): void {
     this.#clockSteps.push(step);
     if (this.#clockSteps.length <= clockStepsMax) return;
-    // Joining two steps can only make more times ambiguous, never fewer.
+    // Merge the two oldest backward clock jumps into one. This can only make more restore times ambiguous, never fewer.
     const [a, b] = this.#clockSteps.splice(0, 2) as [ClockStep, ClockStep];
     this.#clockSteps.unshift({ index: b.index, fromMs: Math.max(a.fromMs, b.fromMs), toMs: Math.min(a.toMs, b.toMs) });
   }
 
-  /** Drops the records about entries up to `index`, whose files have been deleted. */
+  /**
+   * Forgets the clock jumps, gaps and lost snapshots up to Raft index `index`, because the backup files up to that
+   * index have been deleted.
+   */
   forgetUpTo(index: number): void {
     this.#clockSteps = this.#clockSteps.filter((step) => step.index > index);
     this.#skipped = this.#skipped.filter(({ lastIndex }) => lastIndex > index);
@@ -118,14 +126,17 @@ export class HistoryHead {
     };
   }
 
-  /** Returns whether the stored head is the one last seen here. If not, something else has changed the location. */
+  /**
+   * Returns whether the stored head file is the one that this object last read or wrote. If not, something else has
+   * changed the backup location.
+   */
   async isUnchanged(): Promise<boolean> {
     if (this.#stored === null) return false;
     const found = await readWhole(this.#options.store, headName(this.#options.id)).catch(() => null);
     return found !== null && Buffer.compare(found, this.#stored) === 0;
   }
 
-  /** Stores the head. `segments` is the member's lineage. */
+  /** Writes the head file. `segments` is the member's lineage, the per-term summary of its committed Raft log. */
   async write(segments: readonly Segment[]): Promise<void> {
     const { store, id, cluster, own, ages } = this.#options;
     if (this.#end === null) return;
@@ -145,7 +156,10 @@ export class HistoryHead {
     this.#stored = bytes;
   }
 
-  /** Carries over the state that `previous` recorded but may have failed to store. */
+  /**
+   * Carries over the metadata that `previous`, the instance that this one replaces, recorded but may have failed to
+   * write to the head file.
+   */
   inherit(previous: HistoryHead): void {
     if (previous.endIndex !== this.endIndex) return;
     this.#digests = previous.#digests;

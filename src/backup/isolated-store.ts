@@ -179,7 +179,7 @@ export class IsolatedStore implements BackupStore {
   }
 
   async #cancel(child: StoreProcess, stream: number): Promise<void> {
-    // This fails only if the process is gone, and the stream with it.
+    // This fails only if the child process has exited, in which case its open file is closed too.
     await this.#request(child, { type: "cancel", stream }).catch(() => {});
   }
 }

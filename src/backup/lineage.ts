@@ -19,7 +19,7 @@ import { EntryType, type EntryBatch } from "../platform/base/index.js";
  */
 type SegmentKind = "request" | "empty" | "config" | "mark";
 
-/** Consecutive entries of one term. */
+/** Summarizes a run of consecutive Raft entries of one term. */
 export interface Segment {
   readonly kind: SegmentKind;
   readonly term: number;
@@ -46,7 +46,10 @@ export function kindOf(batch: EntryBatch, index: number): SegmentKind {
   return batch.startOf(index) === batch.endOf(index) ? "empty" : "request";
 }
 
-/** Segments in ascending order. There are holes where a member received a snapshot instead of entries. */
+/**
+ * Summary of a committed Raft log, as runs of entries of one term (segments) in ascending order. There are holes where
+ * a member received a snapshot instead of entries.
+ */
 export class Lineage {
   #segments: { -readonly [K in keyof Segment]: Segment[K] }[];
 
@@ -62,7 +65,10 @@ export class Lineage {
     return this.#segments.at(-1)?.lastIndex ?? 0;
   }
 
-  /** Records the entries after `lastIndex`. Returns whether a segment was added. */
+  /**
+   * Adds the batch's entries after `lastIndex` to the summary. Returns whether they started a new segment (a run of
+   * entries of one term) instead of only extending the last.
+   */
   add(batch: EntryBatch): boolean {
     const before = this.#segments.at(-1);
     let last = before;
@@ -121,7 +127,10 @@ export class Lineage {
   }
 }
 
-/** Returns whether `b` begins within or after `a` with an entry that cannot be there in the log of `a`. */
+/**
+ * Returns whether two runs of entries must come from different Raft logs: `b` begins within or after `a`, with an entry
+ * that the log of `a` cannot have at that index.
+ */
 function excludes(a: Segment, b: Segment): boolean {
   if (b.firstIndex < a.firstIndex) return false;
   if (b.firstIndex > a.lastIndex) return b.term < a.term;
@@ -131,7 +140,10 @@ function excludes(a: Segment, b: Segment): boolean {
   return b.kind === "config" || (a.kind === "empty" && b.kind === "request");
 }
 
-/** Returns the last `count` segments and, if it is older, the last one with a request: every proof needs it. */
+/**
+ * Returns the last `count` segments of a Raft log summary and, if it is older, the last segment that holds a request,
+ * which is needed to prove that a backup is a prefix of a member's log.
+ */
 export function newestSegments<T extends Segment>(segments: readonly T[], count: number): T[] {
   const request = segments.findLastIndex(({ kind }) => kind === "request");
   return segments.filter((_, i) => i >= segments.length - count || i === request);

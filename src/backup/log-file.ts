@@ -17,7 +17,7 @@ export interface TimedBatch {
   readonly timeMs: number;
 }
 
-/** Consecutive encoded entries. */
+/** A run of consecutive Raft entries, encoded for a backup's log file. The `Point` fields describe the last entry. */
 export interface EntriesPart extends Point {
   readonly firstIndex: number;
   readonly bytes: Uint8Array<ArrayBuffer>;

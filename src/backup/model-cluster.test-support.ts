@@ -125,7 +125,10 @@ function bucketOf(name: string, entries: readonly (readonly [Uint8Array, Uint8Ar
 
 const uint64 = (value: number): Uint8Array => Buffer.from(value.toString(16).padStart(16, "0"), "hex");
 
-/** Returns a bbolt file whose last record is the state. `records` of 1 MiB each precede it. */
+/**
+ * Returns a bbolt file whose last key-value record holds `state` as JSON. `records` filler records of 1 MiB each
+ * precede it.
+ */
 export function snapshotOf(state: ModelState, term: number, records = 0): Uint8Array {
   const filler = Array.from({ length: records }, (_, i) => [revisionKey(1, i), new Uint8Array(1 << 20)] as const);
   const buckets = [
@@ -153,7 +156,7 @@ interface ModelEntry {
 /** One member's view of the Raft log. */
 interface ModelMember {
   lineage: Lineage;
-  /** Index of the oldest entry in its buffer. */
+  /** Index of the oldest Raft entry that the member still buffers for the backup job. */
   bufferedFrom: number;
 }
 
@@ -209,7 +212,7 @@ export class ModelCluster implements BackupSource {
     this.#append(EntryType.Normal, `lease ${this.clock.nextId()}`);
   }
 
-  /** Starts a term and a job. The previous job is abandoned, as by kill -9. */
+  /** Starts a new Raft term and a new backup job. The previous job is abandoned, as by kill -9. */
   elect(leader = 0, checksSnapshot = false): this {
     this.leader = leader;
     this.term++;
@@ -243,7 +246,10 @@ export class ModelCluster implements BackupSource {
 
   async sleep(): Promise<void> {}
 
-  /** All members drop their buffered entries, except the newest. */
+  /**
+   * Simulates an overflow of the buffers from which the backup job reads Raft entries: all members drop their buffered
+   * entries, except the newest.
+   */
   overflow(): void {
     for (const member of this.members) member.bufferedFrom = this.log.length;
   }
@@ -270,7 +276,10 @@ export class ModelCluster implements BackupSource {
     await settle();
   }
 
-  /** Polls until a healthy store has everything, including a snapshot that is due and the head after it. */
+  /**
+   * Polls the backup job until a healthy store has everything, including any snapshot that the job needs to take and
+   * the head file written after it.
+   */
   async sync(): Promise<void> {
     for (let i = 0; i < 4; i++) await this.poll();
   }

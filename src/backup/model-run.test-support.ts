@@ -41,8 +41,9 @@ interface ModelCounts {
 }
 
 /**
- * Returns whether a report concerns files. Entries alone can also be missing because a leader stopped before it
- * recorded an outage.
+ * Returns whether a problem report names files, rather than only missing Raft entries. Entries can also be missing
+ * without any lost file, if a leader stopped before it recorded that it had skipped them while the store was
+ * unreachable.
  */
 const isAboutFiles = ({ details }: BackupFileProblem): boolean =>
   details.some((detail) => !detail.startsWith("entries"));
@@ -62,16 +63,22 @@ class ModelRun {
   /** The backup location, accessed without injected faults. */
   readonly #disk = new MemoryStore();
   readonly #corrupt = new Set<string>();
-  /** By directory: the cluster that last wrote to it, and the last index that its head confirms as stored. */
+  /**
+   * By backup directory: the cluster that last wrote to it, and the last Raft index that its head file records as
+   * stored.
+   */
   readonly #writers = new Map<string, ModelCluster>();
   readonly #confirmed = new Map<string, number>();
-  /** By job and index: how often an entry was stored in a log file. */
+  /** By backup job and Raft index: how often an entry was stored in a log file. */
   readonly #uploads = new Map<object, Map<number, number>>();
   /** Intervals of the wall clock, including its jumps, and the length of each cluster's log during each interval. */
   readonly #timeline: { fromMs: number; toMs: number; lengths: Map<ModelCluster, number> }[] = [];
   readonly #running: ModelCluster[] = [];
   readonly #copies: ModelCluster[] = [];
-  /** The job catches what a store throws, so the store's hooks record violations here. */
+  /**
+   * The first violated invariant. The mock store's hooks record it here, because the backup job would catch an
+   * exception.
+   */
   #violation: string | null = null;
   #storeMode: "calm" | "lossy" | "down" | "no-delete" = "calm";
   /** Each seed enables some kinds of fault only, so that the others do not mask them. */
@@ -195,7 +202,7 @@ class ModelRun {
     if (this.#running.length >= clustersMax || this.#chance(25))
       this.#running.splice(this.#prng.below(this.#running.length), 1);
     this.#running.push(cluster.start());
-    // It may be far ahead by the time it first sees the location.
+    // The new cluster's Raft log may be far ahead by the time it first lists the backup location.
     if (this.#chance(50)) cluster.put(400);
   }
 
@@ -243,7 +250,10 @@ class ModelRun {
       this.#violation ??= "a cluster changed the backup of another history";
   }
 
-  /** Returns the indexes of the states that the intact files of a directory lead to. */
+  /**
+   * Returns the Raft indexes of the states that can be restored from the intact files of a directory, ignoring the file
+   * named `without`.
+   */
   #restorable(directory: string, without = ""): Set<number> {
     const files = this.#filesIn(directory).filter((name) => name !== without && !this.#corrupt.has(name));
     const spans = files.map(indexesOf);

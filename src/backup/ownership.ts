@@ -1,4 +1,7 @@
-/** Decides which of the histories in a location a member may continue. Nothing here writes to the store. */
+/**
+ * Decides which of the backup histories in a location were written from this member's Raft log, so that it may continue
+ * them. Nothing here writes to the store.
+ */
 import type { BackupStore } from "./backup-store.js";
 import { endOf, type History } from "./catalog.js";
 import type { ClockStep } from "./head.js";
@@ -16,17 +19,20 @@ export interface MemberLog {
 export interface Ownership {
   /** Histories that are proven to be prefixes of the member's log. The first is the one to continue. */
   readonly own: readonly History[];
-  /** Clock steps in those histories that their heads do not record yet. */
+  /**
+   * Backward jumps of the leader's clock that occur in the `own` histories, but that their head files do not record
+   * yet.
+   */
   readonly clockSteps: readonly ClockStep[];
-  /** Histories that the member must not touch. */
+  /** Backup histories that are not proven to come from the member's Raft log, and that it must not modify. */
   readonly others: readonly History[];
   /** If true, the location belongs to another history, and the member must not write to it at all. */
   readonly isBlocked: boolean;
 }
 
 /**
- * `unproven` means that nothing contradicts the member's log, but the member's lineage does not reach back to the end
- * of the backup.
+ * Whether a backup history comes from the member's Raft log. `unproven` means that nothing contradicts that log, but
+ * the member's summary of it (its lineage) does not reach back to the end of the backup.
  */
 type Verdict = "own" | "foreign" | "unproven";
 
@@ -37,7 +43,10 @@ export class OwnershipCheck {
   readonly #store: BackupStore;
   readonly #member: MemberLog;
   readonly #cluster: string;
-  /** Cache of tails, keyed by history ID and end, which avoids reading the same files at every check. */
+  /**
+   * Caches what `readTail` found at the end of each history's stored Raft log, keyed by history ID and last index. This
+   * avoids reading the same files at every check.
+   */
   #tails = new Map<string, Tail>();
 
   constructor(store: BackupStore, member: MemberLog, cluster: string) {
@@ -46,7 +55,10 @@ export class OwnershipCheck {
     this.#cluster = cluster;
   }
 
-  /** `current` is the ID of the history that the caller has been writing, which needs no new proof. */
+  /**
+   * Classifies backup histories as the member's own or not. `current` is the ID of the history that the caller has been
+   * writing, which needs no new proof of ownership.
+   */
   async run(histories: readonly History[], current: string | null): Promise<Ownership> {
     const lineage = new Lineage(await this.#member.lineage());
     const verdicts = new Map<History, Verdict>();
@@ -62,7 +74,8 @@ export class OwnershipCheck {
       histories.filter((history) => verdicts.get(history) === verdict);
     const own = withVerdict("own").toSorted((a, b) => (b.head?.end.index ?? 0) - (a.head?.end.index ?? 0));
     const others = histories.filter((history) => !own.includes(history));
-    // Directories without a head may be leftovers: early versions started a new one for every history and every gap.
+    // Directories without a head file may be leftovers: early versions started a new directory for every backup history
+    // and for every gap in the Raft log.
     const foreign = withVerdict("foreign");
     const isTaken =
       foreign.some(({ head }) => head !== null) || (foreign.length > 0 && foreign.length === histories.length);

@@ -1,4 +1,4 @@
-/** Reads the catalog of a backup location: its listing, and the head of each history. */
+/** Reads the catalog of a backup location: its file listing, and the head file of each backup history. */
 import { readWhole, type BackupStore } from "./backup-store.js";
 import { directoriesOf, headName, historiesOf, isTailMissing, type History } from "./catalog.js";
 import { decodeHead, type Head } from "./head.js";
@@ -10,7 +10,8 @@ export async function readHistories(store: BackupStore): Promise<History[]> {
   const heads = new Map<string, Head | null>();
   for (const directory of directoriesOf(listed)) {
     const name = headName(directory);
-    // A head is read even if it is not listed, because it is what exposes an incomplete listing.
+    // A head file is read even if it is not listed, because the last index that it records is what exposes an
+    // incomplete listing.
     try {
       heads.set(directory, decodeHead(name, await readWhole(store, name)));
     } catch (error) {

@@ -1,4 +1,7 @@
-/** Rebuilds exactly the requested state from a history, or fails. It may run while a leader is writing that history. */
+/**
+ * Rebuilds exactly the requested state from a backup history (snapshots and the Raft log between them), or fails. It
+ * may run while a leader is writing that history.
+ */
 import type { EntryBatch } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 import { readWhole, type BackupStore } from "./backup-store.js";
@@ -29,7 +32,10 @@ export interface RestoreTarget {
 
 /** The state machine that a restore drives. */
 export interface StateBuilder {
-  /** Replaces the state with a snapshot file. The chunks throw at their end if the file is corrupt. */
+  /**
+   * Replaces the state with a snapshot file. Iterating over `chunks` throws after the last chunk if the file is
+   * corrupt.
+   */
   load(chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /** Applies entries until the revision reaches `revisionMax`. Returns the index of the last entry applied so far. */
   apply(batch: EntryBatch, revisionMax: number): Promise<number>;
@@ -47,7 +53,10 @@ interface RestoreOptions {
   readonly onProgress?: (entries: number, total: number) => void;
 }
 
-/** Returns the only history of a location, or the one named `id`. Throws BackupError; it never guesses. */
+/**
+ * Returns the only backup history in a location, or the one named `id`. Throws BackupError if there is no match, or
+ * more than one.
+ */
 export function chooseHistory(histories: readonly History[], id: string | undefined): History {
   const matches = histories.filter(({ directories }) => id === undefined || directories.includes(id));
   if (matches.length === 1) return matches[0]!;
@@ -116,14 +125,20 @@ async function checkTimeIsUnambiguous(store: BackupStore, history: History, time
   );
 }
 
-/** Returns the clock steps that the head records, and those that only the names of the log files reveal. */
+/**
+ * Returns the backward jumps of the leader's clock: those that the history's head file records, and those that only the
+ * times in the log files' names reveal.
+ */
 function clockStepsOf({ head, logs }: History): ClockStep[] {
   const sorted = logs.toSorted((a, b) => a.index - b.index);
   const named = sorted.slice(1).map(({ index, timeMs }, i) => ({ index, fromMs: sorted[i]!.timeMs, toMs: timeMs }));
   return [...(head?.clockSteps ?? []), ...named.filter(({ fromMs, toMs }) => toMs < fromMs)];
 }
 
-/** Returns whether no entry after `point` belongs to the target state. */
+/**
+ * Returns whether a restore that has replayed up to `point` has applied every Raft entry that belongs to the target
+ * state.
+ */
 function isReached(history: History, { revision, timeMs }: RestoreTarget, point: Point): boolean {
   if (revision !== undefined) return point.revision >= revision;
   const end = endOf(history)!;

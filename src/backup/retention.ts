@@ -1,13 +1,16 @@
 /**
- * Decides which files of a history have expired.
+ * Decides which files of a backup history have expired.
  *
- * Age is measured by monotonic clocks and handed from leader to leader in the head. A wall clock that jumps therefore
- * expires nothing, and neither does time during which no member was backing up.
+ * Age is measured by monotonic clocks and handed from leader to leader in the history's head file. A wall clock that
+ * jumps therefore expires nothing, and neither does time during which no member was backing up.
  */
 import type { History, StoredSnapshot } from "./catalog.js";
 import type { SnapshotAge } from "./head.js";
 
-/** At most about this many snapshots are tracked per retention period, which keeps the head small. */
+/**
+ * The ages of at most about this many snapshots are tracked per retention period, which keeps the backup's head file
+ * small.
+ */
 const trackedMax = 64;
 
 export class SnapshotAges {
@@ -29,7 +32,10 @@ export class SnapshotAges {
     return this.#tracked.map(({ name, sinceMs }) => ({ name, ageMs: Math.floor(this.#nowMs() - sinceMs) }));
   }
 
-  /** Records a snapshot that has just been stored, and forgets those that a newer expired one replaces. */
+  /**
+   * Records a snapshot that has just been stored. Of the snapshots that are older than the retention period, only the
+   * newest remains tracked.
+   */
   add(name: string): void {
     const sinceMs = this.#nowMs();
     const last = this.#tracked.at(-1);
@@ -56,8 +62,9 @@ export class SnapshotAges {
 }
 
 /**
- * Returns the files that no state from `base` on needs. Snapshots come first, so that an interrupted deletion leaves no
- * gap. The last log file is kept: it identifies the history if the head is lost.
+ * Returns the files that are not needed to restore the snapshot `base` or any later state. Snapshots come first, so
+ * that an interrupted deletion leaves no gap. The last log file is kept: it identifies the backup history if the head
+ * file is lost.
  */
 export function expiredFiles({ snapshots, logs }: History, base: StoredSnapshot): string[] {
   const older = snapshots.slice(0, snapshots.indexOf(base));

@@ -2,7 +2,9 @@
 import type { Environment } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 
-/** Buckets in other regions redirect to their own. */
+/**
+ * The AWS region to use when none is configured. S3 redirects requests for a bucket in another region to that region.
+ */
 export const defaultRegion = "us-east-1";
 
 export interface S3Settings {
@@ -53,7 +55,10 @@ function endpointOf(environment: Environment): string | undefined {
   return endpoint;
 }
 
-/** As in the AWS CLI, these take precedence over AWS_PROFILE. The SDK would prefer the profile. */
+/**
+ * Returns the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, if set. As in the AWS CLI, they take
+ * precedence over AWS_PROFILE. The SDK would prefer the profile.
+ */
 function staticCredentialsOf(environment: Environment): StaticCredentials | undefined {
   const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = environment;
   if (!accessKeyId && !secretAccessKey) return undefined;

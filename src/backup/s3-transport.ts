@@ -18,7 +18,7 @@ type Agents = Pick<NodeHttpHandlerOptions, "httpAgent" | "httpsAgent">;
 export class S3Transport {
   readonly #environment: Environment;
   readonly #ca: Buffer;
-  /** One for direct connections (undefined), and one for each proxy. */
+  /** HTTP handlers by proxy URL. The key `undefined` holds the handler for direct connections. */
   readonly #handlers = new Map<string | undefined, Promise<NodeHttpHandler>>();
 
   private constructor(environment: Environment, ca: Buffer) {
@@ -62,7 +62,10 @@ async function proxyAgents(proxy: string, ca: Buffer): Promise<Agents> {
   return { httpAgent: new HttpProxyAgent(proxy, { keepAlive: true, ca }), httpsAgent };
 }
 
-/** Returns the system's trust store. Node's bundled CAs replace a missing one, unless the operator has selected it. */
+/**
+ * Returns the system's trust store. If it is empty, returns Node's bundled CAs instead, unless the operator has set
+ * SSL_CERT_FILE or SSL_CERT_DIR.
+ */
 function defaultCas(environment: Environment): Buffer {
   const roots = systemRoots();
   const isSelected = Boolean(environment["SSL_CERT_FILE"] || environment["SSL_CERT_DIR"]);

@@ -13,7 +13,10 @@ import { CorruptFileError } from "./store-errors.js";
 
 const digestBytes = 32;
 
-/** What is known about the history of a snapshot. */
+/**
+ * The parts of a backup history's head file that a snapshot is checked against: the Raft terms and the recorded SHA-256
+ * digests.
+ */
 interface HistoryMetadata {
   readonly head: Pick<Head, "segments" | "digests"> | null;
 }
@@ -74,8 +77,8 @@ function contentMismatch(ends: FileEnds, { index, revision }: StoredSnapshot, te
 }
 
 /**
- * Returns the database's revision, or null if the last key is not in the retained part of the file. That takes several
- * hundred thousand leases after the last key.
+ * Returns the database's revision, or null if the last key is not in the first or last bytes of the file, which are all
+ * that is kept in memory. That happens only if several hundred thousand leases follow the last key.
  */
 function retainedRevision(file: BoltFile): number | null {
   try {

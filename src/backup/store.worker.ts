@@ -19,7 +19,10 @@ function closeInheritedFiles(): void {
   }
 }
 
-/** Also kills credential helpers. A normal exit would wait for threads that are blocked on the destination. */
+/**
+ * Kills this process and its process group, which includes AWS credential helpers. A normal exit would wait for threads
+ * that are blocked on the backup destination.
+ */
 const killGroup = (): void => void process.kill(-process.pid, "SIGKILL");
 const respond = (response: FromStoreProcess): void => void process.send!(response, undefined, undefined, () => {});
 

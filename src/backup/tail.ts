@@ -1,6 +1,6 @@
 /**
- * Reads the end of a history's Raft log from its files. The head can lag after a crash or a lost response, or be
- * missing.
+ * Reads the end of a backup history's Raft log from its log files, because the head file that summarizes them can be
+ * missing, or can lag after a crash or a lost response.
  */
 import { readWhole, type BackupStore } from "./backup-store.js";
 import type { History, StoredLog, StoredSnapshot } from "./catalog.js";
@@ -13,14 +13,17 @@ import { CorruptFileError } from "./store-errors.js";
 export interface Tail {
   readonly lineage: Lineage;
   readonly lastRequest: EntryDigest | null;
-  /** Clock steps after the end of the head. */
+  /** Backward jumps of the leader's clock in the entries after the last one that the head file records. */
   readonly clockSteps: readonly ClockStep[];
 }
 
 /** Maximum number of log files that are read. */
 const tailFilesMax = 8;
 
-/** Reads the files that the head does not cover. Without a head, it reads back to the last request. */
+/**
+ * Reads the log files that are newer than the history's head file. Without a head file, reads backward until it finds a
+ * Raft entry that holds a request.
+ */
 export async function readTail(store: BackupStore, { head, logs, snapshots }: History): Promise<Tail> {
   const lineage = new Lineage(head?.segments);
   const unrecorded = logs.filter(({ index }) => index > lineage.lastIndex).toSorted((a, b) => b.index - a.index);
@@ -39,8 +42,9 @@ export async function readTail(store: BackupStore, { head, logs, snapshots }: Hi
 }
 
 /**
- * Early versions could store a snapshot before the log that leads to it. If the snapshot has the term of the last stored
- * request, the same leader wrote the entries in between.
+ * Extends the Raft log summary `lineage` to a newer snapshot, because early versions could store a snapshot before the
+ * log that leads to it. If the snapshot has the term of the last stored request, the same leader wrote the entries in
+ * between.
  */
 async function extendedTo(
   store: BackupStore,
@@ -60,7 +64,8 @@ async function extendedTo(
 }
 
 /**
- * Returns the batches of a log file, or none if it is corrupt. A corrupt file neither proves nor disproves ownership.
+ * Returns the entry batches of a log file, or none if it is corrupt. A corrupt file neither proves nor disproves that
+ * the backup was written by this cluster.
  */
 async function intactBatches(store: BackupStore, log: StoredLog): Promise<TimedBatch[]> {
   try {

@@ -5,7 +5,10 @@ import { readHistories } from "./read-histories.js";
 
 export interface Survey {
   readonly histories: readonly History[];
-  /** Files that existed at the previous survey or were written since, and that something else has removed. */
+  /**
+   * Files that existed at the previous listing of the backup location or were written since, and that something other
+   * than this store has removed.
+   */
   readonly vanished: readonly string[];
   /** False if this store removed files during the listing, which may therefore show gaps that never existed. */
   readonly isConsistent: boolean;
@@ -43,7 +46,10 @@ export class TrackedStore implements BackupStore {
     return this.#store.remove(name);
   }
 
-  /** Reads the location. Each vanished file is reported once. Writes and removals may run concurrently. */
+  /**
+   * Lists the backup histories in the location, and reports each known file that has disappeared, once. Writes and
+   * removals may run concurrently.
+   */
   async survey(): Promise<Survey> {
     const [expected, removals] = [[...this.#known], this.#removals];
     const histories = await readHistories(this.#store);
@@ -65,7 +71,10 @@ function namesOf({ id, head, isHeadCorrupt, snapshots, logs }: History): string[
   return head !== null || isHeadCorrupt ? [headName(id), ...names] : names;
 }
 
-/** Returns whether other log files hold a log file's entries. The previous leader may have merged it. */
+/**
+ * Returns whether another log file holds all entries of the log file `name`, as it does if the previous leader merged
+ * small files into one.
+ */
 function isMerged(name: string, history: History): boolean {
   const log = parseFileName(name);
   if (log === null || !("firstIndex" in log) || !history.directories.some((each) => name.startsWith(each)))

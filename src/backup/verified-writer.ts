@@ -3,7 +3,7 @@ import { crc32c } from "../platform/native/index.js";
 import { BackupError } from "./backup-error.js";
 import type { BackupStore } from "./backup-store.js";
 
-/** Size of a throttled write. A WAL fsync on the same disk waits for at most one, about 0.2 ms. */
+/** Bytes per write when throttled. A WAL fsync on the same disk waits for at most one such write, about 0.2 ms. */
 const chunkBytes = 128 << 10;
 /** Maximum pause between two chunks, however long the first one took. */
 const pauseMsMax = 1000;

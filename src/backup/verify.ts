@@ -10,11 +10,17 @@ interface Verification {
   readonly intact: History;
   /** Descriptions of the files that are corrupt or missing. */
   readonly errors: readonly string[];
-  /** Outages and losses that a leader has recorded and recovered from, and limits of the check. */
+  /**
+   * Gaps in the Raft log and lost files that a leader has recorded and recovered from, and notes on what could not be
+   * checked.
+   */
   readonly warnings: readonly string[];
 }
 
-/** Maximum number of listings. Files that the leader merges or prunes during the check make another one necessary. */
+/**
+ * Maximum number of times that the backup is listed during verification. Another listing is needed when the leader
+ * merges or deletes files during the check.
+ */
 const roundsMax = 5;
 
 export async function verifyHistory(store: BackupStore, first: History): Promise<Verification> {

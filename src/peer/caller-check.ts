@@ -1,4 +1,7 @@
-/** The receiver's side of caller-proof.ts: decides whether a request comes from a member of this cluster. */
+/**
+ * Decides whether a peer request comes from a member of this cluster, by asking that member to confirm the request's
+ * nonce (see caller-proof.ts).
+ */
 import type { IncomingMessage } from "node:http";
 import type { Logger } from "../platform/base/index.js";
 import type { Member } from "../state/membership/index.js";
@@ -6,12 +9,21 @@ import { claimOf, nonceOf } from "./caller-proof.js";
 import type { PeerHandler } from "./network.js";
 import { idOf, pathOf } from "./peer-client.js";
 
-/** Returns whether the process at one of these peer URLs confirms the claim. */
+/**
+ * Returns whether the process at one of these peer URLs confirms that it sent the request whose path and nonce are in
+ * `claim`.
+ */
 type ConfirmAt = (peerUrls: readonly string[], claim: string) => Promise<boolean>;
 
-/** Maximum number of concurrent confirmation requests. Any caller can trigger one, so they must be limited. */
+/**
+ * Maximum number of concurrent requests that ask a member to confirm a nonce. Any caller can trigger one, so they must
+ * be limited.
+ */
 const confirmationsMax = 16;
-/** How long a member may retry a replacement that removed it but failed to add its successor. */
+/**
+ * How long a member that lost its data may retry replacing itself, after an attempt that removed its old ID from the
+ * cluster but failed to add the new one.
+ */
 const replacementMsMax = 10 * 60_000;
 
 const urlsKey = (peerUrls: readonly string[]): string => peerUrls.toSorted().join();
@@ -19,7 +31,9 @@ const urlsKey = (peerUrls: readonly string[]): string => peerUrls.toSorted().joi
 export class CallerCheck {
   readonly #confirmAt: ConfirmAt;
   readonly #logger: Logger;
-  /** Deadlines of the replacements in progress, by the member's peer URLs. */
+  /**
+   * Retry deadlines of the members that are replacing themselves after losing their data, by the member's peer URLs.
+   */
   readonly #replacements = new Map<string, number>();
   #confirmations = 0;
 
@@ -49,7 +63,10 @@ export class CallerCheck {
     return true;
   }
 
-  /** Records that a replacement is complete. From now on only the member list counts. */
+  /**
+   * Records that the member with these peer URLs has been replaced. From now on the URLs are accepted only if they are
+   * in the member list.
+   */
   replaced(peerUrls: readonly string[]): void {
     this.#replacements.delete(urlsKey(peerUrls));
   }

@@ -37,7 +37,10 @@ export class OwnRequests {
     }
   }
 
-  /** Returns true once for each request that this member has in flight. */
+  /**
+   * Returns whether `claim` (a path and a nonce) matches a request that this member has in flight. Each request is
+   * confirmed only once.
+   */
   confirm(claim: string): boolean {
     return this.#claims.delete(claim);
   }

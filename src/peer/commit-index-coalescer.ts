@@ -8,7 +8,7 @@
  */
 import { MessageType, type Message } from "../raft/index.js";
 
-/** Maximum time that an empty append is held back. */
+/** Maximum time that a MsgApp without entries is delayed. */
 const waitMs = 2;
 /** Time after a forwarded proposal or read during which a follower's appends are not delayed. */
 const busyMs = 1000;
@@ -19,7 +19,7 @@ export class CommitIndexCoalescer {
   #timer: NodeJS.Timeout | undefined;
   #lastForwardedMs = -Infinity;
 
-  /** `send` is called with a held message when it is due, and must also flush it. */
+  /** `send` is called with a delayed MsgApp when it can wait no longer, and must also flush it to the network. */
   constructor(send: (message: Message) => void) {
     this.#send = send;
   }
@@ -45,7 +45,7 @@ export class CommitIndexCoalescer {
     return true;
   }
 
-  /** Sends the held message, because it may tell the peer that its own removal is committed. */
+  /** Sends the delayed MsgApp, if any, because it may tell the peer that its own removal is committed. */
   stop(): void {
     this.#sendHeld();
   }

@@ -11,7 +11,10 @@ export const entryLengthBytes = 8;
 const EntryTag = { Type: 0x08, Term: 0x10, Index: 0x18, Data: 0x22 } as const;
 /** Maximum overhead of an encoded entry: its length prefix, tags, type, term, index and data length. */
 const entryHeadBytesMax = entryLengthBytes + 2 + 11 + 11 + 6;
-/** Maximum number of batches whose encoding is cached. The same batches go to every follower within one turn. */
+/**
+ * Maximum number of entry batches whose encoding is cached. The same batches go to every follower within one event loop
+ * iteration.
+ */
 const cachedMax = 16;
 const bytesMin = 64 << 10;
 /** Maximum size of a buffer that is kept for reuse. */

@@ -26,7 +26,10 @@ import type { StreamKind } from "./stream-codec.js";
 interface HttpNetworkOptions {
   /** This member's advertised peer URLs. */
   readonly peerUrls: readonly string[];
-  /** See `PeerRpcOptions`. */
+  /**
+   * Timeouts of peer RPCs: the default, and a longer one for RPCs that hash the store or wait for Raft. See
+   * `PeerRpcOptions`.
+   */
   readonly timeoutMs: number;
   readonly workTimeoutMs: number;
   /** The value of --raft-read-timeout. */
@@ -109,7 +112,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     for (const message of messages) this.#peers.get(message.to)?.send(message);
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    // Flush once, so that all messages sent in this turn share one write per stream.
+    // Flush once, so that all messages sent in this event loop turn share one write per stream.
     queueMicrotask(() => this.#flush());
   }
 

@@ -21,7 +21,7 @@ const entriesTag = 0x3a;
 
 const omitZero = <T extends number | bigint>(value: T): T | undefined => (value ? value : undefined);
 
-/** Returns fields 1 to 6, which are encoded before the entries. */
+/** Returns fields 1 to 6 of raftpb.Message, which are encoded before the entries. */
 function headOf(m: Message): RaftMessageInit {
   return {
     type: m.type,
@@ -33,7 +33,7 @@ function headOf(m: Message): RaftMessageInit {
   };
 }
 
-/** Returns fields 8 to 12, which are encoded after the entries. */
+/** Returns fields 8 to 12 of raftpb.Message, which are encoded after the entries. */
 function tailOf(m: Message): RaftMessageInit {
   return {
     commit: omitZero(m.commit),

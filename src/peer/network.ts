@@ -35,7 +35,10 @@ export interface PeerNetwork {
    * provide it, as etcd members never do.
    */
   fetchStore(from: Member, localId: bigint): Promise<SnapshotBytes | null>;
-  /** Sets whether to reject peers that do not support tenant settings, such as etcd members. */
+  /**
+   * Sets whether to reject peers, such as etcd members, that do not support tenant settings (etcd-ts's quotas and rate
+   * limits).
+   */
   requireTenants(isRequired: boolean): void;
   /** Returns whether peer `id` is connected and accepts an LMDB file as a snapshot. etcd members do not. */
   acceptsLmdb(id: bigint): boolean;

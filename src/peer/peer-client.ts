@@ -18,8 +18,8 @@ import type { PeerDialer } from "./peer-dialer.js";
 /** The oldest cluster version that this server can join. */
 export const minClusterVersion = "3.0.0";
 /**
- * Advertised instead of `minClusterVersion` while tenant settings exist. etcd members reject a peer that requires such
- * a new cluster version.
+ * Value of the X-Min-Cluster-Version header while the cluster has tenant settings (etcd-ts's quotas and rate limits).
+ * etcd members, which cannot enforce them, reject a peer that requires such a new cluster version.
  */
 export const minClusterVersionOfTenants = "99.0.0";
 
@@ -37,7 +37,9 @@ export interface LocalMember {
   readonly clusterId: bigint;
   /** The member's advertised peer URLs. */
   readonly peerUrls: readonly string[];
-  /** See `PeerNetwork.requireTenants`. */
+  /**
+   * Whether peers must support tenant settings (etcd-ts's quotas and rate limits). See `PeerNetwork.requireTenants`.
+   */
   requiresTenants: boolean;
 }
 

@@ -9,7 +9,7 @@ import type { PeerTls } from "./peer-tls.js";
 /** Read buffer shared by all streams. This is safe because each read callback finishes before the next read starts. */
 const streamBuffer = Buffer.allocUnsafeSlow(256 << 10);
 
-/** Replaces Node's lookup, which shares two threads of libuv's pool among all names. */
+/** Replaces Node's DNS lookup, in which all host names share two threads of libuv's pool. */
 const lookup: LookupFunction = (host, { all }, done) =>
   lookupAll(host, (error, addresses) => {
     if (error !== null) done(error, "");

@@ -42,8 +42,8 @@ export const methodNotAllowed = (allow: string): PeerResponse => ({
 });
 
 /**
- * Rejects a request whose sender could not be confirmed. The status is not 403, which etcd members interpret as their
- * own removal.
+ * Returns a 401 response for a request whose sender could not be verified by calling back a member's peer URL (see
+ * caller-proof.ts). The status is not 403, which etcd members interpret as their own removal.
  */
 export function unconfirmedCaller(callers: CallerCheck, request: IncomingMessage): PeerResponse {
   callers.logRejection(request);

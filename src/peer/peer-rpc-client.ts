@@ -64,7 +64,7 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
       if (status !== 200) return null;
       const { etcdserver, etcdcluster } = json(body);
       const knowsTenants = advertisesTenants(headers);
-      // etcd sends none of our headers, and makes no backups.
+      // An etcd member sends no X-Etcd-Ts headers, and does not run continuous backup.
       const backup = knowsTenants ? headers["x-etcd-ts-backup"] : "false";
       const backsUp = backup === undefined ? {} : { backsUp: backup === "true" };
       return { value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), knowsTenants, ...backsUp } };
@@ -159,14 +159,17 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
 /** RPCs that get the longer timeout, because the peer must hash its store or wait for Raft. */
 const workTopics: ReadonlySet<PeerTopic> = new Set(["hashKv", "promote", "replaceMember", "downgradeEnabled"]);
 
-/** Requests that change the membership. They carry a proof of their sender, and are never repeated silently. */
+/**
+ * RPCs that change the membership. They carry a nonce with which the receiver verifies the sender (see
+ * caller-proof.ts), and are never retried automatically.
+ */
 const membershipTopics: ReadonlySet<PeerTopic> = new Set(["promote", "replaceMember"]);
 
 /** Options for peer RPCs. The timeouts apply to each of the peer's URLs, which are tried in order. */
 export interface PeerRpcOptions {
   /** Connection timeout, and the overall timeout of most RPCs. */
   readonly timeoutMs: number;
-  /** Overall timeout of the RPCs in `workTopics`. */
+  /** Overall timeout of the RPCs for which the peer must hash its store or wait for Raft (`workTopics`). */
   readonly workTimeoutMs: number;
   /** The sender's identity headers. They omit the member and cluster IDs while a joining member does not know them. */
   readonly headers: OutgoingHttpHeaders;
@@ -233,8 +236,8 @@ export async function fetchStore(
 }
 
 /**
- * Returns whether the process at one of these URLs confirms that it sent the request that `claim` describes. See
- * caller-proof.ts.
+ * Asks the process at these peer URLs whether it sent a request that this member received, and returns true if it did.
+ * `claim` holds that request's path and nonce. See caller-proof.ts.
  */
 export async function confirmAt(
   peerUrls: readonly string[],

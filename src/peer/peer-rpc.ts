@@ -11,7 +11,7 @@ interface MemberVersions {
   readonly server: string;
   /** Cluster version, such as "3.7.0", or "not_decided" before there is one. */
   readonly cluster: string;
-  /** Whether the member enforces tenant settings. etcd members do not. */
+  /** Whether the member enforces tenant settings (etcd-ts's quotas and rate limits). etcd members do not. */
   readonly knowsTenants: boolean;
   /**
    * Whether the member makes backups while it is the leader. Absent for early builds of etcd-ts, which do not report
@@ -46,11 +46,14 @@ export interface LeaseStatus {
   readonly keys: readonly Uint8Array[];
 }
 
-/** The request parameters and the response type of each peer RPC, by topic. */
+/** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */
 interface Topics {
   version: { readonly request: object; readonly response: MemberVersions };
   members: { readonly request: object; readonly response: ClusterMembers };
-  /** A `revision` of 0 means the current one. Can fail with ErrCompacted, ErrFutureRevision or ErrClusterIdMismatch. */
+  /**
+   * Requests the hash of the peer's store up to `revision`, where 0 means the current revision. Can fail with
+   * ErrCompacted, ErrFutureRevision or ErrClusterIdMismatch.
+   */
   hashKv: { readonly request: { readonly revision: number }; readonly response: PeerHash };
   /**
    * POST /members/promote/ID, sent to the leader. Returns the members after the promotion. `token` is the auth token of
@@ -60,7 +63,10 @@ interface Topics {
     readonly request: {
       readonly id: bigint;
       readonly token?: string | undefined;
-      /** Set by the receiver if the caller is not a confirmed member, which would have authorized its client itself. */
+      /**
+       * Whether the receiver must check `token` for admin permission. The receiver sets it if it cannot verify that the
+       * sender is a member, which would have authorized its client itself.
+       */
       readonly needsAdmin?: boolean;
     };
     readonly response: readonly Member[];
@@ -69,7 +75,9 @@ interface Topics {
    * POST /leases, sent to the leader. Returns the lease's TTL in seconds, or null if the lease does not exist (404).
    */
   renewLease: { readonly request: { readonly id: bigint }; readonly response: number | null };
-  /** Sent to the leader. Returns null if the lease does not exist (404). */
+  /**
+   * POST /leases/internal, sent to the leader. Returns the lease's status, or null if the lease does not exist (404).
+   */
   leaseTimeToLive: {
     readonly request: { readonly id: bigint; readonly withKeys: boolean };
     readonly response: LeaseStatus | null;
@@ -84,7 +92,9 @@ interface Topics {
 }
 export type PeerTopic = keyof Topics;
 
-/** A request for topic `T`, or for any topic. For example: `{ topic: "hashKv", revision: 7 }`. */
+/**
+ * A request of the peer RPC named `T` or, by default, of any peer RPC. For example: `{ topic: "hashKv", revision: 7 }`.
+ */
 export type PeerRpcRequest<T extends PeerTopic = PeerTopic> = {
   [K in T]: { readonly topic: K } & Topics[K]["request"];
 }[T];

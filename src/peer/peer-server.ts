@@ -1,7 +1,7 @@
 /**
  * The HTTP server on the peer port, which serves Raft messages, streams, snapshots and peer RPCs. It listens from the
- * start, so that a port conflict is reported immediately. Requests that arrive before the member is attached are
- * queued.
+ * start, so that a port conflict is reported immediately. Requests are queued until `attach` supplies the local member
+ * that handles them.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -48,7 +48,9 @@ const claimBytesMax = 1024;
 /** The server's interface to the set of peers, which receives the incoming streams. */
 export interface PeerStreams {
   isPeer(id: bigint): boolean;
-  /** See `PeerNetwork.requireTenants`. */
+  /**
+   * Whether peers must support tenant settings (etcd-ts's quotas and rate limits). See `PeerNetwork.requireTenants`.
+   */
   readonly requiresTenants: boolean;
   /** Called when a peer opens a stream to receive this member's messages. */
   attachStream(from: bigint, kind: StreamKind, response: ServerResponse): void;
@@ -81,7 +83,8 @@ export class PeerServer {
   /** Resolves with the bound port, or 0 for a Unix socket. Rejects with the OS error if the address cannot be bound. */
   async listen(address: PeerAddress, isSecure: boolean): Promise<number> {
     const server = createServer({ requestTimeout: requestMsMax, noDelay: true }, (request, httpResponse) => {
-      // A member that is being repaired or is rejoining needs its requests confirmed before it is attached.
+      // Peers call back here to verify that this member sent a request (see caller-proof.ts). Respond without waiting
+      // for `attach`, because a member that is being repaired or is rejoining sends such requests before then.
       if (request.method === "POST" && pathOf(request) === confirmPath) void this.#confirm(request, httpResponse);
       else this.#whenAttached(() => void this.#handle(request, httpResponse));
     });

@@ -1,6 +1,6 @@
 /**
- * TLS connections with peers. Threads in the addon perform the handshakes and the encryption, and this module handles
- * the plaintext ends. The threads start with the first connection or listener.
+ * TLS connections with peers. Threads in the Rust addon perform the handshakes and the encryption, and exchange the
+ * plaintext with this module through Unix sockets. The threads start with the first connection or listener.
  */
 import { Socket, type OnReadOpts } from "node:net";
 import { assert, type Logger } from "../platform/base/index.js";
@@ -27,7 +27,7 @@ export class PeerTls {
   #dialConfig: TlsDialConfig | null = null;
   /** The callback for accepted connections, by listener index. */
   readonly #accept: ((socket: Socket) => void)[] = [];
-  /** Outgoing connections, by dial number. */
+  /** Outgoing connections, by the ID that the Rust addon assigned to the connection attempt. */
   readonly #dialed = new Map<number, Socket>();
 
   /**
@@ -76,7 +76,7 @@ export class PeerTls {
     );
     const sockets = new TlsSockets(files && listenConfig(files.settings, files.material), () => this.#drainEvents());
     files?.onChange((changed) => {
-      // Either call can throw, and then nothing has changed.
+      // If either of the next two calls rejects the reloaded certificates, it throws and the previous ones stay in use.
       const dialConfig = tlsDialConfig(peerDialConfig(files.settings, changed));
       sockets.setTls(listenConfig(files.settings, changed));
       this.#dialConfig = dialConfig;
@@ -90,7 +90,7 @@ export class PeerTls {
     for (const one of rejected) logRejected(this.#logger, "peer", one);
     for (const { fd, listener, remote } of accepted) {
       const socket = new Socket({ fd, readable: true, writable: true });
-      // The plaintext end is a Unix socket, for which Node knows no remote address.
+      // This is the Unix socket that carries the decrypted data, so Node does not know the peer's address.
       Object.defineProperty(socket, "remoteAddress", { value: remote.slice(0, remote.lastIndexOf(":")) });
       this.#accept[listener]!(socket);
     }

@@ -40,7 +40,8 @@ interface RemotePeerOptions {
 }
 
 /**
- * Time for which ECONNREFUSED counts as evidence that the peer has exited. The stream readers retry twice within it.
+ * Time for which ECONNREFUSED counts as evidence that the peer has exited. The streams from the peer are redialed twice
+ * within this time.
  */
 const connRefusedValidMs = 200;
 
@@ -105,8 +106,8 @@ export class RemotePeer {
   }
 
   /**
-   * See `PeerNetwork.acceptsLmdb`. False once the streams have closed, because another program may have replaced the
-   * peer.
+   * Whether the peer accepts an LMDB file as a snapshot, instead of a bbolt file. False once its streams have closed,
+   * because it may have restarted as another program, such as etcd.
    */
   get acceptsLmdb(): boolean {
     return this.#advertisesLmdb && [...this.#writers.values()].some(({ isOpen }) => isOpen);
@@ -217,8 +218,8 @@ export class RemotePeer {
   /**
    * Reports that the peer's process has exited if connecting to its port fails and every stream is closed, including
    * those that the peer dialed. When a proxy in front of its port restarts, only the streams that this member dialed
-   * close. The exit is reported only once, so that a leader whose messages still arrive through the pipeline is not
-   * forgotten repeatedly.
+   * close. The exit is reported only once, so that Raft does not repeatedly forget a leader whose messages still arrive
+   * as pipeline POST requests.
    */
   #checkExited(): void {
     if (!this.#mayReportExit || performance.now() - this.#refusedAtMs > connRefusedValidMs) return;

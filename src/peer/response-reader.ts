@@ -18,7 +18,7 @@ export interface ResponseHead {
 
 export class ResponseReader {
   #head: ResponseHead | null = null;
-  /** The part of the response head, or of a chunk-size line, that has been received so far. */
+  /** The part of the status line and headers, or of a chunk-size line, that has been received so far. */
   #text = "";
   #isChunked = false;
   /** Number of bytes remaining in the body or in the current HTTP chunk. */

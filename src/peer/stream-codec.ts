@@ -95,7 +95,7 @@ export class StreamEncoder {
   }
 }
 
-/** The sender and recipient of a stream, which entries-only frames do not repeat. */
+/** The sender and recipient of a stream. They are needed to rebuild a MsgApp from a frame that carries only entries. */
 interface StreamEnds {
   readonly from: bigint;
   readonly to: bigint;
@@ -166,8 +166,8 @@ export class StreamDecoder {
   #term = 0;
   #index = 0;
   /**
-   * Progress of scanning an incomplete entries frame: the number of entries scanned, and their end offset relative to
-   * the frame's start.
+   * Progress of scanning a partly received msgapp frame of Raft entries: the number of entries scanned, and their end
+   * offset relative to the frame's start.
    */
   #scanned = { entries: 0, bytes: 0 };
 

@@ -31,7 +31,10 @@ export class StreamWriter {
    */
   #socket: Socket | null = null;
   #encoder: StreamEncoder;
-  /** False for an HTTP/1.0 request, as nginx sends by default: that body ends when the connection closes. */
+  /**
+   * Whether the response uses chunked transfer encoding. False for an HTTP/1.0 request, as nginx sends by default: that
+   * body ends when the connection closes.
+   */
   #isChunked = true;
 
   constructor(kind: StreamKind, encoded: EncodedEntries, heartbeatMs: number, hooks: StreamWriterHooks) {

@@ -52,7 +52,7 @@ export interface MessageDescriptor {
 
 /** An RPC method. The generated method table is in the order of the .proto files. */
 export interface MethodDescriptor {
-  /** "/etcdserverpb.KV/Put" */
+  /** The full gRPC path, such as "/etcdserverpb.KV/Put". */
   readonly path: string;
   readonly service: string;
   readonly name: string;

@@ -34,7 +34,7 @@ export class PutFields {
     return (this.leaseLow | this.leaseHigh) !== 0;
   }
 
-  /** Whether applying the put requires reading the key's previous record. */
+  /** Whether applying the put requires reading the key's previous KeyValue. */
   get needsPrevious(): boolean {
     return this.prevKv || this.ignoreValue || this.ignoreLease;
   }
@@ -98,7 +98,7 @@ export class DeleteRangeFields {
   }
 }
 
-/** etcdserverpb.CompactionRequest; the revision is saturated. */
+/** The fields of an etcdserverpb.CompactionRequest. The revision is clamped to ±(2^53 − 1). */
 export class CompactionFields {
   revision = 0;
   physical = false;
@@ -114,7 +114,7 @@ export class CompactionFields {
   }
 }
 
-/** etcdserverpb.RangeRequest. Operands are saturated to ±(2^53 − 1). */
+/** The fields of an etcdserverpb.RangeRequest. The limit and the revisions are clamped to ±(2^53 − 1). */
 export class RangeFields {
   bytes: Uint8Array = cursor.bytes;
   keyStart = 0;
@@ -163,7 +163,10 @@ export class RangeFields {
     );
   }
 
-  /** Whether the records must be sorted. This includes the sort order NONE with a target other than the key. */
+  /**
+   * Whether the resulting key-value pairs must be sorted. This includes the sort order NONE with a target other than
+   * the key.
+   */
   get needsSort(): boolean {
     return this.sortTarget !== SortTarget.KEY || this.sortOrder === SortOrder.DESCEND;
   }
@@ -252,12 +255,13 @@ export class CompareFields {
     return this.endStart === this.endEnd;
   }
 
-  // Whether the union holds the operand for `target`. If it does not, the operand reads as zero or empty.
+  // Whether the field that is set in the Compare's target_union is the one for `target`. If it is not, the value to
+  // compare with reads as zero or empty.
 
   get #hasOperand(): boolean {
     return this.#unionTag === unionTagOfTarget[this.target];
   }
-  /** The operand's int64 as a number, saturated. */
+  /** The version, revision or lease ID to compare with, clamped to ±(2^53 − 1). */
   get operand(): number {
     if (!this.#hasOperand) return 0;
     const value = this.#operandHigh * 0x1_0000_0000 + (this.#operandLow >>> 0);
@@ -266,7 +270,7 @@ export class CompareFields {
   get operandLow(): number {
     return this.#hasOperand ? this.#operandLow >>> 0 : 0;
   }
-  /** The operand's high 32 bits, signed. */
+  /** The high 32 bits, signed, of the version, revision or lease ID to compare with. */
   get operandHigh(): number {
     return this.#hasOperand ? this.#operandHigh : 0;
   }

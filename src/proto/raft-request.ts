@@ -39,7 +39,8 @@ export const RequestField = {
   DowngradeInfoSet: 1302,
   DowngradeVersionTest: 9900,
   /**
-   * An etcd-ts extension. It is preceded by an empty LeaseCheckpoint, which an etcd member applies as a no-op instead.
+   * An etcd-ts extension that changes tenant settings (quotas and rate limits). In the entry it is preceded by an empty
+   * LeaseCheckpoint field, so an etcd member applies the entry as a no-op.
    */
   TenantChange: 50000,
 } as const;
@@ -54,14 +55,17 @@ const legacyField = 2;
 
 export class RaftRequestFields {
   readonly #cursor = new FieldCursor();
-  /** The request's field number, or 0 if none was found. */
+  /**
+   * The InternalRaftRequest field that holds the request, and so gives its type (see `RequestField`), or 0 if none was
+   * found.
+   */
   field = 0;
-  /** Bounds of the request's message. */
+  /** Start and end offsets of the encoded request, such as a PutRequest, in the input. */
   start = 0;
   end = 0;
   /** Whether the entry has a request ID, either in field 1 or in a header. */
   hasId = false;
-  /** Bounds of the RequestHeader. They are equal if there is none. */
+  /** Start and end offsets of the encoded RequestHeader in the input. They are equal if there is none. */
   headerStart = 0;
   headerEnd = 0;
   /** Whether the entry is a v2 store request instead of an InternalRaftRequest. See `readLegacyRequest`. */

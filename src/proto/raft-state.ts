@@ -3,11 +3,13 @@
  * names. On the wire and on disk they are encoded as the messages in gen/ (RaftConfState, RaftHardState and so on).
  */
 
-/** State that must be durable before any message that depends on it is sent (paper, figure 2: persistent state). */
+/**
+ * State that must be durable before any message that depends on it is sent (Raft paper, figure 2: persistent state).
+ */
 export interface HardState {
   readonly term: number;
   readonly vote: bigint;
-  /** Need not be durable, because it can be recovered from the Raft log and the leader. */
+  /** The commit index. It need not be durable, because it can be recovered from the Raft log and the leader. */
   readonly commit: number;
 }
 

@@ -34,7 +34,7 @@ const valueField = CompareDescriptor.byName.get("value")!.number;
 const successField = TxnRequestDescriptor.byName.get("success")!.number;
 const failureField = TxnRequestDescriptor.byName.get("failure")!.number;
 
-/** One field as it appears on the wire: the bounds of its bytes, or its numeric value. */
+/** One encoded protobuf field: the start and end offsets of its bytes, or its numeric value. */
 interface WireField {
   readonly field: FieldDescriptor;
   readonly start: number;
@@ -154,7 +154,9 @@ function messageText(descriptor: MessageDescriptor, bytes: Uint8Array, start: nu
   return texts.join(" ");
 }
 
-/** Formats a message that has a value as etcd does: `value_size` replaces the value, and a space follows each field. */
+/**
+ * Formats a put or a value compare as etcd logs it: `value_size` replaces the value, and a space follows each field.
+ */
 function redactedText(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): string {
   const texts = setFields(descriptor, bytes, start, end).map((wireField) => {
     const { field } = wireField;

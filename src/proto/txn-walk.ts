@@ -7,7 +7,7 @@ import { FieldCursor } from "./field-cursor.js";
 
 /** Tags within a TxnRequest. */
 export const TxnTag = { Compare: 0x0a, Success: 0x12, Failure: 0x1a } as const;
-/** The tag of each RequestOp variant. None means that no variant is set. */
+/** The protobuf tag of each kind of operation in a RequestOp. None means that the RequestOp holds no operation. */
 export const OpKind = { None: 0, Range: 0x0a, Put: 0x12, DeleteRange: 0x1a, Txn: 0x22 } as const;
 export type OpKind = (typeof OpKind)[keyof typeof OpKind];
 
@@ -15,13 +15,13 @@ export type OpKind = (typeof OpKind)[keyof typeof OpKind];
 export class OpReader {
   readonly #cursor = new FieldCursor();
   kind: OpKind = OpKind.None;
-  /** Bounds of the variant's message. */
+  /** Offsets of the current operation's encoded request (range, put, delete or txn). */
   start = 0;
   end = 0;
 
   /**
-   * Returns false if more than one variant field is present. The caller must then normalize the request with
-   * `mergeVariants`.
+   * Reads the RequestOp in `bytes[start, end)`. Returns false if its oneof (range, put, delete or txn) is set more than
+   * once. The caller must then normalize the transaction with `mergeVariants`.
    */
   read(bytes: Uint8Array, start: number, end: number): boolean {
     this.kind = OpKind.None;
@@ -56,7 +56,10 @@ export class CursorStack {
   }
 }
 
-/** Re-encodes a transaction so that every RequestOp has a single variant, merged as Go's parser would merge it. */
+/**
+ * Re-encodes a transaction so that every RequestOp sets its oneof (range, put, delete or txn) only once. Repeated
+ * occurrences are merged as Go's parser would merge them.
+ */
 export function mergeVariants(bytes: Uint8Array, start: number, end: number): Uint8Array {
   return encodeTxnRequest(decodeTxnRequest(bytes, start, end));
 }

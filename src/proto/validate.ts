@@ -23,8 +23,8 @@ import {
 const Kind = { Unknown: 0, Varint: 1, Varints: 2, Bytes: 3, String: 4, Message: 5 } as const;
 
 /**
- * Lookup tables for one message type: the kind of each field by number, and the plans of sub-messages, built on first
- * use.
+ * Validation tables for one message type: the kind of each field by number, and the tables of its sub-messages, which
+ * are built on first use.
  */
 interface Plan {
   readonly dense: Uint8Array;
@@ -34,7 +34,7 @@ interface Plan {
 
 const denseNumberMax = 127;
 const plans = new Map<MessageDescriptor, Plan>();
-/** Parallel stacks with the end offsets and plans of the messages that enclose the current one. */
+/** Parallel stacks with the end offsets and validation tables (`Plan`) of the messages that enclose the current one. */
 const ends: number[] = [];
 const open: Plan[] = [];
 let deepest = 0;

@@ -19,14 +19,19 @@ export const invalidWireFormat = "cannot parse invalid wire-format data";
 export const invalidUtf8 = "string field contains invalid UTF-8";
 export const recursionTooDeep = "exceeded maximum recursion depth";
 
-/** Maximum nesting depth of messages and, counted separately, of groups. The same as in protobuf-go. */
+/**
+ * Maximum nesting depth of messages and, counted separately, of protobuf groups (wire types 3 and 4). The same as in
+ * protobuf-go.
+ */
 export const depthMax = 10_000;
 export const fieldNumberMax = 2 ** 29 - 1;
 const safeMax = Number.MAX_SAFE_INTEGER;
 
 export const WireType = { Varint: 0, Fixed64: 1, Bytes: 2, StartGroup: 3, EndGroup: 4, Fixed32: 5 } as const;
 
-/** Created on first use, because creating it takes a tenth of a CLI command's time budget. */
+/**
+ * The UTF-8 decoder. It is created on first use, because that takes a tenth of the time that a CLI command is allowed.
+ */
 let decoder: InstanceType<typeof TextDecoder> | undefined;
 const encoder = new TextEncoder();
 
@@ -44,7 +49,7 @@ export class WireReader {
   /** The low and high 32 bits, signed, of the last value read by `varint`. */
   lo = 0;
   hi = 0;
-  /** Start offset of the last value read by `span`. */
+  /** Start offset of the last length-delimited value that `span` skipped. */
   spanStart = 0;
   #depth: number;
   readonly #skipsTooDeep: boolean;
@@ -241,8 +246,8 @@ export function skipField(bytes: Uint8Array, at: number, end: number, tag: numbe
 }
 
 /**
- * Skips a group. Nested groups are tracked on an explicit stack instead of by recursion, because the client controls
- * the depth.
+ * Skips a protobuf group (wire types 3 and 4). Nested groups are tracked on an explicit stack instead of by recursion,
+ * because the client controls the depth.
  */
 function skipGroup(bytes: Uint8Array, at: number, end: number, field: number): number {
   const open = [field];

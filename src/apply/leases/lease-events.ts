@@ -1,9 +1,9 @@
 /**
- * Lease events that the apply thread sends to the main thread, for the leader's lease clock:
+ * Lease events that the apply thread sends to the main thread, where the leader tracks lease expiry (the lease clock):
  *
  *   LEASES  u32 kind = 4, u32 count, f64 appliedBefore,
  *           then for each event: u32 idLow, u32 idHigh, f64 ttl, f64 remainingTtl (seconds)
- *           ttl 0: revoked; ttl −1: a checkpoint of remainingTtl; otherwise granted
+ *           ttl 0: revoked; ttl −1: a lease checkpoint of remainingTtl; otherwise granted
  *           All events come from entries after the index appliedBefore.
  *
  * No event may be lost. Events are sent before any response that reflects their entries, so that a client with such a

@@ -11,7 +11,7 @@ import type { FromApply } from "../messages/control.js";
 import { writeDelimited } from "../requests/response.js";
 import { responseBytesMax, tooLargeError } from "../requests/errors.js";
 
-/** Maximum keys and bytes per slice: about 1 ms of work. */
+/** Maximum keys and bytes listed per time slice: about 1 ms of work. */
 const sliceKeysMax = 2000;
 const sliceBytesMax = 256 << 10;
 /** Maximum number of waiting calls. */
@@ -20,11 +20,11 @@ const keysTag = 0x2a;
 
 interface LeaseKeyListsOptions {
   readonly leases: LeaseTable;
-  /** Sends a separate reply batch. */
+  /** Sends a batch of responses immediately, separately from the apply loop's shared batch. */
   readonly send: (bytes: Uint8Array, length: number) => void;
   /** Posts an event to the main thread. */
   readonly post: (event: FromApply) => void;
-  /** Awaited between slices. */
+  /** Yields to other tasks on this thread. Awaited between time slices. */
   readonly yield: () => Promise<void>;
   readonly fatal: (error: unknown) => void;
 }
@@ -33,7 +33,10 @@ interface KeyList {
   readonly callId: number;
   readonly low: number;
   readonly high: number;
-  /** The encoded fields that precede the keys. For a query from the main thread, the token that identifies it. */
+  /**
+   * The encoded response fields that precede the keys. For a query from the main thread, the number that identifies the
+   * query instead.
+   */
   readonly head: Uint8Array | number;
   isCanceled: boolean;
 }
@@ -56,7 +59,10 @@ export class LeaseKeyLists {
     return this.pending >= callsMax;
   }
 
-  /** Queues a response that consists of `head` and the lease's keys. Takes ownership of `head`. */
+  /**
+   * Queues a LeaseTimeToLive response that consists of the encoded fields in `head`, followed by the lease's keys.
+   * Takes ownership of `head`.
+   */
   enqueue(callId: number, low: number, high: number, head: Uint8Array): void {
     this.#add({ callId, low, high, head, isCanceled: false });
   }

@@ -1,7 +1,7 @@
 /**
- * Serves LeaseLeases: all lease IDs, ordered by expiry according to a copy of the main thread's lease clock. The list
- * is sorted and encoded in slices. Calls that arrived with the same copy share the encoded bytes, and are sent one per
- * slice.
+ * Serves LeaseLeases: all lease IDs, ordered by expiry according to a copy of the main thread's lease clock (its table
+ * of lease expiry times). The list is sorted and encoded in time slices. Calls that arrived with the same copy share
+ * the encoded bytes, and are sent one per time slice.
  *
  * Limits: one list is built at a time, and one waits. A newer copy replaces the waiting one and inherits its calls.
  * Memory is therefore bounded by three copies and one response.
@@ -14,24 +14,24 @@ import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { InternalCallReader } from "./internal-calls.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
-/** Sort moves and encoded IDs per slice: about 1 ms of work. */
+/** Number of elements moved while sorting, and of lease IDs encoded, per time slice: about 1 ms of work. */
 const sortSlice = 10_000;
 const idsSlice = 10_000;
 /** Maximum size of a LeaseStatus: its tag and length, and the tag and value of its ID. */
 const statusBytesMax = 2 + 11;
-/** A larger response is passed to the edge in parts of this size. */
+/** A response larger than this is passed to the network front end in parts of this size. */
 const partBytesMax = 512 << 10;
 /** Maximum number of waiting calls. */
 const callsMax = 10_000;
 
 interface LeaseListsOptions {
   readonly store: MvccStore;
-  /** The turn's shared reply batch, used for immediate rejections. */
+  /** The response batch that is sent at the end of each apply loop iteration. Used for immediate rejections. */
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;
-  /** Sends a separate reply batch. */
+  /** Sends a batch of responses immediately, separately from the apply loop's shared batch. */
   readonly send: (bytes: Uint8Array, length: number) => void;
-  /** Awaited between slices. */
+  /** Yields to other tasks on this thread. Awaited between time slices. */
   readonly yield: () => Promise<void>;
   readonly fatal: (error: unknown) => void;
 }
@@ -66,7 +66,7 @@ export class LeaseLists {
     return this.#pending;
   }
 
-  /** Queues a call. `record` is its decoded internal call, which points into `bytes`. */
+  /** Queues a LeaseLeases call. `record` is the decoded message from the main thread, which points into `bytes`. */
   enqueue(call: ListCall, record: InternalCallReader, bytes: Uint8Array): void {
     const waiting = this.#waiting;
     const reusesCopy = record.operand === 0;
@@ -95,7 +95,7 @@ export class LeaseLists {
   async #run(): Promise<void> {
     this.#running = true;
     try {
-      // Yield first, so that the other calls that share this copy can arrive.
+      // Yield first, so that the other calls that share this copy of the lease expiry times can arrive.
       await this.#options.yield();
       for (let list = this.#takeWaiting(); list !== null; list = this.#takeWaiting()) await this.#respond(list);
     } catch (error) {

@@ -16,7 +16,7 @@ import { headerBytesMax, writeDelimited, type HeaderWriter } from "../requests/r
 
 /** Maximum encoded size of an int64 field, including its tag. */
 const fieldBytesMax = 11;
-/** A lease with more keys than this is listed in slices. */
+/** A lease with more keys than this has them listed over several time slices. */
 const unslicedKeysMax = 512;
 const minusOne = { low: 0xffff_ffff, high: 0xffff_ffff } as const;
 
@@ -46,7 +46,10 @@ export class LeaseResponder {
     this.#keyLists = keyLists;
   }
 
-  /** Responds to the internal call in `bytes[start, end)`. The header's term must be set. */
+  /**
+   * Responds to the lease call that the main thread encoded in `bytes[start, end)`. The Raft term must already be set
+   * in the response header writer.
+   */
   respond(callId: number, raftTerm: number, bytes: Uint8Array, start: number, end: number): void {
     const call = this.#call;
     call.read(bytes, start, end);
@@ -114,7 +117,7 @@ export class LeaseResponder {
       return;
     }
     const ttl = leases.ttlOf(idLow, idHigh);
-    // A lease that the main thread's clock does not know yet has only just been granted.
+    // A lease whose expiry the main thread does not track yet (NaN) has only just been granted.
     at = this.#writeSeconds(0x18, Number.isNaN(milliseconds) ? ttl - 1 : Math.trunc(milliseconds / 1000), at);
     at = this.#writeSeconds(0x20, ttl, at);
     if (operand === 1 && leases.keyCountOf(idLow, idHigh) > unslicedKeysMax && this.#keyLists !== undefined) {

@@ -9,14 +9,14 @@ import type { FromApply } from "../messages/control.js";
 import type { Authorizer } from "../requests/authorizer.js";
 import { InternalCallReader, InternalOp, Permission } from "./internal-calls.js";
 
-/** Keys checked per slice: about 1 ms of work. */
+/** Number of lease keys whose permissions are checked per time slice: about 1 ms of work. */
 const sliceKeys = 2000;
 
 interface PermissionsOptions {
   readonly authorizer: Authorizer;
   readonly leases: LeaseTable;
   readonly post: (event: FromApply) => void;
-  /** Awaited between slices. */
+  /** Yields to other tasks on this thread. Awaited between time slices. */
   readonly yield: () => Promise<void>;
   readonly fatal: (error: unknown) => void;
 }
@@ -30,8 +30,8 @@ export class Permissions {
   }
 
   /**
-   * Handles the internal call in `bytes[start, end)` for the authorizer's current caller. Returns false if it is not a
-   * permission query.
+   * Handles the main thread's query in `bytes[start, end)` for the authorizer's current caller. Returns false if it is
+   * not a permission query.
    */
   handleQuery(caller: number, bytes: Uint8Array, start: number, end: number): boolean {
     const call = this.#call;

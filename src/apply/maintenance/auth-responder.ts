@@ -48,7 +48,10 @@ export class AuthResponder {
     this.#options = options;
   }
 
-  /** Responds to the request in `bytes[start, end)`. The authorizer's caller and the header's term must be set. */
+  /**
+   * Responds to the request in `bytes[start, end)`. The caller must already be set in the authorizer, and the Raft term
+   * in the response header writer.
+   */
   respond(query: AuthQuery, callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { replies } = this.#options;
     const result =

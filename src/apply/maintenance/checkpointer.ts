@@ -12,24 +12,27 @@ import { CheckpointWriter, type MvccStore, type MvccStoreOptions } from "../../s
 import type { Compactor } from "./compactor.js";
 
 /**
- * While the member runs, the file is flushed in chunks of `flushBytes`. After each flush, the writer sleeps
- * `throttleFactor` times as long as the flush took.
+ * While the member runs, the key index checkpoint file is flushed in chunks of `flushBytes`. After each flush, the
+ * writer sleeps `throttleFactor` times as long as the flush took.
  */
 const flushBytes = 2 << 20;
 const throttleFactor = 2;
-/** The pause after a checkpoint is at least this many times as long as writing it took. */
+/** The pause after a key index checkpoint is at least this many times as long as writing it took. */
 const pauseFactor = 20;
 
-/** Thresholds that decide when a checkpoint is worth writing. */
+/** Thresholds that decide when a key index checkpoint is worth writing. */
 interface CheckpointLimits {
-  /** Minimum number of records. With fewer, reading them all at startup is just as fast. */
+  /**
+   * Minimum number of key-value records in the store for writing a key index checkpoint. With fewer, reading them all
+   * at startup is just as fast.
+   */
   readonly recordsMin: number;
   /**
-   * Minimum number of revisions since the last checkpoint. Ignored after a compaction, which invalidates the
+   * Minimum number of revisions since the last key index checkpoint. Ignored after a compaction, which invalidates the
    * checkpoint.
    */
   readonly revisionsMin: number;
-  /** Minimum time between two checkpoints. */
+  /** Minimum time between two key index checkpoints. */
   readonly pauseMsMin: number;
 }
 
@@ -52,14 +55,14 @@ interface CheckpointerOptions extends CheckpointLimits {
 
 export class Checkpointer {
   readonly #options: CheckpointerOptions;
-  /** Revision and compact revision of the existing checkpoint. */
+  /** Revision and compact revision of the key index checkpoint on disk. */
   #revision: number;
   #compactRevision: number;
   #notBefore: number;
   #writing: Promise<void> | null = null;
   #isEnding = false;
 
-  /** `loaded` is the revision of the checkpoint from which the store was opened, or 0 if there was none. */
+  /** `loaded` is the revision of the key index checkpoint from which the store was opened, or 0 if there was none. */
   constructor(options: CheckpointerOptions, loaded: number) {
     this.#options = options;
     this.#revision = loaded;
@@ -67,16 +70,22 @@ export class Checkpointer {
     this.#notBefore = options.clock.now() + options.pauseMsMin;
   }
 
-  /** Called when the backend has flushed. Starts a checkpoint if one is due. */
+  /**
+   * Called when the backend has flushed. Starts writing a key index checkpoint if enough time has passed, and enough
+   * has changed, since the last one.
+   */
   committed(): void {
     const { clock, store } = this.#options;
     if (this.#writing !== null || this.#isEnding || clock.now() < this.#notBefore) return;
-    // A pending compaction would invalidate the checkpoint immediately.
+    // A pending compaction would invalidate the key index checkpoint immediately.
     if (store.pendingCompactions.length > 0 || !this.#isDue) return;
     this.#writing = this.#write().finally(() => (this.#writing = null));
   }
 
-  /** Writes the final checkpoint if one is due. The applier and the compactor must have stopped. */
+  /**
+   * Writes the final key index checkpoint at shutdown, if enough has changed since the last one. The applier and the
+   * compactor must have stopped.
+   */
   async end(): Promise<void> {
     this.#isEnding = true;
     await this.#writing;
@@ -118,7 +127,8 @@ export class Checkpointer {
         }
         await writer.endPart();
       }
-      // The checkpoint holds lease attachments as of now, so the entries applied so far must be complete and durable.
+      // The key index checkpoint records which keys are attached to leases as of now, so the entries applied so far
+      // must be complete and durable.
       await this.#waitForEntryEnd();
       const { consistentIndex } = backend;
       await backend.flush();
@@ -137,7 +147,7 @@ export class Checkpointer {
     while (this.#options.isBusy()) await this.#options.yield();
   }
 
-  /** Throws if the checkpoint would use disk space that the member needs to accept writes. */
+  /** Throws if the key index checkpoint would use disk space that the member needs to accept writes. */
   async #checkSpace(): Promise<void> {
     const { path, store } = this.#options;
     const { freeBytes, volumeBytes } = await volumeSpaceAsync(dirname(path));

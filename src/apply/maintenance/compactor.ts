@@ -1,11 +1,11 @@
 /**
- * Runs scheduled compactions one at a time, in slices between the turns of the apply thread, and responds to the calls
- * that wait for their completion.
+ * Runs scheduled compactions one at a time, in time slices between the iterations of the apply loop, and responds to
+ * the calls that wait for their completion.
  *
  * After each batch of --compaction-batch-limit records, it sleeps for --compaction-sleep-interval and waits until the
  * batch is on disk. Neither this thread nor LMDB's writer therefore has more than one batch at a time.
  *
- * No slice runs while an entry is partly applied (a long delete), because the removals are not part of any entry's
+ * No time slice runs while an entry is partly applied (a long delete), because the removals are not part of any entry's
  * effects.
  */
 import { bytesText, type Clock, durationText, type Logger } from "../../platform/base/index.js";
@@ -37,7 +37,7 @@ export interface CompactorOptions {
   readonly isBusy: () => boolean;
   /** Returns the first revision that watchers still have to read, or Infinity if there is none. */
   readonly firstUnread: () => number;
-  /** Schedules a turn to send a response. */
+  /** Schedules an iteration of the apply loop to send a response. */
   readonly wake: () => void;
   readonly clock: Clock;
   readonly metrics: ApplyMetrics;
@@ -64,7 +64,7 @@ export class Compactor {
   /** Incremented when a snapshot replaces the store. Work started in an earlier epoch is abandoned. */
   #epoch = 0;
   #holds = 0;
-  /** Callbacks to run when the last `withoutCompaction` hold is released. */
+  /** Callbacks that resume compaction when the last running `withoutCompaction` call finishes. */
   readonly #holdWaiters: (() => void)[] = [];
   /** Revision of a compaction that is finished but not yet durable, or Infinity. */
   #unflushedRevision = Infinity;
@@ -135,7 +135,7 @@ export class Compactor {
     if (last === Infinity) this.#respondToWaiting();
   }
 
-  /** Runs `work` with compaction paused. Earlier removals are flushed first. */
+  /** Runs `work` with compaction paused. The deletions that compaction has already made are flushed to disk first. */
   async withoutCompaction<T>(work: () => Promise<T>): Promise<T> {
     this.#holds++;
     try {
@@ -163,7 +163,10 @@ export class Compactor {
     return !this.#stopped && epoch === this.#epoch;
   }
 
-  /** Yields until the next slice may run. Returns false if the compactor was stopped or the store was replaced. */
+  /**
+   * Yields until the next time slice of compaction may run: no entry is partly applied, and compaction is not paused.
+   * Returns false if the compactor was stopped or the store was replaced.
+   */
   async #waitForTurn(epoch: number): Promise<boolean> {
     do {
       if (this.#holds > 0) await new Promise<void>((resume) => this.#holdWaiters.push(resume));

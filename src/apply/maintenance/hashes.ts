@@ -1,6 +1,6 @@
 /**
  * Serves HashKV and Hash calls and the member's internal hash requests, one at a time. The store computes each hash in
- * slices.
+ * time slices.
  */
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { encodeHashKVResponse, encodeHashResponse, FieldCursor, writeVarint64 } from "../../proto/index.js";
@@ -32,7 +32,7 @@ interface HashesOptions {
   readonly localId: bigint;
   readonly metrics: ApplyMetrics;
   readonly clock: Clock;
-  /** Schedules a turn to send a response. */
+  /** Schedules an iteration of the apply loop to send a response. */
   readonly wake: () => void;
   readonly fatal: (error: unknown) => void;
 }

@@ -10,7 +10,7 @@ import { IndexCheckpoint, MvccStore, removeCheckpoint, type MvccStoreOptions } f
 export interface OpenedStore {
   readonly leases: LeaseTable;
   readonly store: MvccStore;
-  /** Revision of the checkpoint that was used, or 0 if there was none. */
+  /** Revision of the key index checkpoint that was used, or 0 if there was none. */
   readonly checkpointRevision: number;
 }
 
@@ -22,14 +22,17 @@ interface OpenStoreOptions {
   readonly leaseTtlMin: number;
   /** Hash seed for the lease table. */
   readonly hashBasis: number;
-  /** The result of `loadCheckpoint`. `openStore` closes it. */
+  /** The key index checkpoint that `loadCheckpoint` returned. `openStore` closes it. */
   readonly checkpoint: IndexCheckpoint | null;
-  /** If true, compares the state from the checkpoint with the state from all records, and fails on any difference. */
+  /**
+   * If true, compares the state loaded from the key index checkpoint with the state rebuilt from all records, and fails
+   * on any difference.
+   */
   readonly verifies: boolean;
   readonly logger: Logger;
 }
 
-/** Reads the checkpoint, which does not require the database. Returns null if it is missing or unusable. */
+/** Reads the key index checkpoint, which does not require the database. Returns null if it is missing or unusable. */
 export async function loadCheckpoint(path: string, mvcc: Mvcc, logger: Logger): Promise<IndexCheckpoint | null> {
   let checkpoint: IndexCheckpoint | null = null;
   try {
@@ -66,8 +69,8 @@ async function openFromCheckpoint(options: OpenStoreOptions, checkpoint: IndexCh
 }
 
 /**
- * Deletes an unusable checkpoint. Any error is harmless here: the records hold the same information, and if they are
- * unreadable too, that error is reported next.
+ * Deletes an unusable key index checkpoint. Any error is harmless here: the backend's records hold the same
+ * information, and if they are unreadable too, that error is reported next.
  */
 function discardCheckpoint(path: string, { message: reason }: Error, logger: Logger): void {
   logger.info("key index checkpoint is unusable; reading all records", { reason });

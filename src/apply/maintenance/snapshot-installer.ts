@@ -120,7 +120,9 @@ export class SnapshotInstaller {
   }
 }
 
-/** Builds a new backend from the snapshot of `mark`, next to the current backend. */
+/**
+ * Builds a new backend, next to the current one, from the received snapshot whose index and term are given by `mark`.
+ */
 async function openSnapshot(backend: Backend, mark: InstallMark, snapshotDir: string): Promise<Backend> {
   const file = snapshotPath(snapshotDir, mark.index);
   const fresh = await backend.beginInstall(file);
@@ -131,7 +133,7 @@ async function openSnapshot(backend: Backend, mark: InstallMark, snapshotDir: st
   );
 }
 
-/** Repeats an interrupted installation at startup. Must run before anything else reads the backend. */
+/** Repeats an interrupted snapshot installation at startup. Must run before anything else reads the backend. */
 export async function installAtStart(
   mark: InstallMark | undefined,
   { backend, snapshotDir, logger }: Pick<SnapshotInstallerOptions, "backend" | "snapshotDir" | "logger">,

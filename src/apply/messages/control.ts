@@ -20,7 +20,9 @@ export interface ApplyInit {
   overlayBytesMax?: number;
   memberId: bigint;
   clusterId: bigint;
-  /** Paths of the edge's method table, by method index: "/etcdserverpb.KV/Range", ... */
+  /**
+   * gRPC method paths, by the index that the network front end assigns to each method: "/etcdserverpb.KV/Range", ...
+   */
   methods: readonly string[];
   /** Handle of the mailbox from the main thread to the apply thread (ENTRIES, CALLS). */
   toApply: number;
@@ -33,7 +35,10 @@ export interface ApplyInit {
   backendCompression?: boolean;
   /** Directory that holds the snapshots received from peers. */
   snapshotDir: string;
-  /** The WAL's newest snapshot mark. If it is above the consistent index, that snapshot still has to be installed. */
+  /**
+   * Index and term of the newest snapshot recorded in the WAL. If the index is above the consistent index, that
+   * snapshot still has to be installed.
+   */
   mark?: InstallMark;
   /** --bootstrap-defrag-threshold-megabytes, in bytes. If 0 or unset, there is no defragmentation at startup. */
   bootstrapDefragBytes?: number;
@@ -66,7 +71,7 @@ export interface ApplyInit {
   samplesHeap?: boolean;
 }
 
-/** A snapshot mark from the WAL: the index and term of the snapshot's last entry. */
+/** Identifies a snapshot recorded in the WAL, by the index and term of the snapshot's last entry. */
 export interface InstallMark {
   readonly index: number;
   readonly term: number;
@@ -119,8 +124,8 @@ export type FromApply =
   /** A requested defragmentation has started. */
   | { readonly type: "defragmenting" }
   /**
-   * It has finished, or failed with the text `failure`. The main thread updates its own state and then responds to the
-   * call.
+   * The defragmentation has finished, or failed with the text `failure`. The main thread updates its own state and then
+   * responds to the call.
    */
   | { readonly type: "defragmented"; readonly callId: number; readonly failure: string | null }
   | {
@@ -168,9 +173,15 @@ export type FromApply =
     }
   | { readonly type: "clusterVersion"; readonly index: number; readonly version: string }
   | { readonly type: "downgrade"; readonly index: number; readonly downgrade: DowngradeInfo }
-  /** Acknowledges a barrier that the main thread sent as an internal call. */
+  /**
+   * Acknowledges the main thread's `InternalOp.Barrier` request that `token` identifies: all events from earlier
+   * entries have been sent.
+   */
   | { readonly type: "barrier"; readonly token: number }
-  /** One part of the lease keys that the main thread requested with an internal call. */
+  /**
+   * One part of the list of a lease's keys, which the main thread requested with `InternalOp.Keys`. `token` identifies
+   * the request.
+   */
   | {
       readonly type: "leaseKeys";
       readonly token: number;
@@ -209,7 +220,7 @@ export type FromApply =
       readonly type: "auth";
       readonly auth: AuthState;
       readonly callId: number;
-      /** The encoded header, with which all of these responses begin. */
+      /** The encoded ResponseHeader, with which the responses to all auth requests begin. */
       readonly response: Uint8Array;
       readonly login: Login | null;
       /** The user whose tokens must be invalidated, if any. */

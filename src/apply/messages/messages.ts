@@ -111,8 +111,8 @@ export class ApplyMessageWriter {
   }
 
   /**
-   * Builds a CALLER message that binds `number` to `user`. `revision` is the auth revision of the user's token, or 0 if
-   * the token is valid at any revision.
+   * Builds a CALLER message, which tells the apply thread that later calls carrying `number` come from `user`.
+   * `revision` is the auth revision of the user's auth token, or 0 if the token is valid at any revision.
    */
   caller(number: number, user: Uint8Array, revision: number): void {
     this.#reserve(paddedTo8(callerHeaderBytes + user.length));
@@ -137,7 +137,9 @@ export class ApplyMessageWriter {
     this.#length = callsHeaderBytes;
   }
 
-  /** Copies one whole call-batch record `source[start, end)` into the CALLS message. */
+  /**
+   * Copies one whole encoded call, `source[start, end)` as received from the network front end, into the CALLS message.
+   */
   appendCall(source: Uint8Array, start: number, end: number): void {
     const count = end - start;
     this.#reserve(this.#length + count);
@@ -244,7 +246,10 @@ export class ApplyMessageReader {
 
   // CALLER
 
-  /** The caller number, and the user and auth revision that it stands for. */
+  /**
+   * Contents of a CALLER message: the number by which later calls identify their user, and the user and auth revision
+   * that it stands for.
+   */
   get caller(): { readonly number: number; readonly user: string; readonly revision: number } {
     const start = this.#start + callerHeaderBytes;
     const user = Buffer.from(this.#bytes.subarray(start, start + this.#view.getUint32(this.#start + 16, true)));
@@ -262,7 +267,7 @@ export class ApplyMessageReader {
     into.leaderId = this.#view.getBigUint64(this.#start + 32, true);
     into.startMs = this.#view.getFloat64(this.#start + 40, true);
   }
-  /** Start offset of the call-batch records in `bytes`. */
+  /** Start offset in `bytes` of the encoded calls of a CALLS message. */
   get recordsStart(): number {
     return this.#start + callsHeaderBytes;
   }

@@ -1,5 +1,5 @@
 /**
- * Evaluates one Compare of a transaction: a single key immediately, a range in slices.
+ * Evaluates one Compare of a transaction: a single key immediately, a range in time slices.
  *
  * Every key of a range must satisfy the comparison. An empty range is treated as a missing key, whose revisions,
  * version and lease are zero and which has no value.
@@ -83,7 +83,7 @@ export class CompareEvaluator implements RangeSink {
     this.#done = !this.#result;
   }
 
-  /** Runs one slice. Returns true when the result is known. */
+  /** Runs one time slice of the comparison. Returns true when the result is known. */
   step(limits: SliceLimits): boolean {
     if (this.#done) return true;
     this.#done = this.#scan.next(this, limits) || !this.#result;

@@ -1,6 +1,6 @@
 /**
- * Manages the slices of one RangeStream message. Native threads read several slices concurrently, and the results are
- * consumed in order.
+ * Manages the slices (runs of consecutive key-value records) that make up one RangeStream message. Native threads read
+ * several slices concurrently, and the results are consumed in order.
  *
  *   while (canDispatch) dispatch(scan, …) … wake … while (isReady) writeNext(…); clear() discards the rest
  *
@@ -13,7 +13,7 @@ import { SliceRefs, type SliceRefsOptions } from "./slice-refs.js";
 const slicesMax = 4;
 
 export interface FramedSlicesOptions extends SliceRefsOptions {
-  /** Schedules a turn. */
+  /** Schedules an iteration of the apply loop. */
   readonly wake: () => void;
 }
 
@@ -24,13 +24,16 @@ interface Slice {
   read: number | null;
 }
 
-/** Describes what a slice added to a message. */
+/** Describes the run of key-value records that one `writeNext` added to a RangeStream message. */
 interface WrittenSlice {
   readonly records: number;
-  /** Start and end offset of the slice's last record. */
+  /** Start and end offset of the last key-value record that was written. */
   readonly lastStart: number;
   readonly end: number;
-  /** True if records were left out, so that the later slices are not contiguous with this one. */
+  /**
+   * True if the reader thread stopped at the byte limit and left records out, so that the records dispatched after
+   * these are not contiguous with them.
+   */
   readonly isTruncated: boolean;
 }
 
@@ -51,14 +54,14 @@ export class FramedSlices {
   get isEmpty(): boolean {
     return this.#slices.length === 0;
   }
-  /** Whether the next slice has been read. */
+  /** Whether a reader thread has finished the next run of records, so that `writeNext` may be called. */
   get isReady(): boolean {
     return !this.isEmpty && this.#slices[0]!.read !== null;
   }
 
   /**
-   * Has a thread read the scan's next records. No record is started beyond `bytesMax`. Returns true when the scan is
-   * done.
+   * Has a native reader thread read the scan's next records. The thread starts no further record once it has read more
+   * than `bytesMax` bytes. Returns true when the scan is done.
    */
   dispatch(scan: RangeScan, bytesMax: number): boolean {
     const { records } = this.#slice;
@@ -83,7 +86,7 @@ export class FramedSlices {
     );
   }
 
-  /** Writes the next slice's records to `writer` at offset `at`. */
+  /** Writes the oldest run of records that a reader thread has finished to `writer` at offset `at`. */
   writeNext(writer: ReplyBatchWriter, at: number): WrittenSlice {
     const { framed, requested, read } = this.#slices.shift()!;
     const end = at + framed.length();

@@ -1,10 +1,11 @@
 /**
- * Serves ranges of many keys. The apply thread only collects references to their records, slice by slice. Native
- * threads read the records from the file, verify them, sort them if required, and send the response in parts, so that
- * entries and short calls continue concurrently. Records that are not in the file yet are copied.
+ * Serves ranges of many keys. The apply thread only collects references to their records, one slice (a run of
+ * consecutive records) at a time. Native threads read the records from the database file, verify them, sort them if
+ * required, and send the response in parts, so that entries and short calls continue concurrently. Records that are not
+ * in the file yet are copied.
  *
  * Limits: per response, at most `slicesMax` slices are dispatched and not yet read. At most `activeRangesMax` responses
- * are in progress, because the edge buffers each until it is complete.
+ * are in progress, because the network front end buffers each until it is complete.
  */
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../proto/errors/index.js";
@@ -30,7 +31,7 @@ interface LargeRangeReaderOptions extends SliceRefsOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly pressure: ReplyPressure;
-  /** Schedules a turn. */
+  /** Schedules an iteration of the apply loop. */
   readonly wake: () => void;
   /** Called when a read has finished, with the size of its response and whether it was rejected. */
   readonly onEnd: (read: LongRead, bytes: number, rejected: boolean) => void;
@@ -44,15 +45,18 @@ interface LargeRange {
   /** The request's limit, or 0 if it has none. */
   readonly limit: number;
   compactRevision: number;
-  /** Number of slices that reader threads have not finished. */
+  /** Number of runs of records that were handed to native reader threads and are not finished yet. */
   slices: number;
   bytes: number;
   isStarted: boolean;
-  /** True once all records have been dispatched. */
+  /** True once all records of the range have been handed to native reader threads. */
   isDispatched: boolean;
   /** Set if the range was canceled or rejected. Takes effect once no thread is reading for it. */
   ending: "cancelled" | { readonly code: GrpcCode; readonly message: string } | null;
-  /** True if the read must restart once no thread is reading for it. */
+  /**
+   * True if a compaction may have removed the range's records, so that the read must restart once no thread is reading
+   * for it.
+   */
   isStale: boolean;
 }
 
@@ -98,7 +102,10 @@ export class LargeRangeReader {
     if (range !== undefined) this.#stop(range, "cancelled");
   }
 
-  /** Dispatches one slice of the next range that can advance. */
+  /**
+   * Picks the next range that can advance, in round-robin order, and hands its next run of records to a native reader
+   * thread.
+   */
   work(): void {
     this.#activate();
     const at = this.#active.findIndex(canAdvance);
@@ -178,7 +185,7 @@ export class LargeRangeReader {
     return null;
   }
 
-  /** Collects the next slice's record references and hands them to a reader thread. */
+  /** Collects references to the range's next run of records, and hands them to a native reader thread. */
   #dispatchSlice(range: LargeRange): void {
     const slice = this.#slice;
     range.isDispatched = slice.collect(range.scan);

@@ -61,7 +61,8 @@ export class Prefetcher {
   }
 
   /**
-   * Starts prefetching the record of a get. Returns false if the range is not a get or its record is not in the file.
+   * Starts prefetching the record of a single-key Range from disk. Returns false if the request is any other kind of
+   * range, or its record is not in the database file.
    */
   begin(range: RangeFields, onFetched: () => void): boolean {
     const { store, backend } = this.#options;

@@ -50,7 +50,7 @@ export class RangeReader implements RangeSink {
   #endMax = 0;
   #overflowed = false;
   #workDone = 0;
-  // Copied from the request, whose buffer may be gone when a later slice runs.
+  // Copied from the request, whose buffer may be gone when a later time slice runs.
   #limit = 0;
   #sorts = false;
   #dropsValue = false;
@@ -152,7 +152,7 @@ export class RangeReader implements RangeSink {
     return status;
   }
 
-  /** Runs one slice. Returns true when the response is complete and ends at `at`. */
+  /** Runs one time slice of the range. Returns true when the response is complete and ends at offset `at`. */
   step(limits: SliceLimits): boolean {
     this.#workDone = 1;
     if (this.#complete) return true;

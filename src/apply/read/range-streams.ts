@@ -33,8 +33,8 @@ import { revisionError } from "../requests/errors.js";
 const firstKeys = 10;
 const defaultMessageBytes = 1.5 * 1024 * 1024;
 /**
- * A message is split at this multiple of the target size, regardless of its number of keys. A slice that a thread was
- * already reading may double that.
+ * A RangeStream message is split at this multiple of the target size, regardless of its number of keys. Records that a
+ * reader thread was already reading may double that.
  */
 const messagesBytesFactor = 4;
 const responseTag = 0x0a;
@@ -58,7 +58,7 @@ interface RangeStreamsOptions extends FramedSlicesOptions {
   readonly clock: Clock;
 }
 
-/** State of one call between its messages. */
+/** State of one RangeStream call between its response messages. */
 interface Stream {
   readonly callId: number;
   readonly raftTerm: number;
@@ -83,7 +83,10 @@ interface Stream {
   sent: number;
 }
 
-/** When reader threads read the records, Dispatching and then Dispatched replace the Keys phase. */
+/**
+ * Phase of building a RangeStream message. When native reader threads read the records, Dispatching (records are being
+ * handed to them) and then Dispatched (all have been) replace the Keys phase.
+ */
 const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3, Dispatching: 4, Dispatched: 5 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
@@ -200,7 +203,10 @@ export class RangeStreams implements RangeSink {
     this.#stream = null;
   }
 
-  /** Advances the current message by one slice. If it returns true, the caller must send and clear `writer`. */
+  /**
+   * Advances the RangeStream message being built by one time slice. If it returns true, the caller must send and clear
+   * `writer`.
+   */
   work(limits: SliceLimits): boolean {
     if (this.#stream === null) {
       const next = this.#ready.shift();
@@ -283,7 +289,10 @@ export class RangeStreams implements RangeSink {
     return this.#remainingBytes < 0 && this.#written < stream.keys;
   }
 
-  /** Consumes the slices that reader threads have finished, and dispatches another. */
+  /**
+   * Appends the records that native reader threads have finished to the message, and hands them the next run of
+   * records.
+   */
   #stepReaderThreads(stream: Stream): void {
     const slices = this.#slices;
     while (slices.isReady) {
@@ -306,7 +315,7 @@ export class RangeStreams implements RangeSink {
     this.#endKeys(stream);
   }
 
-  /** Writes one slice of the sorted records. */
+  /** Writes as many of the sorted records as fit in one time slice. */
   #stepSorted(stream: Stream, limits: SliceLimits): void {
     const sorter = this.#sorter;
     const bytesEnd = this.#at + limits.bytes;
@@ -394,7 +403,10 @@ export class RangeStreams implements RangeSink {
     this.#finish(true, stream);
   }
 
-  /** Writes the prefix before the keys, and moves the keys up to close the unused part of the reserved space. */
+  /**
+   * Completes the message: writes the protobuf tag and length (and, in the last message, the header) before the keys,
+   * and moves the keys up to close the unused part of the reserved space.
+   */
   #finish(isLast: boolean, { callId, raftTerm, headerRevision }: Stream): void {
     const { header } = this.#options;
     header.raftTerm = raftTerm;

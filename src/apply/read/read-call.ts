@@ -1,7 +1,7 @@
 /**
- * One read that is served in slices: a Range or a read-only transaction. It writes into the reply batch that it is
- * given. The first slice usually goes into the turn's shared batch. A read that needs more slices is restarted, and
- * then continued, with its own batch.
+ * One read that is served in time slices: a Range or a read-only transaction. It writes into the response batch that it
+ * is given. The first time slice usually writes into the batch shared by the current apply loop iteration. A read that
+ * needs more time slices is restarted, and then continued, with its own batch.
  */
 import { ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
@@ -16,7 +16,7 @@ import { revisionError, rejectTooLarge, responseBytesMax } from "../requests/err
 export const ReadMethod = { Range: 0, Txn: 1 } as const;
 export type ReadMethod = (typeof ReadMethod)[keyof typeof ReadMethod];
 
-/** A read that needs more than one slice, or the reader threads. */
+/** A read that needs more than one time slice, or is large enough for the native reader threads. */
 export interface LongRead {
   readonly method: ReadMethod;
   readonly callId: number;
@@ -70,9 +70,9 @@ export class ReadCall {
   }
 
   /**
-   * Starts the request in `bytes[start, end)`, which must stay valid until the read is done. The header's term must be
-   * set. `authorizer` must have the caller set, or be null if the read is already authorized. Returns true if the
-   * request was rejected immediately.
+   * Starts the request in `bytes[start, end)`, which must stay valid until the read is done. The Raft term must already
+   * be set in the response header writer. `authorizer` must have the caller set, or be null if the read is already
+   * authorized. Returns true if the request was rejected immediately.
    */
   start(
     method: ReadMethod,
@@ -118,12 +118,18 @@ export class ReadCall {
     return authorizer.checkReadonlyTxn(this.#bytes, this.#requestStart, this.#requestEnd);
   }
 
-  /** See `RangeReader.estimatedFullRecords`. Valid for a Range that has just started. */
+  /**
+   * Estimated number of whole records that the read returns, or 0 for a transaction. Valid for a Range that has just
+   * started. See `RangeReader.estimatedFullRecords`.
+   */
   get estimatedFullRecords(): number {
     return this.#method === ReadMethod.Range ? this.#range.estimatedFullRecords : 0;
   }
 
-  /** Runs one slice. Returns true when the response is complete. The header's term must be set. */
+  /**
+   * Runs one time slice of the read. Returns true when the response is complete. The Raft term must already be set in
+   * the response header writer.
+   */
   step(limits: SliceLimits): boolean {
     const isTxn = this.#method === ReadMethod.Txn;
     if (this.#isCompacted) {

@@ -10,8 +10,8 @@ import type { LongRead } from "./read-call.js";
 
 const pendingBytesMax = 256 << 20;
 /**
- * Above this limit, paginated ranges wait too: a client may have requested a thousand pages before it leaves one
- * unread.
+ * Above this many bytes of unread replies, paginated ranges wait too: a client may have requested a thousand pages
+ * before it leaves one unread.
  */
 const pagesBytesMax = 2 * pendingBytesMax;
 /** A range with a limit of at most this many keys counts as paginated. */
@@ -24,7 +24,7 @@ export interface ReplyPressureOptions {
   readonly pendingReplyBytes?: (() => number) | undefined;
   /** Runs a function once after the given time. */
   readonly after?: ((milliseconds: number, run: () => void) => void) | undefined;
-  /** Schedules a turn. */
+  /** Schedules an iteration of the apply loop. */
   readonly wake: () => void;
 }
 

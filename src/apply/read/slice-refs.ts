@@ -1,8 +1,9 @@
 /**
- * Collects one slice of a large range for the native reader threads. A record in the pinned file is referenced by its
- * revision. Any other record is copied.
+ * Collects one slice (a run of consecutive records) of a large range for the native reader threads. The current state
+ * of the database file is pinned while they read. A record in that state is referenced by its revision. Any other
+ * record is copied.
  *
- *   records.clear() → collect → dispatch (to a thread) or drop; all within one turn
+ *   records.clear() → collect → dispatch (to a thread) or drop; all within one iteration of the apply loop
  */
 import { noRecords, RecordList, type ReadReport, type RecordSnapshot } from "../../platform/native/index.js";
 import { emptyRecordView, StoreCorruptError, type Backend, type RecordPin } from "../../storage/backend/index.js";
@@ -13,9 +14,12 @@ import type { MvccStore, RangeScan, RangeSink, SliceLimits } from "../../storage
  * start.
  */
 const recordsMin = 100;
-/** About 0.5 ms of work. The byte limit bounds the records that have to be copied. */
+/**
+ * Limits on the records collected in one time slice: about 0.5 ms of work. The byte limit bounds the records that have
+ * to be copied.
+ */
 const slice: SliceLimits = { keys: 1024, bytes: 512 << 10 };
-/** Larger slice for keys that are only counted. */
+/** Higher limits per time slice, for keys that are only counted. */
 const countSlice: SliceLimits = { keys: 32 * slice.keys, bytes: slice.bytes };
 
 export interface SliceRefsOptions {
@@ -45,7 +49,10 @@ export class SliceRefs implements RangeSink {
     return scan.next(this, scan.isCounting ? countSlice : slice);
   }
 
-  /** Calls `read` to start a reader thread, and passes its result to `onRead`. The file stays pinned until then. */
+  /**
+   * Calls `read` to start a native reader thread, and passes its result to `onRead`. The database file's state that
+   * `collect` pinned stays readable until then.
+   */
   dispatch(
     read: (state: RecordSnapshot, onEnd: (report: ReadReport) => void) => void,
     onRead: (result: number) => void,
@@ -58,7 +65,7 @@ export class SliceRefs implements RangeSink {
     });
   }
 
-  /** Releases the pin when there is nothing to read. */
+  /** Releases the database file's state that `collect` pinned, when there is nothing to read. */
   drop(): void {
     this.#pin?.release();
   }
@@ -77,7 +84,10 @@ export class SliceRefs implements RangeSink {
   /** Never called, because this sink receives revisions instead of record bytes. */
   record(): void {}
 
-  /** Copies a record that is not in the pinned file, or any record if no file could be pinned. Returns its size. */
+  /**
+   * Copies a record that is not in the pinned state of the database file, or any record if no state could be pinned.
+   * Returns its size.
+   */
   #copy(main: number, sub: number): number {
     const view = this.#view;
     this.#options.store.readRevision(main, sub, view);

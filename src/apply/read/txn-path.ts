@@ -26,7 +26,7 @@ export class TxnPath {
   readonly #compare: CompareEvaluator;
   readonly #cursors = new CursorStack();
   readonly #op = new OpReader();
-  /** Whether each transaction of the tree takes its success branch, in pre-order. */
+  /** Whether each transaction (the outermost and those nested in it) takes its success branch, in pre-order. */
   readonly taken: boolean[] = [];
   bytes: Uint8Array = new Uint8Array(0);
   start = 0;
@@ -60,7 +60,7 @@ export class TxnPath {
     this.#enter(start, end);
   }
 
-  /** Runs one slice. Returns true when the path is known. */
+  /** Evaluates compares for one time slice. Returns true when the branch of every transaction reached is known. */
   step(slice: Slice): boolean {
     for (;;) {
       while (this.#depth >= 0) {
@@ -84,7 +84,7 @@ export class TxnPath {
     this.#cursors.at(depth).reset(this.bytes, start, end);
   }
 
-  /** Continues evaluating compares. Returns false when the slice is used up. */
+  /** Continues evaluating the transaction's compares. Returns false when the time slice's work budget is used up. */
   #stepCompare(cursor: FieldCursor, slice: Slice): boolean {
     if (!this.#comparing) {
       if (!this.#succeeded || !nextField(cursor, TxnTag.Compare)) {

@@ -1,6 +1,6 @@
 /**
- * Serves a read-only transaction in slices, at the revision that is current when it starts. Such a transaction has no
- * nested transactions: all operations in both branches are ranges.
+ * Serves a read-only transaction in time slices, at the revision that is current when it starts. Such a transaction has
+ * no nested transactions: all operations in both branches are ranges.
  *
  *   start → step until true; then either `rejection` is set, or the response ends at `at`
  */
@@ -32,7 +32,7 @@ export class TxnReader {
   readonly #cursor = new FieldCursor();
   readonly #op = new OpReader();
   readonly #fields = new RangeFields();
-  /** Remaining budget of the current step, shared by all compares and operations. */
+  /** Remaining work budget (keys and bytes) of the current time slice, shared by all compares and operations. */
   readonly #slice = new Slice();
   #bytes: Uint8Array = new Uint8Array(0);
   #start = 0;
@@ -95,7 +95,9 @@ export class TxnReader {
     this.#cursor.reset(bytes, start, end);
   }
 
-  /** Runs one slice. Returns true when the response is complete or the transaction is rejected. */
+  /**
+   * Runs the transaction for one time slice. Returns true when the response is complete or the transaction is rejected.
+   */
   step(limits: SliceLimits): boolean {
     const slice = this.#slice;
     slice.reset(limits);
@@ -118,7 +120,7 @@ export class TxnReader {
     return false;
   }
 
-  /** Continues evaluating compares. Returns false when the slice is used up. */
+  /** Continues evaluating the transaction's compares. Returns false when the time slice's work budget is used up. */
   #stepCompare(slice: Slice): boolean {
     if (!this.#busy) {
       if (!this.#succeeded || !this.#nextField(TxnTag.Compare)) {
@@ -175,7 +177,7 @@ export class TxnReader {
     this.#phase = Phase.Done;
   }
 
-  /** Continues executing operations. Returns false when the slice is used up. */
+  /** Continues executing the chosen branch's operations. Returns false when the time slice's work budget is used up. */
   #stepOp(slice: Slice): boolean {
     if (!this.#busy) {
       if (!this.#nextField(this.#branch)) {

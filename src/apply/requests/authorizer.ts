@@ -31,10 +31,16 @@ import {
   TxnTag,
 } from "../../proto/index.js";
 
-/** Reserved caller numbers: a caller without credentials, and a caller with an invalid token. */
+/**
+ * The main thread identifies each authenticated user to this thread by a caller number. Two numbers are reserved: for a
+ * client without credentials, and for a client with an invalid auth token.
+ */
 export const anonymousCaller = 0;
 export const invalidTokenCaller = 1;
-/** Number of callers remembered. The main thread assigns a new number to an older caller before using it again. */
+/**
+ * Number of caller numbers (handles for authenticated users) that this thread remembers. The main thread assigns a new
+ * number to a caller with an older one before using that caller again.
+ */
 export const callersMax = 1 << 16;
 
 /** Location of a key or key range within a request's bytes. */
@@ -59,7 +65,7 @@ const anonymousIdentity: Identity = { user: "", revision: 0 };
 /** Identity of any caller that presents an invalid token. */
 const invalidTokenIdentity: Identity = { user: "", revision: 0 };
 
-/** A cached entry header, without its request ID, and the identity parsed from it. */
+/** A Raft entry's cached RequestHeader, without its request ID, and the identity parsed from it. */
 interface CachedHeader {
   readonly bytes: Uint8Array;
   readonly identity: Identity;
@@ -69,7 +75,7 @@ export class Authorizer {
   readonly #auth: AuthStore;
   readonly #leases: Pick<LeaseTable, "has" | "keyCountOf" | "everyKey">;
   readonly #callers = new Map<number, Identity>();
-  /** Cache of entry headers, indexed by their hash. */
+  /** Cache of the parsed RequestHeaders of Raft entries, indexed by the hash of their bytes. */
   readonly #headers: (CachedHeader | undefined)[] = Array.from({ length: headerCacheSize }, () => undefined);
   readonly #header = new FieldCursor();
   readonly #cursors = new CursorStack();
@@ -78,12 +84,18 @@ export class Authorizer {
   readonly #delete = new DeleteRangeFields();
   readonly #range = new RangeFields();
   readonly #compare = new CompareFields();
-  /** True if an operation repeats its oneof variant, so that the request has to be merged first. */
+  /**
+   * True if a transaction operation (RequestOp) sets its `request` oneof more than once. The request then has to be
+   * re-encoded, merged as Go's parser would merge it, before it is checked.
+   */
   #needsMerge = false;
   // The current caller and its permissions.
   #identity = anonymousIdentity;
   #rights: Rights | undefined;
-  /** The error for any key access by the current caller, or null if its permissions decide. */
+  /**
+   * The error that every key access by the current caller gets, such as for an invalid auth token. Null if the caller
+   * is valid, so that its permissions on each key decide.
+   */
   #rejection: EtcdErrorClass | null = null;
 
   constructor(auth: AuthStore, leases: Pick<LeaseTable, "has" | "keyCountOf" | "everyKey">) {
@@ -96,7 +108,10 @@ export class Authorizer {
     return this.#auth.isEnabled;
   }
 
-  /** Registers a caller under the number that the main thread assigned. Numbers must increase. */
+  /**
+   * Registers an authenticated user under the caller number by which the main thread will refer to it. Numbers must
+   * increase.
+   */
   addCaller(number: number, user: string, revision: number): void {
     this.#callers.set(number, { user, revision: revision || Infinity });
     this.#callers.delete(number - callersMax);
@@ -128,7 +143,7 @@ export class Authorizer {
     return { user: Buffer.from(bytes.subarray(userStart, userEnd)).toString(), revision };
   }
 
-  /** Sets the current caller by its number. */
+  /** Selects the user whose permissions the next checks use, by the caller number registered with `addCaller`. */
   setCaller(number: number): void {
     this.#setIdentity(
       this.#callers.get(number) ?? (number === anonymousCaller ? anonymousIdentity : invalidTokenIdentity),
@@ -163,8 +178,8 @@ export class Authorizer {
   }
 
   /**
-   * Requires a valid token, even if it is from an older auth revision or its user was deleted. `number` is the caller's
-   * number.
+   * Requires a valid auth token, even if it is from an older auth revision or its user was deleted. `number` is the
+   * caller number that was passed to `setCaller`.
    */
   checkAuthenticated(number: number): EtcdErrorClass | null {
     const isAnonymous = number === anonymousCaller && this.#rights === undefined;

@@ -20,8 +20,8 @@ export function checkTxnRangeRevision(revision: number, store: MvccStore): EtcdE
 }
 
 /**
- * Maximum size of a response. This is gRPC's limit as etcd configures it, and it keeps a record's length within 32
- * bits.
+ * Maximum size of a response. This is gRPC's limit as etcd configures it, and it keeps the length of a record in a
+ * reply batch within 32 bits.
  */
 export const responseBytesMax = 2 ** 31 - 1;
 

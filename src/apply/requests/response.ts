@@ -37,7 +37,10 @@ export class HeaderWriter {
     this.#identity = identity.subarray(0, at);
   }
 
-  /** Sets the term to write: the main thread's term as of the current batch. */
+  /**
+   * Sets the Raft term for response headers: the term that the main thread reported with the batch of requests or
+   * entries being processed.
+   */
   set raftTerm(term: number) {
     if (term === this.#raftTerm) return;
     this.#raftTerm = term;
@@ -91,7 +94,10 @@ export function writeDelimited(
   return copyBytes(source, start, end, bytes, at);
 }
 
-/** Like `writeDelimited` for a marshaled mvccpb.KeyValue, but omits its value. Uses `kv` to decode it. */
+/**
+ * Writes the marshaled mvccpb.KeyValue in `source[start, end)` as a length-delimited field, omitting its value. Uses
+ * `kv` to decode it.
+ */
 export function writeWithoutValue(
   writer: ReplyBatchWriter,
   at: number,

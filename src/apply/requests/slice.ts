@@ -1,9 +1,10 @@
 /**
- * The work budget of a long request for one turn. Steps use a slice as their limits and subtract the work that they do.
+ * The work budget of one time slice: how much a long request may do in one iteration of the apply loop. Each step of
+ * the request uses the budget as its limits and subtracts the work that it does.
  */
 import type { SliceLimits } from "../../storage/mvcc/index.js";
 
-/** Budget of a long write: about 1–2 ms. */
+/** Work budget for one time slice of a delete, transaction or lease revoke: about 1–2 ms. */
 export const writeSlice: SliceLimits = { keys: 512, bytes: 256 << 10 };
 
 export class Slice implements SliceLimits {
@@ -11,7 +12,7 @@ export class Slice implements SliceLimits {
   keys = 0;
   bytes = 0;
 
-  /** Refills the budget for a new turn. */
+  /** Refills the work budget for a new time slice. */
   reset(limits: SliceLimits): void {
     this.keys = limits.keys;
     this.bytes = limits.bytes;

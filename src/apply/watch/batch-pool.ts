@@ -6,7 +6,10 @@
  */
 import type { EventBatch } from "./event-batch.js";
 
-/** Maximum number of pooled batches: the usual number of concurrent passes. Each retains one block of at most 1 MiB. */
+/**
+ * Maximum number of pooled event batches: the usual number of concurrent catch-up passes (replays of history to
+ * unsynced watchers). Each batch retains one memory block of at most 1 MiB.
+ */
 const sparesMax = 4;
 
 export class BatchPool {
@@ -22,7 +25,7 @@ export class BatchPool {
     return this.#spares.pop() ?? this.#make();
   }
 
-  /** Returns a batch to the pool. No watcher may still have a slot in it. */
+  /** Returns an event batch to the pool. No watcher may still have pending events (a slot) in it. */
   release(batch: EventBatch): void {
     if (this.#spares.length === sparesMax) return;
     batch.clear(1);

@@ -25,8 +25,8 @@ import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
 /**
- * A slice takes about 1 ms. It ends after these records or bytes, or at the end of the revision in which it reaches
- * `sliceDeliveriesMax`.
+ * Limits on one time slice of reading history, which takes about 1 ms. It ends after this many records or bytes, or at
+ * the end of the revision in which it has buffered `sliceDeliveriesMax` deliveries (one event for one watcher).
  */
 const slice = { records: 512, bytes: 256 << 10 };
 const sliceDeliveriesMax = 10_000;
@@ -41,10 +41,13 @@ const responseBytesMax = 256 << 10;
 const fewEvents = 8;
 const fewEventsBytesMax = 4 << 20;
 const unreadBytesMax = 32 << 20;
-/** Maximum bytes and deliveries buffered before the batch is sent. */
+/** The event batch is sent once it holds this many bytes, or this many deliveries (one event for one watcher). */
 const batchBytesMax = 4 << 20;
 const deliveriesMax = 100_000;
-/** With more slots than this, the send order is arbitrary. A 32-bit number times this value is still a safe integer. */
+/**
+ * If more watchers than this have pending events, they are sent to in arbitrary order instead of longest-waiting first.
+ * The sort key is a 32-bit rank times this value, which is still a safe integer.
+ */
 const sortedMax = 2 ** 21;
 
 export interface CatchUpDependencies {
@@ -55,47 +58,54 @@ export interface CatchUpDependencies {
   readonly responses: WatchResponses;
   readonly times: SendTimes;
   readonly batches: BatchPool;
-  /** Shared by all passes. */
+  /** Builds very large watch responses over several time slices. Shared by all catch-up passes. */
   readonly long: LongResponse;
   /** Called with watchers that have caught up to the current revision. */
   readonly joined: (group: RangeIndex) => void;
-  /** Called when a watcher has left the pass because its stream is blocked. */
+  /** Called when a watcher has left the catch-up pass because its client has too many unread bytes. */
   readonly held: (watcher: Watcher) => void;
   /** Called when a watcher has been sent a response, so that other watchers go first next time. */
   readonly sent: (watcher: Watcher) => void;
   /** Returns a 32-bit rank. The smaller it is, the longer the watcher has waited for a response. */
   readonly waitOrderOf: (watcher: Watcher) => number;
-  /** Called when a watcher has left the pass because the revision that it needs is compacted. */
+  /** Called when a watcher has left the catch-up pass because the revision that it needs is compacted. */
   readonly compacted: (watcher: Watcher) => void;
 }
 
 export class CatchUp implements RecordVisitor, MatchVisitor {
-  /** The watchers in this pass. */
+  /** The watchers to which this catch-up pass replays history, indexed by key range. */
   index: RangeIndex;
   readonly #dependencies: CatchUpDependencies;
   readonly #watchers: WatcherTable;
   readonly #batch: EventBatch;
   readonly #position: ScanPosition;
   #keepsRecords: boolean;
-  /** Slots that have enough events for a response. */
+  /** The event batch slots (one per watcher) that have accumulated enough events for a response. */
   readonly #fullSlots: number[] = [];
-  /** The watcher whose long response is being built, if any. */
+  /** The watcher for which a very large response is being built over several time slices, if any. */
   #longResponseWatcher: Watcher = none;
-  /** The slots being sent, in order, and the position of the next one. Null if nothing is being sent. */
+  /**
+   * The event batch slots (one per watcher) whose events are being sent, in send order, and the position of the next
+   * one. Null if nothing is being sent.
+   */
   #sending: Float64Array | null = null;
   #sendingAt = 0;
   /** The revision being read, and whether the current record is a delete. */
   #lastMain = 0;
   #isDelete = false;
-  /** Revision of the first record that is left for the next slice. `#cutMain` is 0 if the slice was not cut short. */
+  /**
+   * Main and sub revision of the record at which `visit` stopped the scan, and at which the next time slice resumes.
+   * `#cutMain` is 0 if `visit` did not stop the scan.
+   */
   #cutMain = 0;
   #cutSub = 0;
-  /** Number of deliveries in the batch when this slice started. */
+  /** Number of deliveries (one event for one watcher) in the event batch when the current time slice started. */
   #sliceStart = 0;
 
   /**
-   * `index` holds the group, which others may modify only with `delete`. `from` is the lowest revision that any watcher
-   * needs. If `keepsRecords` is true, compactions wait for this pass; see `CatchUps.firstUnread`.
+   * `index` holds the watchers to catch up; other code may modify it only with `delete`. `from` is the lowest revision
+   * that any watcher needs. If `keepsRecords` is true, compactions wait until this pass has read the records that they
+   * would remove; see `CatchUps.firstUnread`.
    */
   constructor(dependencies: CatchUpDependencies, index: RangeIndex, from: number, keepsRecords = false) {
     this.#dependencies = dependencies;
@@ -106,12 +116,15 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#position = { main: from, sub: 0 };
   }
 
-  /** Number of deliveries buffered and not yet sent. */
+  /** Number of events buffered and not yet sent, counted once for each watcher that will receive them. */
   get pendingEvents(): number {
     return this.#batch.deliveries;
   }
 
-  /** The first revision that compaction must keep for this pass, or Infinity if there is none. */
+  /**
+   * The first revision that compaction must keep because this catch-up pass has yet to read it, or Infinity if there is
+   * none.
+   */
   get firstKept(): number {
     return this.#keepsRecords && this.index.size > 0 ? this.#position.main : Infinity;
   }
@@ -121,19 +134,23 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#keepsRecords = false;
   }
 
-  /** Releases the batch. Call after `step` has returned true. */
+  /** Returns the event batch to its pool. Call after `step` has returned true. */
   end(): void {
     this.#dependencies.batches.release(this.#batch);
   }
 
-  /** Sends up to about `bytesMax`, or reads one slice. Returns true when the group has caught up. */
+  /**
+   * Sends up to about `bytesMax` of buffered events, or reads history for one time slice. Returns true when all
+   * watchers in this pass have caught up.
+   */
   step(bytesMax: number): boolean {
     if (this.#longResponseWatcher !== none && !this.#stepLong(this.#longResponseWatcher)) return false;
     if (this.index.size === 0) return true;
     if (this.#sending !== null) return this.#send(bytesMax) && this.#isDone;
     this.#cancelCompacted();
     const atEnd = this.#read();
-    // Unless it was cut at a revision boundary, the slice may have ended in the middle of a revision.
+    // Events are sent only at the end of a revision. Unless `visit` stopped the scan at a revision boundary, the scan
+    // may have ended in the middle of one.
     if (!atEnd && this.#cutMain === 0) return false;
     if (atEnd || this.#batchIsFull || this.#fullSlots.some((slot) => this.#needsLong(slot))) {
       this.#sending = this.#sendOrder();
@@ -146,8 +163,8 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   }
 
   /**
-   * Returns the slots, longest-waiting watcher first. Rank and slot are packed into one double, because those sort
-   * quickly.
+   * Returns the event batch's slots (one per watcher), longest-waiting watcher first. The wait rank and the slot number
+   * are packed into one double, because doubles sort quickly.
    */
   #sendOrder(): Float64Array {
     const { pending } = this.#batch;
@@ -167,7 +184,8 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   }
 
   /**
-   * Lets watchers without events rejoin the synced watchers now, instead of waiting for a long response to be built.
+   * Lets watchers without pending events rejoin the synced watchers now, instead of waiting while another watcher's
+   * very large response is built.
    */
   #releaseIdleWatchers(): void {
     const { indices, joined } = this.#dependencies;
@@ -185,7 +203,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     joined(others);
   }
 
-  /** Returns true if the slot still belongs to a watcher in this pass. */
+  /** Returns true if this slot of the event batch still belongs to a watcher in this catch-up pass. */
   #belongsToPass(slot: number): boolean {
     const watcher = this.#batch.pending.watcher(slot);
     return this.#watchers.deliverySlot(watcher) === slot && this.#watchers.group(watcher) === this.index.number;
@@ -202,12 +220,17 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#fullSlots.length = 0;
   }
 
-  /** Whether the pass has read beyond the current revision. Once its batch is sent, it is then complete. */
+  /**
+   * Whether this catch-up pass has read beyond the current revision. It is then complete once its buffered events are
+   * sent.
+   */
   get #isDone(): boolean {
     return this.#position.main > this.#dependencies.store.currentRevision;
   }
 
-  /** Whether the slice should end at the next revision boundary. */
+  /**
+   * Whether enough events are buffered that the current time slice should stop reading at the next revision boundary.
+   */
   get #isSliceDone(): boolean {
     const gathered = this.#batch.deliveries - this.#sliceStart;
     return this.#fullSlots.length > 0 || gathered >= sliceDeliveriesMax || this.#batchIsFull;
@@ -217,7 +240,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return this.#batch.length >= batchBytesMax || this.#batch.deliveries >= deliveriesMax;
   }
 
-  /** Reads one slice into the batch. Returns true when nothing is left to read. */
+  /** Reads history for one time slice and buffers the matching events. Returns true when nothing is left to read. */
   #read(): boolean {
     const { backend, store } = this.#dependencies;
     const position = this.#position;
@@ -279,7 +302,9 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#fullSlots.push(slot);
   }
 
-  /** Continues sending the batch. Returns true when all of it is sent. */
+  /**
+   * Continues sending the buffered events to their watchers, up to about `bytesMax`. Returns true when all are sent.
+   */
   #send(bytesMax: number): boolean {
     const { times } = this.#dependencies;
     const order = this.#sending!;
@@ -301,7 +326,8 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   }
 
   /**
-   * Sends a watcher's buffered events, unless it has left the pass or its stream is blocked. Returns the bytes written.
+   * Sends a watcher's buffered events, unless it has left this catch-up pass or its client has too many unread bytes.
+   * Returns the bytes written.
    */
   #sendTo(slot: number): number {
     const { responses, store } = this.#dependencies;
@@ -317,7 +343,10 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return 0;
   }
 
-  /** Called after a watcher's buffered events were sent. Holds the watcher if that filled its stream. */
+  /**
+   * Called after a watcher's buffered events were sent. If its client now has too many unread bytes, the watcher leaves
+   * this catch-up pass until the client has read them.
+   */
   #afterSend(watcher: Watcher): void {
     const { responses, sent, held } = this.#dependencies;
     const watchers = this.#watchers;
@@ -337,7 +366,10 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return this.#dependencies.long.isNeededFor(slot, this.#batch) && this.#belongsToPass(slot);
   }
 
-  /** Starts a long response. Returns false if another pass is building one. */
+  /**
+   * Starts building a very large response, over several time slices, for the watcher in `slot` of the event batch.
+   * Returns false if another catch-up pass is building one.
+   */
   #beginLong(slot: number): boolean {
     const { long, store } = this.#dependencies;
     if (!long.isIdle) return false;
@@ -346,7 +378,9 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return true;
   }
 
-  /** Advances the long response by one slice. Returns true when it is complete or was dropped. */
+  /**
+   * Builds the watcher's very large response for one more time slice. Returns true when it is complete or was dropped.
+   */
   #stepLong(watcher: Watcher): boolean {
     const { long, times } = this.#dependencies;
     times.begin();
@@ -364,7 +398,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#dependencies.held(watcher);
   }
 
-  /** Removes the watcher from the pass, and rewinds its `minRevision` to its first unsent event. */
+  /** Removes the watcher from this catch-up pass, and rewinds its `minRevision` to its first unsent event. */
   #leavePass(watcher: Watcher): void {
     const { pending } = this.#batch;
     const slot = this.#watchers.deliverySlot(watcher);

@@ -1,7 +1,7 @@
 /**
- * Manages unsynced watchers. Each is held because its stream is blocked, waiting for a catch-up pass, or in a running
- * pass. Waiting watchers are grouped by how far they lag, so that one that needs a few revisions does not wait for one
- * that needs a million.
+ * Manages unsynced watchers. Each is held (paused because its client has too many unread bytes), waiting for a catch-up
+ * pass (a shared replay of history), or in a running pass. Waiting watchers are grouped by how far they lag, so that
+ * one that needs a few revisions does not wait for one that needs a million.
  */
 import { CatchUp, type CatchUpDependencies } from "./catch-up.js";
 import type { RangeIndex } from "./range-index.js";
@@ -9,11 +9,11 @@ import type { WatchStream } from "./watch-stream.js";
 import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import { emptyList, none, type Watcher } from "./watcher.js";
 
-/** Maximum bytes that a pass sends per turn, which takes well under a millisecond. */
+/** Maximum bytes that a catch-up pass sends per iteration of the apply loop, which takes well under a millisecond. */
 const sendBytesMax = 1 << 20;
 /** Watchers that lag by at most this many revisions are "near", and catch up separately from the "far" ones. */
 const nearRevisions = 10_000;
-/** Maximum number of concurrent passes for far watchers. */
+/** Maximum number of concurrent catch-up passes for watchers that lag by more than `nearRevisions`. */
 const farPassesMax = 3;
 
 interface Pass {
@@ -24,12 +24,12 @@ interface Pass {
 export class CatchUps {
   readonly #dependencies: CatchUpDependencies;
   readonly #watchers: WatcherTable;
-  /** Watchers that wait for a pass, near or far. */
+  /** Unsynced watchers that wait for a catch-up pass to start, however far they lag. */
   readonly #pending = emptyList();
   readonly #passes: Pass[] = [];
   /**
-   * Counter for the fairness order, modulo 2^32. It starts just before the wraparound, so that this case is routinely
-   * exercised.
+   * Counter, modulo 2^32, that stamps each watcher when it starts waiting, so that the longest-waiting one is sent
+   * events first. It starts just before the wraparound, so that this case is routinely exercised.
    */
   #sequence = 2 ** 32 - 13;
 
@@ -54,13 +54,13 @@ export class CatchUps {
     this.#queue(watcher);
   }
 
-  /** Holds the watcher until its client has read what it was sent. It then catches up. */
+  /** Pauses the watcher until its client has read what it was sent. It then catches up. */
   hold(watcher: Watcher): void {
     this.#moveToBack(watcher);
     this.#holdKeepingOrder(watcher);
   }
 
-  /** Queues the stream's held watchers. Called when its client has read what it was sent. */
+  /** Queues the stream's paused watchers for catch-up. Called when its client has read what it was sent. */
   release(stream: WatchStream): void {
     for (let watcher = stream.held.first; watcher !== none; watcher = stream.held.first) {
       this.#watchers.unlink(stream.held, watcher);
@@ -68,7 +68,7 @@ export class CatchUps {
     }
   }
 
-  /** Removes a watcher that is queued or held. */
+  /** Removes a watcher that is waiting for a catch-up pass to start or for its client to read. */
   remove(watcher: Watcher): void {
     const watchers = this.#watchers;
     const isHeld = watchers.state(watcher) === WatcherState.Held;
@@ -76,14 +76,17 @@ export class CatchUps {
   }
 
   /**
-   * Starts a pass for a whole group from `revision`, in constant time. `wasSynced` means that the watchers had all
-   * earlier events, so a later compaction must not cancel any of them.
+   * Starts replaying history from `revision` to all watchers in `group`, in constant time. `wasSynced` means that the
+   * watchers had all earlier events, so a later compaction must not cancel any of them.
    */
   startGroup(group: RangeIndex, revision: number, wasSynced: boolean): void {
     this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, revision, wasSynced), near: false });
   }
 
-  /** The first revision that compaction must keep for now, or Infinity if there is none. */
+  /**
+   * The first revision that compaction must keep because previously synced watchers are still catching up on it, or
+   * Infinity if there is none.
+   */
   get firstUnread(): number {
     return this.#passes.reduce((first, { catchUp }) => Math.min(first, catchUp.firstKept), Infinity);
   }
@@ -92,7 +95,10 @@ export class CatchUps {
     for (const { catchUp } of this.#passes) catchUp.restored();
   }
 
-  /** Runs one slice of the near pass and one slice of the next far pass. */
+  /**
+   * Runs one time slice of the catch-up pass for watchers that lag little ("near"), and one of the next pass,
+   * round-robin, for those that lag more ("far").
+   */
   work(): void {
     if (this.#pending.first !== none) this.#startPasses();
     const near = this.#passes.find((pass) => pass.near);
@@ -113,7 +119,10 @@ export class CatchUps {
     return (this.#watchers.waitsSince(watcher) - this.#sequence - 1) >>> 0;
   }
 
-  /** Like `hold`, but the watcher keeps its place in the fairness order. */
+  /**
+   * Pauses the watcher until its client has read what it was sent. Unlike with `hold`, the watcher keeps its place in
+   * the longest-waiting-first send order.
+   */
   #holdKeepingOrder(watcher: Watcher): void {
     const watchers = this.#watchers;
     watchers.setState(watcher, WatcherState.Held);
@@ -132,7 +141,10 @@ export class CatchUps {
     if (farRuns < farPassesMax) this.#startPass(false);
   }
 
-  /** Starts a pass for the queued watchers that are near, or for those that are far. */
+  /**
+   * Starts a catch-up pass for the queued watchers that lag by at most `nearRevisions` if `near` is true, or else for
+   * those that lag by more.
+   */
   #startPass(near: boolean): void {
     const watchers = this.#watchers;
     const { currentRevision } = this.#dependencies.store;

@@ -27,7 +27,7 @@ const typeDelete = 1;
 const Kind = { put: 0, delete: 1, create: 2 } as const;
 const blockBytesMin = 1 << 14;
 const blockBytes = 1 << 20;
-/** Number of blocks retained for the next batch. */
+/** Number of memory blocks that `clear` retains by default, for reuse by later events. */
 const usualBlocksKept = 4;
 /** Maximum bytes of tags and lengths around an event's parts. */
 const overheadMax = 64;
@@ -50,7 +50,8 @@ export class EventBatch {
   #blockAt = 0;
   #filled = 0;
   #length = 0;
-  // The current record, and whether its event has been added. If so, it is the last event of the batch.
+  // The key-value record last passed to `offer`, and whether it has been encoded as an event. If so, that is the last
+  // event of the batch.
   #source: Uint8Array = this.#block;
   #sourceStart = 0;
   #sourceEnd = 0;
@@ -58,7 +59,7 @@ export class EventBatch {
   #revision = 0;
   #isAdded = false;
   #lastBytes = 0;
-  // Per event: its block and offsets, for the plain form and the form with the previous value.
+  // One value per event: the memory block and offsets of its encoding without `prev_kv`, and of its encoding with it.
   readonly #inBlock = new Column();
   readonly #starts = new Column();
   readonly #ends = new Column();
@@ -68,7 +69,7 @@ export class EventBatch {
   readonly #prevEnds = new Column();
   readonly #revisions = new Column();
   readonly #kinds = new Column();
-  // Per delivery: its event, and the same watcher's next delivery.
+  // One value per delivery (one event queued for one watcher): its event, and the same watcher's next delivery.
   readonly #deliveryEvents = new Column();
   readonly #deliveryNext = new Column();
   readonly #columns = [
@@ -100,7 +101,10 @@ export class EventBatch {
     return this.#deliveryEvents.length;
   }
 
-  /** Empties the batch, keeping the memory of `blocksKept` blocks. No watcher may still have a slot in it. */
+  /**
+   * Empties the event batch, keeping `blocksKept` memory blocks for reuse. No watcher may still have pending events (a
+   * slot) in it.
+   */
   clear(blocksKept = usualBlocksKept): void {
     this.#length = this.#filled = this.#blockAt = 0;
     this.#blocks.length = Math.min(this.#blocks.length, blocksKept);
@@ -135,7 +139,7 @@ export class EventBatch {
     index.match(source, kv.keyStart, kv.keyEnd, visitor);
   }
 
-  /** Encodes the current record as an event. */
+  /** Encodes the key-value record last passed to `offer` as a watch event. */
   #appendEvent(): void {
     const [source, start, end] = [this.#source, this.#sourceStart, this.#sourceEnd];
     const [isDelete, revision] = [this.#isDelete, this.#revision];
@@ -172,7 +176,7 @@ export class EventBatch {
     this.#filled = at;
   }
 
-  /** Appends the current record's event to the watcher's deliveries. */
+  /** Queues the event for the key-value record last passed to `offer`, to be sent to the watcher. */
   deliver(watcher: Watcher): void {
     if (!this.#isAdded) this.#appendEvent();
     const { pending } = this;
@@ -185,12 +189,17 @@ export class EventBatch {
     pending.addDelivery(slot, delivery, this.#revision, this.#lastBytes);
   }
 
-  /** Returns the same watcher's next delivery, or −1 if there is none. */
+  /**
+   * A delivery is one event queued for one watcher. Returns the same watcher's next delivery, or −1 if there is none.
+   */
   nextDelivery(delivery: number): number {
     return this.#deliveryNext.get(delivery);
   }
 
-  /** Returns the size of the delivery's event, with or without the previous value. Encodes that form if necessary. */
+  /**
+   * Returns the encoded size of a queued event (`delivery`), with or without `prev_kv`. Encodes the form with `prev_kv`
+   * on first use.
+   */
   sizeOf(delivery: number, prevKv: boolean): number {
     const event = this.#deliveryEvents.get(delivery);
     if (!prevKv) return this.#ends.get(event) - this.#starts.get(event);
@@ -198,7 +207,9 @@ export class EventBatch {
     return this.#prevEnds.get(event) - this.#prevStarts.get(event);
   }
 
-  /** Writes the delivery's event and returns its end offset. `sizeOf` must have been called first. */
+  /**
+   * Copies a queued event (`delivery`) to `target` and returns its end offset. `sizeOf` must have been called first.
+   */
   write(delivery: number, prevKv: boolean, target: Uint8Array, at: number): number {
     const event = this.#deliveryEvents.get(delivery);
     if (!prevKv) return copyBytes(this.#blockOf(event), this.#starts.get(event), this.#ends.get(event), target, at);

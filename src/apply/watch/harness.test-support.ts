@@ -44,7 +44,7 @@ export class Client {
   unreadBytes = 0;
   /** Digest of all messages received. */
   readonly digest = createHash("sha256");
-  /** Parts of an incomplete response. */
+  /** Chunks received so far of a large response that is sent in several parts. */
   parts: Uint8Array[] = [];
   end: { code: number; text: string } | null = null;
 
@@ -77,7 +77,7 @@ export class WatchHarness {
   /** Timers that were set through `after`. */
   readonly timers: { at: number; run: () => void }[] = [];
   now = 0;
-  /** Size of the largest single part or message that was sent. */
+  /** Size of the largest single record sent: a whole response, or one part of a response that is sent in parts. */
   longestRecord = 0;
   #entry: number;
   #isEntryOpen = false;
@@ -220,7 +220,7 @@ export class WatchHarness {
     for (const [callId, client] of this.clients) if (!client.slow) this.read(callId);
     this.#runAllowedCompactions();
   }
-  /** Runs turns until no work is left. */
+  /** Runs iterations of the simulated apply loop until no watch work is left. */
   settle(): void {
     this.turn();
     for (let turns = 0; this.watches.hasWork || this.#awaitsWritable; turns++) {
@@ -228,7 +228,7 @@ export class WatchHarness {
       this.turn();
     }
   }
-  /** Advances the clock and fires the timers that are due. */
+  /** Advances the fake clock by `ms` and fires, in order, the timers whose deadlines fall within that time. */
   advanceTime(ms: number): void {
     const until = this.now + ms;
     for (;;) {

@@ -13,7 +13,8 @@ import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import type { Watcher } from "./watcher.js";
 
 /**
- * Maximum number of watchers moved individually per part, which takes 2–3 ms. If more match, all synced watchers wait.
+ * Maximum number of watchers moved individually out of the synced set per call of `matchNewChanges`, which takes 2–3
+ * ms. If more match, all synced watchers wait for the transaction to end.
  */
 const movedMax = 4_096;
 
@@ -22,7 +23,10 @@ export class LongChanges implements MatchVisitor {
   readonly #indices: RangeIndices;
   readonly #view = emptyRecordView();
   readonly #kv = new KeyValueReader();
-  /** The matched watchers, followed by groups that wait as a whole. Empty if no long transaction is open. */
+  /**
+   * Watchers that wait for the large transaction to end. The first index holds those added one by one, and the others
+   * were added whole. Empty if no large transaction is open.
+   */
   readonly #groups: RangeIndex[] = [];
   #matchedChanges = 0;
   /** Revision and type of the current change. */
@@ -35,7 +39,7 @@ export class LongChanges implements MatchVisitor {
     this.#indices = indices;
   }
 
-  /** Whether a long transaction is open and matching has started. */
+  /** Whether a transaction with very many changes is in progress, and matching them against watchers has started. */
   get isOpen(): boolean {
     return this.#groups.length > 0;
   }
@@ -65,12 +69,14 @@ export class LongChanges implements MatchVisitor {
     this.#groups[0]!.add(watcher);
   }
 
-  /** Adds a whole group that must wait for the transaction to end. */
+  /** Adds an entire index of watchers, all of which must wait for the transaction to end. */
   addGroup(group: RangeIndex): void {
     this.#groups.push(group);
   }
 
-  /** Called when the transaction has ended. Returns the waiting groups. */
+  /**
+   * Called when the transaction has ended. Returns the indexes of watchers that waited for it and must now catch up.
+   */
   end(): RangeIndex[] {
     this.#matchedChanges = 0;
     return this.#groups.splice(0);

@@ -17,19 +17,25 @@ import { none, type Watcher } from "./watcher.js";
 import { responseBytesMax } from "../requests/errors.js";
 
 export interface LongLimits {
-  /** A response with more events or bytes than these is built in slices. */
+  /** A watch response with more events or bytes than these is built over several time slices. */
   readonly shortEvents: number;
   readonly shortBytes: number;
-  /** The event threshold for watchers that want previous values, each of which has to be read. */
+  /**
+   * Replaces `shortEvents` as the threshold for watchers with `prev_kv`, because each previous value has to be read
+   * from the store.
+   */
   readonly shortPrevious: number;
-  /** Per slice: events measured, events measured with previous values, events written, and bytes written. */
+  /**
+   * Limits per time slice: events whose size is computed (`counted`), the same with `prev_kv` (`previous`), events
+   * written, and bytes written.
+   */
   readonly counted: number;
   readonly previous: number;
   readonly written: number;
   readonly bytes: number;
 }
 
-/** With these limits, a slice takes about 1 ms. */
+/** With these limits, one time slice of building a large watch response takes about 1 ms. */
 export const defaultLongLimits: LongLimits = {
   shortEvents: 8192,
   shortBytes: 1 << 20,
@@ -52,13 +58,14 @@ export class LongResponse {
   #events = 0;
   /** True if the response is split into fragments. */
   #isFragmented = false;
-  // The current response or fragment. Deliveries from `#from` up to, but excluding, `#to` have been measured.
+  // State of the current response or fragment. `#size` includes the watcher's queued events from `#from` up to, but
+  // excluding, `#to`.
   #from = -1;
   #to = -1;
   #count = 0;
   #size = 0;
   #isCounted = false;
-  /** The next delivery to write. */
+  /** The watcher's next queued event to write, as a delivery index in the event batch. */
   #next = -1;
   /** True if the watcher was removed before the response was complete. */
   #isDropped = false;
@@ -76,7 +83,10 @@ export class LongResponse {
     this.#tooLong = tooLong;
   }
 
-  /** Returns true if the slot has enough deliveries to need a sliced response. */
+  /**
+   * Returns true if the watcher in `slot` of the event batch has so many pending events or bytes that its response must
+   * be built over several time slices.
+   */
   isNeededFor(slot: number, { pending }: EventBatch): boolean {
     const { shortEvents, shortBytes, shortPrevious } = this.#limits;
     if (pending.bytes(slot) > shortBytes) return true;
@@ -89,7 +99,7 @@ export class LongResponse {
     return this.#batch === null;
   }
 
-  /** Starts a response with the slot's deliveries, and releases the slot. */
+  /** Starts a response with one watcher's pending events, which are held in `slot` of the batch, and frees the slot. */
   begin(slot: number, batch: EventBatch, revision: number): void {
     if (this.#batch !== null)
       fail("watch: started a long response while another is in progress", { revision, inFlight: this.#revision });
@@ -104,7 +114,7 @@ export class LongResponse {
     pending.release(slot);
   }
 
-  /** Runs one slice. Returns true when the whole response has been written or was dropped. */
+  /** Builds the response for one time slice. Returns true when the whole response has been written or was dropped. */
   step(): boolean {
     if (!this.#isDropped && !this.#advance()) return false;
     this.#batch = null;
@@ -160,7 +170,7 @@ export class LongResponse {
     }
   }
 
-  /** Called when the whole response, or one fragment, has been measured. */
+  /** Called when the size of the whole response, or of one fragment, has been computed. */
   #counted(): void {
     const { fragmentBytesMax } = this.#responses;
     const isTooLong = this.#watchers.fragment(this.#watcher) && this.#count > 1 && this.#size >= fragmentBytesMax;

@@ -78,7 +78,7 @@ export class SendTimes {
     this.#control.observe(this.#seconds);
   }
 
-  /** Ends the measurement of a stream's progress tick. */
+  /** Ends the measurement of sending a stream's periodic progress notifications. */
   progressSent(): void {
     this.#progress.observe(this.#seconds);
   }

@@ -6,7 +6,10 @@ import { Slab } from "./slab.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
-/** Number of slots whose memory `clear` retains. One change can need a million. */
+/**
+ * Number of slots (one per watcher with pending events) whose memory `clear` retains. One key change can need a
+ * million.
+ */
 const slotsKept = 1 << 14;
 
 // Field indexes in a slot's record. All are int32, except for the doubles `bytes`, `lastRevision` and `firstRevision`.
@@ -33,7 +36,7 @@ export class PendingDeliveries {
     return this.#count;
   }
 
-  /** Returns the watcher's slot, allocating one if necessary. */
+  /** Returns the slot that tracks the watcher's pending events, allocating one if necessary. */
   slotOf(watcher: Watcher): number {
     const existing = this.#table.deliverySlot(watcher);
     return existing === none ? this.#allocate(watcher) : existing;
@@ -44,7 +47,7 @@ export class PendingDeliveries {
     this.#table.setDeliverySlot(this.watcher(slot), none);
   }
 
-  /** Discards all slots, which must have been released. */
+  /** Discards all slots (the per-watcher records of pending events). Each must have been detached with `release`. */
   clear(): void {
     this.#count = 0;
     this.#slab.trim(slotsKept);
@@ -53,14 +56,17 @@ export class PendingDeliveries {
   watcher(slot: number): Watcher {
     return this.#slab.int(slot, watcherField);
   }
-  /** Returns the slot's first delivery, or −1 if there is nothing to send. */
+  /**
+   * Returns the first pending event of the watcher in `slot`, as a delivery index in the event batch, or −1 if there is
+   * nothing to send.
+   */
   firstDelivery(slot: number): number {
     return this.#slab.int(slot, firstDelivery);
   }
   lastDelivery(slot: number): number {
     return this.#slab.int(slot, lastDelivery);
   }
-  /** Returns the revision of the slot's first delivery. */
+  /** Returns the revision of the first pending event of the watcher in `slot`. */
   firstRevision(slot: number): number {
     return this.#slab.double(slot, firstRevision);
   }
@@ -71,7 +77,7 @@ export class PendingDeliveries {
     return this.#slab.double(slot, bytes);
   }
 
-  /** Records another delivery of `size` bytes. */
+  /** Records another pending event, of `size` bytes, for the watcher in `slot`. */
   addDelivery(slot: number, delivery: number, revision: number, size: number): void {
     const slab = this.#slab;
     if (slab.int(slot, firstDelivery) === none) {
@@ -84,8 +90,8 @@ export class PendingDeliveries {
   }
 
   /**
-   * Notes that the watcher's range changed at `revision`, even if the event is filtered out. Returns the number of
-   * distinct revisions so far.
+   * Notes that a key watched by the watcher in `slot` changed at `revision`, even if the event is filtered out. Returns
+   * the number of distinct revisions so far.
    */
   countRevision(slot: number, revision: number): number {
     const slab = this.#slab;
@@ -96,7 +102,7 @@ export class PendingDeliveries {
     return slab.int(slot, revisions);
   }
 
-  /** Returns true if the slot has enough events for a response. */
+  /** Returns true if the watcher in `slot` has been marked as having enough pending events for a response. */
   isFull(slot: number): boolean {
     return this.#slab.int(slot, isFull) === 1;
   }

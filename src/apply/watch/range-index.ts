@@ -97,7 +97,10 @@ function remove(root: Node | null, node: Node): Node | null {
   return update(root);
 }
 
-/** Registry of the open indexes. Each gets a fresh number, which its watchers store as their group. */
+/**
+ * Registry of the watcher indexes (`RangeIndex`) in use. Each gets a fresh number, which its watchers store in their
+ * `group` field.
+ */
 export class RangeIndices {
   readonly #table: WatcherTable;
   readonly #prng: Prng;
@@ -131,7 +134,7 @@ export class RangeIndex {
   readonly number: number;
   readonly #table: WatcherTable;
   readonly #prng: Prng;
-  /** The first watcher of each single key. */
+  /** Hash table of single-key watchers. It holds the first in the list of watchers of each key. */
   readonly #singles: Buckets;
   #root: Node | null = null;
   #size = 0;

@@ -1,7 +1,7 @@
 /**
- * The synced watchers, which have all events so far and are notified of changes as they happen. A watcher that cannot
- * be sent an event, because its stream is blocked or the turn has sent enough, becomes unsynced. Only the next revision
- * that it needs is kept.
+ * The synced watchers, which have all events so far and are notified of changes as they happen. A watcher becomes
+ * unsynced if it cannot be sent an event, because its client has too many unread bytes or this iteration of the apply
+ * loop has sent enough. Only the next revision that it needs is kept.
  */
 import { emptyRecordView } from "../../storage/backend/index.js";
 import type { ChangeListener, MvccStore, TxnChanges } from "../../storage/mvcc/index.js";
@@ -15,12 +15,13 @@ import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import type { Watcher } from "./watcher.js";
 
 /**
- * Limits per turn, about 1 ms of work. Later changes are not sent directly: all watchers catch up on them, in fewer
- * responses.
+ * Limits on the responses (`deliveries`) and bytes sent to synced watchers per iteration of the apply loop, about 1 ms
+ * of work. Later changes are not sent directly: all watchers catch up on them, in fewer responses.
  */
 const turnMax = { deliveries: 1_000, bytes: 512 << 10 };
 /**
- * Limits that also apply within one change. The remaining watchers then become unsynced one by one, which costs more.
+ * Higher limits than `turnMax`, which are checked even while the watchers of a single revision are being notified. The
+ * remaining watchers then become unsynced one by one, which costs more.
  */
 const changeMax = { deliveries: 20_000, bytes: 16 << 20 };
 
@@ -35,7 +36,7 @@ interface SyncedDependencies {
   readonly catchUps: CatchUps;
   /** Sends the buffered responses if they have grown large. */
   readonly flushIfLarge: () => void;
-  /** Schedules a turn. */
+  /** Schedules an iteration of the apply loop. */
   readonly wake: () => void;
 }
 
@@ -87,7 +88,10 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     this.#index.add(watcher);
   }
 
-  /** Merges a group that has caught up into the synced watchers. The smaller index is moved into the larger. */
+  /**
+   * Merges an index of watchers that have caught up into the synced watchers. The smaller index is moved into the
+   * larger.
+   */
   join(group: RangeIndex): void {
     if (this.#longChanges.isOpen) return this.#longChanges.addGroup(group);
     let [large, small] = [this.#index, group];

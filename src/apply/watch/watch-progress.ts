@@ -34,9 +34,9 @@ export class WatchProgress {
     stream.progressAt = clock.now() + stream.progressEveryMs;
   }
 
-  /** Starts ticking a stream. Called when its first watcher requests progress notifications. */
+  /** Starts a stream's periodic progress notifications. Called when its first watcher requests them. */
   add(stream: WatchStream): void {
-    // Skip the ticks that passed while no watcher wanted them.
+    // Skip the notification periods that passed while no watcher wanted progress notifications.
     const late = this.#options.clock.now() - stream.progressAt;
     if (late >= 0) stream.progressAt += (Math.floor(late / stream.progressEveryMs) + 1) * stream.progressEveryMs;
     this.#streams.add(stream);

@@ -17,7 +17,10 @@ import type { WatchId, Watcher } from "./watcher.js";
 
 const writableThresholdMax = 64 << 10;
 const writableThresholdMin = 4 << 10;
-/** Maximum total of unread bytes on streams that have not requested a Writable record. */
+/**
+ * Maximum total of unread bytes on streams that have not yet asked the network front end to report when their send
+ * buffer has nearly drained (a Writable record).
+ */
 const untrackedBytesMax = 256 << 20;
 const streamBytesMax = 128 << 10;
 const totalBytesMax = 128 << 20;
@@ -44,7 +47,7 @@ interface ControlResponse {
   readonly cancelReason?: string;
 }
 
-/** Describes one part of an event response that is built in parts. */
+/** Describes one chunk of a large WatchResponse that is passed to the network front end over several time slices. */
 interface ResponsePart {
   readonly watcher: Watcher;
   readonly revision: number;
@@ -60,7 +63,10 @@ export class WatchResponses {
   /** A response of this size or more is split for watchers that accept fragments. */
   readonly fragmentBytesMax: number;
   #writableThreshold = writableThresholdMax;
-  /** Total unread bytes on streams that have requested a Writable record. */
+  /**
+   * Total unread bytes on streams that wait for a Writable record, by which the network front end reports that the
+   * stream's send buffer has nearly drained.
+   */
   #unreadBytes = 0;
   /** Number of events and event responses sent since startup. A fragmented response counts once. */
   eventsSent = 0;
@@ -73,7 +79,10 @@ export class WatchResponses {
     this.fragmentBytesMax = fragmentBytesMax;
   }
 
-  /** Sets the number of open streams. The more there are, the sooner each must request a Writable record. */
+  /**
+   * Sets the number of open watch streams. The more there are, the fewer bytes each is sent before it asks the network
+   * front end to report when its send buffer has nearly drained (a Writable record).
+   */
   set streams(count: number) {
     this.#writableThreshold = Math.max(
       writableThresholdMin,
@@ -81,7 +90,10 @@ export class WatchResponses {
     );
   }
 
-  /** Total unread bytes on streams that have requested a Writable record. */
+  /**
+   * Total unread bytes on streams that wait for a Writable record, by which the network front end reports that the
+   * stream's send buffer has nearly drained.
+   */
   get unreadBytes(): number {
     return this.#unreadBytes;
   }
@@ -121,7 +133,10 @@ export class WatchResponses {
     stream.unreadControlBytes += at - start;
   }
 
-  /** Sends a slot's events and releases the slot. Returns the bytes written. */
+  /**
+   * Sends one watcher's pending events, which are held in `slot` of the batch, and frees the slot. Returns the bytes
+   * written.
+   */
   sendEvents(slot: number, batch: EventBatch, revision: number): number {
     const { pending } = batch;
     const watcher = pending.watcher(slot);
@@ -164,7 +179,7 @@ export class WatchResponses {
     return written;
   }
 
-  /** Writes one response with the deliveries from `first` up to, not including, `end`. */
+  /** Writes one WatchResponse with the watcher's queued events from `first` up to, not including, `end`. */
   #write(
     watcher: Watcher,
     batch: EventBatch,
@@ -193,7 +208,7 @@ export class WatchResponses {
     return fragment ? writeTrue(bytes, at, fragmentTag) : at;
   }
 
-  // Responses that are built in parts. See `LongResponse`.
+  // Large responses, which are passed to the network front end in parts over several time slices. See `LongResponse`.
 
   /** Returns the size of a response before its events. */
   headBytes(watcher: Watcher, revision: number, fragment: boolean): number {
@@ -201,8 +216,8 @@ export class WatchResponses {
   }
 
   /**
-   * Starts a part of at most `bytesMax`. The first part includes the response's head. Returns the offset for the
-   * events.
+   * Starts one part, of at most `bytesMax`, of a large WatchResponse. The first part includes the fields that precede
+   * the events. Returns the offset for the events.
    */
   beginPart(part: ResponsePart, bytesMax: number): number {
     const { watcher, revision, fragment, isFirst, isLast } = part;
@@ -211,12 +226,15 @@ export class WatchResponses {
     return isFirst ? this.#writeHead(watcher, revision, fragment, at) : at;
   }
 
-  /** The buffer into which the current part is written. */
+  /** The buffer into which the current part of a large response is written. */
   get partBytes(): Uint8Array {
     return this.#writer.bytes;
   }
 
-  /** Ends a part. For the last part, `size` is the size of the whole response. */
+  /**
+   * Ends one part of a large WatchResponse at offset `end`. For the last part, `size` is the size of the whole
+   * response.
+   */
   endPart(part: ResponsePart, end: number, size: number): void {
     if (part.isLast) this.#finish(this.#watchers.stream(part.watcher), size, end);
     else this.#writer.finish(end);

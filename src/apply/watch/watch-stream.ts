@@ -16,18 +16,24 @@ export class WatchStream {
   readonly #table: WatchIdIndex;
   /** The stream's watchers, hashed by ID. */
   readonly watchers: Buckets;
-  /** Watchers that are held until the client reads, longest-waiting first. */
+  /** Watchers that are paused until the client has read what it was sent, longest-waiting first. */
   readonly held = emptyList();
   #nextId = 0n;
-  /** True while a Writable record has been requested and has not arrived. */
+  /**
+   * True while the stream waits for a Writable record, by which the network front end reports that the stream's send
+   * buffer has nearly drained.
+   */
   writableRequested = false;
-  /** Bytes sent since the last Writable record, or since the stream opened. */
+  /**
+   * Bytes sent since the network front end last reported that the stream's send buffer had nearly drained, or since the
+   * stream opened.
+   */
   unreadBytes = 0;
   /** The part of `unreadBytes` that consists of responses without events. */
   unreadControlBytes = 0;
   /** Number of watchers with progress_notify. */
   progressWatchers = 0;
-  /** Time of the next progress tick, and the period between ticks. */
+  /** Time of the stream's next periodic progress notification, and the period between notifications. */
   progressAt = 0;
   progressEveryMs = 0;
 

@@ -178,7 +178,7 @@ export class WatcherTable {
   startsInFuture(watcher: Watcher): boolean {
     return this.#has(watcher, Flag.startsInFuture);
   }
-  /** Returns true if the watcher has had no event since its stream's last progress tick. */
+  /** Returns true if the watcher has had no event since its stream's progress notification timer last fired. */
   progressDue(watcher: Watcher): boolean {
     return this.#has(watcher, Flag.progressDue);
   }
@@ -201,7 +201,10 @@ export class WatcherTable {
   setMinRevision(watcher: Watcher, revision: number): void {
     this.#slab.setDouble(watcher, minRevision, revision);
   }
-  /** Returns the sequence number at which the watcher started waiting. It wraps around at 2^32. */
+  /**
+   * Returns the sequence number at which the unsynced watcher started waiting for its next response, so that the
+   * longest-waiting one can be served first. It wraps around at 2^32.
+   */
   waitsSince(watcher: Watcher): number {
     return this.#slab.int(watcher, waitsSince);
   }
@@ -209,14 +212,16 @@ export class WatcherTable {
     this.#slab.setInt(watcher, waitsSince, since);
   }
 
-  /** Returns the number of the index that contains the watcher, while it is Indexed. */
+  /**
+   * Returns the number of the `RangeIndex` that contains the watcher. Valid while its state is `WatcherState.Indexed`.
+   */
   group(watcher: Watcher): number {
     return this.#slab.int(watcher, group);
   }
   setGroup(watcher: Watcher, index: number): void {
     this.#slab.setInt(watcher, group, index);
   }
-  /** Returns the watcher's slot in an event batch, or −1. See `PendingDeliveries`. */
+  /** Returns the slot that tracks the watcher's pending events in an event batch, or −1. See `PendingDeliveries`. */
   deliverySlot(watcher: Watcher): number {
     return this.#slab.int(watcher, slotField);
   }
@@ -253,7 +258,8 @@ export class WatcherTable {
     return this.#keys.areEqual(this.#address(a), this.#address(b), length);
   }
 
-  // Intrusive lists, used for an index's watchers of one range, and for held and pending watchers.
+  // Intrusive lists of watchers: those of one key range in a `RangeIndex`, those that wait for their client to read,
+  // and those that wait for a catch-up pass.
 
   next(watcher: Watcher): Watcher {
     return this.#slab.int(watcher, next);

@@ -2,7 +2,7 @@
 
 export type Watcher = number;
 
-/** Sentinel for no watcher, slot or group. */
+/** Sentinel for an absent watcher handle, event batch slot or `RangeIndex` number. */
 export const none = -1;
 
 /** A watch ID. It is a number whenever a number can represent it exactly. */

@@ -37,11 +37,14 @@ import type { HeaderWriter } from "../requests/response.js";
 
 /** The watch ID in responses that do not refer to a watcher. */
 const noWatchId = -1;
-/** Maximum bytes of control responses that a client may leave unread before its stream is closed. */
+/**
+ * Maximum bytes of responses without events (created, canceled, progress) that a client may leave unread before its
+ * stream is closed.
+ */
 const controlBytesMax = 1 << 20;
 /**
- * Responses are sent in the middle of a turn once this many bytes are buffered. It is less than the writer's buffer
- * size, so that the next response does not force the buffer to grow.
+ * Responses are sent before the end of an apply loop iteration once this many bytes are buffered. It is less than the
+ * writer's buffer size, so that the next response does not force the buffer to grow.
  */
 const flushBytes = 960 << 10;
 
@@ -52,7 +55,7 @@ interface WatchesOptions {
   /** Must not be shared, because `raftTerm` sets its term. */
   readonly header: HeaderWriter;
   readonly send: (bytes: Uint8Array, length: number) => void;
-  /** Schedules a turn. */
+  /** Schedules an iteration of the apply loop. */
   readonly wake: () => void;
   readonly clock: Clock;
   readonly prng: Prng;
@@ -62,7 +65,10 @@ interface WatchesOptions {
   readonly fragmentBytesMax: number;
   readonly progressIntervalMs: number;
   readonly after: (ms: number, run: () => void) => void;
-  /** Overrides the thresholds and slice sizes for long responses. For tests. */
+  /**
+   * Overrides the size above which a watch response is built over several time slices, and the work per slice. For
+   * tests.
+   */
   readonly longLimits?: LongLimits | undefined;
 }
 
@@ -136,7 +142,7 @@ export class Watches {
     this.#options.header.raftTerm = term;
   }
 
-  /** Whether another turn is needed. */
+  /** Whether unsynced watchers have catch-up work left, so that the apply loop must run again. */
   get hasWork(): boolean {
     return this.#catchUps.hasWork;
   }
@@ -150,7 +156,7 @@ export class Watches {
     this.#synced.beginTurn();
   }
 
-  /** Runs a slice of catch-up for unsynced watchers. */
+  /** Replays history to unsynced watchers for one time slice. */
   work(): void {
     this.#catchUps.work();
   }
@@ -162,7 +168,10 @@ export class Watches {
     this.#writer.clear();
   }
 
-  /** Handles a record of a watch stream: its opening, a request, or a Writable notification. */
+  /**
+   * Handles one record from a watch stream: its opening, a WatchRequest, or the network front end's notification that
+   * the stream's send buffer has nearly drained (Writable).
+   */
   handleRecord(record: CallBatchReader): void {
     const { callId, kind } = record;
     if (kind === CallKind.Call) this.#open(callId);

@@ -17,8 +17,8 @@ export class AlarmStore {
   #alarms: ActiveAlarm[] = [];
 
   /**
-   * Loads the alarms from the backend. The active types are published to `board` before any client or thread is
-   * notified.
+   * Loads the alarms from the backend. The active alarm types are published to `board`, which other threads read,
+   * before any client or thread is notified.
    */
   constructor(backend: Backend, board?: AlarmBoard) {
     this.#backend = backend;

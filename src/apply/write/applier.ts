@@ -81,7 +81,7 @@ interface ApplierOptions {
   readonly warningApplyDurationMs: number;
   /** Overrides gRPC's limit on the size of a response. */
   readonly responseBytesMax?: number | undefined;
-  /** Overrides the work that a long write does per turn. */
+  /** Overrides the work that a delete, transaction or lease revoke does per time slice. */
   readonly writeSlice?: SliceLimits | undefined;
   /** Posts an event to the main thread. */
   readonly post: (event: FromApply) => void;
@@ -110,10 +110,13 @@ export class Applier {
   #appliedIndex: number;
   #appliedTerm: number;
   #dbSize = 0;
-  // The current message. Its entries before `#next` are applied.
+  // The message of committed Raft entries that is being applied. Its entries before index `#next` are done.
   #message: ApplyMessageReader | null = null;
   #next = 0;
-  /** True while the entry at `#next` is a delete, transaction or revoke that is being applied in slices. */
+  /**
+   * True while the entry at `#next` is a delete, transaction or lease revoke that is being applied over several time
+   * slices.
+   */
   #busy = false;
   #busyStartedAt = 0;
   /** True if the current transaction does not take the store over its quota. */
@@ -150,7 +153,10 @@ export class Applier {
   get appliedIndex(): number {
     return this.#appliedIndex;
   }
-  /** As in etcd, a 3.5 cluster persists checkpoints only if configured to, and all members must behave the same. */
+  /**
+   * Whether lease checkpoints are written to the backend. As in etcd, a 3.5 cluster persists them only if configured
+   * to, and all members must behave the same.
+   */
   get #persistsCheckpoints(): boolean {
     const { leaseCheckpointPersist, membership } = this.#options;
     return leaseCheckpointPersist === true || membership.isAtLeast(checkpointPersistVersion);
@@ -158,7 +164,7 @@ export class Applier {
   get appliedTerm(): number {
     return this.#appliedTerm;
   }
-  /** Whether an entry is partly applied and has more slices to run. */
+  /** Whether a Raft entry is partly applied and needs more time slices to finish. */
   get isBusy(): boolean {
     return this.#busy;
   }
@@ -172,9 +178,9 @@ export class Applier {
   }
 
   /**
-   * Applies one ENTRIES message. Returns false if it is not finished. In that case its bytes must stay valid, and
-   * `resume` must be called each turn until it returns true. Until then, the store may only be read up to its current
-   * revision.
+   * Applies one ENTRIES message, a batch of committed Raft entries from the main thread. Returns false if it is not
+   * finished. In that case its bytes must stay valid, and `resume` must be called in each iteration of the apply loop
+   * until it returns true. Until then, the store may only be read up to its current revision.
    */
   apply(message: ApplyMessageReader): boolean {
     if (this.#message !== null)
@@ -201,7 +207,7 @@ export class Applier {
     this.#readAlarms();
   }
 
-  /** Continues the current message. Returns true when it is finished. */
+  /** Continues applying the committed entries that `apply` left unfinished. Returns true when all are applied. */
   resume(): boolean {
     return this.#run();
   }
@@ -360,7 +366,9 @@ export class Applier {
     return null;
   }
 
-  /** Runs one slice of a delete. While `#busy` is set, it is not finished and is called again. */
+  /**
+   * Runs one time slice of a DeleteRange. While `#busy` is set, the request is not finished and this is called again.
+   */
   #applyDeleteRange(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
       if (this.#hasCorruptAlarm) return ErrCorrupt;
@@ -399,7 +407,9 @@ export class Applier {
     return null;
   }
 
-  /** Runs one slice of a revoke, like `#applyDeleteRange`. */
+  /**
+   * Runs one time slice of a LeaseRevoke. While `#busy` is set, the request is not finished and this is called again.
+   */
   #applyLeaseRevoke(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
       if (this.#hasCorruptAlarm) return ErrCorrupt;
@@ -411,7 +421,7 @@ export class Applier {
     return null;
   }
 
-  /** Runs one slice of a transaction, like `#applyDeleteRange`. */
+  /** Runs one time slice of a Txn. While `#busy` is set, the request is not finished and this is called again. */
   #applyTxn(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
       const rejection = this.#beginTxn(start, end);
@@ -432,7 +442,10 @@ export class Applier {
     return null;
   }
 
-  /** On success, the main thread is notified first and sends the response. */
+  /**
+   * Applies a change to the tenant settings, such as prefix quotas. On success, the main thread is notified first and
+   * sends the response.
+   */
   #applyTenantChange(index: number, start: number, end: number): EtcdErrorClass | null {
     const { auth, authorizer, membership, post, tenants } = this.#options;
     const rejection =

@@ -34,7 +34,7 @@ export class KvWriter {
   readonly #kv = new KeyValueReader();
   readonly counts: KvCounts;
 
-  /** Several writers may share one `counts`. */
+  /** Several writers may share one `counts`, the operation counters behind etcd_mvcc_*_total. */
   constructor({ store, leases, tenants }: KvWriterOptions, writer: ReplyBatchWriter, counts: KvCounts = newKvCounts()) {
     this.#store = store;
     this.#leases = leases;

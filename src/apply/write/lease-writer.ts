@@ -14,7 +14,7 @@ export class LeaseWriter {
   readonly #leases: LeaseTable;
   readonly #counts: KvCounts;
   readonly #cursor = new FieldCursor();
-  // The lease of the current request.
+  // The current request's lease: the low and high 32 bits of its ID, and its TTL.
   #low = 0;
   #high = 0;
   #ttl = 0;
@@ -23,7 +23,7 @@ export class LeaseWriter {
   /** The keys to delete, and how many of them have been deleted. */
   #keys: readonly Uint8Array[] = [];
   #deleted = 0;
-  /** For etcd_debugging_lease_revoked_total. */
+  /** Number of leases revoked, for the metric etcd_debugging_lease_revoked_total. */
   revokedCount = 0;
 
   constructor(store: MvccStore, leases: LeaseTable, counts: KvCounts) {
@@ -75,7 +75,10 @@ export class LeaseWriter {
     return null;
   }
 
-  /** Runs one slice, deleting at most `keysMax` keys. Returns true when the lease has been removed. */
+  /**
+   * Runs one time slice of the lease revoke, deleting at most `keysMax` keys. Returns true when the lease has been
+   * removed.
+   */
   stepRevoke(keysMax: number): boolean {
     if (this.#sorting !== null && !this.#stepSort()) return false;
     const end = Math.min(this.#deleted + keysMax, this.#keys.length);
@@ -91,7 +94,7 @@ export class LeaseWriter {
     return true;
   }
 
-  /** Advances the sort. Returns true when all keys are collected. */
+  /** Continues collecting and sorting the keys of the lease being revoked. Returns true when that is done. */
   #stepSort(): boolean {
     const { done, value } = this.#sorting!.next();
     if (done !== true) return false;

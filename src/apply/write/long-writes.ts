@@ -16,7 +16,10 @@ import { DeleteRangeFields } from "../../proto/index.js";
 import { rejectTooLarge, responseBytesMax } from "../requests/errors.js";
 import type { KvCounts } from "../requests/metrics.js";
 
-/** A response up to this size is copied into the turn's shared batch. */
+/**
+ * A response up to this size is copied into `replies`, the reply batch shared by all calls in an apply loop iteration.
+ * A larger one is sent separately.
+ */
 const copiedReplyBytesMax = 64 << 10;
 
 interface LongWritesOptions extends KvWriterOptions {
@@ -88,13 +91,19 @@ export class LongWrites {
     this.#deleter.start(this.#delete, at, at + this.#responseBytesMax, this.#writeHeader);
   }
 
-  /** Starts a Txn. The parameters are as for `beginDelete`. */
+  /**
+   * Starts the Txn in `bytes[start, end)`, which must stay valid until it is done. If `callId` is 0, no response is
+   * built.
+   */
   beginTxn(bytes: Uint8Array, start: number, end: number, callId: number): void {
     this.#begin(Phase.TxnPath, callId);
     this.#txn.begin(bytes, start, end);
   }
 
-  /** Runs one slice. Returns true when the request is complete or rejected. The header's term must be set. */
+  /**
+   * Runs the request for one time slice. Returns true when it is complete or rejected. The Raft term must already be
+   * set on the response header writer.
+   */
   step(limits: SliceLimits): boolean {
     const slice = this.#slice;
     slice.reset(limits);
@@ -143,7 +152,8 @@ export class LongWrites {
   }
 
   /**
-   * Starts executing the transaction. Reserves space for the header, which comes first but is only known at the end.
+   * Starts executing the transaction. Reserves space for the response header, which comes first but whose revision is
+   * only known at the end.
    */
   #beginExecute(): void {
     this.#phase = Phase.Txn;

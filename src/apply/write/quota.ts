@@ -6,10 +6,11 @@ import { FieldCursor, OpKind, OpReader, PutFields, RequestField, TxnTag } from "
 import { defaultQuotaBytes } from "../messages/control.js";
 
 const kvOverheadBytes = 256;
-/** Cost of a lease grant, in bytes. */
+/** Bytes that a lease grant counts against the backend quota. */
 export const leaseCost = 64;
 /**
- * Upper bound of a transaction's cost per encoded byte. The worst case is an empty put, which is encoded in 4 bytes.
+ * Upper bound of a transaction's cost against the backend quota, per encoded byte. The worst case is an empty put,
+ * which is encoded in 4 bytes.
  */
 const txnCostPerByteMax = kvOverheadBytes / 4;
 
@@ -38,7 +39,7 @@ class TxnCost {
     return false;
   }
 
-  /** Adds `cost` to the branch that contains the op read last. */
+  /** Adds `cost` to the transaction branch (success or failure) that contains the op that `next` read last. */
   charge(cost: number): void {
     if (this.#cursor.tag === TxnTag.Success) this.#success += cost;
     else this.#failure += cost;
@@ -101,8 +102,8 @@ export class Quota {
   }
 
   /**
-   * Returns whether a request of `messageBytes` fits regardless of its contents, in which case its cost need not be
-   * computed. The extra overhead covers a put outside a transaction, whose encoding may be empty.
+   * Returns whether a request of `messageBytes` fits in the backend quota regardless of its contents, in which case its
+   * cost need not be computed. The extra overhead covers a put outside a transaction, whose encoding may be empty.
    */
   allowsAny(messageBytes: number): boolean {
     return this.#used() + kvOverheadBytes + messageBytes * txnCostPerByteMax < this.#bytesMax;

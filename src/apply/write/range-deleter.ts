@@ -13,12 +13,15 @@ import { copyBytes, writeDelimited } from "../requests/response.js";
 const previousTag = 0x1a;
 const deletedTag = 0x10;
 /**
- * Space reserved for the header and the deleted count, which precede the previous key-value pairs but are known only at
- * the end.
+ * Space reserved in a DeleteRangeResponse for the header and the deleted count, which precede the previous key-value
+ * pairs but are known only when the deletion is complete.
  */
 const gapBytes = 64;
 
-/** Minimum work charged for one `deleteNext` call, which may skip dead keys even if it deletes none. */
+/**
+ * Minimum number of keys counted as visited for one `deleteNext` call, which may skip keys that are already deleted
+ * even if it deletes none.
+ */
 const keysSkippedMax = 16;
 
 /** Writes a response header at offset `at` and returns the offset after it. */
@@ -96,7 +99,10 @@ export class RangeDeleter implements RangeSink {
     }
   }
 
-  /** Runs one slice. Returns true when the whole range is deleted and the response is written. */
+  /**
+   * Continues the deletion for one time slice. Returns true when the whole range is deleted and the response is
+   * written.
+   */
   step(limits: SliceLimits): boolean {
     this.#worked = 1;
     if (this.#phase === Phase.Previous) {
@@ -130,7 +136,10 @@ export class RangeDeleter implements RangeSink {
     this.#phase = Phase.Delete;
   }
 
-  /** Writes the header and the count, then moves the previous key-value pairs down so that they follow directly. */
+  /**
+   * Writes the response header and the deleted count into the space reserved for them, then moves the previous
+   * key-value pairs down so that they follow directly.
+   */
   #writeResponse(): void {
     const previousEnd = this.#at;
     const previousStart = this.#responseStart + gapBytes;

@@ -38,7 +38,7 @@ const perSecondMax = 1_000_000_000;
 /** The members of the cluster, by ID. */
 type Members = ReadonlyMap<bigint, unknown>;
 
-/** The index of the entry that makes a change, and the cluster's membership at that entry. */
+/** The index of the Raft entry that changes the tenant settings, and the cluster's membership at that entry. */
 interface ChangeContext {
   readonly index: number;
   readonly members: Members;
@@ -94,7 +94,10 @@ export class TenantStore {
     this.quotas.all = other.quotas.all;
   }
 
-  /** The state that is sent to the main thread. Quotas are sorted by prefix. */
+  /**
+   * The tenant settings and the Raft index of their last change, as sent to the main thread. Quotas are sorted by
+   * prefix.
+   */
   get state(): TenantState {
     return { settings: [...this.#settings.values()], changedIndex: this.#changedIndex };
   }

@@ -51,9 +51,13 @@ export class TxnWriter {
   readonly #put = new PutFields();
   readonly #delete = new DeleteRangeFields();
   readonly #rangeFields = new RangeFields();
-  /** Position of the next branch decision in the path. */
+  /**
+   * Position in `#path.taken`, the list of success-or-failure outcomes of the compares, for the next (nested)
+   * transaction.
+   */
   #pathAt = 0;
-  // Indexed by nesting depth: the branch taken, and the offsets of the current op's open ResponseOp and of its variant.
+  // Indexed by transaction nesting depth: the branch taken, and the offsets in the response of the current op's
+  // unfinished ResponseOp and of the range, put, delete or txn response inside it.
   readonly #branches: number[] = [];
   readonly #opStarts: number[] = [];
   readonly #variantStarts: number[] = [];
@@ -88,12 +92,12 @@ export class TxnWriter {
     this.#path.begin(bytes, start, end);
   }
 
-  /** Evaluates one slice of the compares. Returns true when the path is known. */
+  /** Evaluates compares for one time slice. Returns true when the branch taken by every nested transaction is known. */
   stepPath(slice: Slice): boolean {
     return this.#path.step(slice);
   }
 
-  /** Checks all ops on the path. Returns the error, or null if they may be executed. */
+  /** Checks all ops in the branches that the compares selected. Returns the error, or null if they may be executed. */
   check(): EtcdErrorClass | null {
     this.#pathAt = 0;
     const { counts } = this.#kv;
@@ -120,7 +124,7 @@ export class TxnWriter {
     this.#enter(this.#path.start, this.#path.end);
   }
 
-  /** Runs one slice. Returns true when all ops have been executed. */
+  /** Executes ops for one time slice. Returns true when all ops have been executed. */
   stepExecute(slice: Slice): boolean {
     while (this.#depth >= 0) {
       if (slice.isUsedUp) return false;
@@ -183,7 +187,7 @@ export class TxnWriter {
     this.#writer.bytes[this.#at++] = 1;
   }
 
-  /** Advances the op in progress, or starts the next one. Returns false if the slice is used up. */
+  /** Advances the op in progress, or starts the next one. Returns false if the time slice is used up. */
   #advance(slice: Slice): boolean {
     if (this.#running === OpKind.Range) return this.#stepRange(slice);
     if (this.#running === OpKind.DeleteRange) this.#stepDelete(slice);
@@ -228,12 +232,13 @@ export class TxnWriter {
     this.#closeOp();
   }
 
-  /** Opens the op's ResponseOp. */
+  /** Starts encoding the op's ResponseOp message. `#closeOp` fills in its length. */
   #openOp(kind: OpKind): void {
     const depth = this.#depth;
     this.#at = this.#opStarts[depth] = openDelimited(this.#writer, this.#at, responsesTag);
     this.#variantStarts[depth] = noResponse;
-    // ResponseOp's variants have the same tags as RequestOp's. An op without a variant gets an empty response.
+    // The fields of ResponseOp's oneof have the same tags as RequestOp's. An op with none of them set gets an empty
+    // response.
     if (kind === OpKind.None) return;
     this.#at = this.#variantStarts[depth] = openDelimited(this.#writer, this.#at, kind);
   }

@@ -359,8 +359,8 @@ export const ErrMembersChanged = defineError(
 );
 
 /**
- * Returns the error for a member that has not confirmed support for tenant settings, because it runs etcd or is
- * unreachable.
+ * Returns the error for a change to tenant settings (quotas and rate limits) while `member` has not reported that it
+ * supports them, because it runs etcd or is unreachable.
  */
 export function tenantsUnsupportedError(member: string): EtcdError {
   const text = `etcdserver: all members must support tenant settings, but member ${member} has not confirmed support`;

@@ -30,7 +30,10 @@ export class BackupStateBuilder implements StateBuilder {
   readonly #snapshotPath: string;
   readonly #dbPath: string;
   #snapshotRevision = 0;
-  /** Null until the first entry is applied, so that a snapshot with no entries to replay is never converted. */
+  /**
+   * Applies the Raft entries. Null until the first one, so that a snapshot with no entries to replay is never converted
+   * from bbolt to LMDB.
+   */
   #replay: Replay | null = null;
 
   /** Temporary files are created in `directory`, which must exist. */
@@ -171,7 +174,7 @@ class Replay {
     this.#toApply.send(this.#writer.bytes, this.#writer.length);
     this.#writer.trim();
     this.#lastIndex = batch.lastIndex;
-    // An upper bound, until the next `settle`.
+    // Assume one revision per entry. This is an upper bound, until `settle` reads the actual revision.
     this.#revision += batch.count;
   }
 

@@ -27,11 +27,17 @@ import { LineageFile } from "./lineage-file.js";
 import type { DestinationOptions } from "./store-options.js";
 
 const tickMs = 1000;
-/** The backup is late if it lacks an entry that was committed this long ago. */
+/**
+ * The backup is reported as late (in the log output and etcd_backup_late) if it lacks an entry that was committed this
+ * long ago.
+ */
 const lateMs = 60_000;
-/** The backup is late if a snapshot is overdue by this much. */
+/** The backup is reported as late if its next snapshot is overdue by this much, relative to --backup-interval. */
 const snapshotLateMs = 30 * 60_000;
-/** Maximum bytes of WAL entries from before this start to buffer, so that the backup can resume where it stopped. */
+/**
+ * Maximum bytes of entries to buffer from the WAL at startup, so that the backup can resume where it stopped before the
+ * restart.
+ */
 const previousBytesMax = 4 << 20;
 /** Maximum time that a shutdown waits for the last entries to be stored. */
 const stopMsMax = 2000;
@@ -62,7 +68,7 @@ export class Backups {
   readonly #late: Value;
   readonly #restorable: Value;
   readonly #snapshotTimestamp: Value;
-  /** Port to the backup job; null if none is running. */
+  /** Message port to the thread that runs the backup job; null if no job is running. */
   #port: MessagePort | null = null;
   #jobExited: Promise<void> = Promise.resolve();
   #snapshotChunks: AsyncGenerator<Uint8Array, void> | null = null;
@@ -72,8 +78,8 @@ export class Backups {
   #raft: RaftLoop | null = null;
   #leaderCheck: LeaderCheck | null = null;
   /**
-   * Whether this process has already verified or written the newest snapshot. If so, it does not read the snapshot
-   * again when it next becomes leader.
+   * Whether this process has already verified or written the backup's newest snapshot. If so, it does not read the
+   * snapshot again when it next becomes leader.
    */
   #isSnapshotChecked = false;
   #timer: NodeJS.Timeout | undefined;
@@ -106,7 +112,7 @@ export class Backups {
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
-  /** Buffers the newest entries that were applied before this start. */
+  /** Buffers the newest Raft entries that were applied before this process started, in case the backup lacks them. */
   #bufferPreviousEntries({ log, ready: { consistentIndex, revision } }: Pick<OpenedStorage, "log" | "ready">): void {
     const applied = log.batches.filter(({ firstIndex }) => firstIndex <= consistentIndex);
     let bytes = 0;
@@ -116,7 +122,7 @@ export class Backups {
     this.#entries.applied({ appliedIndex: consistentIndex, revision }, performance.now());
   }
 
-  /** Called with each batch that is sent to the apply thread. */
+  /** Called with each batch of committed Raft entries that is sent to the apply thread. */
   committed(batch: EntryBatch): void {
     this.#entries.add(batch, Date.now());
     this.#lineage.add(batch);
@@ -272,7 +278,7 @@ export class Backups {
     this.#snapshotTimestamp.set((snapshotMs ?? 0) / 1000);
   }
 
-  /** Stops the job, which first stores all committed entries if it can do so quickly. */
+  /** Stops the backup job, which first stores all committed entries if it can do so quickly. */
   async stop(): Promise<void> {
     clearInterval(this.#timer);
     if (this.#port !== null) await this.#stopJob();
@@ -299,7 +305,7 @@ export class Backups {
   }
 }
 
-/** Returns the reason why a backup is late. */
+/** Returns the reason why the backup has fallen behind the cluster, for the log output. */
 function lateReason({ failure, conflict, restorableMs }: BackupState): string {
   if (failure !== null) return failure;
   if (conflict?.isBlocked === true) return "the location belongs to another history";

@@ -13,11 +13,11 @@ const bytesMax = 64 << 20;
 /** Entries older than `keptMs` are dropped while the buffer holds more than `keptBytes`. */
 const keptMs = 60_000;
 const keptBytes = 1 << 20;
-/** Approximate memory overhead of a batch. */
+/** Approximate memory used by one batch of Raft entries, in addition to its encoded bytes. */
 const batchOverheadBytes = 300;
 /**
- * Bytes to copy per call to `from`. Copying `min` bytes blocks puts for about 0.1 ms. A reader that is far behind gets
- * `share` of its backlog, up to `max`.
+ * Bytes of Raft entries that one call to `from` copies for the backup job. Copying `min` bytes blocks puts for about
+ * 0.1 ms. A job that is far behind gets the fraction `share` of its backlog, up to `max`.
  */
 const partBytes = { min: 128 << 10, share: 1 / 16, max: 1 << 20 };
 
@@ -26,14 +26,14 @@ interface Span extends Point {
   readonly firstIndex: number;
   readonly batches: readonly TimedBatch[];
   readonly bytes: number;
-  /** When the span was applied, by the monotonic clock. */
+  /** When these entries were reported as applied, by the monotonic clock. */
   readonly appliedMs: number;
 }
 
 export class CommittedEntries {
   readonly #spans: Span[] = [];
   #bytes = 0;
-  /** Batches that the apply thread has not yet reported as applied. */
+  /** Batches of committed Raft entries that the apply thread has not yet reported as applied. */
   #applying: TimedBatch[] = [];
   #lastIndex = 0;
 

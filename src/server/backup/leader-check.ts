@@ -7,8 +7,8 @@ import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
 /**
- * Number of ticks between queries to the same leader. The query is repeated because the leader may not have responded,
- * or may have restarted with different flags.
+ * Number of one-second ticks after which the same leader is asked again whether it makes backups. The query is repeated
+ * because the leader may not have responded, or may have restarted with different flags.
  */
 const queryTicks = 10;
 
@@ -48,7 +48,10 @@ export class LeaderCheck {
     return this.#isUnprotected;
   }
 
-  /** Queries the leader when due. `leader` is 0 if there is no leader or if this member is the leader. */
+  /**
+   * Asks the leader whether it makes backups, after a leader change and then every `queryTicks` calls. `leader` is 0 if
+   * there is no leader or if this member is the leader.
+   */
   tick(leader: bigint): void {
     if (leader !== this.#leader) [this.#leader, this.#ticks, this.#isUnprotected] = [leader, 0, false];
     if (leader === 0n || this.#ticks++ % queryTicks !== 0) return;

@@ -1,10 +1,11 @@
 /**
- * Stores the member's lineage (backup/lineage.ts) in its data directory, so that the lineage survives WAL truncation
- * and restarts.
+ * Stores the member's lineage in its data directory, so that it survives WAL truncation and restarts. The lineage
+ * (backup/lineage.ts) is a per-term summary of the Raft log, with which the member proves that a backup holds a prefix
+ * of its own log.
  *
  * The file is only a hint. It is written in the background, about once per term, and the WAL supplies whatever was not
  * saved before a crash. If the file is lost, the member may be unable to prove that a backup is its own, but it never
- * claims another history's backup.
+ * claims a backup of a different Raft log.
  *
  * Thread: main.
  */
@@ -45,7 +46,10 @@ export class LineageFile {
     return this.#lineage.segments;
   }
 
-  /** Reads the file and completes it from the WAL, up to `appliedIndex`. Later entries will be committed again. */
+  /**
+   * Reads the saved summary of the Raft log, and extends it with the WAL's entries up to `appliedIndex`. Later entries
+   * will be added when they are committed again.
+   */
   load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
     const lineage = new Lineage(this.#read()).upTo(Math.max(appliedIndex, mark.index));
     lineage.mark(mark.index, mark.term);
@@ -74,12 +78,14 @@ export class LineageFile {
     if (this.#lineage.add(batch)) this.#isChanged = true;
   }
 
-  /** Saves the lineage if it has gained a segment. */
+  /**
+   * Saves the lineage (the summary of the Raft log) if it has gained a segment, which is a run of entries of one term.
+   */
   async saveIfChanged(): Promise<void> {
     if (this.#isChanged) await this.save();
   }
 
-  /** Saves the lineage. Never rejects; a failure is logged. */
+  /** Writes the lineage (the summary of the Raft log) to its file. Never rejects; a failure is logged. */
   save(): Promise<void> {
     this.#isChanged = false;
     this.#saved = this.#saved

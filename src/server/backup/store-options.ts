@@ -5,10 +5,10 @@ import type { Config } from "../../platform/config/index.js";
 export type DestinationOptions = Omit<StoreOptions, "environment" | "writer">;
 
 /**
- * Returns the destination options for a configuration. Throws `BackupKeyError`.
+ * Returns the encryption options of the backup destination for a configuration. Throws `BackupKeyError`.
  *
- * The key file is read only here. Every backup job starts by reading the location, which verifies that the keys match.
- * Keys that were reloaded during a job would bypass that check.
+ * The key file is read only here. Every backup job starts by reading the existing backup, which verifies that the keys
+ * match. Keys that were reloaded during a job would bypass that check.
  */
 export async function destinationOptionsOf(config: Config): Promise<DestinationOptions> {
   const keyFile = config.backupEncryptionKeyFile;

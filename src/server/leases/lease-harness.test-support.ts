@@ -29,23 +29,29 @@ export class LeaseHarness {
   last = 7;
   applied = 7;
   readonly proposed: Uint8Array[] = [];
-  /** Proposed checkpoints as [lease ID, remaining TTL]. */
+  /** Proposed lease checkpoints as [lease ID, remaining TTL]. */
   readonly checkpoints: [number, number][] = [];
   readonly calls: Call[] = [];
   /** Calls that were submitted as linearizable reads. */
   readonly linearizableCalls: Call[] = [];
   readonly failed: { callId: number; text: string }[] = [];
-  /** Run once by the next poll, to simulate lease events that have been sent but not yet read. */
+  /**
+   * Run once when the `LeaseKeeper` next polls the apply thread, to simulate lease events that have been sent but not
+   * yet read.
+   */
   onNextPoll: (() => void) | null = null;
   /** The leader known to this member when it is not the leader itself. */
   leader: Member | undefined = undefined;
   readonly barriers: BarrierDone[] = [];
-  /** If true, leadership confirmations stay pending until the test completes them. Otherwise they succeed at once. */
+  /**
+   * If true, requests to have a quorum confirm this member's leadership stay pending until the test completes them.
+   * Otherwise they succeed at once.
+   */
   isPartitioned = false;
   readonly confirmations: ConfirmationDone[] = [];
   /** Renewals and TTL requests that were forwarded to the leader. */
   readonly network = new FakePeers();
-  /** Called by the keeper's listener. */
+  /** Called when the `LeaseKeeper` notifies its listeners that waiting lease requests should be retried. */
   onLeasesChanged: () => void = () => {};
   readonly #raft = this.#createRaftView();
   readonly #applyCalls = new ApplyCalls({
@@ -130,19 +136,22 @@ export class LeaseHarness {
     this.keeper.timeToLive({ callId, low, high, withKeys });
   }
 
-  /** Simulates the end of a wake-up. */
+  /** Sends the queued calls to the fake apply thread, as the main thread does after each batch of client requests. */
   flush(): void {
     this.#applyCalls.flush();
   }
 
-  /** Makes this member the leader and completes its catch-up barrier. */
+  /**
+   * Makes this member the leader, and completes the `LeaseKeeper`'s wait for the entries of previous leaders to be
+   * applied.
+   */
   becomeLeader(): void {
     this.keeper.leadershipChanged(true);
     assert.equal(this.keeper.keepAlive(1, 0, 0), false);
     this.barriers.pop()!(null);
   }
 
-  /** Delivers a LEASES message with a single event. */
+  /** Delivers one lease event to the `LeaseKeeper`, encoded as the apply thread's LEASES message. */
   event(id: number, ttl: number, remainingTtl = 0): void {
     const view = new DataView(new ArrayBuffer(16 + 24));
     view.setUint32(0, 4, true);

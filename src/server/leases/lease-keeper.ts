@@ -1,8 +1,8 @@
 /**
- * The leader's side of leases. Feeds the lease clock with events from the apply thread, proposes revokes for expired
- * leases, and handles the lease RPCs that need the clock. The apply thread writes every response, because it knows the
- * revision and the state at that revision. The main thread forwards each call to it together with the local clock's
- * reading or, on a follower, the leader's response.
+ * The leader's side of leases. Feeds the lease clock (the table of lease expiry times) with events from the apply
+ * thread, proposes revokes for expired leases, and handles the lease RPCs that need the clock. The apply thread writes
+ * every response, because it knows the revision and the state at that revision. The main thread forwards each call to
+ * it together with the local clock's reading or, on a follower, the leader's response.
  *
  * Thread: main. Invariants:
  * - A revoke is proposed in the same event loop turn that checks leadership, so a revoke decided by a previous leader
@@ -35,21 +35,23 @@ import type { Requests } from "../requests/requests.js";
  */
 const revokesMax = 64;
 /**
- * After a pause longer than this many ticks, expiry is skipped for one tick so that pending renewals are read first.
+ * After the process has paused for more than this many heartbeat intervals, lease expiry is skipped for one tick so
+ * that pending renewals are read first.
  */
 const lateTicks = 3;
 /**
- * How long a leadership confirmation stays valid, in election timeouts, measured from when it was requested. A new
+ * How long the leader may renew leases after asking a quorum to confirm its leadership, in election timeouts. A new
  * leader may take over right after the quorum responds (a leadership transfer does not wait), and it extends leases by
  * one election timeout on its own clock. Half a timeout here is within that even if this clock runs at half the other's
  * rate.
  */
 const confirmationValidTimeouts = 0.5;
 /**
- * Fraction of a confirmation's validity after which a renewal requests a new one, so that later renewals need not wait.
+ * A quorum's confirmation of leadership is valid for a limited time. After this fraction of that time, a lease renewal
+ * requests a new confirmation, so that later renewals need not wait.
  */
 const confirmationRefreshRatio = 0.5;
-/** Maximum number of checkpoints per entry (etcd: 1,000). Each tick proposes at most one such entry. */
+/** Maximum number of lease checkpoints per Raft entry (etcd: 1,000). Each tick proposes at most one such entry. */
 const checkpointsMax = 1_000;
 
 interface LeaseKeeperOptions {
@@ -78,8 +80,8 @@ interface LeaseKeeperOptions {
 /** Implemented by components that hold requests waiting for a change in lease state. */
 export interface LeaseListener {
   /**
-   * Called when waiting requests should be retried: a lease has expired or is confirmed not to exist, a checkpoint has
-   * been cleared, or leadership has changed or been confirmed.
+   * Called when waiting requests should be retried: a lease has expired or is known not to exist, a lease's
+   * checkpointed remaining TTL has been cleared, or leadership has changed or been confirmed by a quorum.
    */
   leasesChanged(): void;
 }
@@ -111,27 +113,37 @@ export class LeaseKeeper {
   readonly #readWriter = new InternalCallWriter();
   readonly #unconfirmedLookups: UnconfirmedLeaseLookups;
   readonly #message = new Uint8Array(11);
-  /** Sequence number of the last clock snapshot sent for LeaseLeases. All calls of one wake-up share a snapshot. */
+  /**
+   * Sequence number of the last list of lease IDs and expiry times sent to the apply thread for LeaseLeases. Calls that
+   * are handled in the same batch of requests share one list.
+   */
   #listSequence = 0;
-  /** Flush count of the wake-up in which the last clock snapshot was sent. */
+  /**
+   * Value of `ApplyCalls.flushCount` when the last list of leases was sent. While it is unchanged, LeaseLeases calls
+   * reuse that list.
+   */
   #listFlushCount = -1;
   /** Last Raft log index when this member became leader. All entries of previous leaders are at or before it. */
   #previousLeaderIndex = 0;
   #lastTickMs = -Infinity;
-  /** When the most recent successful leadership confirmation was requested. */
+  /** When this member requested the most recent quorum confirmation of its leadership that succeeded. */
   #confirmedMs = -Infinity;
   #isConfirming = false;
-  /** Whether a renewal is waiting for the leadership confirmation. */
+  /** Whether a lease renewal is waiting for a quorum to confirm this member's leadership. */
   #isRenewalWaiting = false;
   /**
    * Whether all lease entries of previous leaders have been applied, so that further events belong to this leadership.
    */
   #isCaughtUp = false;
   /**
-   * Identifies the in-flight barrier that will set `#isCaughtUp`. Reset on a leadership change to ignore a stale one.
+   * Identifies the pending wait for the entries of previous leaders to be applied, which sets `#isCaughtUp`. Reset on a
+   * leadership change, so that the result of an earlier wait is ignored.
    */
   #catchUpToken: object | null = null;
-  /** LeaseTimeToLive calls waiting for `#isCaughtUp`. Bounded by the number of open calls. */
+  /**
+   * LeaseTimeToLive calls that wait until this leader has applied the entries of previous leaders (`#isCaughtUp`).
+   * Bounded by the number of open calls.
+   */
   #deferredTtlCalls: TimeToLiveCall[] = [];
   #expiredCount = 0;
 
@@ -163,7 +175,10 @@ export class LeaseKeeper {
     readLeaseEvents(new DataView(message.buffer, message.byteOffset, message.byteLength), 0, this.#clock);
   }
 
-  /** Processes the LEASES message at offset `start`. */
+  /**
+   * Processes the lease grants, revokes and checkpoints that the apply thread reports in the LEASES message at offset
+   * `start`.
+   */
   handleEvents(view: DataView, start: number): void {
     let anyExpired = false;
     let cleared = false;
@@ -230,8 +245,8 @@ export class LeaseKeeper {
 
   /**
    * Renews a lease and returns its TTL in seconds, or 0 if it does not exist. Returns null if the caller must retry:
-   * the lease is being revoked, it is unknown but not confirmed absent, it has a checkpoint that must be cleared first,
-   * or this member's leadership is unconfirmed.
+   * the lease is being revoked, it is unknown but a linearizable read has not yet shown that it does not exist, its
+   * checkpointed remaining TTL must be cleared first, or no quorum has recently confirmed this member's leadership.
    */
   renew(low: number, high: number): number | null {
     if (!this.#checkLeadership()) return null;
@@ -254,8 +269,8 @@ export class LeaseKeeper {
   }
 
   /**
-   * Returns a lease's times according to this leader's clock, or "gone" if it does not exist. Returns null if that is
-   * not known yet; the caller must retry after `leasesChanged`.
+   * Returns a lease's remaining time and granted TTL according to this leader's clock, or "gone" if it does not exist.
+   * Returns null if that is not known yet; the caller must retry after `leasesChanged`.
    */
   statusOf(low: number, high: number): LeaseTimes | "gone" | null {
     if (!this.#isCaughtUp) {
@@ -387,9 +402,9 @@ export class LeaseKeeper {
   }
 
   /**
-   * Starts a linearizable barrier so that all lease entries of previous leaders are applied before this leader acts.
-   * Otherwise a checkpoint by a previous leader could take effect after a renewal, this leader's own checkpoint would
-   * skip over it, and a renewed lease would be revoked.
+   * Starts waiting, as a linearizable read does, until all lease entries of previous leaders are applied. This leader
+   * must not act before then. Otherwise a lease checkpoint by a previous leader could take effect after a renewal, this
+   * leader's own checkpoint would skip over it, and a renewed lease would be revoked.
    */
   #catchUp(): void {
     if (this.#catchUpToken !== null) return;
@@ -397,7 +412,8 @@ export class LeaseKeeper {
     this.#catchUpToken = token;
     this.#options.barriers.linearizable((error) => {
       if (token !== this.#catchUpToken) return;
-      // Lease events from before the barrier arrive on a different channel and may still be unread.
+      // The apply thread sends lease events on a different channel than this callback's, so those of the entries just
+      // applied may still be unread.
       this.#options.apply.poll?.();
       this.#catchUpToken = null;
       this.#isCaughtUp = error === null;
@@ -451,7 +467,7 @@ export class LeaseKeeper {
     this.#clock.takeLateClears(checkpointsMax, (low, high) =>
       checkpoints.push({ ID: signedLeaseIdOf(low, high), remainingTTL: 0 }),
     );
-    // Propose no more while a full batch is in flight, unless that batch may have been lost.
+    // Propose no more lease checkpoints while `checkpointsMax` of them are in flight, unless those may have been lost.
     if (this.#clock.checkpointsInFlight < checkpointsMax || this.#clock.areCheckpointsLate) {
       this.#clock.takeCheckpoints(checkpointsMax - checkpoints.length, (low, high, remainingTTL) =>
         checkpoints.push({ ID: signedLeaseIdOf(low, high), remainingTTL }),
@@ -461,10 +477,10 @@ export class LeaseKeeper {
   }
 
   /**
-   * Proposes a checkpoint of 0, unless one is in flight. This restores a checkpointed lease's full TTL in the Raft log
-   * before the client is told of its renewal. It is done even with checkpoints disabled, because another leader may
-   * have written one and the lease must not expire early. (etcd renews such a lease only for its checkpointed remaining
-   * TTL.)
+   * Proposes a lease checkpoint with a remaining TTL of 0, unless one is in flight. This restores a checkpointed
+   * lease's full TTL in the Raft log before the client is told of its renewal. It is done even with checkpoints
+   * disabled, because another leader may have written one and the lease must not expire early. (etcd renews such a
+   * lease only for its checkpointed remaining TTL.)
    */
   #clearCheckpoint(low: number, high: number): void {
     if (this.#clock.beginClear(low, high))

@@ -1,6 +1,6 @@
 /**
- * Serves the lease RPCs that followers forward to this member as their leader. Responds as soon as the lease clock can,
- * or with null once this member is no longer the leader.
+ * Serves the lease RPCs that followers forward to this member as their leader. Responds as soon as the `LeaseKeeper`
+ * can renew or look up the lease, or with null once this member is no longer the leader.
  *
  * Thread: main. At most `waitingMax` requests wait; further ones get a null response.
  */

@@ -9,7 +9,10 @@
 import type { Message } from "../../raft/index.js";
 
 interface Work {
-  /** Position at which the work is complete: the WAL token for an append, or the last index for an apply. */
+  /**
+   * Position at which the work is complete: the sequence number of the WAL write for an append, or the last entry's
+   * index for an apply.
+   */
   readonly until: number;
   readonly responses: Message[];
   readonly startMs: number;
@@ -18,7 +21,7 @@ interface Work {
 export class PendingWork {
   readonly #work: Work[] = [];
 
-  /** Number of work items in flight. */
+  /** Number of WAL appends or apply batches in flight. */
   get count(): number {
     return this.#work.length;
   }
@@ -28,12 +31,15 @@ export class PendingWork {
     return this.#work.reduce((sum, { responses }) => sum + responses.length, 0);
   }
 
-  /** Start time of the oldest work item, or null if none is in flight. */
+  /** Start time of the oldest WAL append or apply batch in flight, or null if there is none. */
   get oldestMs(): number | null {
     return this.#work[0]?.startMs ?? null;
   }
 
-  /** Holds `responses` until all work up to `until` has completed. */
+  /**
+   * Holds Raft's `responses` until the storage work up to `until`, a WAL write's sequence number or an entry's index,
+   * has completed.
+   */
   holdUntil(until: number, responses: readonly Message[], startMs: number): void {
     const last = this.#work.at(-1);
     if (last === undefined || last.until !== until) {
@@ -45,7 +51,10 @@ export class PendingWork {
     }
   }
 
-  /** Completes all work up to `until` and passes each held response to `deliver`. */
+  /**
+   * Completes the storage work up to `until`, a WAL write's sequence number or an entry's index, and passes each Raft
+   * response that waited for it to `deliver`.
+   */
   complete(until: number, deliver: (response: Message) => void): void {
     let count = 0;
     while (count < this.#work.length && this.#work[count]!.until <= until) count++;

@@ -48,8 +48,8 @@ interface LogWork {
 export interface LogWriter {
   append(work: LogWork): void;
   /**
-   * Appends, possibly synchronously on this thread. Returns true if everything up to the token is already durable, in
-   * which case no completion callback follows.
+   * Appends to the WAL, possibly synchronously on this thread. Returns true if this write and all earlier ones are
+   * already durable, in which case no completion callback follows.
    */
   appendInline?(work: LogWork): boolean;
   appendSnapshotMark(mark: SnapshotMark, token: number): void;
@@ -109,7 +109,7 @@ export class RaftLoop {
   readonly #appends = new PendingWork();
   readonly #applies = new PendingWork();
   readonly #unapplied = new UnappliedBytes();
-  /** Snapshots to install once their mark is durable. */
+  /** Snapshots from the leader that will be installed once their WAL record, the write numbered `until`, is durable. */
   readonly #installs: { readonly until: number; readonly index: number; readonly term: number }[] = [];
   /**
    * Indexes of conf changes sent to the apply thread. Raft must learn each outcome before it counts the entry as
@@ -168,8 +168,9 @@ export class RaftLoop {
     return raftStatusOf(this.#node.status());
   }
   /**
-   * Whether calls should be held back for now. Unapplied bytes count only on the leader, because a follower's entries
-   * mostly do not come from its own clients.
+   * Whether new client requests should be held back, because the apply thread's mailbox is full or too many entries are
+   * unapplied. Unapplied bytes count only on the leader, because a follower's entries mostly do not come from its own
+   * clients.
    */
   get full(): boolean {
     return (this.isLeader && this.#unapplied.bytes > pendingBytesMax) || this.#options.apply.blocked;
@@ -182,7 +183,7 @@ export class RaftLoop {
   get isInstalling(): boolean {
     return this.needsSnapshot(this.#installIndex);
   }
-  /** Increases with every completed WAL write. */
+  /** Sequence number of the last WAL write that is durable. It increases with every completed write. */
   get durableToken(): number {
     return this.#durableToken;
   }
@@ -229,7 +230,7 @@ export class RaftLoop {
     return `raft.node: ${own} changed leader from ${old} to ${next} at term ${term}`;
   }
 
-  /** Called when the WAL has made everything up to `token` durable. */
+  /** Called when all WAL writes up to the sequence number `token` are durable. */
   durable(token: number): void {
     this.#durableToken = token;
     const tookMs = this.stalledMs(this.#options.nowMs());
@@ -237,8 +238,8 @@ export class RaftLoop {
       const fields = { took: printDuration(tookMs), "expected-duration": printDuration(slowSyncMs) };
       this.#options.logger.warn("slow fdatasync", fields);
     }
-    // The install record is durable and has invalidated the earlier entries, so an interrupted installation is repeated
-    // at the next startup.
+    // A snapshot is installed only once its WAL record is durable and has invalidated the earlier entries, so an
+    // interrupted installation is repeated at the next startup.
     while (this.#installs.length > 0 && this.#installs[0]!.until <= token) {
       const { index, term } = this.#installs.shift()!;
       this.#options.apply.install(index, term);
@@ -279,14 +280,14 @@ export class RaftLoop {
     this.#options.truncation.forceTruncationTo(index);
   }
 
-  /** Writes the commit index if no append has included it yet. Called before shutdown. */
+  /** Writes the commit index to the WAL if no append has included it yet. Called before shutdown. */
   writeCommit(): void {
     if (this.#commitUnwritten) this.#write([]);
   }
 
   /**
-   * Like `writeCommit`, but only if no write is in flight, so that work does not pile up on a hung disk. Called
-   * periodically.
+   * Writes the commit index to the WAL if no append has included it yet and no write is in flight, so that writes do
+   * not pile up on a hung disk. Called periodically.
    */
   writeCommitWhenIdle(): void {
     if (this.allDurable) this.writeCommit();
@@ -349,8 +350,8 @@ export class RaftLoop {
   }
 
   /**
-   * Records a snapshot whose file is already durable. Raft relies on it, and acknowledges it to the leader, once this
-   * record is durable too.
+   * Writes a WAL record for a snapshot from the leader, whose file is already durable. Raft relies on the snapshot, and
+   * acknowledges it to the leader, once this record is durable too.
    */
   #install(snapshot: Snapshot): void {
     const { index, term, confState } = snapshot;
@@ -382,8 +383,8 @@ export class RaftLoop {
         if (batch.types[i] === EntryType.Normal) {
           const sequence = ownSequenceOf(batch.bytes, start, end, ids);
           if (sequence !== -1) callIds[i] = waiters.resolve(sequence);
-          // A batch normally comes from one wake-up. If another leader has regrouped the entries, use the first one's
-          // start time.
+          // The entries of a batch were normally proposed together and share a start time. If another leader has
+          // regrouped them, use the start time of the first one that a local client waits for.
           if (callIds[i] !== 0 && startMs === 0) startMs = waiters.startMs;
         } else if (isConfChange(batch, i)) {
           this.#confChanges.push(batch.firstIndex + i);

@@ -18,8 +18,8 @@ const raftLimits: RaftLimits = { maxSizePerMessage: 1 << 20, maxInflightMessages
 /** Default size of the Raft log, in bytes, at which it is truncated early. */
 const defaultLogBytesMax = 256 << 20;
 /**
- * Memory available to the process. Up to a quarter of it may hold the Raft log for snapshot receivers while writes
- * continue.
+ * Memory available to the process. Up to a quarter of it may hold Raft entries that followers will need after the
+ * snapshot that they are receiving, while writes continue.
  */
 const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
 const receiversBytesMax = Math.max(defaultLogBytesMax, Math.min(2 ** 31, memoryBytes / 4));
@@ -42,7 +42,7 @@ export function makeRaftLoop(
     { snapshotCount, catchupEntries, logBytesMax, receiversBytesMax: limits?.receiversBytesMax ?? receiversBytesMax },
     log.mark,
   );
-  // The store may have applied conf changes after the snapshot mark.
+  // The store may have applied conf changes that follow the WAL's last snapshot record.
   if (ready.confState !== null) truncation.confChanged(ready.consistentIndex, ready.confState);
   const node: RawNode = makeRawNode(dependencies, state, () =>
     truncation.snapshotAt(Math.min(apply.progress.flushedIndex, node.appliedIndex), node),

@@ -38,9 +38,12 @@ interface SnapshotSenderOptions {
   readonly network: Pick<PeerNetwork, "sendSnapshot">;
   /** Reports to Raft whether the snapshot was delivered to member `id`. */
   readonly report: (id: bigint, delivered: boolean) => void;
-  /** How long a receiver may be silent before the Raft log stops retaining the entries that it needs next. */
+  /**
+   * How long a follower that was sent a snapshot may be silent before the Raft log stops retaining the entries that it
+   * needs next.
+   */
   readonly graceMs?: number | undefined;
-  /** Decides whether a receiver has caught up. */
+  /** Decides whether a follower that was sent a snapshot has caught up with the Raft log. */
   readonly truncation: Pick<LogTruncation, "isNearEnd">;
   readonly nowMs: () => number;
   readonly logger: Logger;
@@ -65,8 +68,9 @@ export class SnapshotSender {
   }
 
   /**
-   * Returns the lowest index after which a receiver still needs entries, or Infinity if there are no receivers. Must be
-   * called on every tick, because Raft's `recentActive` flag is reset frequently.
+   * Returns the lowest index after which a follower that is catching up from a snapshot still needs entries, or
+   * Infinity if there is no such follower. Must be called on every tick, because Raft's `recentActive` flag is reset
+   * frequently.
    */
   neededIndex(node: Pick<RawNode, "status" | "lastIndex" | "indexBeforeNewest">): number {
     const { nowMs, graceMs = defaultGraceMs, truncation } = this.#options;
@@ -78,7 +82,8 @@ export class SnapshotSender {
       if (receiver.isSending || member?.recentActive === true) receiver.lastActiveMs = nowMs();
       const match = member?.match ?? 0;
       const hasCaughtUp = match >= receiver.index && truncation.isNearEnd(match, node);
-      // A non-leader has no progress for any member and may become leader again, so it keeps its receivers.
+      // A non-leader has no Raft progress for any member and may become leader again, so it keeps tracking the
+      // followers that it sent snapshots to.
       const isRemoved = member === undefined && progress.length > 0;
       const isGone = isRemoved || nowMs() - receiver.lastActiveMs > graceMs;
       receiver.index = Math.max(receiver.index, match);
@@ -89,8 +94,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Called when the Raft log has been truncated up to `index`. Receivers that needed earlier entries will get another
-   * snapshot.
+   * Called when the Raft log has been truncated up to `index`. Followers that are catching up from a snapshot and
+   * needed earlier entries will get another snapshot.
    */
   logCut(index: number): void {
     for (const [id, receiver] of this.#receivers) {

@@ -7,7 +7,7 @@
 import type { EntryBatch } from "../../platform/base/index.js";
 
 export class UnappliedBytes {
-  /** Consecutive batches. Those before `#first` have already been passed to the apply thread. */
+  /** Consecutive batches of Raft entries. Those before `#first` have already been passed to the apply thread. */
   readonly #batches: EntryBatch[] = [];
   #first = 0;
   #bytes = 0;

@@ -11,7 +11,10 @@ import { anonymousCaller } from "./callers.js";
 export interface ApplyCallsOptions {
   readonly raft: Pick<RaftLoop, "term" | "commitIndex" | "leader">;
   readonly apply: {
-    /** Sends call-batch records to the apply thread, which responds once the header's `minAppliedIndex` is applied. */
+    /**
+     * Sends the encoded calls in `records` to the apply thread, which responds once the header's `minAppliedIndex` is
+     * applied.
+     */
     calls(header: CallsHeader, records: Uint8Array, length: number): void;
   };
   readonly nowMs: () => number;
@@ -22,7 +25,10 @@ export class ApplyCalls {
   /** Buffer for the calls queued by `add`, which the main thread has already validated. */
   readonly #queued = new InternalCallWriter();
   #queuedMinAppliedIndex = 0;
-  /** Number of `flush` calls so far. Identifies the current wake-up. */
+  /**
+   * Number of `flush` calls so far. Calls that are queued while it has the same value reach the apply thread in one
+   * batch.
+   */
   flushCount = 0;
 
   constructor(options: ApplyCallsOptions) {
@@ -30,8 +36,8 @@ export class ApplyCalls {
   }
 
   /**
-   * Sends call-batch records that arrived at `startMs`. The apply thread handles them once it has applied
-   * `minAppliedIndex`.
+   * Sends the encoded calls in `records[0, length)`, which arrived at `startMs`, to the apply thread. It handles them
+   * once it has applied `minAppliedIndex`.
    */
   send(minAppliedIndex: number, records: Uint8Array, length: number, startMs = this.#options.nowMs()): void {
     const { raft, apply } = this.#options;
@@ -40,8 +46,8 @@ export class ApplyCalls {
   }
 
   /**
-   * Queues a call that the main thread has already validated. The meaning of the operands depends on `op`; see its
-   * type.
+   * Queues a call for the apply thread that the main thread has already validated. The meaning of `operand` and the
+   * parameters after it depends on `op`; see `InternalOp`.
    */
   add(
     minAppliedIndex: number,

@@ -48,7 +48,10 @@ type HashesMessage = Extract<FromApply, { type: "hashes" }>;
 interface ApplyHooks {
   /** Called when `ApplyClient.progress` has changed. */
   progress(): void;
-  /** Called with the LEASES message at offset `start`. */
+  /**
+   * Called with the apply thread's report of lease grants, revokes and checkpoints: the LEASES message at offset
+   * `start`.
+   */
   leases(view: DataView, start: number): void;
   event(event: ApplyEvent): void;
   /** Called when the apply thread has failed or died. The process must exit. */
@@ -150,13 +153,16 @@ export class ApplyClient implements MemberHashes {
     this.#send();
   }
 
-  /** Registers the user that a caller number stands for. See `ApplyMessageWriter.caller`. */
+  /**
+   * Tells the apply thread which authenticated user `number` stands for in later calls. `revision` is the auth revision
+   * of the user's token. See `ApplyMessageWriter.caller`.
+   */
   caller(number: number, user: Uint8Array, revision: number): void {
     this.#writer.caller(number, user, revision);
     this.#send();
   }
 
-  /** Sends calls for the apply thread to serve. `records[0, length)` holds call-batch records. */
+  /** Sends calls for the apply thread to serve. `records[0, length)` holds the encoded calls, one record each. */
   calls(header: CallsHeader, records: Uint8Array, length: number): void {
     this.#writer.beginCalls(header);
     this.#writer.appendCall(records, 0, length);
@@ -261,7 +267,10 @@ export class ApplyClient implements MemberHashes {
     this.#hooks.progress();
   }
 
-  /** Drains the mailbox and returns whether it had a PROGRESS message. Only the newest of those takes effect. */
+  /**
+   * Reads all messages from the apply thread, and returns whether one was a progress report (PROGRESS). Only the newest
+   * report takes effect.
+   */
   #receive(): boolean {
     // The `leases` hook may call `poll`. Do not re-enter: the outer loop delivers the remaining messages.
     if (this.#receiving) return false;

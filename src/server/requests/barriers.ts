@@ -9,14 +9,17 @@ import { ErrTimeout, ErrTimeoutWaitAppliedIndex, type EtcdError } from "../../pr
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "./requests.js";
 
-/** Receives null when the barrier has passed, or the error if it failed. */
+/**
+ * Called with null once the main thread has seen the apply thread's events up to the awaited Raft index, or with the
+ * error if the wait failed.
+ */
 export type BarrierDone = (error: EtcdError | null) => void;
 
 interface BarriersOptions {
   readonly raft: Pick<RaftLoop, "commitIndex">;
   readonly requests: Requests;
   readonly nowMs: () => number;
-  /** Timeout for a barrier. */
+  /** Maximum time to wait for the apply thread to reach the requested Raft index. */
   readonly timeoutMs: number;
 }
 
@@ -53,14 +56,17 @@ export class Barriers {
     this.#writer.clear();
   }
 
-  /** Called when the barrier's marker returns from the apply thread. */
+  /**
+   * Completes the wait identified by `token`. Called when its marker returns from the apply thread, after the events of
+   * all earlier entries.
+   */
   passed(token: number): void {
     const waiting = this.#waiting.get(token);
     this.#waiting.delete(token);
     waiting?.done(null);
   }
 
-  /** Fails the barriers that have timed out. */
+  /** Fails the waits for the apply thread (barriers) that are past their deadline. */
   tick(): void {
     const now = this.#options.nowMs();
     for (const [token, { done, deadlineMs, timeoutError }] of this.#waiting) {

@@ -16,7 +16,10 @@ export interface Identity {
   readonly authRevision: number;
 }
 
-/** Registers a new caller number with the apply thread, before any call that carries it. */
+/**
+ * Tells the apply thread which user a new caller number (a short ID for an authenticated user) stands for, before any
+ * call carries that number.
+ */
 export interface CallerTable {
   caller(number: number, user: Uint8Array, revision: number): void;
 }
@@ -28,7 +31,8 @@ const rootName = "root";
 export class Callers {
   readonly #apply: CallerTable;
   /**
-   * Caller numbers by user name, for auth revision 0. `#numbersByRevision` has the others, keyed by revision and name.
+   * Caller numbers (short IDs for authenticated users) by user name, for auth revision 0, which means the current
+   * revision. `#numbersByRevision` has those for other auth revisions, keyed by revision and name.
    */
   readonly #numbers = new Map<string, number>();
   readonly #numbersByRevision = new Map<string, number>();
@@ -53,12 +57,18 @@ export class Callers {
     this.#state = state;
   }
 
-  /** The caller number for the member's own requests. */
+  /**
+   * The caller number (short user ID) for the member's own requests: root if authentication is enabled, otherwise
+   * anonymous.
+   */
   get own(): number {
     return this.isAuthOn ? this.ofUser(rootName) : anonymousCaller;
   }
 
-  /** Returns the caller number for user `name` with a token of `authRevision`, where 0 means the current revision. */
+  /**
+   * Returns the caller number (short user ID) for user `name`, whose auth token was issued at `authRevision`. Revision
+   * 0 means the current one.
+   */
   ofUser(name: string, authRevision = 0): number {
     const numbers = authRevision === 0 ? this.#numbers : this.#numbersByRevision;
     const key = authRevision === 0 ? name : `${authRevision}:${name}`;
@@ -75,7 +85,10 @@ export class Callers {
     return number;
   }
 
-  /** Returns whether a caller number may be used for new calls. An old one could be evicted before they complete. */
+  /**
+   * Returns whether a caller number (short user ID) was assigned recently enough to be used for new calls. An old one
+   * could be evicted from the table before they complete.
+   */
   isFresh(number: number): boolean {
     return number > this.#newest - callersMax / 2;
   }

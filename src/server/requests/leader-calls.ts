@@ -21,7 +21,7 @@ export interface LeaderCall {
 
 interface LeaderCallsOptions {
   readonly nowMs: () => number;
-  /** Timeout for a call. */
+  /** Maximum time for a call to be served by the leader, including retries and waiting for an election. */
   readonly timeoutMs: number;
   readonly raft: Pick<RaftLoop, "isLeader" | "leader">;
   readonly view: Pick<Membership, "members">;
@@ -42,7 +42,7 @@ export class LeaderCalls {
     this.#options = options;
   }
 
-  /** Starts a call. It finishes through `runLocally`, `end` or `fail`. */
+  /** Starts routing a call to the leader. It finishes through `runLocally`, `end` or `fail`. */
   begin(call: LeaderCall): void {
     const now = this.#options.nowMs();
     const waiting = { call, deadlineMs: now + this.#options.timeoutMs, nextMs: now };

@@ -37,7 +37,7 @@ export class Permissions {
     this.#calls.flush();
   }
 
-  /** Called with the apply thread's result of a check. */
+  /** Completes a pending permission check with the result from the apply thread. */
   handleResult({ token, rejection }: Extract<ApplyEvent, { type: "permission" }>): void {
     const done = this.#waiting.get(token);
     this.#waiting.delete(token);

@@ -1,6 +1,7 @@
 /**
- * Collects the proposals of one wake-up into a single EntryBatch. A client's request bytes are copied verbatim into an
- * `InternalRaftRequest`, next to a header with the request ID, in the field order that Go uses.
+ * Collects the proposals of one main thread wake-up (one pass over the newly arrived calls) into a single EntryBatch. A
+ * client's request bytes are copied verbatim into an `InternalRaftRequest`, next to a header with the request ID, in
+ * the field order that Go uses.
  *
  * Thread: main. The buffer is reused; `takeBatch` copies the batch out of it once.
  */
@@ -10,8 +11,8 @@ import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";
 
 /**
- * Maximum overhead of an anonymous request: tags, lengths, the header's ID field, and the no-op added to a tenant
- * change.
+ * Maximum bytes that wrapping an unauthenticated request in an `InternalRaftRequest` adds: tags, lengths, the header's
+ * ID field, and the empty LeaseCheckpoint that accompanies a tenant change.
  */
 const overheadBytesMax = 3 + 5 + 2 + 5 + 1 + requestIdVarintBytesMax + 2;
 /** Maximum additional overhead of an authenticated request, not counting the user name. */
@@ -31,7 +32,7 @@ function normalTypes(count: number): Uint8Array {
 export interface ProposalBatch {
   /** The entries. Term and index are 0 because they have no position in the Raft log yet. */
   readonly batch: EntryBatch;
-  /** Sequence of the first entry's request ID. The others follow consecutively. */
+  /** Sequence number (low 48 bits) of the first entry's request ID. The other entries follow consecutively. */
   readonly firstSequence: number;
   /** ID of the call waiting for each entry, or 0 if there is none. */
   readonly callIds: Uint32Array;

@@ -45,7 +45,10 @@ export class Proposals {
   #failedCount = 0;
   /** The term in which the last proposal was made. */
   #term = 0;
-  /** Proposals before this sequence went to a leader that was lost in `#lostTerm` or earlier. 0 if there are none. */
+  /**
+   * Proposals whose request sequence number is below this went to a leader that was lost in `#lostTerm` or earlier. 0
+   * if there are none.
+   */
   #lostBefore = 0;
   #lostTerm = 0;
 
@@ -63,7 +66,7 @@ export class Proposals {
     return this.#failedCount;
   }
 
-  /** Proposes the batch of one wake-up, or holds it until there is a leader. */
+  /** Proposes a batch of requests to Raft, or holds it until there is a leader. */
   propose(proposals: ProposalBatch, startMs: number): void {
     if (this.#options.node.lead !== none) return this.#propose({ proposals, startMs });
     this.#leaderless.push({ proposals, startMs });

@@ -1,7 +1,8 @@
 /**
  * Linearizable reads. All waiting reads share one ReadIndex, as in etcd's read loop (etcd server/etcdserver/read). A
- * group holds the reads of one or more wake-ups, and the next group's ReadIndex starts when the previous one completes.
- * Leadership confirmations join a group too, but do not wait for the apply thread.
+ * group holds the reads that arrived, over one or more main thread wake-ups, since the last ReadIndex started. The next
+ * group's ReadIndex starts when the previous one completes. Checks that this member is still the leader join a group
+ * too, but do not wait for the apply thread.
  *
  * Thread: main. Reads are rejected while more than `waitingBytesMax` bytes are waiting.
  */
@@ -40,9 +41,12 @@ class Group extends RecordBuffer {
 }
 
 interface ReadIndexQueueOptions {
-  /** The result of `readIndex` arrives through `confirmed`, with the same context. */
+  /**
+   * The Raft node. The result of its `readIndex` arrives through `ReadIndexQueue.confirmed`, with the same request
+   * context.
+   */
   readonly node: Pick<RawNode, "readIndex">;
-  /** Receives the confirmed reads. */
+  /** Sends reads to the apply thread once a quorum has confirmed their ReadIndex. */
   readonly calls: Pick<ApplyCalls, "send">;
   readonly replies: Pick<ErrorSink, "error">;
   /** How long a read may wait for its index. */
@@ -61,13 +65,15 @@ export class ReadIndexQueue {
   #nextGroup = new Group();
   /** Reads whose ReadIndex is in flight. */
   #inFlightGroup = new Group();
-  /** Context of the in-flight ReadIndex. Incremented for each group. */
+  /**
+   * Request context that identifies the in-flight ReadIndex. Incremented for each new ReadIndex, but not for a resend.
+   */
   #context: number;
   #isInFlight = false;
   #lastSentMs = 0;
-  /** Number of late or stale responses (etcd_server_slow_read_indexes_total). */
+  /** Number of late or stale ReadIndex responses (etcd_server_slow_read_indexes_total). */
   slowCount = 0;
-  /** Number of groups that timed out (etcd_server_read_indexes_failed_total). */
+  /** Number of ReadIndex requests that timed out (etcd_server_read_indexes_failed_total). */
   failedCount = 0;
 
   constructor(options: ReadIndexQueueOptions) {
@@ -75,14 +81,20 @@ export class ReadIndexQueue {
     this.#context = options.firstContext;
   }
 
-  /** Adds the call-batch record `source[start, end)`, which must not be modified until `flush`. */
+  /**
+   * Queues a read for the next ReadIndex. `source[start, end)` is its record in a batch of incoming calls, and must not
+   * be modified until `flush`.
+   */
   enqueue(source: Uint8Array, start: number, end: number): void {
     const waiting = this.#nextGroup.length + this.#inFlightGroup.length;
     if (waiting <= waitingBytesMax || this.#isBarrier(source, start, end)) this.#nextGroup.append(source, start, end);
     else this.#reject(source, start, end, ErrTooManyRequests);
   }
 
-  /** Barriers are exempt from the size limit: there are few, and they have no call to receive a rejection. */
+  /**
+   * Returns whether the record is a barrier: an internal read by which the main thread waits for the apply thread.
+   * Barriers are exempt from the size limit, because there are few and they have no client call to receive a rejection.
+   */
   #isBarrier(source: Uint8Array, start: number, end: number): boolean {
     this.#reader.reset(source, end, start);
     return this.#reader.next() && this.#reader.callId === 0;
@@ -146,7 +158,7 @@ export class ReadIndexQueue {
   #reject(records: Uint8Array, start: number, end: number, reason: EtcdErrorClass): void {
     this.#reader.reset(records, end, start);
     while (this.#reader.next()) {
-      // Barriers belong to no call and have their own timeout.
+      // Barriers (internal waits for the apply thread) belong to no client call and have their own timeout.
       if (this.#reader.callId !== 0) this.#options.replies.error(this.#reader.callId, new reason());
     }
   }

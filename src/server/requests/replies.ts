@@ -31,7 +31,8 @@ export class Replies implements ErrorSink {
   }
 
   /**
-   * Sends one message of a stream. With `notifyWritable`, a Writable record arrives once the client has consumed it.
+   * Sends one message of a stream. With `notifyWritable`, the network front end reports back with a Writable record
+   * once the client has consumed the message.
    */
   message(callId: number, message: Uint8Array, notifyWritable = false): void {
     this.#writer.message(callId, ReplyKind.Message, message, notifyWritable);

@@ -25,8 +25,8 @@ function readVarint(bytes: Uint8Array, end: number): number {
 }
 
 /**
- * Returns the sequence of the request ID in the InternalRaftRequest `bytes[start, end)`. Returns -1 if the ID does not
- * have this member's prefix or the bytes are not such a request.
+ * Returns the sequence number (low 48 bits) of the request ID in the InternalRaftRequest `bytes[start, end)`. Returns
+ * -1 if the ID does not have this member's prefix or the bytes are not such a request.
  */
 export function ownSequenceOf(bytes: Uint8Array, start: number, end: number, ids: RequestIdGenerator): number {
   cursor = start;
@@ -54,7 +54,7 @@ function readId(bytes: Uint8Array, at: number, end: number, prefix: number): num
   for (let i = 0; i < 10 && at < end; i++) {
     const byte = bytes[at++]!;
     const bits = byte & 0x7f;
-    // Groups 0..3 hold bits 0..27, groups 4..9 hold bits 28..63.
+    // The varint's bytes 0..3 hold bits 0..27 of the ID, and its bytes 4..9 hold bits 28..63.
     if (i < 4) {
       low += bits * lowScale;
       lowScale *= 128;
@@ -69,7 +69,10 @@ function readId(bytes: Uint8Array, at: number, end: number, prefix: number): num
   return (high % highOfSequence) * 2 ** 28 + low;
 }
 
-/** Returns the highest sequence of this member's own requests in `batches`, or -1 if there are none. */
+/**
+ * Returns the highest request ID sequence number among the entries in `batches` that this member proposed, or -1 if
+ * there are none.
+ */
 export function highestOwnSequence(batches: readonly EntryBatch[], ids: RequestIdGenerator): number {
   let highest = -1;
   for (const batch of batches) {

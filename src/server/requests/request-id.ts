@@ -10,7 +10,10 @@ import { fail, type Prng } from "../../platform/base/index.js";
 const counterBits = 8;
 const timestampBits = 40;
 const sequenceEnd = 2 ** (counterBits + timestampBits);
-/** Upper bound on the requests of a previous run that are missing from its WAL. They all had to fit in its memory. */
+/**
+ * Upper bound on the number of requests that this member proposed before a restart but that are missing from its WAL.
+ * They all had to fit in its memory.
+ */
 const unloggedRequestsMax = 2 ** 22;
 /** Bytes of the longest ID as a protobuf varint. */
 export const requestIdVarintBytesMax = 10;
@@ -27,7 +30,7 @@ export class RequestIdGenerator {
     this.#sequence = (startMs % 2 ** timestampBits) * 2 ** counterBits;
   }
 
-  /** Returns the next ID's sequence. The full ID is `prefix << 48 | sequence`. */
+  /** Returns the sequence number (low 48 bits) of the next request ID. The full ID is `prefix << 48 | sequence`. */
   next(): number {
     this.#sequence = (this.#sequence + 1) % sequenceEnd;
     return this.#sequence;
@@ -46,7 +49,7 @@ export class RequestIdGenerator {
     if (this.#sequence <= known) this.#sequence = (known + unloggedRequestsMax + prng.uint32()) % sequenceEnd;
   }
 
-  /** Returns the sequence that `next` will return. */
+  /** Returns the request ID sequence number that `next` will return, without consuming it. */
   peek(): number {
     return (this.#sequence + 1) % sequenceEnd;
   }
@@ -87,7 +90,7 @@ export class RequestIdGenerator {
   }
 }
 
-/** Drops a varint's trailing zero groups, terminates it, and returns its new end. */
+/** Drops a varint's trailing bytes whose 7 value bits are all zero, terminates it, and returns its new end. */
 function trimVarint(into: Uint8Array, end: number): number {
   while ((into[end - 1]! & 0x7f) === 0 && (into[end - 2]! & 0x80) !== 0) end--;
   into[end - 1]! &= 0x7f;

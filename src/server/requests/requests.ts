@@ -35,7 +35,10 @@ import type { Waiters } from "./waiters.js";
  * maxGapBetweenApplyAndCommitIndex).
  */
 const applyGapMax = 5000;
-/** The same limit for lease revokes, which free space, with --feature-gates=PriorityRequest=true. */
+/**
+ * Maximum number of committed but unapplied entries before lease revokes, which free space, are rejected. Applies with
+ * --feature-gates=PriorityRequest=true.
+ */
 const priorityGapMax = 2 * applyGapMax;
 
 interface RequestsOptions {
@@ -47,7 +50,7 @@ interface RequestsOptions {
   readonly replies: ErrorSink;
   readonly ids: RequestIdGenerator;
   readonly waiters: Waiters;
-  /** See `ReadIndexQueueOptions`. */
+  /** Initial ReadIndex request context, which must differ each time the member starts. See `ReadIndexQueueOptions`. */
   readonly firstContext: number;
   readonly nowMs: () => number;
   /** Called when calls can be accepted again after `blocked` was true. */
@@ -109,15 +112,17 @@ export class Requests {
     this.#builder.addRequest(field, message, 0, message.length, 0, this.callers.own);
   }
 
-  /** Like `enqueueInternal`, but proposes the request immediately. */
+  /**
+   * Immediately proposes an internal request, for which no call waits. The limit on unapplied entries does not apply.
+   */
   proposeInternal(field: number, message: Uint8Array): void {
     this.enqueueInternal(field, message);
     this.flush();
   }
 
   /**
-   * Queues a read to be served after a ReadIndex. `bytes[start, end)` is the whole call-batch record, and must not be
-   * modified until `flush`.
+   * Queues a read to be served after a ReadIndex. `bytes[start, end)` is the read's whole record in a batch of incoming
+   * calls, and must not be modified until `flush`.
    */
   readLinearizable(bytes: Uint8Array, start: number, end: number): void {
     this.reads.enqueue(bytes, start, end);
@@ -140,7 +145,10 @@ export class Requests {
     return BigInt.asUintN(63, ids.idOf(ids.peek()));
   }
 
-  /** Sends everything that has been queued. Called at the end of each wake-up. */
+  /**
+   * Sends all queued proposals, reads, apply thread calls and replies. Called each time the main thread has handled the
+   * newly arrived calls.
+   */
   flush(): void {
     const now = this.#options.nowMs();
     this.calls.flush();

@@ -20,7 +20,7 @@ interface WaiterGroup {
 
 export class Waiters {
   readonly #groups: WaiterGroup[] = [];
-  /** Index of the first unresolved group. */
+  /** Index in `#groups` of the first batch of proposals that still has a pending one. */
   #first = 0;
   #open = 0;
   /** Start time of the most recently resolved proposal. */
@@ -31,7 +31,10 @@ export class Waiters {
     return this.#open;
   }
 
-  /** Adds a group. `firstSequence` must be above all earlier sequences. */
+  /**
+   * Registers the calls that wait for one batch of proposals, numbered consecutively from `firstSequence`. That must be
+   * above all earlier request sequence numbers.
+   */
   registerGroup(firstSequence: number, callIds: Uint32Array, startMs: number, deadlineMs: number): void {
     const last = this.#groups[this.#groups.length - 1];
     if (last !== undefined && firstSequence < last.firstSequence + last.callIds.length) {
@@ -42,8 +45,9 @@ export class Waiters {
   }
 
   /**
-   * Resolves `sequence` and returns the ID of the call that waited for it, or the placeholder ID for an internal
-   * proposal. Returns 0 if the sequence is unknown, already resolved or timed out.
+   * Marks the proposal with request sequence number `sequence` as no longer pending. Returns the ID of the call that
+   * waited for it, or `noWaiterCallId` for an internal proposal. Returns 0 if the proposal is unknown, already resolved
+   * or timed out.
    */
   resolve(sequence: number): number {
     const group = this.#find(sequence);
@@ -57,18 +61,18 @@ export class Waiters {
     return callId === noCallMark ? noWaiterCallId : callId;
   }
 
-  /** A sequence above those of all pending proposals, or 0 if there are none. */
+  /** A request sequence number above those of all pending proposals, or 0 if there are none. */
   get endSequence(): number {
     const last = this.#groups[this.#groups.length - 1];
     return last === undefined ? 0 : last.firstSequence + last.callIds.length;
   }
 
-  /** Fails all groups whose deadline has passed. `onFailed` receives each call ID and its start time. */
+  /** Fails the calls whose proposals are past their deadline. `onFailed` receives each call ID and its start time. */
   expire(nowMs: number, onFailed: (callId: number, startMs: number) => void): void {
     this.#failWhile((group) => group.deadlineMs <= nowMs, onFailed);
   }
 
-  /** Like `expire`, but fails all groups before `sequence`. */
+  /** Fails the calls that wait for batches of proposals whose first request sequence number is below `sequence`. */
   failBefore(sequence: number, onFailed: (callId: number, startMs: number) => void): void {
     this.#failWhile((group) => group.firstSequence < sequence, onFailed);
   }
@@ -122,6 +126,7 @@ export class Waiters {
 /** Call ID of an entry that no call waits for. */
 const noCallMark = 0;
 /**
- * Marks a resolved proposal. No call has this ID: the edge's are below 2^31, and the gateway's never reach the maximum.
+ * Replaces the call ID of a proposal that is no longer pending. No call has this ID: those from the Rust network front
+ * end are below 2^31, and those from the HTTP gateway never reach the maximum.
  */
 const resolvedMark = 0xffff_ffff;

@@ -11,7 +11,7 @@ import {
 } from "../../proto/index.js";
 import { EtcdLogError, RecordType, SegmentReader, type TornEnd } from "./segments.js";
 
-/** A batch is closed once it reaches this size, so it can exceed it by one entry. */
+/** Size at which a batch of entries read from the WAL is closed. A batch can exceed it by one entry. */
 const batchBytesMax = 1 << 20;
 
 /** Everything in a WAL except the entries. */

@@ -22,11 +22,11 @@ export interface EtcdLogContent {
   /** The snapshot position that the database corresponds to. */
   readonly mark: SnapshotMark;
   readonly hardState: HardState;
-  /** The entries after the mark, without gaps. */
+  /** The Raft entries that follow the snapshot position (`mark`), without gaps. */
   readonly batches: readonly EntryBatch[];
 }
 
-/** Creates the directory and the segment. Both are durable when this returns. */
+/** Creates the WAL directory and its single segment file. Both are durable when this returns. */
 export function writeEtcdLog(dir: string, content: EtcdLogContent): void {
   const { memberId, clusterId, mark, hardState, batches } = content;
   mkdirSync(dir, { recursive: true, mode: 0o700 });

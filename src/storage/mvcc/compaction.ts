@@ -1,12 +1,13 @@
 /**
- * Performs the physical work of one compaction, in slices. First the key index drops the revisions that can no longer
- * be read, and reports those that are kept. Then the records are scanned in order: all are hashed, and those not kept
- * are deleted.
+ * Performs the physical work of one compaction, in short time slices. First the key index drops the revisions that can
+ * no longer be read, and reports those that are kept. Then the records are scanned in order: all are hashed, and those
+ * not kept are deleted.
  *
  *   stepIndex until false → wait until all records up to the revision are on disk → stepRecords until Done → finish
  *
- * Reads, puts and deletes continue between slices, at or above the compaction revision. A crash at any point leaves the
- * scheduled revision above the finished one, so the whole pass is repeated, without the records already deleted.
+ * Reads, puts and deletes continue between time slices, at or above the compaction revision. A crash at any point
+ * leaves the scheduled revision above the finished one, so the whole pass is repeated, without the records already
+ * deleted.
  */
 import { assert } from "../../platform/base/index.js";
 import { Bucket, metaKey, revisionKey, type Backend, type RecordVisitor } from "../backend/index.js";
@@ -15,7 +16,7 @@ import type { MvccStoreOptions } from "./store-options.js";
 import type { KeyIndex, KeyIndexScan } from "./key-index.js";
 import { KeyHasher } from "./key-hasher.js";
 
-/** Limits for one slice, chosen so that it takes well under a millisecond. */
+/** Limits on the compaction work done in one time slice, chosen so that it takes well under a millisecond. */
 const sliceKeys = 400;
 const sliceRecords = 250;
 const sliceBytes = 256 << 10;
@@ -56,13 +57,16 @@ export class Compaction implements RecordVisitor {
     return this.#removed;
   }
 
-  /** Compacts one slice of the index. Returns true if more remains. */
+  /** Compacts the key index for one time slice. Returns true if more remains. */
   stepIndex(): boolean {
     if (!this.#indexDone) this.#indexDone = !this.#scan.step(sliceKeys);
     return !this.#indexDone;
   }
 
-  /** Processes one slice of the records. Returns `ChunkEnd` after every `chunkMax` records. */
+  /**
+   * Hashes the next records for one time slice, and deletes those that the compaction drops. Returns `ChunkEnd` after
+   * every `chunkMax` records.
+   */
   stepRecords(chunkMax: number): CompactionStep {
     assert(this.#indexDone, "mvcc: compaction must finish the index before deleting records");
     const { revision, previousRevision } = this.scheduled;
@@ -79,7 +83,7 @@ export class Compaction implements RecordVisitor {
     return CompactionStep.ChunkEnd;
   }
 
-  /** Hashes one scanned record, and deletes it unless it is kept. */
+  /** Hashes one scanned record, and deletes it unless its revision survives the compaction. */
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
     if (main > this.scheduled.revision) {
       this.#isPastRevision = true;

@@ -29,10 +29,10 @@ interface AttachedKey {
   readonly high: number;
 }
 
-/** Dependencies for reading a key history. */
+/** Dependencies for reading the stored revisions of all keys, to build the key index or compute a hash. */
 export interface HistoryOptions {
   readonly backend: Pick<Backend, "get" | "scanRecords" | "reads" | "pinRecords">;
-  /** Awaited between the slices of long operations (restore, hash). */
+  /** Lets other work run. Awaited between the time slices of long operations (restore, hash). */
   readonly yield: () => Promise<void>;
   /** Tracks which key is attached to which lease. */
   readonly keyLeases?: KeyLeases;
@@ -83,7 +83,7 @@ export interface RangeSink {
   recordRefs?(mains: Float64Array, subs: Uint32Array, count: number): number;
 }
 
-/** Limits for one slice of a range, after which the scan returns so that other work can run. */
+/** Limits for one time slice of a range read, after which the scan returns so that other work can run. */
 export interface SliceLimits {
   /** Maximum number of index keys to visit. */
   readonly keys: number;

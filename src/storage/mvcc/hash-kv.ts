@@ -8,12 +8,12 @@ import type { KeyIndex } from "./key-index.js";
 import { hashRecords } from "./hash-records.js";
 import { KeyHasher } from "./key-hasher.js";
 
-/** Keys per slice, which takes a few milliseconds. */
+/** Index keys visited per time slice, which takes a few milliseconds. */
 const keysPerSlice = 4_000;
 
 /**
- * Hashes the store at `revision` (0 for the current one), in slices. Writes may continue concurrently. If a compaction
- * is scheduled or a snapshot is installed, the hash restarts as if it had been requested afterwards.
+ * Hashes the store at `revision` (0 for the current one), in time slices. Writes may continue concurrently. If a
+ * compaction is scheduled or a snapshot is installed, the hash restarts as if it had been requested afterwards.
  */
 export async function hashKv(
   revisions: Revisions,
@@ -41,7 +41,8 @@ async function tryHash(
   if (revision > 0 && revision < compactRevision) return { status: RevisionStatus.Compacted, ...failed };
   if (revision > currentRevision) return { status: RevisionStatus.Future, ...failed };
   const upTo = revision === 0 ? currentRevision : revision;
-  // Without a compaction, no record is old enough to be filtered by the keep set.
+  // If the store was never compacted, no record is filtered out, so skip collecting the revisions that survive
+  // compaction.
   const scan = compactRevision > 0 ? index.keep(upTo) : undefined;
   while (scan?.step(keysPerSlice) === true) {
     await options.yield();

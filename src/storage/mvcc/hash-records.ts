@@ -1,17 +1,20 @@
 /**
- * Hashes the records of the `key` bucket. Native threads hash those on disk, then the rest is hashed here in slices.
+ * Hashes the records of the `key` bucket. Native threads hash those on disk, then the rest is hashed here in time
+ * slices.
  */
 import type { HistoryOptions } from "./contract.js";
 import type { HashRules, KeyHasher } from "./key-hasher.js";
 import type { RevisionSet } from "./key-index-revision-set.js";
 
-/** Limits for one slice, which takes a few milliseconds. */
+/** Limits on the records hashed in one time slice, which takes a few milliseconds. */
 const slice = { records: 1_000, bytes: 1 << 20 } as const;
-/** Number of keep set slots copied to native code per slice. */
+/**
+ * Number of hash table slots copied to native code per time slice, from the set of revisions that survive compaction.
+ */
 const slotsPerSlice = 1 << 17;
 /**
- * Maximum attempts to pin the file. Pinning fails while a transaction writes its pages, which rarely takes this many
- * event loop iterations.
+ * Maximum attempts to pin the database file's current state so that native threads can read it. Pinning fails while a
+ * transaction writes its pages, which rarely takes this many event loop iterations.
  */
 const pinTriesMax = 500;
 

@@ -32,39 +32,42 @@ import { LivenessLog } from "./key-index-liveness-log.js";
 import { KeyIndex } from "./key-index.js";
 import { WordList } from "./word-list.js";
 
-/** Increment on every change to this file format or to the index image format. */
+/**
+ * Version of the key index checkpoint file. Increment on every change to its format or to that of the serialized index
+ * (`key-index-image.ts`).
+ */
 const formatVersion = 2;
 /** Number of doubles in the header, not counting the checksum that follows them. */
 const headNumbers = 6;
 const headBytes = 8 * headNumbers + 8;
 const chunkHeadBytes = 8;
 const leaseWords = 3;
-/** Attached keys per chunk, chosen so that a chunk takes well under a millisecond. */
+/** Number of keys with leases written per chunk of the file, chosen so that a chunk takes well under a millisecond. */
 const attachedKeysPerChunk = 1_000;
 const unfinishedSuffix = ".new";
 
 type HeadNumbers = readonly [number, number, number, number, number, number];
 type Crc32c = HistoryOptions["crc32c"];
 
-/** A checkpoint cannot be used at startup. The message gives the reason. */
+/** Thrown when a key index checkpoint cannot be used at startup. The message gives the reason. */
 export class CheckpointError extends Error {
   override readonly name = "CheckpointError";
 }
 
-/** Identifies the state that a checkpoint was taken of. */
+/** Identifies the state of the store that a key index checkpoint was taken of. */
 interface CheckpointState {
   readonly revision: number;
-  /** Digest of all records up to the revision. */
+  /** Count and checksum sum of all `key` bucket records up to the revision. */
   readonly records: RecordsDigest;
 }
 
-/** Removes a checkpoint, and any unfinished one. */
+/** Removes the key index checkpoint file, and any partly written one. */
 export function removeCheckpoint(path: string): void {
   rmSync(path, { force: true });
   rmSync(path + unfinishedSuffix, { force: true });
 }
 
-/** Writes a checkpoint to a temporary file and renames it into place. */
+/** Writes a key index checkpoint to a temporary file and renames it into place. */
 export class CheckpointWriter {
   readonly #path: string;
   readonly #file: FileHandle;
@@ -85,7 +88,10 @@ export class CheckpointWriter {
     this.#crc32c = crc32c;
   }
 
-  /** Appends a chunk to the current part. The chunk must not change until the promise resolves. */
+  /**
+   * Appends a chunk to the current part of the file (the key index, or the keys with leases). The chunk must not change
+   * until the promise resolves.
+   */
   async add(chunk: Uint8Array): Promise<void> {
     if (chunk.length > 0) await this.#add(chunk);
   }
@@ -110,7 +116,10 @@ export class CheckpointWriter {
     return this.bytes - this.#flushedBytes;
   }
 
-  /** Completes the checkpoint and replaces the previous one. The database must be flushed up to `consistentIndex`. */
+  /**
+   * Completes the key index checkpoint and replaces the previous one. The database must be flushed up to
+   * `consistentIndex`.
+   */
   async end({ revision, records }: CheckpointState, consistentIndex: number): Promise<void> {
     const head = Float64Array.of(formatVersion, revision, consistentIndex, records.count, records.sum, this.bytes, 0);
     head[headNumbers] = crcOfHead(head, this.#crc32c);
@@ -119,7 +128,7 @@ export class CheckpointWriter {
     renameSync(this.#path + unfinishedSuffix, this.#path);
   }
 
-  /** Discards this checkpoint and keeps the previous one. */
+  /** Discards this unfinished key index checkpoint and keeps the previous one. */
   async abandon(): Promise<void> {
     // Unlink before closing, so that the blocks are freed by the asynchronous close on another thread.
     rmSync(this.#path + unfinishedSuffix, { force: true });
@@ -127,7 +136,7 @@ export class CheckpointWriter {
   }
 }
 
-/** Reads a checkpoint. */
+/** Reads a key index checkpoint: a saved copy of the index that lets a member start without reading all records. */
 export class IndexCheckpoint implements CheckpointState {
   readonly path: string;
   readonly revision: number;
@@ -143,8 +152,8 @@ export class IndexCheckpoint implements CheckpointState {
   #left: number;
 
   /**
-   * Opens the checkpoint, or returns null if there is none. Throws `CheckpointError` if it is incomplete or has a
-   * different format version.
+   * Opens the key index checkpoint file, or returns null if there is none. Throws `CheckpointError` if it is incomplete
+   * or has a different format version.
    */
   static open(path: string, crc32c: Crc32c): IndexCheckpoint | null {
     rmSync(path + unfinishedSuffix, { force: true });
@@ -174,7 +183,7 @@ export class IndexCheckpoint implements CheckpointState {
     this.#crc32c = crc32c;
   }
 
-  /** Loads the key index in slices. The database does not need to be open. */
+  /** Loads the key index from the file, in time slices. The database does not need to be open. */
   async load(yieldNow: () => Promise<void>): Promise<void> {
     const loader = new KeyIndexLoader(this.index);
     for (const chunk of this.#readPart()) {
@@ -197,7 +206,10 @@ export class IndexCheckpoint implements CheckpointState {
     closeSync(this.#fd);
   }
 
-  /** Yields the chunks of the next part. Each is valid until the next one is requested. */
+  /**
+   * Yields the chunks of the file's next part (the key index, then the keys with leases). Each is valid until the next
+   * one is requested.
+   */
   *#readPart(): Generator<Uint8Array> {
     const head = new Uint32Array(chunkHeadBytes / 4);
     for (;;) {

@@ -15,13 +15,13 @@ export const arenaUnitMask = unitsPerChunk - 1;
 export const chunkBytes = unitsPerChunk * 4;
 const firstChunkUnits = 1 << 12;
 const chunksMax = 1 << (32 - arenaChunkShift);
-/** Each size up to this many units has its own class. Above it, there are 8 classes per doubling. */
+/** Each block size up to this many 4-byte units has its own size class. Above it, there are 8 classes per doubling. */
 const exactUnits = 64;
 /** Up to this length, a byte loop is faster than creating a subarray and copying it. */
 const loopBytesMax = 128;
 const classes = exactUnits + 8 * (arenaChunkShift - 6) + 1;
 
-/** Returns the size class for a block of `units` units. */
+/** Returns the size class for a block of `units` 4-byte units. */
 function classOf(units: number): number {
   if (units <= exactUnits) return units - 1;
   const shift = 28 - Math.clz32(units);
@@ -29,7 +29,7 @@ function classOf(units: number): number {
   return exactUnits - 1 + (shift - 3) * 8 + eighths - 8;
 }
 
-/** Returns the block size of a class, in units. The inverse of `classOf`. */
+/** Returns the block size of a size class, in 4-byte units. The inverse of `classOf`. */
 function unitsOf(cls: number): number {
   if (cls < exactUnits) return cls + 1;
   const above = cls - exactUnits + 1;
@@ -55,7 +55,7 @@ export class KeyArena {
   readonly #freeChunks: number[] = [];
   #bumpChunk = 0;
   #bumpUnit = 0;
-  /** Capacity, in units, of the chunk from which new blocks are allocated. */
+  /** Capacity, in 4-byte units, of the chunk from which new blocks are allocated. */
   #bumpCapacity = 0;
   #memoryBytes = 0;
 
@@ -76,8 +76,8 @@ export class KeyArena {
   }
 
   /**
-   * Copies consecutive blocks, each already padded to `blockWords`, and returns the reference of the first. Together
-   * they must fit in one chunk.
+   * Copies consecutive keys into the arena, each already padded to `blockWords`, and returns the reference of the
+   * first. Together they must fit in one arena chunk.
    */
   storeBlocks(blocks: Uint8Array): number {
     const ref = this.#bumpAllocate(blocks.length >>> 2);
@@ -100,8 +100,8 @@ export class KeyArena {
   }
 
   /**
-   * Compares `bytes[start, end)` with the block, and returns a negative number if it sorts before the block. The first
-   * `from` bytes must be known to be equal.
+   * Compares `bytes[start, end)` with the key stored at `ref`, and returns a negative number if it sorts before that
+   * key. The first `from` bytes must be known to be equal.
    */
   compare(ref: number, length: number, bytes: Uint8Array, start: number, end: number, from: number): number {
     const chunk = this.chunks[ref >>> arenaChunkShift]!;
@@ -114,7 +114,10 @@ export class KeyArena {
     return end - start - length;
   }
 
-  /** Compares `bytes[start, end)` with the first `length` bytes of the block. Returns 0 if it starts with them. */
+  /**
+   * Compares `bytes[start, end)` with the first `length` bytes of the key stored at `ref`. Returns 0 if it starts with
+   * them.
+   */
   comparePrefix(ref: number, length: number, bytes: Uint8Array, start: number, end: number): number {
     const chunk = this.chunks[ref >>> arenaChunkShift]!;
     const base = (ref & arenaUnitMask) << 2;
@@ -126,7 +129,7 @@ export class KeyArena {
     return common === length ? 0 : -1;
   }
 
-  /** Returns the length of the common prefix of two blocks, up to `limit`. */
+  /** Returns the length of the common prefix of two stored keys, up to `limit`. */
   commonLength(refA: number, refB: number, limit: number): number {
     const a = this.chunks[refA >>> arenaChunkShift]!;
     const b = this.chunks[refB >>> arenaChunkShift]!;
@@ -138,8 +141,8 @@ export class KeyArena {
   }
 
   /**
-   * Returns the four bytes at offset `from` as a big-endian number, padded with zeros. Heads sort like their keys,
-   * except for ties.
+   * Returns the stored key's four bytes at offset `from` as a big-endian number, padded with zeros. These numbers
+   * ("heads") sort like their keys, except for ties.
    */
   head(ref: number, length: number, from: number): number {
     const base = (ref & arenaUnitMask) << 2;
@@ -175,7 +178,7 @@ export class KeyArena {
     }
     this.#bumpCapacity = this.chunks.length === 0 ? firstChunkUnits : unitsPerChunk;
     this.#bumpChunk = this.#addChunk(this.#bumpCapacity * 4);
-    // The very first unit stays unused, as reference 0 means "none".
+    // The arena's first 4 bytes stay unused, as reference 0 means "none".
     this.#bumpUnit = this.#bumpChunk === 0 ? 1 : 0;
   }
 
@@ -197,7 +200,10 @@ export class KeyArena {
   }
 }
 
-/** Like `KeyArena.head`, but for `bytes[from, end)`. `from` may be past the end. */
+/**
+ * Returns the first four bytes of `bytes[from, end)` as a big-endian number, padded with zeros, for comparison with
+ * `KeyArena.head`. `from` may be past the end.
+ */
 export function headOf(bytes: Uint8Array, from: number, end: number): number {
   if (end - from >= 4) {
     return ((bytes[from]! << 24) | (bytes[from + 1]! << 16) | (bytes[from + 2]! << 8) | bytes[from + 3]!) >>> 0;

@@ -7,7 +7,7 @@
 
 /** Capacity of the cache. A count is evicted once this many others have been stored after it. */
 const entriesMax = 1024;
-/** Smaller counts are cheap to recompute, and are not cached. */
+/** Key counts below this are cheap to recompute, and are not cached. */
 const keysMin = 256;
 
 export class RemainingCountCache {

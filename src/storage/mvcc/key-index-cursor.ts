@@ -1,11 +1,11 @@
 /**
- * A cursor that reads a range of the key index at one revision, in slices.
+ * A cursor that reads a range of the key index at one revision, in time slices.
  *
- * The index may change arbitrarily between slices if `pause()` is called first. It copies the current key, and the next
- * call seeks to it again. Without a pause, only changes that move no slots are allowed: tombstones, and puts of keys
- * that are already in the index. A key first put after `seek` is newer than the range's revision, so it does not matter
- * whether the cursor visits it. A compaction above the range's revision removes revisions that the cursor needs, so the
- * owner must check for that before resuming.
+ * The index may change arbitrarily between time slices if `pause()` is called first. It copies the current key, and the
+ * next call seeks to it again. Without a pause, only changes that move no B+tree slots are allowed: tombstones, and
+ * puts of keys that are already in the index. A key first put after `seek` is newer than the range's revision, so it
+ * does not matter whether the cursor visits it. A compaction above the range's revision removes revisions that the
+ * cursor needs, so the owner must check for that before resuming.
  */
 import { fail, latin1Of } from "../../platform/base/index.js";
 import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
@@ -42,7 +42,10 @@ export function isWithin(
 }
 
 export class KeyIndexCursor {
-  /* The current item, set by `next`. The key bytes are read-only, and valid only until a slot of the index moves. */
+  /*
+   * The current key and its revisions, set by `next`. The key bytes are read-only, and valid only until a key is
+   * inserted into or removed from the index's B+tree.
+   */
   keyBytes: Uint8Array = noBytes;
   keyStart = 0;
   keyEnd = 0;
@@ -50,7 +53,7 @@ export class KeyIndexCursor {
   modSub = 0;
   createMain = 0;
   version = 0;
-  /** Items found since `seek`. */
+  /** Number of keys found since `seek` that exist at the revision being read. */
   count = 0;
   /** Number of keys visited since `seek`, including those that do not exist at the revision. */
   visited = 0;
@@ -70,11 +73,11 @@ export class KeyIndexCursor {
   #positionLength = 0;
   #afterPosition = false;
   #paused = true;
-  /* The next slot to visit, and the slot at which the range ends in this leaf. */
+  /* The B+tree leaf and slot to visit next, and the slot at which the range ends in this leaf. */
   #leaf = 0;
   #slot = 0;
   #limit = 0;
-  /** True if a slot was visited since the cursor resumed. The last one visited is then `#slot` − 1. */
+  /** True if a slot of a B+tree leaf was visited since the cursor resumed. The last one visited is then `#slot` − 1. */
   #moved = false;
   #moves = 0;
 
@@ -194,7 +197,10 @@ export class KeyIndexCursor {
     return `${this.#atRevision} ${from.length} ${from}${latin1Of(this.#end, 0, this.#endLength)}`;
   }
 
-  /** Saves the position. Must be called before any change that may move index slots, if the cursor is to continue. */
+  /**
+   * Saves the cursor's position as a key. If the cursor is to continue, this must be called before any change that may
+   * move keys within the index's B+tree.
+   */
   pause(): void {
     if (this.#paused || this.#done) return;
     this.#paused = true;
@@ -264,7 +270,7 @@ export class KeyIndexCursor {
     this.#moves = tree.moves;
   }
 
-  /** Moves to a slot of a leaf, and determines where the range ends within that leaf. */
+  /** Moves to a slot of a B+tree leaf, and determines where the range ends within that leaf. */
   #enter(leaf: number, slot: number): void {
     const { tree, records, arena } = this.#parts;
     const count = tree.nodes.count(leaf);

@@ -49,7 +49,7 @@ export class GenerationTable {
   /** Total capacity of all chunks, in records. */
   #capacity = 0;
   #freeHead = 0;
-  /** Heads of dropped generation lists, waiting to be released by `sweep`. */
+  /** First record of each linked list of key generations that compaction dropped, waiting to be freed by `sweep`. */
   readonly #dropped: number[] = [];
 
   /* Results of the last read, put or tombstone. */
@@ -201,8 +201,9 @@ export class GenerationTable {
   }
 
   /**
-   * Drops the revisions that a compaction at `atMain` removes, and adds the one that it keeps (the newest ≤ `atMain`,
-   * if any) to `available`. Returns true if nothing is left of the key, in which case the caller must call `release`.
+   * Drops the key's revisions that a compaction at `atMain` removes, and adds the one that it keeps (the newest ≤
+   * `atMain`, if any) to `available`. Returns true if nothing is left of the key, in which case the caller must call
+   * `release`.
    */
   compact(id: number, atMain: number, available: RevisionSet): boolean {
     const record = this.#oldestKept(id, atMain);
@@ -248,12 +249,15 @@ export class GenerationTable {
     }
   }
 
-  /** Queues a key's record and all its older generations for `sweep`. The caller must release the key's bytes. */
+  /**
+   * Queues a key's record and all its older generations to be freed by `sweep`. The caller must release the key's
+   * bytes.
+   */
   release(id: number): void {
     this.#dropped.push(id);
   }
 
-  /** Releases up to `max` dropped records and history blocks and returns how many. */
+  /** Frees up to `max` generation records and revision history blocks that compaction dropped, and returns how many. */
   sweep(max: number): number {
     let swept = 0;
     while (swept < max && this.#dropped.length > 0) {

@@ -12,15 +12,18 @@ import type { WordList } from "./word-list.js";
 
 const two32 = 4294967296;
 const plainMax = 32;
-/** Capacities of the plain block classes. A growing history moves from each to the next. */
+/**
+ * Size classes, in revisions, for a history that fits in a single ("plain") block. A growing history moves from each to
+ * the next.
+ */
 const capacities = [1, 2, 3, 4, 6, 8, 12, 16, 24, plainMax] as const;
 const longCapacity = 64;
 const longHeaderWords = 2;
 const longClass = capacities.length;
-/** The class of the plain block for each count. */
+/** For each number of revisions, the size class of the single block that holds them. */
 const classOfCount = Uint8Array.from({ length: plainMax + 1 }, (_, count) => capacities.findIndex((c) => c >= count));
 
-/** Appends a revision to `into`, in the same three-word format that histories use. */
+/** Appends a revision to `into` as three words (main low, main high, sub), the format that `RevisionHistory` uses. */
 export function addRevision(into: WordList, main: number, sub: number): void {
   const at = into.allocate(3);
   into.words[at] = main % two32;
@@ -30,7 +33,10 @@ export function addRevision(into: WordList, main: number, sub: number): void {
 
 export class RevisionHistory {
   readonly #slab = new WordSlab([...capacities.map((c) => c * 3), longHeaderWords + longCapacity * 3]);
-  /** Heads of dropped chains. Long chains are rare, so this array stays small. */
+  /**
+   * First block of each linked chain of revision blocks that is waiting to be freed by `sweep`. Long chains are rare,
+   * so this array stays small.
+   */
   readonly #dropped: number[] = [];
   /** Result of the last `find`. */
   foundMain = 0;
@@ -40,7 +46,9 @@ export class RevisionHistory {
     return this.#slab.memoryBytes;
   }
 
-  /** Appends a revision to a history of `count` and returns its new reference. */
+  /**
+   * Appends a revision to the history at `ref`, which holds `count` revisions, and returns the history's new reference.
+   */
   append(ref: number, count: number, main: number, sub: number): number {
     const to = count < plainMax ? this.#reservePlain(ref, count) : this.#reserveLong(ref, count);
     const words = this.#slab.chunks[to >>> slabChunkShift]!;
@@ -113,7 +121,7 @@ export class RevisionHistory {
     else this.#dropped.push(ref);
   }
 
-  /** Releases up to `blocksMax` blocks of dropped chains and returns how many. */
+  /** Frees up to `blocksMax` blocks of the long revision histories that compaction dropped, and returns how many. */
   sweep(blocksMax: number): number {
     let swept = 0;
     while (swept < blocksMax && this.#dropped.length > 0) {
@@ -126,7 +134,10 @@ export class RevisionHistory {
     return swept;
   }
 
-  /** Returns a plain block that holds the `count` revisions and has space for one more. */
+  /**
+   * Returns a single block that holds the history's `count` revisions and has space for one more, moving them to a
+   * larger block if needed.
+   */
   #reservePlain(ref: number, count: number): number {
     const cls = classOfCount[count + 1]!;
     if (count === 0) return this.#slab.allocate(cls);
@@ -138,7 +149,10 @@ export class RevisionHistory {
     return to;
   }
 
-  /** Returns the newest long block, with space for one more revision. Converts a full plain block into a chain. */
+  /**
+   * Returns the newest block in a long history's linked chain, with space for one more revision. Converts a full
+   * single-block history into a chain.
+   */
   #reserveLong(ref: number, count: number): number {
     const words = this.#slab.chunks[ref >>> slabChunkShift]!;
     if (count > plainMax && words[(ref & slabChunkMask) + 1]! < longCapacity) return ref;
@@ -176,7 +190,9 @@ export class RevisionHistory {
     return count - lo;
   }
 
-  /** Shortens a chain to its newest `keep` revisions. The result is still a chain. */
+  /**
+   * Shortens a history stored as a linked chain of blocks to its newest `keep` revisions. The result is still a chain.
+   */
   #trimChain(ref: number, keep: number): void {
     let block = ref;
     let reached = 0;
@@ -199,7 +215,7 @@ export class RevisionHistory {
     }
   }
 
-  /** Copies the newest `keep` ≤ plainMax revisions of a history into the plain block `to`. */
+  /** Copies the newest `keep` revisions of a history, at most `plainMax`, into the single block `to`. */
   #copyNewest(ref: number, count: number, to: number, keep: number): void {
     const toAt = to & slabChunkMask;
     if (count <= plainMax) {

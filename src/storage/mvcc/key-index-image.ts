@@ -19,14 +19,15 @@ import { WordList } from "./word-list.js";
 const headWords = 7;
 const revisionWords = 3;
 const two32 = 4294967296;
-/** Limits for one image chunk, chosen so that it takes well under a millisecond. */
+/** Limits for one chunk of the serialized key index, chosen so that producing it takes well under a millisecond. */
 const imageChunkKeys = 2_000;
 const imageChunkWords = 64 << 10;
 const nothing = new Uint8Array(0);
 
 /**
- * Yields the image of the index as of a revision. Each chunk is valid until the next one is requested, and an empty one
- * lets the caller yield. Puts and deletes may happen between chunks, since they are newer, but compaction may not.
+ * Yields the serialized key index as of a revision, in chunks. Each chunk is valid until the next one is requested, and
+ * an empty one lets the caller yield. Puts and deletes may happen between chunks, since they are newer, but compaction
+ * may not.
  */
 export function* imageOf(index: KeyIndexParts, atRevision: number): Generator<Uint8Array> {
   const cursor = new KeyIndexCursor(index);
@@ -75,10 +76,10 @@ function addKey(
   blocks.addBytes(arena.chunks[ref >>> arenaChunkShift]!, start, start + length, blockWords(length));
 }
 
-/** Builds an index from the chunks of an image. Call `end` after the last chunk. */
+/** Builds a key index from the serialized chunks that `imageOf` produced. Call `end` after the last chunk. */
 export class KeyIndexLoader {
   readonly #index: KeyIndexParts;
-  /** Records of the leaf being filled. */
+  /** Key record IDs for the B+tree leaf that is being filled. */
   readonly #records = new Uint32Array(slotsMax);
   #count = 0;
 
@@ -92,7 +93,7 @@ export class KeyIndexLoader {
     const words = new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
     const end = 1 + words[0]!;
     const blocks = chunk.subarray(end * 4);
-    // Copy all blocks at once if they fit in an arena chunk. A longer key needs a dedicated one.
+    // Copy all the keys' bytes at once if they fit in one chunk of the key arena. A longer key needs a dedicated chunk.
     const fitsArenaChunk = blocks.length <= chunkBytes;
     const first = fitsArenaChunk ? arena.storeBlocks(blocks) : 0;
     for (let at = 1, block = 0; at < end;) {

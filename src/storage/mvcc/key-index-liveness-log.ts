@@ -7,7 +7,9 @@
  * below it.
  */
 
-/** Capacity of the buffer. One count scans all of it in about 0.2 ms. */
+/**
+ * Number of key creations and deletions that the ring buffer holds. Counting a range scans all of them in about 0.2 ms.
+ */
 const changesMax = 8192;
 
 export class LivenessLog {

@@ -101,7 +101,10 @@ export class ModelIndex {
     return available;
   }
 
-  /** Returns HashKV's keep set: the revisions that etcd's `compact` would keep, except tombstones. Changes nothing. */
+  /**
+   * Returns the revisions that HashKV treats as surviving compaction: those that etcd's `compact` would keep, except
+   * tombstones. Changes nothing.
+   */
   keep(atRevision: number): Set<string> {
     const available = new Set<string>();
     for (const generations of this.keys.values()) {

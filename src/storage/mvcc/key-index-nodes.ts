@@ -20,7 +20,7 @@ const nextAt = 2;
 const previousAt = 3;
 /** Number of live keys in the node's subtree. */
 const liveAt = 4;
-/** Total size of those keys and their values: the low word, then the high word. */
+/** Total size of the live keys in the node's subtree and of their values: the low word, then the high word. */
 const liveBytesAt = 5;
 const headsAt = 7;
 const valuesAt = headsAt + slotsMax;
@@ -95,7 +95,7 @@ export class KeyNodes {
     words[at + liveBytesAt + 1] = bytes / two32;
   }
 
-  /** Returns the number of live keys under the slots before `slot`. */
+  /** Returns the number of live (not deleted) keys under this B+tree node's slots before `slot`. */
   liveBefore(node: number, kind: NodeKind, slot: number): number {
     const words = this.#words(node);
     const values = (node & slabChunkMask) + valuesAt;
@@ -171,8 +171,9 @@ export class KeyNodes {
   }
 
   /**
-   * Returns a key's record in a leaf, or 0 if it is absent. Unlike `lowerBound`, this assumes that the prefix matches
-   * and compares the whole key at the end, which saves reading another key.
+   * Returns a key's record in a B+tree leaf, or 0 if it is absent. Unlike `lowerBound`, this assumes that the key
+   * starts with the prefix shared by the leaf's keys, and compares the whole key at the end, which saves reading
+   * another key.
    */
   find(leaf: number, bytes: Uint8Array, start: number, end: number): number {
     const words = this.#words(leaf);
@@ -235,14 +236,17 @@ export class KeyNodes {
     this.recountLive(leaf, leafKind);
   }
 
-  /** Appends a child without separator to an empty inner node. */
+  /** Adds the first child, which has no separator key, to an empty inner node of the B+tree. */
   insertFirstChild(inner: number, child: number): void {
     const at = inner & slabChunkMask;
     this.#words(inner)[at + countAt] = 1;
     this.#words(inner)[at + valuesAt] = child;
   }
 
-  /** Removes a slot without releasing its key bytes. The common prefix remains valid. */
+  /**
+   * Removes a slot from a B+tree node without releasing its key bytes. The prefix shared by the node's keys remains
+   * valid.
+   */
   remove(node: number, kind: NodeKind, slot: number): void {
     const words = this.#words(node);
     const at = node & slabChunkMask;
@@ -255,7 +259,10 @@ export class KeyNodes {
     words[at + countAt] = count - 1;
   }
 
-  /** Moves the slots from `first` on to the end of node `to`, whose keys must all be smaller. */
+  /**
+   * Moves the slots of B+tree node `from`, starting at slot `first`, to the end of node `to`, whose keys must all be
+   * smaller.
+   */
   moveTail(from: number, to: number, kind: NodeKind, first: number): void {
     const source = this.#words(from);
     const target = this.#words(to);
@@ -298,7 +305,10 @@ export class KeyNodes {
     if (next !== 0) this.#words(next)[(next & slabChunkMask) + previousAt] = previous;
   }
 
-  /** Recomputes the longest common prefix and all heads. */
+  /**
+   * Recomputes the longest prefix shared by the node's keys, and each slot's head (the four key bytes after that
+   * prefix).
+   */
   #rebuildHeads(node: number, kind: NodeKind): void {
     const count = this.count(node);
     if (count <= kind) return;
@@ -308,7 +318,7 @@ export class KeyNodes {
     this.#setPrefix(node, kind, first === last ? limit : this.#arena.commonLength(first, last, limit));
   }
 
-  /** Shortens the prefix, if necessary, so that the given key shares it. */
+  /** Shortens the prefix shared by the node's keys, if necessary, so that the given key also starts with it. */
   #shortenPrefix(node: number, kind: NodeKind, keyRef: number, keyLength: number): void {
     const prefix = this.#words(node)[(node & slabChunkMask) + prefixAt]!;
     const limit = Math.min(prefix, keyLength);

@@ -7,7 +7,7 @@
  */
 import { fail } from "../../platform/base/index.js";
 
-/** Slots per expected element. A load factor of 2/3 keeps probe sequences short. */
+/** Hash table slots per expected element. A load factor of 2/3 keeps probe sequences short. */
 const slotsPerElement = 1.5;
 
 function slotOf(main: number, sub: number, slots: number): number {

@@ -1,7 +1,7 @@
 /**
- * A pass over all keys, in slices, that either compacts the index or collects HashKV's keep set. Puts, tombstones and
- * reads may happen between steps, because anything they add is newer than the scan's revision. Two compactions must not
- * overlap.
+ * A pass over all keys, in time slices, that either compacts the key index or, for HashKV, only collects the revisions
+ * that a compaction would keep (the keep set). Puts, tombstones and reads may happen between steps, because anything
+ * they add is newer than the scan's revision. Two compactions must not overlap.
  */
 import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
 import { copyInto } from "./key-index-cursor.js";
@@ -9,9 +9,14 @@ import { leafKind, slotsMax } from "./key-index-nodes.js";
 import { RevisionSet } from "./key-index-revision-set.js";
 import type { KeyIndexParts } from "./key-index-tree.js";
 
-/** Number of keep set slots that can be prefaulted in the time it takes to process one key. */
+/**
+ * Number of hash table slots, in the set of kept revisions, whose memory can be prefaulted in the time it takes to
+ * process one key.
+ */
 const slotsPerKey = 16;
-/** Dropped records and history blocks that are released after each leaf of a compaction. */
+/**
+ * Maximum number of dropped generation records and revision history blocks to free after compacting each B+tree leaf.
+ */
 const sweepAfterLeaf = 4 * slotsMax;
 
 export class KeyIndexScan {
@@ -32,7 +37,10 @@ export class KeyIndexScan {
   readonly #dead = new Uint8Array(slotsMax);
   readonly #deadRecords = new Uint32Array(slotsMax);
 
-  /** Compacts if `drop` is set. Otherwise only collects the keep set. */
+  /**
+   * Compacts the key index if `drop` is set. Otherwise only collects the revisions that a compaction would keep, for
+   * HashKV.
+   */
   constructor(parts: KeyIndexParts, atRevision: number, drop: boolean) {
     this.#parts = parts;
     this.#atRevision = atRevision;
@@ -54,8 +62,8 @@ export class KeyIndexScan {
   }
 
   /**
-   * Walks leaves from the current position until the budget is spent or keys are removed, which may move slots. Returns
-   * the amount of work done.
+   * Walks B+tree leaves from the current position until about `keysMax` keys are processed or keys are removed, which
+   * may move other keys within the tree. Returns the amount of work done.
    */
   #walk(keysMax: number): number {
     const { tree, records } = this.#parts;

@@ -13,7 +13,7 @@ import type { LivenessLog } from "./key-index-liveness-log.js";
 import { innerKind, KeyNodes, leafKind, slotsMax, type NodeKind } from "./key-index-nodes.js";
 
 const half = slotsMax / 2;
-/** A node with at most this many slots is merged with a neighbor, if the result has at most `mergedMax`. */
+/** A B+tree node with at most this many used slots is merged with a neighbor, if the result has at most `mergedMax`. */
 const mergeBelow = slotsMax / 4;
 const mergedMax = (slotsMax * 3) / 4;
 /** Maximum tree height. With 64 slots per node, at least a quarter full, this is far more than 2^32 records need. */
@@ -176,7 +176,10 @@ export class KeyTree {
     this.#insertChild(this.#height - 1, right, separator, length);
   }
 
-  /** Inserts a child and its separator after the path's slot at `depth`, splitting full nodes upward. */
+  /**
+   * Inserts a child and its separator key after the slot that the last `descend` chose at `depth`, splitting full nodes
+   * upward.
+   */
   #insertChild(depth: number, child: number, separator: number, length: number): void {
     if (depth < 0) {
       this.#growRoot(child, separator, length);
@@ -217,7 +220,10 @@ export class KeyTree {
     this.#height++;
   }
 
-  /** Merges a small node with a sibling, or removes it if it is empty. Its parent is on the path at `depth`. */
+  /**
+   * Merges a small node with a sibling, or removes it if it is empty. Its parent is the node that the last `descend`
+   * visited at `depth`.
+   */
   #rebalance(node: number, depth: number, kind: NodeKind): void {
     if (depth < 0) {
       this.#shrinkRoot();

@@ -74,7 +74,10 @@ export class KeyIndex {
     return this.tree.live;
   }
 
-  /** Returns the number of live keys in a range. The end is as in `KeyIndexCursor.seek`, but must not be empty. */
+  /**
+   * Returns the number of live keys in a range. A range end of a single zero byte means no upper bound. The range end
+   * must not be empty.
+   */
   liveBetween(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): number {
     const until = isOpenEnd(bytes, endStart, endEnd)
       ? this.tree.live
@@ -82,7 +85,9 @@ export class KeyIndex {
     return Math.max(0, until - this.tree.liveBefore(bytes, keyStart, keyEnd, false));
   }
 
-  /** Like `liveBetween`, but returns the total size of the keys and their values. */
+  /**
+   * Returns the total size of the live keys in a range and of their values. The range is given as for `liveBetween`.
+   */
   liveBytesBetween(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): number {
     const until = isOpenEnd(bytes, endStart, endEnd)
       ? this.tree.liveBytes
@@ -169,7 +174,10 @@ export class KeyIndex {
     return new KeyIndexScan(this, atRevision, true);
   }
 
-  /** Starts a scan that collects HashKV's keep set at `atRevision` without changing the index. */
+  /**
+   * Starts a scan that collects, for HashKV, the revisions that a compaction at `atRevision` would keep. The index is
+   * not changed.
+   */
   keep(atRevision: number): KeyIndexScan {
     return new KeyIndexScan(this, atRevision, false);
   }

@@ -1,7 +1,7 @@
 /**
- * Reads a range at a fixed revision, in slices. Puts and deletes may happen between slices; they have higher revisions
- * and are not seen. A compaction above the scan's revision removes data that it needs, so before resuming a scan, its
- * owner must check that `revision` is still at or above the compaction revision.
+ * Reads a range at a fixed revision, in time slices. Puts and deletes may happen between time slices; they have higher
+ * revisions and are not seen. A compaction above the scan's revision removes data that it needs, so before resuming a
+ * scan, its owner must check that `revision` is still at or above the compaction revision.
  */
 import { assert, fail } from "../../platform/base/index.js";
 import { emptyRecordView, type Backend } from "../backend/index.js";
@@ -20,7 +20,10 @@ import { readIndexed } from "./indexed-record.js";
 /** Keys visited per cursor call. Kept small, because keys that do not exist at the revision are skipped silently. */
 const visitMax = 16;
 
-/** Phases of a scan. In `More`, the limit has been reached and the scan looks for one more record within the bounds. */
+/**
+ * Phases of a range scan. In `More`, the limit has been reached and the scan looks for one more record that passes the
+ * mod and create revision filters.
+ */
 const Phase = { Records: 0, More: 1, Count: 2, Done: 3 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
@@ -38,7 +41,7 @@ export class RangeScan {
   #revision = 0;
   #limit = Infinity;
   #bounds: RevisionBounds | null = null;
-  /** Used only with bounds: true if a matching record exists beyond the limit. */
+  /** True if a matching record exists beyond the limit. Used only when the range has mod or create revision filters. */
   #hasMore = false;
   #keysOnly = false;
   #returned = 0;
@@ -46,7 +49,10 @@ export class RangeScan {
   #visitedBefore = 0;
   /** If true, all remaining keys are counted. Otherwise the scan only checks whether one more exists. */
   #countsAll = false;
-  /** The count that the previous page cached, or NaN if there is none. */
+  /**
+   * Number of keys in this range, as cached when the previous page of a paginated list was read, or NaN if there is
+   * none.
+   */
   #knownCount = Number.NaN;
   /** Cache key of the range that the next page would request, and the number of keys before that range. */
   #nextPageKey: string | null = null;
@@ -110,7 +116,7 @@ export class RangeScan {
     return status;
   }
 
-  /** Reads one slice. Returns true when the range is complete. */
+  /** Reads records into `sink` for one time slice, as bounded by `limits`. Returns true when the range is complete. */
   next(sink: RangeSink, limits: SliceLimits): boolean {
     assert(this.#phase !== Phase.Done, "mvcc: next called on a finished range scan");
     const { compactRevision } = this.#revisions;
@@ -137,7 +143,7 @@ export class RangeScan {
     return this.#phase === Phase.Done;
   }
 
-  /** Passes records to the sink. Returns the slice's remaining key budget. */
+  /** Passes the next records to the sink. Returns how many more keys may be visited in this time slice. */
   #nextRecords(sink: RangeSink, keysMax: number, bytesMax: number): number {
     let keys = keysMax;
     let bytes = 0;
@@ -163,7 +169,10 @@ export class RangeScan {
     return 0;
   }
 
-  /** Like `#nextRecords`, but passes only the records' revisions. */
+  /**
+   * Passes the revisions of the next records to the sink, which reads the records itself. Returns how many more keys
+   * may be visited in this time slice.
+   */
   #nextRecordRefs(sink: RangeSink, keysMax: number, bytesMax: number): number {
     const cursor = this.#cursor;
     let keys = keysMax;
@@ -192,8 +201,8 @@ export class RangeScan {
   }
 
   /**
-   * Checks whether a matching record exists beyond the limit; without bounds, this is left to the count. Returns the
-   * slice's remaining key budget.
+   * Checks whether a matching record exists beyond the limit. Without mod or create revision filters, this is left to
+   * the counting phase. Returns how many more keys may be visited in this time slice.
    */
   #lookForMore(keysMax: number): number {
     if (this.#bounds === null) {

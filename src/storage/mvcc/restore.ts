@@ -1,6 +1,6 @@
 /**
- * Restores the key index in slices, either from all records of the `key` bucket or from a checkpoint and the records
- * after it. Also determines the current and compaction revisions.
+ * Restores the key index in time slices, either from all records of the `key` bucket or from a key index checkpoint and
+ * the records after it. Also determines the current and compaction revisions.
  */
 import { Bucket, checksumsModulus, metaKey, RevisionKeyReader, type RecordVisitor } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
@@ -9,7 +9,7 @@ import { CheckpointError, type IndexCheckpoint } from "./index-checkpoint.js";
 import type { KeyIndex } from "./key-index.js";
 import { KeyValueReader } from "./key-value.js";
 
-/** Limits for one slice, which takes a few milliseconds. */
+/** Limits on the records read in one time slice, which takes a few milliseconds. */
 const slice = { records: 1_000, bytes: 4 << 20 } as const;
 
 class IndexBuilder implements RecordVisitor {
@@ -17,7 +17,7 @@ class IndexBuilder implements RecordVisitor {
   readonly #keyLeases: KeyLeases | undefined;
   readonly #record = new KeyValueReader();
   lastMain: number;
-  /** Digest of the records visited so far. */
+  /** Number of records visited so far, and the sum of their checksums. */
   count = 0;
   sum = 0;
 
@@ -60,8 +60,9 @@ export async function restoreIndex(index: KeyIndex, options: HistoryOptions): Pr
 }
 
 /**
- * Like `restoreIndex`, but starts from a checkpoint. Throws `CheckpointError` if it does not match this database, in
- * which case the index and the lease attachments must be discarded.
+ * Builds the key index from a checkpoint file and the records after it, and returns the last main revision. Throws
+ * `CheckpointError` if the checkpoint does not match this database, in which case the index and the lease attachments
+ * must be discarded.
  */
 export async function restoreFrom(
   checkpoint: IndexCheckpoint,
@@ -81,7 +82,7 @@ export async function restoreFrom(
   return lastMain;
 }
 
-/** Adds the records after a revision. */
+/** Adds the `key` bucket's records above revision `after` to the key index. */
 async function addRecords(index: KeyIndex, options: HistoryOptions, after: number): Promise<IndexBuilder> {
   const { backend, keyLeases, yield: yieldNow } = options;
   const builder = new IndexBuilder(index, keyLeases, after);

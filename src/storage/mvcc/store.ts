@@ -33,7 +33,10 @@ const visitMax = 1024;
 /** In a large transaction, `keysChanging` is called each time this many more changes have been made. */
 const changesPerNotification = 1024;
 
-/** The changes of the current or just ended transaction, read from the backend's overlay. */
+/**
+ * The changes of the current or just ended transaction, read from the backend's in-memory buffer of writes that are not
+ * yet on disk.
+ */
 class Changes implements TxnChanges {
   readonly #backend: Backend;
   #deletes = new Uint8Array(64);
@@ -90,8 +93,8 @@ export class MvccStore implements Revisions {
   }
 
   /**
-   * Builds the store from the backend's records, in slices. Throws `CheckpointError` if the given checkpoint does not
-   * match them.
+   * Builds the store from the backend's records, in time slices. Throws `CheckpointError` if the given key index
+   * checkpoint does not match them.
    */
   static async open(options: MvccStoreOptions): Promise<MvccStore> {
     const store = new MvccStore(options);
@@ -235,7 +238,10 @@ export class MvccStore implements Revisions {
     if (this.findKey(bytes, start, end, this.visibleRevision)) this.#deleteKey(bytes, start, end);
   }
 
-  /** Starts a `deleteRange` in slices. Call `deleteNext` until it returns −1, and make no other changes until then. */
+  /**
+   * Starts a range delete that runs in time slices. Call `deleteNext` until it returns −1, and make no other changes
+   * until then.
+   */
   beginDeleteRange(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): void {
     assert(this.#inTxn, "mvcc: delete outside a write transaction");
     this.#deleteCursor.seek(bytes, keyStart, keyEnd, bytes, endStart, endEnd, this.visibleRevision);
@@ -350,7 +356,10 @@ export class MvccStore implements Revisions {
     return this.#index.version;
   }
 
-  /** Like `findKey`, but also points `into` at the marshaled mvccpb.KeyValue, until the next store or backend call. */
+  /**
+   * Looks up a key at `revision` (≤ 0 for the latest visible one) and returns whether it exists. If so, sets the
+   * `found…` getters and points `into` at the marshaled mvccpb.KeyValue, until the next store or backend call.
+   */
   readKey(bytes: Uint8Array, keyStart: number, keyEnd: number, revision: number, into: RecordView): boolean {
     if (!this.findKey(bytes, keyStart, keyEnd, revision)) return false;
     readIndexed(this.#backend, this.#index.modMain, this.#index.modSub, into);
@@ -363,9 +372,9 @@ export class MvccStore implements Revisions {
   }
 
   /**
-   * Returns the parts of a checkpoint at this revision, each as a sequence of chunks. A chunk is valid until the next
-   * one is requested. Entries may be applied between chunks, but no compaction may run. If a snapshot is installed, the
-   * remaining chunks are invalid.
+   * Returns the two parts of a key index checkpoint at this revision (the index, and the keys with leases), each as a
+   * sequence of chunks. A chunk is valid until the next one is requested. Entries may be applied between chunks, but no
+   * compaction may run. If a snapshot is installed, the remaining chunks are invalid.
    */
   checkpointParts(revision: number): readonly Iterable<Uint8Array>[] {
     const { keyLeases } = this.#options;

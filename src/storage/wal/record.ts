@@ -12,7 +12,7 @@ const Kind = { HardState: 4, SnapshotMark: 5, Entries: 6 } as const;
 
 const headerBytes = 24;
 const entriesHeadBytes = 16;
-/** Snapshot mark flag: the snapshot was installed from a peer, and the WAL restarts after it. */
+/** Flag of a WAL snapshot record: the snapshot was installed from a peer, and the WAL restarts after it. */
 const flagInstall = 1;
 /** Maximum size of one append, which is written to disk as a single batch. */
 const appendBytesMax = 2 ** 30 - 4096;
@@ -20,10 +20,10 @@ const two32 = 2 ** 32;
 const bufferBytesMin = 16 << 10;
 /** A buffer larger than this is released after use. */
 const bufferBytesKept = 4 << 20;
-/** Up to this many end offsets are copied one by one, which avoids allocating a view. */
+/** For a batch of up to this many entries, their end offsets are copied one by one, which avoids allocating a view. */
 const endsCopiedSingly = 16;
 
-/** Builds the records of one append. */
+/** Encodes the records of one WAL append into a reusable buffer. */
 export class RecordWriter {
   bytes = new Uint8Array(bufferBytesMin);
   #view = new DataView(this.bytes.buffer);

@@ -1,11 +1,11 @@
 /**
- * The member's write-ahead log. It makes entries, the HardState and snapshot marks durable before they are acted on.
- * This file encodes the records, with one native call per append. Rust threads do the disk I/O.
+ * The member's write-ahead log. It makes entries, the HardState and snapshot records (marks) durable before they are
+ * acted on. This file encodes the records, with one native call per append. Rust threads do the disk I/O.
  *
  * Thread: the main thread.
  *
- * Invariants: tokens never decrease from one append to the next, and `onDurable(token)` means that all data up to that
- * token has been synced. Nothing is acknowledged after `onFatal`.
+ * Invariants: the caller numbers each append with a token. Tokens never decrease from one append to the next, and
+ * `onDurable(token)` means that all data up to that token has been synced. Nothing is acknowledged after `onFatal`.
  */
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -33,17 +33,20 @@ import { readStats, type WalStats } from "./stats.js";
 
 export interface WalOptions {
   readonly dir: string;
-  /** Size of a segment. Default: 64 MiB. */
+  /** Size of one WAL segment file. Default: 64 MiB. */
   readonly segmentBytes?: number;
   /** --unsafe-no-fsync: acknowledge writes without waiting for them to reach the disk. */
   readonly unsafeNoFsync?: boolean;
   /** Whether to bypass the page cache (O_DIRECT) if the file system allows it. Default: true. */
   readonly direct?: boolean;
-  /** Interval between attempts to prepare a segment on a full disk. Default: 1,000. */
+  /** Interval between attempts to preallocate the next WAL segment file on a full disk. Default: 1,000. */
   readonly spaceRetryMs?: number;
   /** How long the writer thread spins for more work before it sleeps. Default: 0. */
   readonly spinUs?: number;
-  /** Called when all appends with this token or a lower one are durable. One call may cover many appends. */
+  /**
+   * Called when all appends numbered `token` or lower are durable. The caller of `append` chooses these numbers. One
+   * call may cover many appends.
+   */
   readonly onDurable: (token: number) => void;
   /** Called once if writing fails. The member must stop. */
   readonly onFatal: (error: WalError) => void;
@@ -72,7 +75,8 @@ export interface WalAppend {
 }
 
 /**
- * Receives the WAL's contents: the newest snapshot mark, the HardState, then the entries after the mark without gaps.
+ * Receives the WAL's contents: the newest snapshot record, the HardState, then the Raft entries after that snapshot,
+ * without gaps.
  */
 export interface ReplayVisitor {
   snapshotMark(mark: SnapshotMark): void;
@@ -151,7 +155,7 @@ export class Wal {
     return this.#recovered.cut ?? null;
   }
 
-  /** Index of the last entry when the WAL was opened, or of the snapshot mark if it had no entries. */
+  /** Index of the last entry when the WAL was opened, or of the newest snapshot record if it had no entries. */
   get recoveredLastIndex(): number {
     return this.#recovered.lastIndex;
   }
@@ -180,9 +184,9 @@ export class Wal {
   }
 
   /**
-   * Like `append`, but if the WAL is idle and the disk has been fast recently, writes and syncs on the calling thread,
-   * which takes about 0.1 ms. Returns true if it did: everything up to the token is then durable, and `onDurable` is
-   * not called for it.
+   * Appends entries and the HardState atomically, as `append` does. If the WAL is idle and the disk has been fast
+   * recently, it writes and syncs on the calling thread, which takes about 0.1 ms. Returns true if it did: all appends
+   * numbered up to `work.token` are then durable, and `onDurable` is not called for this one.
    */
   appendInline(work: WalAppend): boolean {
     this.#encode(work);
@@ -194,7 +198,7 @@ export class Wal {
     return isDurable;
   }
 
-  /** Appends a snapshot mark, which records that the entries up to it are durable in the store. */
+  /** Appends a snapshot record, which states that the Raft entries up to `mark.index` are durable in the store. */
   appendSnapshotMark(mark: SnapshotMark, token: number): number {
     this.#encoder.snapshotMark({ ...mark, install: false, confState: encodeRaftConfState(mark.confState) });
     return this.#send(token);
@@ -229,7 +233,7 @@ export class Wal {
     return waiting;
   }
 
-  /** Allows entries up to `index` to be removed. Entries after the newest snapshot mark are always kept. */
+  /** Allows entries up to `index` to be removed. Entries after the newest snapshot record are always kept. */
   release(index: number): void {
     this.#opened().release(index);
   }
@@ -257,7 +261,7 @@ export class Wal {
     this.#recovered = recovered;
     this.#handle = handle;
     if (!recovered.direct && (this.#options.direct ?? true)) this.#options.onBuffered?.("O_DIRECT: invalid argument");
-    // A wakeup may have arrived before the handle was set.
+    // The Rust writer thread may have signaled progress before the handle was set.
     this.#poll();
   }
 
