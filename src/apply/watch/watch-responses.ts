@@ -103,7 +103,7 @@ export class WatchResponses {
     return !stream.writableRequested || (stream.unreadBytes < streamBytesMax && this.#unreadBytes < totalBytesMax);
   }
 
-  /** Resets the stream's unread bytes. Called when its client has read everything, or the stream has closed. */
+  /** Resets the stream's unread bytes. Called when its send buffer has nearly drained, or it has closed. */
   markRead(stream: WatchStream): void {
     if (stream.writableRequested) this.#unreadBytes -= stream.unreadBytes;
     stream.writableRequested = false;
