@@ -145,6 +145,6 @@ function excludes(a: Segment, b: Segment): boolean {
  * which is needed to prove that a backup is a prefix of a member's log.
  */
 export function newestSegments<T extends Segment>(segments: readonly T[], count: number): T[] {
-  const request = segments.findLastIndex(({ kind }) => kind === "request");
-  return segments.filter((_, i) => i >= segments.length - count || i === request);
+  const lastRequestAt = segments.findLastIndex(({ kind }) => kind === "request");
+  return segments.filter((_, i) => i >= segments.length - count || i === lastRequestAt);
 }

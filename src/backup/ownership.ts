@@ -16,6 +16,7 @@ export interface MemberLog {
   lineage(): Promise<readonly Segment[]>;
 }
 
+/** Which histories in a backup location belong to this cluster, and whether it may write there. */
 export interface Ownership {
   /** Histories that are proven to be prefixes of the member's log. The first is the one to continue. */
   readonly own: readonly History[];

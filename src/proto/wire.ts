@@ -166,6 +166,7 @@ export class WireReader {
     return stop;
   }
 
+  /** Ends the nested message that was last entered. */
   leave(): void {
     this.#depth++;
   }

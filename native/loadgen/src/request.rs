@@ -45,7 +45,7 @@ pub enum Call {
     },
     /// Counts the keys.
     Count,
-    /// Grants lease n.
+    /// Grants a lease whose ID is derived from the number of the request.
     Grant {
         ttl: u64,
     },

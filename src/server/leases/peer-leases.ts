@@ -31,7 +31,7 @@ interface KeysRequest {
 
 export class PeerLeases implements LeaseListener {
   readonly #options: PeerLeasesOptions;
-  #waiting: Attempt[] = [];
+  #pendingRetries: Attempt[] = [];
   readonly #keysRequests = new Map<number, KeysRequest>();
   #token = 0;
 
@@ -62,9 +62,9 @@ export class PeerLeases implements LeaseListener {
   }
 
   leasesChanged(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const attempt of waiting) if (!attempt()) this.#waiting.push(attempt);
+    const waiting = this.#pendingRetries;
+    this.#pendingRetries = [];
+    for (const attempt of waiting) if (!attempt()) this.#pendingRetries.push(attempt);
   }
 
   /** Called with each chunk of requested lease keys from the apply thread. */
@@ -83,7 +83,7 @@ export class PeerLeases implements LeaseListener {
       return true;
     };
     if (attempt()) return;
-    if (this.#waiting.length < waitingMax) this.#waiting.push(attempt);
+    if (this.#pendingRetries.length < waitingMax) this.#pendingRetries.push(attempt);
     else done(null);
   }
 
