@@ -48,6 +48,8 @@ export interface LoadSettings {
   readonly streams: number;
   /** Offered requests per second, or 0 for a closed loop. */
   readonly rate: number;
+  /** Whether requests arrive at random, as a Poisson process. By default they are evenly spaced. */
+  readonly isPoisson?: boolean;
   readonly warmupMs: number;
   readonly measureMs: number;
   readonly keys: number;
@@ -85,7 +87,8 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
   const args = { address: target.address, pid: target.pids.join(), call, connections, streams, rate, keys, seed };
   const more = { "warmup-ms": warmupMs, "measure-ms": measureMs, "value-bytes": settings.valueBytes, latencies };
   const { prefix, token, whileFile, timelineFile } = settings;
-  const given = { prefix, token, while: whileFile, timeline: timelineFile, ...target.tls };
+  const poisson = settings.isPoisson === true ? 1 : undefined;
+  const given = { prefix, token, poisson, while: whileFile, timeline: timelineFile, ...target.tls };
   const list = Object.entries({ ...args, ...more, ...given })
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${name}=${value}`);

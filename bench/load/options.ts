@@ -55,7 +55,7 @@ export const usage = `npm run bench -- [options]
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
                     slow (one run, under 10 minutes)
-  --page            measure all results of docs/benchmarks.md and update it (about 20 minutes); with --kubernetes,
+  --page            measure all results of docs/benchmarks.md and update it (about 25 minutes); with --kubernetes,
                     update only the Kubernetes results
   --turns N         number of runs of each server (default 3)
   --seconds S       measurement time per scenario (default 4)

@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- --page`: measures all results of docs/benchmarks.md in one invocation and writes them to that page.
- * The sizes are chosen so that this takes about 20 minutes on an idle machine.
+ * The sizes are chosen so that this takes about 25 minutes on an idle machine.
  */
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,13 +25,13 @@ const parts: readonly Part[] = [
     title: "One member",
     members: 1,
     runs: 3,
-    only: ["put-100x10", "put-10x10", "put-1x1", "put-10k", "get-linearizable"],
+    only: ["put-100x10", "put-10x10", "put-1x1", "put-200", "put-10k", "get-linearizable"],
   },
   {
     title: "Three members",
     members: 3,
     runs: 3,
-    only: ["put-100x10", "put-1x1", "follower-100x10", "follower-1x1", "put-2k", "get-linearizable"],
+    only: ["put-100x10", "put-1x1", "follower-100x10", "follower-1x1", "put-200", "put-2k", "get-linearizable"],
   },
   {
     title: "Leader failover",

@@ -35,6 +35,8 @@ export interface Scenario {
   readonly rate: number;
   /** Warm-up time, as a multiple of the --warmup option. */
   readonly warmups: number;
+  /** Measurement time, as a multiple of the --seconds option. */
+  readonly durations: number;
   readonly goals: Goals;
 }
 
@@ -48,11 +50,14 @@ const scenario = (name: string, title: string, overrides: Partial<Scenario>): Sc
   streams: 10,
   rate: 0,
   warmups: 1,
+  durations: 1,
   goals: {},
   ...overrides,
 });
 
 const singleClient = { connections: 1, streams: 1 };
+/** The load of a typical production cluster. It runs longer, to collect enough samples for a p99. */
+const ordinaryPuts = { rate: 200, connections: 9, warmups: 3, durations: 2, goals: { cpu: { max: 0.75, aim: 0.5 } } };
 const throughputGoal = { rate: { min: 2.5 } };
 
 /** Scenarios for a single server. */
@@ -62,6 +67,7 @@ export const serverScenarios: readonly Scenario[] = [
   }),
   scenario("put-10x10", "put, 10 × 10", { connections: 10, goals: throughputGoal }),
   scenario("put-1x1", "put, 1 × 1", { ...singleClient, goals: { mean: { max: 0.85, aim: 0.6 } } }),
+  scenario("put-200", "put, 200/s offered", ordinaryPuts),
   scenario("put-10k", "put, 10,000/s offered", {
     rate: 10_000,
     goals: { p99Ms: { max: 5 }, fastFsyncs: { min: 0.99 } },
@@ -87,6 +93,7 @@ export const clusterScenarios: readonly Scenario[] = [
   scenario("put-100x10", "put at the leader, 100 × 10", { goals: manyPuts }),
   scenario("follower-100x10", "put through a follower, 100 × 10", { destination: "follower", goals: manyPuts }),
   scenario("follower-1x1", "put through a follower, 1 × 1", { ...sequentialPuts, destination: "follower" }),
+  scenario("put-200", "put at all members, 200/s offered", { ...ordinaryPuts, destination: "all" }),
   scenario("put-2k", "put at all members, 2,000/s offered", { destination: "all", rate: 2000, connections: 10 }),
   scenario("get-linearizable", "get, linearizable, at all members, 100 × 10", {
     call: "range",
@@ -102,7 +109,7 @@ export const clusterScenarios: readonly Scenario[] = [
 /** Results of all scenarios in one run on one server or cluster. */
 export interface ServerRun {
   /**
-   * Fraction of WAL fsyncs that took at most 1 ms during the fixed-rate scenario (10,000 puts per second on a single
+   * Fraction of WAL fsyncs that took at most 1 ms during the last fixed-rate scenario (10,000 puts per second on a single
    * server).
    */
   readonly fastFsyncShare: number;
@@ -188,7 +195,7 @@ async function measure(
   options: BenchOptions,
   tools: Tools,
 ): Promise<LoadResult> {
-  const { call, connections, streams, rate, warmups } = each;
+  const { call, connections, streams, rate, warmups, durations } = each;
   const { warmupMs, measureMs, keys, valueBytes, seed } = options;
   const { dir } = tools;
   const settings = {
@@ -196,8 +203,9 @@ async function measure(
     connections,
     streams,
     rate,
+    isPoisson: true,
     warmupMs: warmupMs * warmups,
-    measureMs,
+    measureMs: measureMs * durations,
     keys,
     valueBytes,
     seed,

@@ -122,7 +122,7 @@ const clippy = cargo(
 );
 
 /** Excludes the examples, which clippy checks. */
-const cargoTest = cargo("test", "-p", "etcd-core", "--locked", "--lib", "--tests");
+const cargoTest = cargo("test", "-p", "etcd-core", "-p", "etcd-loadgen", "--locked", "--lib", "--tests");
 
 /** Returns all suites. */
 export function allSuites(): readonly Suite[] {

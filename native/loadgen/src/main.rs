@@ -22,6 +22,7 @@
 //! Options:
 //!
 //! - `rate=0` selects the closed loop, in which every connection keeps `streams` requests in flight.
+//! - `poisson=1` gives the open loop Poisson arrivals instead of evenly spaced ones.
 //! - `total` ends the run after that many requests, all of which are measured.
 //! - `while` ends the measurement as soon as that file is removed, or after `measure-ms` at the latest.
 //! - `pid` is the server process. Its CPU time is sampled at the start and end of the measurement.
@@ -47,6 +48,7 @@
 //!   ttl=N]`: see watch.rs. The last file is the one written by a `grant` run.
 //! - `call=kubernetes [event-ttl=3600]`: simulates a kube-apiserver; see kubernetes/mod.rs.
 
+mod arrivals;
 mod calls;
 mod connection;
 mod cpu_time;
@@ -107,6 +109,7 @@ fn unary(arguments: &Arguments, addresses: Vec<SocketAddr>) {
         warmup: arguments.milliseconds("warmup-ms", 1000),
         measure: arguments.milliseconds("measure-ms", 4000),
         rate: arguments.number("rate", 0),
+        is_poisson: arguments.number("poisson", 0) != 0,
         keys: arguments.number("keys", 500_000).max(1),
         first: arguments.number("first", 0),
         prefix: match arguments.text("prefix") {

@@ -1,6 +1,7 @@
 //! The main loop for unary calls. It keeps a fixed number of requests in flight (closed loop) or sends them at a fixed
 //! rate (open loop), and records the responses within the measurement window.
 
+use crate::arrivals::Arrivals;
 use crate::connection::{Completion, Connection};
 use crate::cpu_time::{self, Sample, TICKS_PER_SECOND, ThreadCpu};
 use crate::request::{Call, Requests};
@@ -33,6 +34,8 @@ pub struct Settings {
     pub warmup: Duration,
     pub measure: Duration,
     pub rate: u64,
+    /// Whether the open loop has Poisson arrivals instead of evenly spaced ones.
+    pub is_poisson: bool,
     pub keys: u64,
     /// Number of the first fill transaction.
     pub first: u64,
@@ -91,6 +94,7 @@ struct Run<'a> {
     random: u64,
     /// Number of requests sent so far.
     sent: u64,
+    arrivals: Arrivals,
     ended: Vec<Completion>,
     window: Window,
     /// When to next check `while_file`.
@@ -117,7 +121,7 @@ pub fn run(settings: &Settings) -> Outcome {
     let pacer_token = Token(run.connections.len());
     let pacer = (settings.rate > 0).then(|| {
         let waker = Waker::new(poll.registry(), pacer_token).expect("waker");
-        Pacer::start(waker, run.origin, settings.rate)
+        Pacer::start(waker, run.origin, run.arrivals.clone())
     });
     let mut events = Events::with_capacity(1024);
     run.start();
@@ -166,6 +170,11 @@ impl<'a> Run<'a> {
             origin_us: cpu_time::epoch_us(),
             random: settings.seed,
             sent: 0,
+            arrivals: if settings.is_poisson {
+                Arrivals::poisson(settings.rate, settings.seed)
+            } else {
+                Arrivals::uniform(settings.rate)
+            },
             ended: Vec::new(),
             window,
             next_file_check: 0,
@@ -313,19 +322,17 @@ impl<'a> Run<'a> {
         !path.exists()
     }
 
-    /// Sends the requests that are due in the open loop. Request i, counted from 0, is due at i / rate and uses the
-    /// next connection with capacity.
+    /// The open loop: sends each request that is due on the next connection with capacity.
     fn send_due(&mut self) {
-        let due =
-            1 + (u128::from(self.now()) * u128::from(self.settings.rate) / NANOSECONDS) as u64;
+        let now = self.now();
         let count = self.connections.len();
         let mut tried = 0;
-        while self.sent < due && tried < count {
+        while self.arrivals.due() <= now && tried < count {
             let at = self.sent as usize % count + tried;
             let at = if at < count { at } else { at - count };
-            let begin =
-                (u128::from(self.sent) * NANOSECONDS / u128::from(self.settings.rate)) as u64;
+            let begin = self.arrivals.due();
             if self.connections[at].in_flight() < OPEN_STREAMS_MAX && self.send(at, begin) {
+                self.arrivals.advance();
                 self.connections[at].wire.flush();
                 tried = 0;
             } else {
@@ -373,7 +380,6 @@ impl<'a> Run<'a> {
     }
 }
 
-const NANOSECONDS: u128 = 1_000_000_000;
 pub const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Returns the SplitMix64 output for `state`. The next state is `state + GOLDEN`.
@@ -391,22 +397,17 @@ struct Pacer {
 }
 
 impl Pacer {
-    fn start(waker: Waker, origin: Instant, rate: u64) -> Pacer {
+    fn start(waker: Waker, origin: Instant, mut arrivals: Arrivals) -> Pacer {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         let thread = std::thread::spawn(move || {
-            let mut due = 0u64;
             while !stopped.load(Ordering::Relaxed) {
-                due += 1;
-                let at =
-                    Duration::from_nanos((u128::from(due) * NANOSECONDS / u128::from(rate)) as u64);
-                let now = origin.elapsed();
-                if at > now {
-                    std::thread::sleep(at - now);
-                } else {
-                    // Running late: use one wake-up for all requests that are due by now.
-                    due = (now.as_nanos() * u128::from(rate) / NANOSECONDS) as u64;
+                // When running late, use one wake-up for all requests that are due by now.
+                let now = origin.elapsed().as_nanos() as u64;
+                while arrivals.due() <= now {
+                    arrivals.advance();
                 }
+                std::thread::sleep(Duration::from_nanos(arrivals.due() - now));
                 waker.wake().expect("wake");
             }
         });
