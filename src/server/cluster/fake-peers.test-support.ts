@@ -13,7 +13,7 @@ export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest
   readonly pending: RecordedRequest[] = [];
   /** The time since which each peer has been connected, by member ID. */
   readonly active = new Map<bigint, number>();
-  readonly #onRequest: ((asked: RecordedRequest) => void) | undefined;
+  readonly #onRequest: ((request: RecordedRequest) => void) | undefined;
 
   /** `onRequest` handles each request immediately. Without it, requests accumulate in `pending`. */
   constructor(onRequest?: (onRequest: RecordedRequest) => void) {

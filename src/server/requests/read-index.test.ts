@@ -31,19 +31,19 @@ function createHarness(timeoutMs = 7000, firstContext = 0) {
     firstContext,
   });
   const add = (callId: number): void => queue.enqueue(record(callId), 0, callHeaderBytes);
-  return { queue, add, asked: requested, released, timedOut };
+  return { queue, add, requested, released, timedOut };
 }
 
 test("reads that arrive while a ReadIndex is in flight share the next one (thesis §6.4)", () => {
-  const { queue, add, asked, released } = createHarness();
+  const { queue, add, requested, released } = createHarness();
   add(1);
   queue.flush(0);
   add(2);
   add(3);
   queue.flush(1);
-  assert.deepEqual(asked, [1]);
+  assert.deepEqual(requested, [1]);
   queue.confirmed(1, 10, 2);
-  assert.deepEqual(asked, [1, 2]);
+  assert.deepEqual(requested, [1, 2]);
   queue.confirmed(2, 11, 3);
   assert.deepEqual(released, [
     { index: 10, calls: [1] },
@@ -73,19 +73,19 @@ test("ignores a response with a stale context", () => {
 });
 
 test("resends an unanswered ReadIndex with the same context, then times the calls out", () => {
-  const { queue, add, asked, released, timedOut } = createHarness(1200);
+  const { queue, add, requested, released, timedOut } = createHarness(1200);
   add(4);
   queue.flush(0);
   queue.tick(499);
-  assert.deepEqual(asked, [1]);
+  assert.deepEqual(requested, [1]);
   queue.tick(500);
   queue.tick(999);
-  assert.deepEqual(asked, [1, 1]);
+  assert.deepEqual(requested, [1, 1]);
   add(5);
   queue.tick(1200);
   assert.deepEqual(timedOut, [4]);
   assert.equal(queue.failedCount, 1);
-  assert.deepEqual(asked, [1, 1, 2], "reads that arrived in the meantime get the next ReadIndex");
+  assert.deepEqual(requested, [1, 1, 2], "reads that arrived in the meantime get the next ReadIndex");
   queue.confirmed(1, 9, 1201);
   assert.deepEqual(released, []);
   queue.confirmed(2, 9, 1202);
@@ -96,24 +96,24 @@ test("ignores a response to a request from a previous run", () => {
   const previous = createHarness();
   previous.add(1);
   previous.queue.flush(0);
-  const { queue, add, asked, released } = createHarness(7000, 12345);
+  const { queue, add, requested, released } = createHarness(7000, 12345);
   add(2);
   queue.flush(0);
-  queue.confirmed(previous.asked[0]!, 3, 1);
+  queue.confirmed(previous.requested[0]!, 3, 1);
   assert.deepEqual(released, []);
-  queue.confirmed(asked[0]!, 9, 2);
+  queue.confirmed(requested[0]!, 9, 2);
   assert.deepEqual(released, [{ index: 9, calls: [2] }]);
 });
 
 test("confirms leadership with a ReadIndex that starts after the request, without the apply thread", () => {
-  const { queue, add, asked, released } = createHarness();
+  const { queue, add, requested, released } = createHarness();
   const results: string[] = [];
   add(1);
   queue.flush(0);
   queue.confirm((isConfirmed) => results.push(`a ${isConfirmed}`));
   queue.flush(1);
   queue.confirmed(1, 10, 2);
-  assert.deepEqual([results, asked], [[], [1, 2]]);
+  assert.deepEqual([results, requested], [[], [1, 2]]);
   queue.confirmed(2, 11, 3);
   assert.deepEqual(results, ["a true"]);
   assert.deepEqual(released, [{ index: 10, calls: [1] }], "confirmations are not sent to the apply thread");
@@ -122,7 +122,7 @@ test("confirms leadership with a ReadIndex that starts after the request, withou
   queue.confirm((isConfirmed) => results.push(`c ${isConfirmed}`));
   queue.tick(7010);
   assert.deepEqual(results, ["a true", "b false"]);
-  assert.deepEqual(asked, [1, 2, 3, 4], "the next ReadIndex starts at once");
+  assert.deepEqual(requested, [1, 2, 3, 4], "the next ReadIndex starts at once");
   queue.confirmed(4, 12, 7011);
   assert.deepEqual(results, ["a true", "b false", "c true"]);
 });
