@@ -53,8 +53,6 @@ const parts: readonly Part[] = [
     runs: 1,
     only: ["watch-fanout", "lease-calls", "hash", "compaction", "snapshot"],
   },
-  { title: "Large ranges and history", members: 1, runs: 1, only: ["list-10000", "beside-lists", "watch-history"] },
-  { title: "Adding a member", members: 3, runs: 1, only: ["join"] },
 ];
 
 const docs = join(packageRoot, "docs");
