@@ -13,18 +13,13 @@ import type { BenchOptions } from "./options.js";
 import { drawCurves, drawLatencies, type Curve } from "./plot.js";
 import { measureContent, type ContentRun } from "./content.js";
 import { buildPrograms, toolVersion } from "./programs.js";
-import {
-  contentRows,
-  noiseWarningOf,
-  latencyRows,
-  throughputRows,
-  serverRows,
-  table,
-  goalRows,
-  walRows,
-  type Rows,
-} from "./report.js";
-import { clusterScenarios, runScenarios, serverScenarios, type Scenario, type ServerRun } from "./scenarios.js";
+import { contentRows, noiseWarningOf, serverRows, table, goalRows, walRows, type Rows } from "./report.js";
+import { hasLowerBound, measureLowerBound } from "./lower-bound.js";
+import { isFirstMinute, runSuites, serverOrder, type RunEnvironment } from "./scenario-runs.js";
+import { scenarioTables } from "./scenario-tables.js";
+import type { Scenario } from "./scenarios.js";
+import { hasConditions, planOf, selectionsOf, type Plan } from "./selection.js";
+import { medianLatency, type Latency } from "./statistics.js";
 import { Server } from "./server.js";
 import { ServerCluster } from "./server-cluster.js";
 import type { Implementation, SystemUnderTest } from "./system-under-test.js";
@@ -36,7 +31,10 @@ import {
   summarizeWal,
   evaluateGoals,
   type ServerKind,
+  ratiosToEtcd,
+  titleOf,
   type RunsByServer,
+  type ScenarioSummary,
 } from "./summary.js";
 import {
   WorkloadContext,
@@ -61,33 +59,18 @@ function progress(text: string): void {
   process.stderr.write(`bench: ${((performance.now() - startMs) / 1000).toFixed(0)} s, ${text}\n`);
 }
 
-const namesOf = (list: readonly { readonly name: string }[]): string[] => list.map(({ name }) => name);
-
-function selectScenarios(options: BenchOptions, h2load: boolean): Scenario[] {
-  const { only, members } = options;
-  const scenarios = members === 1 ? serverScenarios : clusterScenarios;
-  const others = members === 1 ? ["wal", "content", ...namesOf(serverWorkloads)] : namesOf(clusterWorkloads);
-  const known = [...namesOf(scenarios), ...others];
-  for (const name of only)
-    if (!known.includes(name)) throw new Error(`--only: unknown name ${name}; expected one of ${known.join(", ")}`);
-  return scenarios.filter(
-    ({ name, generator }) => (only.length === 0 || only.includes(name)) && (generator !== "h2load" || h2load),
-  );
-}
-
 /** Runs each selected workload on etcd-ts and etcd in alternating order, on a fresh server or cluster each time. */
 async function runWorkloads<S extends SystemUnderTest>(
   workloads: readonly Workload<S>[],
   start: (serverKind: ServerKind, workload: Workload<S>) => Promise<S>,
-  { turns: runCount, only, all }: BenchOptions,
+  { names, runCount }: { readonly names: readonly string[]; readonly runCount: number },
   contextOptions: WorkloadContextOptions,
 ): Promise<WorkloadSummary[]> {
   const summaries: WorkloadSummary[] = [];
-  for (const workload of workloads.filter(({ name, isLong }) => (all && isLong !== true) || only.includes(name))) {
+  for (const workload of workloads.filter(({ name }) => names.includes(name))) {
     const readings: Record<ServerKind, Readings[]> = { ours: [], etcd: [] };
     for (let runIndex = 0; runIndex < runCount; runIndex++) {
-      const order: ServerKind[] = runIndex % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
-      for (const serverKind of order) {
+      for (const serverKind of serverOrder(runIndex)) {
         progress(`${serverKind}: ${workload.title}`);
         try {
           const found = await WorkloadContext.run(workload, await start(serverKind, workload), contextOptions);
@@ -97,6 +80,7 @@ async function runWorkloads<S extends SystemUnderTest>(
         } catch (error) {
           // A failure loses only this workload's results, not those of the whole benchmark.
           console.error(error);
+          readings[serverKind].push({});
           process.exitCode = 1;
         }
       }
@@ -112,8 +96,11 @@ function printHeader(options: BenchOptions, machine: Machine, h2load: string | n
   const { cpu, cores, memoryGiB, kernel, node, fileSystem, loadAverage } = machine;
   console.log(`${cpu}, ${cores} cores, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, ${fileSystem}`);
   console.log(`initial load average: ${loadAverage.toFixed(2)}`);
-  if (options.members > 1) console.log(`clusters of ${options.members} members, all on this machine`);
-  const { turns: runCount, warmupMs, measureMs, keys, valueBytes, seed } = options;
+  if (options.mutualTls) console.log("mutual TLS on the client and peer ports");
+  if (options.cold) console.log("first minute after the start, without warm-up");
+  if (options.idleMs > 0) console.log(`first minute after at least ${options.idleMs / 1000} s of idle time`);
+  const { turns: runCount, measureMs, keys, valueBytes, seed } = options;
+  const warmupMs = isFirstMinute(options) ? 0 : options.warmupMs;
   console.log(
     `seed ${seed}; ${runCount} runs of ${measureMs} ms after ${warmupMs} ms of warm-up; ${keys} keys, ${valueBytes} B values`,
   );
@@ -124,74 +111,90 @@ function printHeader(options: BenchOptions, machine: Machine, h2load: string | n
 }
 
 /** Runs the comparison, prints the results, and returns them. */
-export async function compare(options: BenchOptions): Promise<Report> {
+export async function compare(options: BenchOptions, selections = selectionsOf(options)): Promise<Report> {
   const h2load = toolVersion("h2load");
-  const chosen = selectScenarios(options, h2load !== null);
+  const plans = selections.map((selection) => planOf(selection, options, h2load !== null));
   const cached = await etcdBinaries();
   if (cached.kind === "skipped") throw new Error(`cannot build etcd: ${cached.reason}`);
   const implementations: Record<ServerKind, Implementation> = {
     ours: { name: "ours", command: ourCommand() },
     etcd: { name: "etcd", command: [cached.binaries.etcd] },
   };
-  const [load, walBench] = buildPrograms(["load", "wal_bench"]) as [string, string];
+  const [load, walBench, lowerBound] = buildPrograms(["load", "wal_bench", "lower_bound"]) as [string, string, string];
   const machine = describeMachine(options.folder);
   printHeader(options, machine, h2load);
   const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
-  const tools = { load, h2load: h2load !== null, dir };
-  const runs: Record<ServerKind, ServerRun[]> = { ours: [], etcd: [] };
-  const content: Record<ServerKind, ContentRun[]> = { ours: [], etcd: [] };
-  const wal: WalRun[] = [];
-  const isChosen = (name: string): boolean =>
-    options.only.length === 0 ? options.members === 1 : options.only.includes(name);
-  const curves: Curve[] = [];
-  let workloadSummaries: WorkloadSummary[] = [];
+  const environment = { implementations, options, tools: { load, h2load: h2load !== null, dir }, progress };
+  const found: Measurements = {
+    runs: [],
+    lowerBounds: new Map(),
+    content: { ours: [], etcd: [] },
+    wal: [],
+    workloadSummaries: [],
+    curves: [],
+  };
   try {
-    for (let runIndex = 0; runIndex < options.turns; runIndex++) {
-      if (isChosen("wal")) {
-        progress("WAL microbenchmark");
-        wal.push(await measureWal(walBench, options));
-      }
-      const order: ServerKind[] = runIndex % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
-      for (const serverKind of isChosen("content") ? order : []) {
-        progress(`${serverKind}: startup time and memory`);
-        content[serverKind].push(await measureContent(implementations[serverKind], options, tools));
-      }
-      for (const serverKind of chosen.length > 0 ? order : []) {
-        runs[serverKind].push(await runScenarios(implementations[serverKind], chosen, options, tools, progress));
-      }
-    }
-    const { members, folder: parent, seed, scale } = options;
-    const contextOptions = { program: load, dir, seed, scale, curves };
-    workloadSummaries =
-      members === 1
-        ? await runWorkloads(
-            serverWorkloads,
-            (serverKind, workload) => Server.start(implementations[serverKind], parent, workload),
-            options,
-            contextOptions,
-          )
-        : await runWorkloads(
-            clusterWorkloads,
-            (serverKind) => ServerCluster.start(implementations[serverKind], { members, dir: parent }),
-            options,
-            contextOptions,
-          );
+    const beforeRun = async (runIndex: number): Promise<void> => {
+      for (const plan of plans) await measureOthers(plan, runIndex, { ...environment, walBench, lowerBound }, found);
+    };
+    found.runs.push(...(await runSuites(plans, environment, beforeRun)));
+    for (const plan of plans)
+      found.workloadSummaries.push(...(await measureWorkloads(plan, environment, found.curves)));
   } finally {
     rmSync(dir, { recursive: true, force: true });
   }
-  return report({ options, machine, chosen, runs, content, wal, workloadSummaries, curves });
+  return report(options, machine, plans, found);
 }
 
 /** All raw measurements of one benchmark invocation. */
 interface Measurements {
-  readonly options: BenchOptions;
-  readonly machine: Machine;
-  readonly chosen: readonly Scenario[];
-  readonly runs: RunsByServer;
-  readonly content: Readonly<Record<ServerKind, readonly ContentRun[]>>;
-  readonly wal: readonly WalRun[];
-  readonly workloadSummaries: readonly WorkloadSummary[];
-  readonly curves: readonly Curve[];
+  /** The runs of each plan's scenarios. */
+  readonly runs: RunsByServer[];
+  readonly lowerBounds: Map<Scenario, Latency[]>;
+  readonly content: Readonly<Record<ServerKind, ContentRun[]>>;
+  readonly wal: WalRun[];
+  readonly workloadSummaries: WorkloadSummary[];
+  readonly curves: Curve[];
+}
+
+/** Takes one run's measurements that are neither scenarios nor workloads. */
+async function measureOthers(
+  { members, scenarios, others }: Plan,
+  runIndex: number,
+  environment: RunEnvironment & { readonly walBench: string; readonly lowerBound: string },
+  found: Measurements,
+): Promise<void> {
+  const { implementations, options, tools } = environment;
+  if (others.includes("wal")) {
+    progress("WAL microbenchmark");
+    found.wal.push(await measureWal(environment.walBench, options));
+  }
+  for (const serverKind of others.includes("content") ? serverOrder(runIndex) : []) {
+    progress(`${serverKind}: startup time and memory`);
+    found.content[serverKind].push(await measureContent(implementations[serverKind], options, tools));
+  }
+  for (const scenario of hasConditions(options) ? [] : scenarios.filter(hasLowerBound)) {
+    progress(`lower bound: ${scenario.title}`);
+    const bound = await measureLowerBound(environment.lowerBound, scenario, members, options);
+    found.lowerBounds.set(scenario, [...(found.lowerBounds.get(scenario) ?? []), bound]);
+  }
+}
+
+function measureWorkloads(
+  { members, others }: Plan,
+  { implementations, options, tools }: RunEnvironment,
+  curves: Curve[],
+): Promise<WorkloadSummary[]> {
+  const { folder: parent, seed, scale } = options;
+  const contextOptions = { program: tools.load, dir: tools.dir, seed, scale, curves };
+  const selected = { names: others, runCount: options.turns };
+  const startServer = (kind: ServerKind, workload: Workload): Promise<Server> =>
+    Server.start(implementations[kind], parent, workload);
+  const startCluster = (kind: ServerKind): Promise<ServerCluster> =>
+    ServerCluster.start(implementations[kind], { members, dir: parent });
+  return members === 1
+    ? runWorkloads(serverWorkloads, startServer, selected, contextOptions)
+    : runWorkloads(clusterWorkloads, startCluster, selected, contextOptions);
 }
 
 /** The summarized results of one benchmark invocation. */
@@ -202,16 +205,18 @@ export interface Report {
   readonly noiseWarning: string | null;
 }
 
-function report({ options, machine, chosen, runs, content, wal, workloadSummaries, curves }: Measurements): Report {
-  const summaries = summarize(chosen, runs);
-  const servers = { ours: summarizeServer(runs.ours), etcd: summarizeServer(runs.etcd) };
+function report(options: BenchOptions, machine: Machine, plans: readonly Plan[], found: Measurements): Report {
+  const { runs, lowerBounds, content, wal, workloadSummaries, curves } = found;
+  const byPlan = plans.map((plan, i) => summarize(plan, runs[i]!, lowerBounds));
+  const summaries = byPlan.flat();
+  const servers = { ours: summarizeServer(runs[0]!.ours), etcd: summarizeServer(runs[0]!.etcd) };
   const contents = { ours: summarizeContent(content.ours), etcd: summarizeContent(content.etcd) };
-  const walSummary = summarizeWal(wal);
-  const goals = [...evaluateGoals(summaries, runs, wal), ...workloadSummaries.flatMap(evaluateWorkloadGoals)];
+  const goals = [...evaluateGoals(summaries, servers.ours, wal), ...workloadSummaries.flatMap(evaluateWorkloadGoals)];
   const tables = [
-    ...(chosen.length > 0 ? [throughputRows(summaries), latencyRows(summaries), serverRows(servers)] : []),
-    ...(content.ours.length > 0 ? [contentRows(contents)] : []),
-    ...(wal.length > 0 ? [walRows(walSummary)] : []),
+    ...scenarioTables(summaries),
+    ...(Number.isNaN(servers.ours.fastFsyncShare) ? [] : [serverRows(servers)]),
+    ...(content.ours.length > 0 ? [contentRows(content)] : []),
+    ...(wal.length > 0 ? [walRows(wal)] : []),
     ...workloadSummaries.map(workloadRows),
   ];
   for (const each of [...tables, goalRows(goals)]) console.log(`${table(each)}\n`);
@@ -224,20 +229,29 @@ function report({ options, machine, chosen, runs, content, wal, workloadSummarie
     machine,
     options,
     disturbed: noiseWarning !== null,
-    scenarios: summaries.map(({ scenario, ours, etcd }) => ({ name: scenario.name, ours, etcd })),
+    scenarios: byPlan[0]!.map(scenarioJson),
+    clusterScenarios: byPlan[1]?.map(scenarioJson),
     servers,
     contents,
     trials: workloadSummaries.map(({ workload, ours, etcd }) => ({ name: workload.name, ours, etcd })),
-    wal: walSummary,
+    wal: summarizeWal(wal),
     goals,
   };
   const line = JSON.stringify(summary, (_, value: unknown) => (typeof value === "number" ? rounded(value) : value));
   console.log(line);
   mkdirSync(resultsDir, { recursive: true });
   writeFileSync(join(resultsDir, "bench.json"), `${line}\n`);
-  plot(machine, chosen, runs);
+  plot(machine, summaries);
   for (const [name, svg] of drawCurves(curves, captionOf(machine))) writePlot(`${name}.svg`, svg);
   return { machine, tables, noiseWarning };
+}
+
+function scenarioJson(summary: ScenarioSummary): object {
+  const { scenario, members, ours, etcd, lowerBounds } = summary;
+  const quantities = ["rate", "cpu", "mean", "p50", "p99"] as const;
+  const ratios = Object.fromEntries(quantities.map((quantity) => [quantity, ratiosToEtcd(summary, quantity)]));
+  const lowerBound = lowerBounds.length === 0 ? null : medianLatency(lowerBounds);
+  return { name: scenario.name, members, ours, etcd, ratios, lowerBound };
 }
 
 /** Rounds to five significant digits, which exceeds the precision of any measurement. */
@@ -245,13 +259,13 @@ function rounded(value: number): number {
   return Number.isInteger(value) ? value : Number(value.toPrecision(5));
 }
 
-function plot(machine: Machine, chosen: readonly Scenario[], runs: RunsByServer): void {
-  const panels = chosen
-    .filter(({ name }) => plottedScenarios.includes(name))
-    .map((scenario) => ({
-      title: scenario.title,
-      ours: mergedLatency(runs.ours, scenario),
-      etcd: mergedLatency(runs.etcd, scenario),
+function plot(machine: Machine, summaries: readonly ScenarioSummary[]): void {
+  const panels = summaries
+    .filter(({ scenario }) => plottedScenarios.includes(scenario.name))
+    .map((summary) => ({
+      title: titleOf(summary),
+      ours: mergedLatency(summary.runs.ours),
+      etcd: mergedLatency(summary.runs.etcd),
     }));
   if (panels.length === 0) return;
   writePlot("latency.svg", drawLatencies(panels, `${captionOf(machine)}; all runs combined`));

@@ -6,7 +6,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Histogram } from "hdr-histogram-js";
 import { encodeMessage, frame } from "../../test/support/index.js";
-import { busySeconds, processCpuSeconds } from "./machine.js";
+import { busySeconds, preciseCpuSeconds, processCpuSeconds } from "./machine.js";
 import { runForOutput, packageBin } from "./programs.js";
 import { newHistogram, recordFile, recordMs } from "./statistics.js";
 import { rangeKey, type Target } from "./system-under-test.js";
@@ -30,7 +30,7 @@ export interface LoadResult {
   readonly succeededMin: number;
   readonly succeededMax: number;
   readonly failed: number;
-  /** CPU time (utime + stime) of all server processes per completed request. */
+  /** User and system time of all server processes per completed request. */
   readonly cpuUs: number;
   /** CPU time of the generator per completed request. */
   readonly generatorCpuUs: number;
@@ -107,7 +107,7 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
     succeededMin: printed.succeededTotal,
     succeededMax: printed.succeededTotal + unconfirmed,
     failed: unconfirmed,
-    cpuUs: (printed.serverCpuSeconds * 1e6) / printed.completed,
+    cpuUs: (preciseCpuSeconds(printed.threads, printed.serverCpuSeconds, target.pids.length) * 1e6) / printed.completed,
     generatorCpuUs: (printed.ownCpuSeconds * 1e6) / printed.completed,
     foreignCpu,
     threads: printed.threads,

@@ -1,6 +1,6 @@
 /** Describes the benchmark machine, and reads CPU and memory usage from /proc. */
 import { execFileSync } from "node:child_process";
-import { readFileSync, statfsSync } from "node:fs";
+import { readdirSync, readFileSync, statfsSync } from "node:fs";
 import { cpus, loadavg, release, totalmem } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 
@@ -56,6 +56,33 @@ export function processCpuSeconds(pid: number | "self"): number {
   const text = readFileSync(`/proc/${pid}/stat`, "utf8");
   const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
+}
+
+/** Returns the scheduler's account of each thread's CPU time in nanoseconds, by thread ID. */
+export function threadCpuNs(pid: number): Map<number, number> {
+  const times = new Map<number, number>();
+  for (const id of readdirSync(`/proc/${pid}/task`)) {
+    try {
+      times.set(Number(id), Number.parseInt(readFileSync(`/proc/${pid}/task/${id}/schedstat`, "utf8"), 10));
+    } catch {
+      // The thread has exited.
+    }
+  }
+  return times;
+}
+
+/**
+ * Returns the CPU time of some processes during an interval. The sum over their threads has nanosecond resolution, but
+ * misses threads that exited. `tickSeconds`, from utime and stime, includes those, but each of the two can be off by a
+ * tick per process. It is used only if it shows that the sum is incomplete.
+ */
+export function preciseCpuSeconds(
+  threads: readonly { readonly cpuNs: number }[],
+  tickSeconds: number,
+  processCount: number,
+): number {
+  const sum = threads.reduce((all, { cpuNs }) => all + cpuNs, 0) / 1e9;
+  return tickSeconds - sum > (2 * processCount) / ticksPerSecond ? tickSeconds : sum;
 }
 
 /** Resident memory in MiB: the total, and the anonymous part, which is not backed by files. */

@@ -12,6 +12,14 @@ export interface Grid {
 export interface BenchOptions {
   /** Number of members per cluster; 1 means a single server. */
   readonly members: number;
+  /** Also run the scenarios on three-member clusters. This is the default if the arguments select nothing. */
+  readonly withClusters: boolean;
+  /** Run the scenarios with mutual TLS on the client and peer ports. */
+  readonly mutualTls: boolean;
+  /** Run the scenarios in the first minute after the start, without any warm-up. */
+  readonly cold: boolean;
+  /** If not 0, run the scenarios in the first minute after an idle period of at least this length. */
+  readonly idleMs: number;
   /** Endpoints of an existing cluster to load. If empty, the benchmark starts its own servers. */
   readonly endpoints: readonly string[];
   /** Load the existing cluster even if it holds other data. */
@@ -48,7 +56,10 @@ export interface BenchOptions {
 
 export const usage = `npm run bench -- [options]
   --quick           one short run (under 90 s), as a smoke test; its results are not meaningful
-  --members N       number of members per cluster (default 1: a single server)
+  --members N       number of members per cluster (default: a single server, and the scenarios also on three)
+  --mutual-tls      run the scenarios with mutual TLS on the client and peer ports, as kubeadm configures it
+  --cold            run the scenarios in the first minute after the start, without any warm-up
+  --after-idle S    run the scenarios in the first minute after the servers have been idle for S seconds
   --endpoints A,B   load an existing etcd-ts or etcd cluster instead; give the host:port of its members
   --yes             load that cluster even if it holds other data
   --tune            instead, run etcd-ts clusters over a grid of options (about 6 minutes); the default grid is
@@ -70,6 +81,7 @@ export const usage = `npm run bench -- [options]
   --scale F         scale factor for the sizes of the workloads (default 1; with --quick 0.1)`;
 
 const defaults = { turns: 3, seconds: 4, warmup: 1, content: 100_000, scale: 1 };
+const page = { ...defaults, turns: 5, seconds: 2, warmup: 0.5 };
 const quick = { turns: 1, seconds: 1.5, warmup: 0.5, content: 20_000, scale: 0.1 };
 
 /** Parses the arguments. Returns undefined for --help. Throws if an argument is invalid. */
@@ -83,6 +95,9 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       all: { type: "boolean" },
       scale: text,
       members: text,
+      "mutual-tls": { type: "boolean" },
+      cold: { type: "boolean" },
+      "after-idle": text,
       endpoints: text,
       yes: { type: "boolean" },
       page: { type: "boolean" },
@@ -109,10 +124,19 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
   }
   const kubernetes = values.kubernetes === true;
   if (kubernetes && values.only !== undefined) throw new Error("--kubernetes and --only are mutually exclusive");
-  const base = values.quick === true ? quick : defaults;
+  const [condition] = (["mutual-tls", "cold", "after-idle"] as const).filter((name) => name in values);
+  const [mode] = (["endpoints", "tune", "kubernetes", "page", "all"] as const).filter((name) => name in values);
+  if (condition !== undefined && mode !== undefined)
+    throw new Error(`--${condition} and --${mode} are mutually exclusive`);
+  if (values.cold === true && "after-idle" in values) throw new Error("--cold and --after-idle are mutually exclusive");
+  const base = values.quick === true ? quick : values.page === true ? page : defaults;
   const seconds = numberOf("seconds", values.seconds, base.seconds);
   return {
     members: integerOf("members", values.members, 1),
+    withClusters: !["members", "only", "kubernetes", "quick"].some((name) => name in values),
+    mutualTls: values["mutual-tls"] === true,
+    cold: values.cold === true,
+    idleMs: "after-idle" in values ? numberOf("after-idle", values["after-idle"], Number.NaN) * 1000 : 0,
     endpoints: values.endpoints?.split(",") ?? [],
     yes: values.yes === true,
     page: values.page === true,
@@ -123,7 +147,7 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       elections: numbersOf("elections", values.elections ?? "500,1000,3000"),
       snapshotCounts: numbersOf("snapshot-counts", values["snapshot-counts"] ?? "10000,100000"),
     },
-    turns: numberOf("turns", values.turns, kubernetes ? 1 : base.turns),
+    turns: integerOf("turns", values.turns, kubernetes ? 1 : base.turns),
     warmupMs: Math.round(numberOf("warmup", values.warmup, base.warmup) * 1000),
     measureMs: Math.round(seconds * 1000),
     contentPuts: numberOf("content", values.content, base.content),

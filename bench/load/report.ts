@@ -1,6 +1,8 @@
 /** Formats the summarized results as tables, for the terminal and for docs/benchmarks.md. */
 import type { ContentRun } from "./content.js";
-import type { ScenarioResults, ScenarioSummary, ServerSummary, ServerKind, GoalResult, WalSummary } from "./summary.js";
+import { median, ratiosOf } from "./statistics.js";
+import type { ScenarioResults, ScenarioSummary, ServerSummary, ServerKind, GoalResult } from "./summary.js";
+import type { WalRun } from "./wal.js";
 
 /** A table. The first row is the header, and the first column holds the labels. */
 export type Rows = readonly (readonly string[])[];
@@ -24,46 +26,33 @@ export function formatNumber(value: number, digits: number): string {
   return Number.isFinite(value) ? value.toLocaleString("en-US", { minimumFractionDigits: digits, maximumFractionDigits: digits }) : "–"; // prettier-ignore
 }
 
-const comparisonCells = (ours: number, etcd: number, digits: number): string[] => [
-  formatNumber(ours, digits),
-  formatNumber(etcd, digits),
-  Number.isFinite(ours / etcd) ? `${(ours / etcd).toFixed(2)} ×` : "–",
-];
-
-export function throughputRows(summaries: readonly ScenarioSummary[]): Rows {
-  const head = ["throughput", "etcd-ts req/s", "etcd req/s", "ratio", "etcd-ts CPU µs/req", "etcd CPU µs/req", "ratio"];
-  const row = ({ scenario, ours, etcd }: ScenarioSummary): string[] => [
-    scenario.title,
-    ...comparisonCells(ours.requestsPerSecond, etcd.requestsPerSecond, 0),
-    ...comparisonCells(ours.cpuUs, etcd.cpuUs, 1),
-  ];
-  return [head, ...summaries.map(row)];
+/** Formats the results of several runs as their median and range, such as "0.52 (0.48–0.61)". Ignores missing ones. */
+export function formatRuns(runs: readonly number[], digits: number, unit = ""): string {
+  const values = runs.filter((value) => Number.isFinite(value));
+  if (values.length === 0) return "–";
+  const [low, high] = [Math.min(...values), Math.max(...values)].map((value) => formatNumber(value, digits));
+  return `${formatNumber(median(values), digits)}${unit}${low === high ? "" : ` (${low}–${high})`}`;
 }
 
-export function latencyRows(summaries: readonly ScenarioSummary[]): Rows {
-  const statistics = ["mean", "p50", "p99"] as const;
-  const head = ["latency, ms", ...statistics.flatMap((name) => [`etcd-ts ${name}`, `etcd ${name}`, "ratio"])];
-  const row = ({ scenario, ours, etcd }: ScenarioSummary): string[] => [
-    scenario.title,
-    ...statistics.flatMap((name) =>
-      comparisonCells(ours.latency?.[name] ?? Number.NaN, etcd.latency?.[name] ?? Number.NaN, 2),
-    ),
-  ];
-  return [head, ...summaries.map(row)];
+export const formatRatios = (ratios: readonly number[]): string => formatRuns(ratios, 2, " ×");
+
+/** Returns three cells: the first results, the second, and their ratios run by run. */
+export function comparisonCells(ours: readonly number[], etcd: readonly number[], digits: number): string[] {
+  return [formatRuns(ours, digits), formatRuns(etcd, digits), formatRatios(ratiosOf(ours, etcd))];
 }
 
 export function serverRows({ ours, etcd }: Readonly<Record<ServerKind, ServerSummary>>): Rows {
   const share = ({ fastFsyncShare }: ServerSummary): string => formatNumber(fastFsyncShare * 100, 2);
   return [
     ["disk", "etcd-ts", "etcd"],
-    ["WAL fsyncs within 1 ms at the offered rate, %", share(ours), share(etcd)],
+    ["WAL fsyncs within 1 ms at 10,000 puts/s on one member, %", share(ours), share(etcd)],
   ];
 }
 
-export function contentRows({ ours, etcd }: Readonly<Record<ServerKind, ContentRun>>): Rows {
+export function contentRows({ ours, etcd }: Readonly<Record<ServerKind, readonly ContentRun[]>>): Rows {
   const row = (title: string, pick: (server: ContentRun) => number): string[] => [
     title,
-    ...comparisonCells(pick(ours), pick(etcd), 0),
+    ...comparisonCells(ours.map(pick), etcd.map(pick), 0),
   ];
   return [
     ["startup time and memory with identical content", "etcd-ts", "etcd", "ratio"],
@@ -79,7 +68,7 @@ export function contentRows({ ours, etcd }: Readonly<Record<ServerKind, ContentR
   ];
 }
 
-export function walRows(wal: WalSummary): Rows {
+export function walRows(runs: readonly WalRun[]): Rows {
   const names = {
     fio: "disk baseline (fio)",
     loop: "disk baseline (write loop)",
@@ -87,8 +76,12 @@ export function walRows(wal: WalSummary): Rows {
     js: "WAL from JavaScript",
   };
   const rows = Object.entries(names).map(([name, title]) => {
-    const latency = wal[name as keyof WalSummary];
-    return [title, formatNumber(latency?.p50 ?? Number.NaN, 0), formatNumber(latency?.p99 ?? Number.NaN, 0)];
+    const cell = (percentile: "p50" | "p99"): string =>
+      formatRuns(
+        runs.map((run) => run[name as keyof WalRun]?.[percentile] ?? Number.NaN),
+        0,
+      );
+    return [title, cell("p50"), cell("p99")];
   });
   return [["append → durable, 4 KiB, µs", "p50", "p99"], ...rows];
 }

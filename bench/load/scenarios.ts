@@ -1,27 +1,31 @@
-/**
- * The scenarios: plain loads that run in this order against a server or cluster that starts with empty data
- * directories.
- */
+/** The scenarios, which are plain loads with performance goals, and the measurement of one scenario. */
 import { runAutocannon, runH2load, runLoad, type LoadResult, type LoadSettings } from "./generators.js";
-import { histogramDelta, Metrics, shareWithin, walFsync, type Histogram } from "./metrics.js";
+import { measureIdle } from "./idle.js";
 import type { BenchOptions } from "./options.js";
-import { Server } from "./server.js";
-import { ServerCluster } from "./server-cluster.js";
-import { rangeKey, type Implementation, type Destination, type SystemUnderTest } from "./system-under-test.js";
+import type { Destination, SystemUnderTest } from "./system-under-test.js";
 
-/** The program that generates the load. */
-type Generator = "load" | "h2load" | "autocannon";
+/** The program that generates the load. With "none", the servers are idle. */
+type Generator = "load" | "h2load" | "autocannon" | "none";
 
-/**
- * Required limits (`min`, `max`) and stretch targets (`aim`). `rate`, `cpu` and `mean` are ratios to etcd's results.
- */
+/** A required limit (`min` or `max`) and a stretch target (`aim`). */
+export interface Limit {
+  readonly min?: number;
+  readonly max?: number;
+  readonly aim?: number;
+}
+
+/** `rate`, `cpu`, `mean`, `p50` and `p99` are ratios to etcd's results. */
 interface Goals {
-  readonly rate?: { readonly min: number; readonly aim?: number };
-  readonly cpu?: { readonly max: number; readonly aim?: number };
-  readonly mean?: { readonly max: number; readonly aim?: number };
+  readonly rate?: Limit;
+  readonly cpu?: Limit;
+  readonly mean?: Limit;
+  readonly p50?: Limit;
+  readonly p99?: Limit;
+  /** The p99 latency relative to the same server's at 200 puts per second. */
+  readonly p99Growth?: Limit;
   /** Absolute limits for NVMe disks: p99 latency in milliseconds, and the fraction of fsyncs that take at most 1 ms. */
-  readonly p99Ms?: { readonly max: number };
-  readonly fastFsyncs?: { readonly min: number };
+  readonly p99Ms?: Limit;
+  readonly fastFsyncs?: Limit;
 }
 
 export interface Scenario {
@@ -56,64 +60,91 @@ const scenario = (name: string, title: string, overrides: Partial<Scenario>): Sc
 });
 
 const singleClient = { connections: 1, streams: 1 };
-/** The load of a typical production cluster. It runs longer, to collect enough samples for a p99. */
-const ordinaryPuts = { rate: 200, connections: 9, warmups: 3, durations: 2, goals: { cpu: { max: 0.75, aim: 0.5 } } };
+const belowEtcd = { max: 0.75, aim: 0.5 };
+/** Nine connections spread evenly over three members. */
+const ordinaryLoad = {
+  destination: "all",
+  connections: 9,
+  goals: { p50: belowEtcd, p99: belowEtcd, cpu: belowEtcd },
+} as const;
+/** The load of a typical production cluster. It runs longer, to collect 1,100 samples even with --seconds 2. */
+const ordinaryPuts = { ...ordinaryLoad, rate: 200, durations: 2.75 };
 const throughputGoal = { rate: { min: 2.5 } };
+const serverSaturation = { min: 6, aim: 10 };
 
-/** Scenarios for a single server. */
-export const serverScenarios: readonly Scenario[] = [
-  scenario("put-100x10", "put, 100 × 10", {
-    goals: { rate: { min: 2.5, aim: 4 }, cpu: { max: 0.33, aim: 0.2 } },
-  }),
-  scenario("put-10x10", "put, 10 × 10", { connections: 10, goals: throughputGoal }),
-  scenario("put-1x1", "put, 1 × 1", { ...singleClient, goals: { mean: { max: 0.85, aim: 0.6 } } }),
+/**
+ * Scenarios for a single server. Like those for a cluster, they run from the lightest load to the heaviest, so that none
+ * is disturbed by the background work that a heavier one leaves behind.
+ */
+const serverScenarios: readonly Scenario[] = [
   scenario("put-200", "put, 200/s offered", ordinaryPuts),
+  scenario("put-1x1", "put, 1 × 1", { ...singleClient, goals: { mean: { max: 0.85, aim: 0.6 } } }),
   scenario("put-10k", "put, 10,000/s offered", {
     rate: 10_000,
     goals: { p99Ms: { max: 5 }, fastFsyncs: { min: 0.99 } },
   }),
-  scenario("put-100x10-h2load", "put of one key, 100 × 10, h2load", { generator: "h2load" }),
+  scenario("put-10x10", "put, 10 × 10", { connections: 10, goals: throughputGoal }),
+  scenario("put-100x10", "put, 100 × 10", { goals: { rate: serverSaturation, cpu: { max: 0.33, aim: 0.2 } } }),
+  scenario("put-100x10-h2load", "put, 100 × 10, h2load", { generator: "h2load", goals: { rate: serverSaturation } }),
   scenario("get-linearizable", "get, linearizable, 100 × 10", { call: "range", goals: throughputGoal }),
   scenario("get-serializable", "get, serializable, 100 × 10", { call: "serializable", goals: throughputGoal }),
   scenario("gateway-get", "get over JSON, 100 × 1, autocannon", { generator: "autocannon", call: "range", streams: 1 }),
 ];
 
-const manyPuts: Goals = { rate: { min: 3, aim: 5 }, cpu: { max: 0.3, aim: 0.2 } };
-const onePut: Goals = { mean: { max: 0.7, aim: 0.5 } };
+const clusterSaturation = { min: 5, aim: 8 };
+const putCpu = { max: 0.3, aim: 0.2 };
+const sequentialPuts = { ...singleClient, goals: { mean: { max: 0.7, aim: 0.4 } } };
 
-/**
- * Sequential puts need a long warm-up: at such a low rate the code is JIT-compiled late, and by all members at the same
- * time.
- */
-const sequentialPuts = { ...singleClient, warmups: 15, goals: onePut };
-
-/** Scenarios for a cluster. */
-export const clusterScenarios: readonly Scenario[] = [
+const allClusterScenarios: readonly Scenario[] = [
+  scenario("idle", "idle", { generator: "none", warmups: 2, durations: 2, goals: { cpu: belowEtcd } }),
+  scenario("put-200", "put, 200/s offered", ordinaryPuts),
   scenario("put-1x1", "put at the leader, 1 × 1", sequentialPuts),
-  scenario("put-100x10", "put at the leader, 100 × 10", { goals: manyPuts }),
-  scenario("follower-100x10", "put through a follower, 100 × 10", { destination: "follower", goals: manyPuts }),
   scenario("follower-1x1", "put through a follower, 1 × 1", { ...sequentialPuts, destination: "follower" }),
-  scenario("put-200", "put at all members, 200/s offered", { ...ordinaryPuts, destination: "all" }),
-  scenario("put-2k", "put at all members, 2,000/s offered", { destination: "all", rate: 2000, connections: 10 }),
-  scenario("get-linearizable", "get, linearizable, at all members, 100 × 10", {
+  scenario("put-2k", "put, 2,000/s offered", { ...ordinaryLoad, rate: 2000 }),
+  scenario("get-2k", "get, linearizable, 2,000/s offered", { ...ordinaryLoad, call: "range", rate: 2000 }),
+  scenario("put-10k", "put, 10,000/s offered", {
+    ...ordinaryLoad,
+    rate: 10_000,
+    goals: { p99Ms: { max: 5 }, p99Growth: { max: 3 } },
+  }),
+  scenario("put-100x10", "put at the leader, 100 × 10", { goals: { rate: clusterSaturation, cpu: putCpu } }),
+  scenario("put-100x10-h2load", "put at the leader, 100 × 10, h2load", {
+    generator: "h2load",
+    goals: { rate: clusterSaturation },
+  }),
+  scenario("follower-100x10", "put through a follower, 100 × 10", {
+    destination: "follower",
+    goals: { rate: { min: 3, aim: 5 }, cpu: putCpu },
+  }),
+  scenario("get-linearizable", "get, linearizable, 100 × 10", {
     call: "range",
     destination: "all",
     goals: { rate: { min: 5 } },
   }),
-  scenario("get-serializable", "get, serializable, at all members, 100 × 10", {
-    call: "serializable",
-    destination: "all",
-  }),
+  scenario("get-serializable", "get, serializable, 100 × 10", { call: "serializable", destination: "all" }),
 ];
 
-/** Results of all scenarios in one run on one server or cluster. */
-export interface ServerRun {
-  /**
-   * Fraction of WAL fsyncs that took at most 1 ms during the last fixed-rate scenario (10,000 puts per second on a single
-   * server).
-   */
-  readonly fastFsyncShare: number;
-  readonly results: ReadonlyMap<string, LoadResult>;
+/** The cluster scenarios that also work on a remote cluster: they need neither its processes nor another generator. */
+export const clusterScenarios = allClusterScenarios.filter(({ generator }) => generator === "load");
+
+/** Returns all scenarios for servers that the benchmark starts. */
+export function scenariosFor(members: number): readonly Scenario[] {
+  return members === 1 ? serverScenarios : allClusterScenarios;
+}
+
+/** Loads that make the JIT compiler optimize the paths of batched puts, single gets and single puts on every member. */
+const warmupLoads = [
+  { durations: 2 },
+  { ...singleClient, connections: 3, call: "range", durations: 1 },
+  { ...singleClient, connections: 3, durations: 3 },
+] as const;
+
+/** Warms up the servers for six times the --warmup option, whichever scenarios are selected. */
+export async function warmUp(system: SystemUnderTest, options: BenchOptions, tools: Tools): Promise<void> {
+  for (const load of warmupLoads) {
+    const each = scenario("warm-up", "warm-up", { ...load, destination: "all", warmups: 0 });
+    await measure(system, each, { ...options, measureMs: options.warmupMs }, tools);
+  }
 }
 
 export interface Tools {
@@ -125,46 +156,6 @@ export interface Tools {
   readonly settings?: Pick<LoadSettings, "prefix" | "whileFile">;
 }
 
-/** Starts a server or cluster, runs the scenarios on it, and stops it. */
-export async function runScenarios(
-  implementation: Implementation,
-  chosen: readonly Scenario[],
-  options: BenchOptions,
-  tools: Tools,
-  progress: (text: string) => void,
-): Promise<ServerRun> {
-  const { members, folder: dir } = options;
-  const system =
-    members === 1
-      ? await Server.start(implementation, dir)
-      : await ServerCluster.start(implementation, { members, dir });
-  try {
-    await system.put(rangeKey, new Uint8Array(options.valueBytes).fill(97));
-    progress(`${implementation.name}: warm-up`);
-    // Warm up the JIT compiler, whichever scenarios are selected.
-    await measure(system, serverScenarios[0]!, { ...options, measureMs: options.warmupMs }, tools);
-    const results = new Map<string, LoadResult>();
-    let fastFsyncShare = Number.NaN;
-    for (const each of chosen) {
-      progress(`${implementation.name}: ${each.title}`);
-      const fsyncs = await fsyncsOf(system);
-      results.set(each.name, await measureChecked(system, each, options, tools));
-      if (each.rate > 0) fastFsyncShare = shareWithin(histogramDelta(fsyncs, await fsyncsOf(system)), 0.001);
-    }
-    progress(`${implementation.name}: checks`);
-    await system.check();
-    await system.stop();
-    return { fastFsyncShare, results };
-  } catch (error) {
-    await system.discard();
-    throw error;
-  }
-}
-
-async function fsyncsOf(system: SystemUnderTest): Promise<Histogram> {
-  return (await Metrics.read(`http://${system.address}`)).histogram(walFsync);
-}
-
 /** Runs a scenario and checks that the number of successful puts matches the increase in the store's revision. */
 export async function measureChecked(
   system: SystemUnderTest,
@@ -172,6 +163,7 @@ export async function measureChecked(
   options: BenchOptions,
   tools: Tools,
 ): Promise<LoadResult> {
+  if (each.generator === "none") return await measure(system, each, options, tools);
   const before = await system.revision();
   const result = await measure(system, each, options, tools);
   if (result.completed === 0) throw new Error(`${system.name}, ${each.title}: no request succeeded`);
@@ -205,7 +197,7 @@ async function measure(
     rate,
     isPoisson: true,
     warmupMs: warmupMs * warmups,
-    measureMs: measureMs * durations,
+    measureMs: Math.round(measureMs * durations),
     keys,
     valueBytes,
     seed,
@@ -220,5 +212,7 @@ async function measure(
       return runH2load(target, settings);
     case "autocannon":
       return runAutocannon(target, settings);
+    case "none":
+      return measureIdle(target, settings);
   }
 }

@@ -1,31 +1,56 @@
 /** A cluster under test. All members run the same implementation, each as a separate process on this machine. */
-import { readdirSync, statSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { Cluster, type ClusterMember } from "../../test/support/index.js";
+import { Cluster, freePorts, type ClusterMember } from "../../test/support/index.js";
+import { issueCertificates, listenFlag, type Certificates } from "./certificates.js";
 import { SystemUnderTest, type Implementation, type Destination, type Target } from "./system-under-test.js";
+
+interface ClusterSettings {
+  readonly members: number;
+  readonly dir: string;
+  readonly flags?: readonly string[];
+  /** Use mutual TLS between the members and for the load. */
+  readonly hasTls?: boolean;
+}
+
+interface ClusterTls extends Certificates {
+  readonly dir: string;
+  /** The TLS client port of each member, in the order of the cluster's members. */
+  readonly ports: readonly number[];
+}
 
 export class ServerCluster extends SystemUnderTest {
   readonly implementation: Implementation;
   readonly cluster: Cluster;
+  readonly #tls: ClusterTls | null;
   #leader: ClusterMember;
 
-  private constructor(implementation: Implementation, cluster: Cluster, leader: ClusterMember) {
+  private constructor(implementation: Implementation, cluster: Cluster, leader: ClusterMember, tls: ClusterTls | null) {
     super();
     this.implementation = implementation;
     this.cluster = cluster;
     this.#leader = leader;
+    this.#tls = tls;
   }
 
   static async start(
     implementation: Implementation,
-    { members, dir, flags = [] }: { members: number; dir: string; flags?: readonly string[] },
+    { members, dir, flags = [], hasTls = false }: ClusterSettings,
   ): Promise<ServerCluster> {
     const commands = Array.from({ length: members }, () => implementation.command);
-    const cluster = await Cluster.start(commands, flags, { parent: dir });
+    const tls = hasTls ? await prepareTls(dir, members) : null;
+    let cluster: Cluster | undefined;
     try {
-      return new ServerCluster(implementation, cluster, await cluster.leader());
+      cluster = await Cluster.start(commands, [...flags, ...(tls?.flags ?? [])], {
+        parent: dir,
+        peerScheme: hasTls ? "https" : "http",
+        founderFlags: ({ clientPort }, i) =>
+          tls === null ? [] : [listenFlag({ clientPort, securePort: tls.ports[i]! })],
+      });
+      return new ServerCluster(implementation, cluster, await cluster.leader(), tls);
     } catch (error) {
-      await cluster.stop();
+      await cluster?.stop();
+      if (tls !== null) rmSync(tls.dir, { recursive: true, force: true });
       throw error;
     }
   }
@@ -61,7 +86,9 @@ export class ServerCluster extends SystemUnderTest {
       destination === "all"
         ? members
         : members.filter((each) => (each === leader) === (destination === "leader")).slice(0, 1);
-    return { address: loaded.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join(), pids: this.pids };
+    const ports = loaded.map((each) => this.#tls?.ports[members.indexOf(each)] ?? each.clientPort);
+    const address = ports.map((port) => `127.0.0.1:${port}`).join();
+    return { address, pids: this.pids, ...(this.#tls !== null && { tls: this.#tls.client }) };
   }
 
   /** Checks that all members have the same data. */
@@ -72,10 +99,17 @@ export class ServerCluster extends SystemUnderTest {
 
   async stop(): Promise<void> {
     await Promise.all(this.cluster.members.flatMap(({ member }) => member?.stop() ?? []));
-    await this.cluster.stop();
+    await this.discard();
   }
 
-  discard(): Promise<void> {
-    return this.cluster.stop();
+  async discard(): Promise<void> {
+    await this.cluster.stop();
+    if (this.#tls !== null) rmSync(this.#tls.dir, { recursive: true, force: true });
   }
+}
+
+async function prepareTls(parent: string, members: number): Promise<ClusterTls> {
+  const ports = await freePorts(members);
+  const dir = mkdtempSync(join(parent, "etcd-ts-bench-pki-"));
+  return { ...issueCertificates(dir), dir, ports };
 }

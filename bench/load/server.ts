@@ -2,8 +2,8 @@
 import { performance } from "node:perf_hooks";
 import { join } from "node:path";
 import { mkdtempSync, rmSync } from "node:fs";
-import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
 import { freePorts, Member, until, type MemberOptions } from "../../test/support/index.js";
+import { issueCertificates, listenFlag } from "./certificates.js";
 import { SystemUnderTest, type Implementation, type Target } from "./system-under-test.js";
 
 interface ServerOptions {
@@ -76,9 +76,9 @@ export class Server extends SystemUnderTest {
     return { ...this.#secureTarget, pids: this.pids };
   }
 
-  /** A single server is the target for every destination. */
+  /** A single server is the target for every destination. Its TLS port is used if it has one. */
   async target(): Promise<Target> {
-    return this;
+    return this.#secureTarget === null ? this : this.secureTarget;
   }
 
   /**
@@ -123,16 +123,11 @@ function secureOptions(
   clientPort: number,
   securePort: number,
 ): { readonly flags: readonly string[]; readonly target: Omit<Target, "pids"> } {
-  const ca = new CertificateAuthority(dir);
-  const [server, client] = [ca.issue("server"), ca.issue("client")];
-  const flags = [
-    `--listen-client-urls=http://127.0.0.1:${clientPort},https://127.0.0.1:${securePort}`,
-    `--cert-file=${server.certFile}`,
-    `--key-file=${server.keyFile}`,
-    `--trusted-ca-file=${ca.certFile}`,
-    "--client-cert-auth",
-  ];
-  return { flags, target: { address: `127.0.0.1:${securePort}`, tls: { cert: client.certFile, key: client.keyFile } } };
+  const { flags, client } = issueCertificates(dir);
+  return {
+    flags: [...flags, listenFlag({ clientPort, securePort })],
+    target: { address: `127.0.0.1:${securePort}`, tls: client },
+  };
 }
 
 async function startTimed(options: MemberOptions): Promise<{ member: Member; ms: number }> {

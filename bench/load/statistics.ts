@@ -55,6 +55,11 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
 
+/** Divides the results of each run. Pairing them cancels out changes in the machine's speed between runs. */
+export function ratiosOf(dividends: readonly number[], divisors: readonly number[]): number[] {
+  return dividends.map((value, run) => value / (divisors[run] ?? Number.NaN));
+}
+
 /** Returns the median of each statistic over the runs. */
 export function medianLatency(runs: readonly Latency[]): Latency {
   const medianOf = (name: keyof Latency): number => median(runs.map((run) => run[name]));

@@ -3,8 +3,9 @@ import type { Histogram } from "hdr-histogram-js";
 import type { ContentRun } from "./content.js";
 import type { LoadResult } from "./generators.js";
 import type { ResidentMiB } from "./machine.js";
-import type { Scenario, ServerRun } from "./scenarios.js";
-import { latencyOf, median, medianLatency, newHistogram, type Latency } from "./statistics.js";
+import type { ServerRun, Suite } from "./scenario-runs.js";
+import type { Limit, Scenario } from "./scenarios.js";
+import { latencyOf, median, medianLatency, newHistogram, ratiosOf, type Latency } from "./statistics.js";
 import { medianWal, walRatios, type DiskLatency, type WalRun } from "./wal.js";
 
 /** Results of one server in one scenario, as medians over the runs. */
@@ -18,10 +19,17 @@ export interface ScenarioResults {
   readonly latency: Latency | null;
 }
 
+/** A result of a scenario. `rate` is in requests per second, `cpu` in µs, and the latencies in ms. */
+export type Quantity = "rate" | "cpu" | keyof Latency;
+
 export interface ScenarioSummary {
   readonly scenario: Scenario;
+  readonly members: number;
   readonly ours: ScenarioResults;
   readonly etcd: ScenarioResults;
+  readonly runs: Readonly<Record<ServerKind, readonly LoadResult[]>>;
+  /** The machine's lower bound in each run. Empty if it was not measured. */
+  readonly lowerBounds: readonly Latency[];
 }
 
 /** A performance goal of the project and whether the results meet it. */
@@ -37,16 +45,42 @@ export interface GoalResult {
 export type ServerKind = "ours" | "etcd";
 export type RunsByServer = Readonly<Record<ServerKind, readonly ServerRun[]>>;
 
-export function summarize(chosen: readonly Scenario[], runs: RunsByServer): ScenarioSummary[] {
-  return chosen.map((scenario) => ({
-    scenario,
-    ours: medianResults(resultsOf(runs.ours, scenario)),
-    etcd: medianResults(resultsOf(runs.etcd, scenario)),
-  }));
+export function summarize(
+  { members, scenarios }: Suite,
+  serverRuns: RunsByServer,
+  lowerBounds: ReadonlyMap<Scenario, readonly Latency[]>,
+): ScenarioSummary[] {
+  return scenarios.map((scenario) => {
+    const resultsOf = (kind: ServerKind): LoadResult[] =>
+      serverRuns[kind].map(({ results }) => results.get(scenario.name)!);
+    const runs = { ours: resultsOf("ours"), etcd: resultsOf("etcd") };
+    const [ours, etcd] = [medianResults(runs.ours), medianResults(runs.etcd)];
+    return { scenario, members, ours, etcd, runs, lowerBounds: lowerBounds.get(scenario) ?? [] };
+  });
 }
 
-function resultsOf(runs: readonly ServerRun[], { name }: Scenario): LoadResult[] {
-  return runs.map(({ results }) => results.get(name)!);
+/** Returns the scenario's title, preceded by the size of the cluster. */
+export function titleOf({ scenario, members }: ScenarioSummary): string {
+  return `${members === 1 ? "1 member" : `${members} members`}: ${scenario.title}`;
+}
+
+/** Returns a quantity's value in each run. */
+export function valuesOf({ runs }: ScenarioSummary, serverKind: ServerKind, quantity: Quantity): number[] {
+  return runs[serverKind].map((result) => {
+    if (quantity === "rate") return result.requestsPerSecond;
+    return quantity === "cpu" ? result.cpuUs : latencyOfResult(result)[quantity];
+  });
+}
+
+/** Returns etcd-ts's value divided by etcd's, for each run. */
+export function ratiosToEtcd(summary: ScenarioSummary, quantity: Quantity): number[] {
+  return ratiosOf(valuesOf(summary, "ours", quantity), valuesOf(summary, "etcd", quantity));
+}
+
+/** Returns each run's p99 relative to the p99 at 200 puts per second. Empty if that scenario is not among `all`. */
+export function p99Growth(summary: ScenarioSummary, all: readonly ScenarioSummary[], serverKind: ServerKind): number[] {
+  const base = all.find(({ scenario, members }) => scenario.name === "put-200" && members === summary.members);
+  return base === undefined ? [] : ratiosOf(valuesOf(summary, serverKind, "p99"), valuesOf(base, serverKind, "p99"));
 }
 
 function medianResults(results: readonly LoadResult[]): ScenarioResults {
@@ -68,39 +102,42 @@ function latencyOfResult({ latency, latencyMs }: LoadResult): Latency {
 }
 
 /** Merges one scenario's latency histograms from all runs. */
-export function mergedLatency(runs: readonly ServerRun[], scenario: Scenario): Histogram {
+export function mergedLatency(results: readonly LoadResult[]): Histogram {
   const merged = newHistogram();
-  for (const { latency } of resultsOf(runs, scenario)) if (latency !== null) merged.add(latency);
+  for (const { latency } of results) if (latency !== null) merged.add(latency);
   return merged;
 }
 
-/** Evaluates the goals for which there are measurements. */
+const ratioGoals = [
+  ["rate", "req/s"],
+  ["mean", "mean latency"],
+  ["p50", "p50"],
+  ["p99", "p99"],
+  ["cpu", "CPU per request"],
+] as const;
+
+/** Evaluates the goals for which there are measurements. A ratio is the median of the ratios of the runs. */
 export function evaluateGoals(
   summaries: readonly ScenarioSummary[],
-  runs: RunsByServer,
+  { fastFsyncShare }: ServerSummary,
   wal: readonly WalRun[],
 ): GoalResult[] {
   const found: GoalResult[] = [];
-  const add = (goal: string, value: number, limit: { min?: number; max?: number; aim?: number }): void => {
+  const add = (goal: string, value: number, limit: Limit | undefined): void => {
+    if (limit === undefined) return;
     const met = limit.min === undefined ? value <= limit.max! : value >= limit.min;
     found.push({ goal, value, limit: limit.min ?? limit.max!, aim: limit.aim ?? null, met });
   };
-  for (const { scenario, ours, etcd } of summaries) {
-    const { title, goals } = scenario;
-    if (goals.rate !== undefined) {
-      add(`${title}: req/s relative to etcd (at least)`, ours.requestsPerSecond / etcd.requestsPerSecond, goals.rate);
+  for (const summary of summaries) {
+    const [title, { goals, generator }] = [titleOf(summary), summary.scenario];
+    for (const [quantity, name] of ratioGoals) {
+      const goal = `${generator === "none" ? "CPU" : name} relative to etcd (at ${quantity === "rate" ? "least" : "most"})`;
+      add(`${title}: ${goal}`, median(ratiosToEtcd(summary, quantity)), goals[quantity]);
     }
-    if (goals.cpu !== undefined) {
-      add(`${title}: CPU per request relative to etcd (at most)`, ours.cpuUs / etcd.cpuUs, goals.cpu);
-    }
-    if (goals.mean !== undefined) {
-      add(`${title}: mean latency relative to etcd (at most)`, ours.latency!.mean / etcd.latency!.mean, goals.mean);
-    }
-    if (goals.p99Ms !== undefined) add(`${title}: p99 in ms (NVMe budget, at most)`, ours.latency!.p99, goals.p99Ms);
-    if (goals.fastFsyncs !== undefined) {
-      const share = median(runs.ours.map(({ fastFsyncShare }) => fastFsyncShare));
-      add(`${title}: share of WAL fsyncs within 1 ms (NVMe budget, at least)`, share, goals.fastFsyncs);
-    }
+    add(`${title}: p99 in ms (NVMe budget, at most)`, summary.ours.latency!.p99, goals.p99Ms);
+    const growth = p99Growth(summary, summaries, "ours");
+    if (growth.length > 0) add(`${title}: p99 relative to 200/s (at most)`, median(growth), goals.p99Growth);
+    add(`${title}: share of WAL fsyncs within 1 ms (NVMe budget, at least)`, fastFsyncShare, goals.fastFsyncs);
   }
   for (const { of, limit } of walLimits) {
     for (const baseline of ["fio", "loop"] as const) {

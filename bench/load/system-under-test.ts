@@ -57,7 +57,7 @@ export abstract class SystemUnderTest {
   /** Shuts the servers down gracefully and removes their data. */
   abstract stop(): Promise<void>;
 
-  /** Cleans up after a failed run, whatever state the servers are in. */
+  /** Kills the servers, whatever state they are in, and removes their data. */
   abstract discard(): Promise<void>;
 
   /** IP address of the member that `call` uses. */

@@ -131,6 +131,8 @@ interface ClusterOptions {
   readonly parent?: string;
   /** Called for each initial member before it starts, for example to populate its data directory. */
   readonly prepare?: (founder: ClusterMember) => Promise<unknown>;
+  /** Returns additional flags for the first process of an initial member. */
+  readonly founderFlags?: (founder: ClusterMember, index: number) => readonly string[];
   /**
    * Whether the first member gets a dedicated disk that the test can fill. Ignored if the machine does not allow
    * mounting one.
@@ -169,7 +171,9 @@ export class Cluster {
       await options.prepare?.(founder);
     }
     const all = cluster.#initialCluster();
-    const started = cluster.members.map((each, i) => each.launch(commands[i]!, all));
+    const started = cluster.members.map((each, i) =>
+      each.launch(commands[i]!, all, "new", options.founderFlags?.(each, i)),
+    );
     try {
       await Promise.all(started.map((member) => member.ready()));
     } catch (error) {

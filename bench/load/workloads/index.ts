@@ -2,7 +2,7 @@
  * The list of all workloads, with functions that compute the medians of their runs and format their tables. See
  * workload.ts for what a workload is.
  */
-import { formatNumber, type Rows } from "../report.js";
+import { comparisonCells, type Rows } from "../report.js";
 import { median } from "../statistics.js";
 import type { Server } from "../server.js";
 import type { ServerCluster } from "../server-cluster.js";
@@ -40,6 +40,8 @@ export interface WorkloadSummary {
   readonly workload: WorkloadDescription;
   readonly ours: Readings;
   readonly etcd: Readings;
+  /** The readings of each run. Those of a failed run are empty. */
+  readonly runs: Readonly<Record<ServerKind, readonly Readings[]>>;
 }
 
 /** The parts of a workload that its table needs, independent of what it runs on. */
@@ -53,24 +55,21 @@ export function summarizeWorkload(
     Object.fromEntries(
       Object.keys(workload.resultRows).map((name) => [
         name,
-        median(readings.map((reading) => reading[name] ?? Number.NaN)),
+        median(valuesOf(readings, name).filter((value) => !Number.isNaN(value))),
       ]),
     );
-  return { workload, ours: medians(runs.ours), etcd: medians(runs.etcd) };
+  return { workload, ours: medians(runs.ours), etcd: medians(runs.etcd), runs };
 }
 
-export function workloadRows({ workload, ours, etcd }: WorkloadSummary): Rows {
+const valuesOf = (runs: readonly Readings[], name: string): number[] => runs.map((run) => run[name] ?? Number.NaN);
+
+export function workloadRows({ workload, ours, etcd, runs }: WorkloadSummary): Rows {
   const isKnown = (name: string): boolean => !Number.isNaN(ours[name]) || !Number.isNaN(etcd[name]);
   const known = Object.entries(workload.resultRows).filter(([name]) => isKnown(name));
-  const rows = known.map(([name, [title, decimals]]) => {
-    const ratio = ours[name]! / etcd[name]!;
-    return [
-      title,
-      formatNumber(ours[name]!, decimals),
-      formatNumber(etcd[name]!, decimals),
-      Number.isFinite(ratio) ? `${ratio.toFixed(2)} ×` : "–",
-    ];
-  });
+  const rows = known.map(([name, [title, decimals]]) => [
+    title,
+    ...comparisonCells(valuesOf(runs.ours, name), valuesOf(runs.etcd, name), decimals),
+  ]);
   return [[workload.title, "etcd-ts", "etcd", "ratio"], ...rows];
 }
 
