@@ -3,7 +3,7 @@
  * backup first, then on the same data with --backup-to: while only Raft entries are stored, and while a snapshot is
  * written and read back. Every measurement uses a warmed-up process, so it is the second snapshot that is measured.
  *
- *   node dist/bench/load/backup.js --revisions=500000 --keys=500000 --bytes=1000 --turns=3
+ *   node dist/bench/load/backup.js --revisions=500000 --keys=500000 --bytes=1000 --turns=3 --seconds=20
  *
  * Prints one JSON line with, for each run, the p50, p99 and maximum of each phase and the duration of the snapshot.
  */
@@ -11,13 +11,13 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { InterferenceBench } from "./interference.js";
 
-const warmUpMs = 5000;
-const measuredMs = 20_000;
-/** Value of --backup-interval: the minimum time between two snapshots. */
-const intervalMs = 60_000;
+const bench = new InterferenceBench(["--servers=ours", ...process.argv.slice(2)]);
+const measuredMs = Math.round(Number(bench.values.seconds) * 1000);
+const warmUpMs = Math.round(measuredMs / 4);
+/** Value of --backup-interval: the minimum time between two snapshots. It includes the first one and the next phase. */
+const intervalMs = Math.round(2.5 * measuredMs) + 10_000;
 const snapshotLine = "the backup has a snapshot";
 
-const bench = new InterferenceBench(["--servers=ours", ...process.argv.slice(2)]);
 await bench.run(async (fixture) => {
   const { server, dir } = fixture;
   const revision = await bench.fill(fixture);

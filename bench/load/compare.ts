@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { packageRoot } from "../../src/platform/base/index.js";
 import { etcdBinaries, etcdVersion, ourCommand } from "../../test/support/index.js";
+import { ceilingTables } from "./ceiling.js";
 import { describeMachine, isMemoryFileSystem, type Machine } from "./machine.js";
 import type { BenchOptions } from "./options.js";
 import { drawCurves, drawLatencies, type Curve } from "./plot.js";
@@ -214,10 +215,11 @@ function report(options: BenchOptions, machine: Machine, plans: readonly Plan[],
   const goals = [...evaluateGoals(summaries, servers.ours, wal), ...workloadSummaries.flatMap(evaluateWorkloadGoals)];
   const tables = [
     ...scenarioTables(summaries),
+    ...(hasConditions(options) ? [] : ceilingTables(summaries)),
     ...(Number.isNaN(servers.ours.fastFsyncShare) ? [] : [serverRows(servers)]),
     ...(content.ours.length > 0 ? [contentRows(content)] : []),
     ...(wal.length > 0 ? [walRows(wal)] : []),
-    ...workloadSummaries.map(workloadRows),
+    ...workloadSummaries.map(workloadRows).filter((rows) => rows.length > 1),
   ];
   for (const each of [...tables, goalRows(goals)]) console.log(`${table(each)}\n`);
   const noiseWarning = noiseWarningOf(summaries, machine.cores);

@@ -13,6 +13,7 @@ import { rangeKey, type Target } from "./system-under-test.js";
 
 /** CPU time of one server thread during the measurement. */
 export interface ThreadCpu {
+  readonly pid: number;
   readonly id: number;
   readonly name: string;
   readonly cpuNs: number;

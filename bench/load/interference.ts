@@ -58,6 +58,7 @@ const commonOptions = {
   bytes: { type: "string", default: "100" },
   servers: { type: "string", default: "ours,etcd" },
   turns: { type: "string", default: "3" },
+  seconds: { type: "string", default: "20" },
   rate: { type: "string", default: "2000" },
   load: { type: "string", default: join(packageRoot, "native", "target", "release", "load") },
   folder: { type: "string", default: tmpdir() },

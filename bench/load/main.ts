@@ -1,7 +1,7 @@
 /** Entry point of `npm run bench`. The options select what is measured; see options.ts. */
 import { compare } from "./compare.js";
 import { readOptions, usage } from "./options.js";
-import { writeKubernetes, writePage } from "./page.js";
+import { writePage } from "./page/index.js";
 import { benchRunningCluster } from "./running/index.js";
 import { tune } from "./tune.js";
 
@@ -10,7 +10,6 @@ async function main(args: readonly string[]): Promise<boolean> {
   const options = readOptions(args);
   if (options === undefined) console.log(usage);
   else if (options.endpoints.length > 0) return await benchRunningCluster(options);
-  else if (options.page && options.kubernetes) await writeKubernetes(options);
   else if (options.page) return await writePage(options);
   else if (options.tune) await tune(options);
   else await compare(options);

@@ -19,5 +19,9 @@ test("rejects invalid options with an error that names them", () => {
   assertRejected(/--endpoints must not be empty/, "--endpoints", "");
   assertRejected(/--endpoints and --members/, "--endpoints", "a:1", "--members", "3");
   assertRejected(/--kubernetes and --only/, "--kubernetes", "--only", "wal");
+  assertRejected(/--cold and --after-idle/, "--cold", "--after-idle", "5");
+  assertRejected(/--after-idle: soon is not/, "--after-idle", "soon");
+  assertRejected(/--mutual-tls and --page/, "--mutual-tls", "--page");
+  assertRejected(/--turns: 1.5 is not a whole number/, "--turns", "1.5");
   assertRejected(/nosuch/, "--nosuch");
 });

@@ -24,7 +24,9 @@ export interface BenchOptions {
   readonly endpoints: readonly string[];
   /** Load the existing cluster even if it holds other data. */
   readonly yes: boolean;
-  /** Measure all results of docs/benchmarks.md and write them to that page. */
+  /** A smoke test, whose results are not meaningful. */
+  readonly quick: boolean;
+  /** Measure the parts of docs/benchmarks.md, all or those in `only`, and write them to that page. */
   readonly page: boolean;
   /** Run only the "kubernetes" workload. */
   readonly kubernetes: boolean;
@@ -55,7 +57,7 @@ export interface BenchOptions {
 }
 
 export const usage = `npm run bench -- [options]
-  --quick           one short run (under 90 s), as a smoke test; its results are not meaningful
+  --quick           one short run (about 2 minutes), as a smoke test; its results are not meaningful
   --members N       number of members per cluster (default: a single server, and the scenarios also on three)
   --mutual-tls      run the scenarios with mutual TLS on the client and peer ports, as kubeadm configures it
   --cold            run the scenarios in the first minute after the start, without any warm-up
@@ -66,11 +68,10 @@ export const usage = `npm run bench -- [options]
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
                     slow (one run, under 10 minutes)
-  --page            measure all results of docs/benchmarks.md and update it (about 25 minutes); with --kubernetes,
-                    update only the Kubernetes results
-  --turns N         number of runs of each server (default 3)
-  --seconds S       measurement time per scenario (default 4)
-  --warmup S        warm-up time per scenario (default 1)
+  --page            measure the results of docs/benchmarks.md and update it (about 3 hours); --only selects parts
+  --turns N         number of runs of each server (default 3; with --page 5, and at most 3 for the longer parts)
+  --seconds S       measurement time per scenario (default 4; with --page 2)
+  --warmup S        warm-up time per scenario (default 1; with --page 0.5)
   --keys N          number of distinct keys to put (default 500000)
   --content N       number of puts before startup time and memory are compared (default 100000)
   --value N         value size in bytes (default 256)
@@ -139,6 +140,7 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
     idleMs: "after-idle" in values ? numberOf("after-idle", values["after-idle"], Number.NaN) * 1000 : 0,
     endpoints: values.endpoints?.split(",") ?? [],
     yes: values.yes === true,
+    quick: values.quick === true,
     page: values.page === true,
     kubernetes,
     tune: values.tune === true,

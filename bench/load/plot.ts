@@ -1,9 +1,9 @@
 /**
- * Draws SVG plots that compare the servers: latency percentiles, puts per second over time, and latency by Kubernetes
- * cluster size.
+ * Draws SVG plots that compare the servers: latency percentiles, puts per second over time, and latency by offered load
+ * and by Kubernetes cluster size.
  */
 import type { Histogram } from "hdr-histogram-js";
-import { percentileMs } from "./statistics.js";
+import { median, percentileMs } from "./statistics.js";
 
 interface Panel {
   readonly title: string;
@@ -13,7 +13,7 @@ interface Panel {
 
 const panelWidth = 440;
 const panelHeight = 300;
-const margin = { left: 64, right: 16, top: 34, bottom: 44 };
+const margin = { left: 64, right: 26, top: 34, bottom: 44 };
 const columns = 2;
 const colors = { ours: "#0b6fb8", etcd: "#c2571a" } as const;
 /** Percentiles that get a tick. The axis is logarithmic in the fraction of slower requests. */
@@ -24,9 +24,10 @@ const stepsPerDecade = 24;
 export interface Curve {
   /**
    * The plot that the curve belongs to. Its axes are seconds and puts per second ("failover"), nodes and write p99 in
-   * ms ("kubernetes"), or minutes and the quantity in the title ("hour").
+   * ms ("kubernetes"), puts per second and latency in ms ("offered-load"), or minutes and the quantity in the title
+   * ("hour").
    */
-  readonly plot: "failover" | "kubernetes" | "hour";
+  readonly plot: "failover" | "kubernetes" | "offered-load" | "hour";
   /** Curves with the same title share a panel. */
   readonly title: string;
   readonly serverKind: "ours" | "etcd";
@@ -35,7 +36,8 @@ export interface Curve {
 
 const panels: Readonly<Record<Curve["plot"], (curves: readonly Curve[]) => string>> = {
   failover: drawFailoverPanel,
-  kubernetes: drawKubernetesPanel,
+  kubernetes: (curves) => drawLatencyPanel(curves, "nodes (x), write p99 (y)", 3),
+  "offered-load": (curves) => drawLatencyPanel(curves, "offered puts per second (x), latency (y)", 2),
   hour: drawSoakPanel,
 };
 
@@ -45,8 +47,8 @@ export function drawLatencies(panels: readonly Panel[], caption: string): string
 }
 
 /**
- * Draws every plot that has curves, and returns the SVGs by plot name. A plot has one panel per title, which shows the
- * first curve of each server.
+ * Draws every plot that has curves, and returns the SVGs by plot name. A plot has one panel per title. A time series
+ * shows each server's first run, and a latency curve the median and range of all runs.
  */
 export function drawCurves(curves: readonly Curve[], caption: string): Map<string, string> {
   const drawn = new Map<string, string>();
@@ -121,8 +123,30 @@ function lines(curves: readonly Curve[], x: (value: number) => number, y: (value
   return `${line("etcd")}${line("ours")}`;
 }
 
-/** Draws latency by Kubernetes cluster size. Both axes are logarithmic. */
-function drawKubernetesPanel(curves: readonly Curve[]): string {
+/** Draws a line through each server's medians, and a vertical bar for the range of the runs at each point. */
+function mediansWithRanges(
+  curves: readonly Curve[],
+  x: (value: number) => number,
+  y: (value: number) => number,
+): string {
+  const draw = (serverKind: Curve["serverKind"]): string => {
+    const points = curves.filter((curve) => curve.serverKind === serverKind).flatMap((curve) => curve.points);
+    const steps = [...new Set(points.map(([at]) => at))]
+      .sort((a, b) => a - b)
+      .map((at) => ({ at, values: points.filter(([each]) => each === at).map(([, value]) => value) }));
+    const bars = steps.map(
+      ({ at, values }) =>
+        `M${x(at).toFixed(1)} ${y(Math.min(...values)).toFixed(1)}V${y(Math.max(...values)).toFixed(1)}`,
+    );
+    const medians = steps.map(({ at, values }) => [at, median(values)] as const);
+    const line = lines([{ ...curves[0]!, serverKind, points: medians }], x, y);
+    return steps.length === 0 ? "" : `<path stroke="${colors[serverKind]}" d="${bars.join("")}"/>${line}`;
+  };
+  return `${draw("etcd")}${draw("ours")}`;
+}
+
+/** Draws latency by the size of a load, labeling every `labelStep`th size. Both axes are logarithmic. */
+function drawLatencyPanel(curves: readonly Curve[], axisTitle: string, labelStep: number): string {
   const points = curves.flatMap((curve) => curve.points);
   // A short run may have no latency samples, so avoid the logarithm of 0.
   const height = (ms: number): number => Math.log10(Math.max(0.1, ms));
@@ -132,14 +156,14 @@ function drawKubernetesPanel(curves: readonly Curve[]): string {
   const [low, high] = [Math.floor(Math.min(...heights)), Math.floor(Math.max(...heights)) + 1];
   const x = (size: number): number => ((Math.log10(size) - from) / (to - from || 1)) * inner.width;
   const y = (ms: number): number => inner.height * (1 - (height(ms) - low) / (high - low));
-  const labeled = sizes.filter((_, i) => (sizes.length - 1 - i) % 3 === 0);
+  const labeled = sizes.filter((_, i) => (sizes.length - 1 - i) % labelStep === 0);
   const grid = [
     ...labeled.map((size) => verticalLine(x(size), inner.height, size.toLocaleString("en-US"))),
     ...Array.from({ length: high - low + 1 }, (_, i) =>
       horizontalLine(y(10 ** (low + i)), inner.width, powerOfMs(low + i)),
     ),
   ];
-  return frame(curves[0]!.title, "nodes (x), write p99 (y)", `${grid.join("")}${lines(curves, x, y)}`);
+  return frame(curves[0]!.title, axisTitle, `${grid.join("")}${mediansWithRanges(curves, x, y)}`);
 }
 
 function drawPanel({ title, ours, etcd }: Panel): string {

@@ -46,6 +46,8 @@ interface StartedJob extends Job {
 
 /** Measurement time that fits into the first minute, together with the checks between the scenarios. */
 const firstMinuteMs = 55_000;
+/** With --after-idle, the time allowed for the background work of servers that have just been warmed up. */
+const settleMs = 2000;
 
 /** Returns whether the scenarios must run in the first minute after a start or an idle period, without any warm-up. */
 export const isFirstMinute = ({ cold, idleMs }: BenchOptions): boolean => cold || idleMs > 0;
@@ -133,7 +135,7 @@ async function start(job: Job, { implementations, options, tools, progress }: Ru
 
 async function measureJob(job: StartedJob, { options, tools, progress }: RunEnvironment): Promise<void> {
   const { system, run } = job;
-  const idleLeftMs = job.idleSinceMs + options.idleMs - performance.now();
+  const idleLeftMs = Math.max(job.idleSinceMs + options.idleMs - performance.now(), Math.min(options.idleMs, settleMs));
   if (idleLeftMs > 0) {
     progress(`${labelOf(job)}: waiting ${Math.ceil(idleLeftMs / 1000)} s for the end of the idle period`);
     await delay(idleLeftMs);

@@ -84,7 +84,10 @@ const serverScenarios: readonly Scenario[] = [
     goals: { p99Ms: { max: 5 }, fastFsyncs: { min: 0.99 } },
   }),
   scenario("put-10x10", "put, 10 × 10", { connections: 10, goals: throughputGoal }),
-  scenario("put-100x10", "put, 100 × 10", { goals: { rate: serverSaturation, cpu: { max: 0.33, aim: 0.2 } } }),
+  scenario("put-100x10", "put, 100 × 10", {
+    warmups: 2,
+    goals: { rate: serverSaturation, cpu: { max: 0.33, aim: 0.2 } },
+  }),
   scenario("put-100x10-h2load", "put, 100 × 10, h2load", { generator: "h2load", goals: { rate: serverSaturation } }),
   scenario("get-linearizable", "get, linearizable, 100 × 10", { call: "range", goals: throughputGoal }),
   scenario("get-serializable", "get, serializable, 100 × 10", { call: "serializable", goals: throughputGoal }),
@@ -96,7 +99,7 @@ const putCpu = { max: 0.3, aim: 0.2 };
 const sequentialPuts = { ...singleClient, goals: { mean: { max: 0.7, aim: 0.4 } } };
 
 const allClusterScenarios: readonly Scenario[] = [
-  scenario("idle", "idle", { generator: "none", warmups: 2, durations: 2, goals: { cpu: belowEtcd } }),
+  scenario("idle", "idle", { generator: "none", warmups: 4, durations: 2, goals: { cpu: belowEtcd } }),
   scenario("put-200", "put, 200/s offered", ordinaryPuts),
   scenario("put-1x1", "put at the leader, 1 × 1", sequentialPuts),
   scenario("follower-1x1", "put through a follower, 1 × 1", { ...sequentialPuts, destination: "follower" }),
@@ -107,7 +110,10 @@ const allClusterScenarios: readonly Scenario[] = [
     rate: 10_000,
     goals: { p99Ms: { max: 5 }, p99Growth: { max: 3 } },
   }),
-  scenario("put-100x10", "put at the leader, 100 × 10", { goals: { rate: clusterSaturation, cpu: putCpu } }),
+  scenario("put-100x10", "put at the leader, 100 × 10", {
+    warmups: 2,
+    goals: { rate: clusterSaturation, cpu: putCpu },
+  }),
   scenario("put-100x10-h2load", "put at the leader, 100 × 10, h2load", {
     generator: "h2load",
     goals: { rate: clusterSaturation },

@@ -30,7 +30,7 @@ export function planOf({ members, only }: Selection, options: BenchOptions, hasH
   const scenarios = scenariosFor(members).filter(
     ({ generator }) => !options.mutualTls || generator === "load" || generator === "none",
   );
-  const extras = hasConditions(options) ? [] : [...(members === 1 ? ["wal", "content"] : [])];
+  const extras = hasConditions(options) ? [] : members === 1 ? ["wal", "content"] : [];
   const workloads = hasConditions(options) ? [] : members === 1 ? serverWorkloads : clusterWorkloads;
   const known = [...namesOf(scenarios), ...extras, ...namesOf(workloads)];
   for (const name of only)
@@ -42,7 +42,12 @@ export function planOf({ members, only }: Selection, options: BenchOptions, hasH
     scenarios: scenarios.filter(({ name, generator }) => isSelected(name) && (generator !== "h2load" || hasH2load)),
     others: [
       ...extras.filter(isSelected),
-      ...namesOf(workloads.filter(({ name, isLong }) => (runsAll && isLong !== true) || only.includes(name))),
+      ...namesOf(
+        workloads.filter(
+          ({ name, isLong, isDefault }) =>
+            (runsAll && isLong !== true) || (isDefault === true ? isSelected(name) : only.includes(name)),
+        ),
+      ),
     ],
   };
 }

@@ -13,6 +13,8 @@ import { joinWorkload } from "./join-workload.js";
 import { kubernetesWorkload } from "./kubernetes-workload.js";
 import { largeWorkloads } from "./large-workloads.js";
 import { leaseWorkloads } from "./lease-workloads.js";
+import { offeredLoadWorkload } from "./offered-load-workload.js";
+import { clusterStagesWorkload, serverStagesWorkload } from "./stage-workloads.js";
 import { steadyWorkload } from "./steady-workload.js";
 import { storeWorkloads } from "./store-workloads.js";
 import type { Readings, Workload } from "./workload.js";
@@ -22,6 +24,7 @@ export { WorkloadContext, type WorkloadContextOptions, type Readings, type Workl
 
 /** Workloads for a single server. */
 export const serverWorkloads: readonly Workload<Server>[] = [
+  serverStagesWorkload,
   ...watchWorkloads,
   ...leaseWorkloads,
   ...storeWorkloads,
@@ -31,6 +34,8 @@ export const serverWorkloads: readonly Workload<Server>[] = [
 ];
 /** Workloads for a cluster. */
 export const clusterWorkloads: readonly Workload<ServerCluster>[] = [
+  clusterStagesWorkload,
+  offeredLoadWorkload,
   ...failoverWorkloads,
   joinWorkload,
   steadyWorkload,

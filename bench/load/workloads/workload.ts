@@ -33,6 +33,8 @@ export interface Workload<S extends SystemUnderTest = Server> {
   readonly hasTls?: boolean;
   /** The workload takes most of an hour, and runs only if it is named in --only. */
   readonly isLong?: boolean;
+  /** The workload is part of the default run. */
+  readonly isDefault?: boolean;
   /** Additional server flags, used for both etcd-ts and etcd. */
   readonly flags?: readonly string[];
   /** Label and number of decimals of each result, in table order. */

@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The CPU time that one thread has used.
 pub struct ThreadCpu {
+    pub pid: u32,
     pub id: u32,
     pub name: String,
     pub cpu_ns: u64,
@@ -60,6 +61,7 @@ fn thread(pid: u32, id: u32) -> Option<ThreadCpu> {
     let cpu = fs::read_to_string(format!("{dir}/schedstat")).ok()?;
     let name = name.trim().replace(['"', '\\'], "");
     Some(ThreadCpu {
+        pid,
         id,
         name,
         cpu_ns: cpu.split_whitespace().next()?.parse().ok()?,

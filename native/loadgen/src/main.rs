@@ -227,8 +227,8 @@ fn json(outcome: &Outcome) -> String {
         .threads
         .iter()
         .map(|thread| {
-            let (id, name, ns) = (thread.id, &thread.name, thread.cpu_ns);
-            format!("{{\"id\":{id},\"name\":\"{name}\",\"cpuNs\":{ns}}}")
+            let (pid, id, name, ns) = (thread.pid, thread.id, &thread.name, thread.cpu_ns);
+            format!("{{\"pid\":{pid},\"id\":{id},\"name\":\"{name}\",\"cpuNs\":{ns}}}")
         })
         .collect();
     format!(

@@ -1,0 +1,72 @@
+/** The parts of docs/benchmarks.md, and what each one measures. */
+import { compare, type Report } from "../compare.js";
+import type { BenchOptions } from "../options.js";
+import type { Selection } from "../selection.js";
+import { compressionRows, featureRows } from "./feature-tables.js";
+
+export interface Part {
+  readonly name: string;
+  /** Upper limit for the number of runs, which --turns sets. */
+  readonly runsMax: number;
+  readonly comparesWithEtcd: boolean;
+  /** A plot that the part draws in bench/results/, and the file in docs/ to which it is copied. */
+  readonly chart?: { readonly plot: string; readonly file: string; readonly title: string };
+  readonly measure: (options: BenchOptions) => Promise<Pick<Report, "tables" | "noiseWarning">>;
+}
+
+const server = (...only: string[]): Selection => ({ members: 1, only });
+const cluster = (...only: string[]): Selection => ({ members: 3, only });
+
+function comparison(name: string, selections: Selection[], conditions: Partial<BenchOptions> = {}): Part {
+  const measure: Part["measure"] = (options) => {
+    const idleMs = Math.round((conditions.idleMs ?? 0) * options.scale);
+    return compare({ ...options, ...conditions, idleMs }, selections);
+  };
+  return { name, runsMax: 3, comparesWithEtcd: true, measure };
+}
+
+/** Returns a part with the scenarios that are measured under every condition, plus `more` for both cluster sizes. */
+function mainLoads(name: string, conditions: Partial<BenchOptions>, ...more: string[]): Part {
+  const both = ["put-200", "put-100x10", ...more];
+  const selections = [
+    server(...both),
+    cluster(...both, "idle", "put-1x1", "follower-1x1", "put-2k", "get-2k", "put-10k"),
+  ];
+  return { ...comparison(name, selections, conditions), runsMax: Infinity };
+}
+
+function feature(name: string, runsMax: number, rows: (options: BenchOptions) => Promise<Report["tables"][0]>): Part {
+  const measure: Part["measure"] = async (options) => ({ tables: [await rows(options)], noiseWarning: null });
+  return { name, runsMax, comparesWithEtcd: false, measure };
+}
+
+export const parts: readonly Part[] = [
+  mainLoads("loads", {}, "put-100x10-h2load"),
+  {
+    ...comparison("offered-load", [cluster("offered-load")]),
+    chart: { plot: "offered-load", file: "offered-load.svg", title: "Put latency by offered load" },
+  },
+  comparison("stages", [server("stages"), cluster("stages")]),
+  mainLoads("mutual-tls", { mutualTls: true }),
+  mainLoads("cold", { cold: true }),
+  mainLoads("after-idle", { idleMs: 60_000 }),
+  comparison("more-loads", [
+    server("put-1x1", "put-10k", "put-10x10", "get-linearizable"),
+    cluster("follower-100x10", "get-linearizable"),
+  ]),
+  {
+    ...comparison("failover", [cluster("failover-kill", "failover-pause", "failover-stop")]),
+    chart: { plot: "failover", file: "failover.svg", title: "Leader failover" },
+  },
+  comparison("startup", [server("content", "wal")]),
+  comparison("restart", [server("restart"), cluster("join")]),
+  comparison("access", [server("tls-puts", "tls-connect", "auth-calls", "auth-logins")]),
+  comparison("maintenance", [server("watch-fanout", "lease-calls", "hash", "compaction", "snapshot")]),
+  comparison("ranges", [server("list-10000", "beside-lists", "watch-history")]),
+  {
+    ...comparison("kubernetes", [server("kubernetes")]),
+    chart: { plot: "kubernetes", file: "kubernetes-load.svg", title: "Write p99 by cluster size" },
+  },
+  feature("compression", 3, compressionRows),
+  feature("features", 5, featureRows),
+];

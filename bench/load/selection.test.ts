@@ -1,0 +1,52 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { roundTripsOf } from "./lower-bound.js";
+import { readOptions } from "./options.js";
+import { groupScenarios } from "./scenario-runs.js";
+import { scenariosFor } from "./scenarios.js";
+import { planOf, selectionsOf } from "./selection.js";
+
+function selected(...args: string[]): string[] {
+  const options = readOptions(args)!;
+  return selectionsOf(options)
+    .map((selection) => planOf(selection, options, true))
+    .flatMap(({ members, scenarios, others }) =>
+      [...scenarios.map(({ name }) => name), ...others].map((name) => `${members}/${name}`),
+    );
+}
+
+test("the default run has the ordinary loads of one and three members", () => {
+  const names = selected();
+  const expected = ["1/put-200", "1/stages", "3/idle", "3/put-200", "3/put-2k", "3/get-2k", "3/put-10k", "3/stages"];
+  assert.deepEqual(
+    names.filter((name) => expected.includes(name)),
+    expected,
+  );
+  assert.deepEqual(selected("--only", "put-200"), ["1/put-200"]);
+});
+
+test("omits or rejects what cannot run under a condition", () => {
+  assert.deepEqual(
+    selected("--mutual-tls").filter((name) => /h2load|gateway|wal|stages/.test(name)),
+    [],
+  );
+  assert.throws(() => selected("--cold", "--only", "compaction"), /unknown name compaction/);
+});
+
+test("starts new processes for scenarios that would end after the first minute", () => {
+  const sizes = (...args: string[]): number[] =>
+    groupScenarios(scenariosFor(3).slice(0, 5), readOptions(["--seconds", "10", ...args])!).map(({ length }) => length);
+  assert.deepEqual([sizes(), sizes("--cold"), sizes("--after-idle", "1")], [[5], [2, 3], [2, 3]]);
+});
+
+test("the lower bound counts the round trips to the leader and to a quorum", () => {
+  const trips = (name: string, members: number): number[] =>
+    roundTripsOf(
+      scenariosFor(members).find((each) => each.name === name)!,
+      members,
+    );
+  assert.deepEqual(
+    [trips("put-200", 1), trips("put-1x1", 3), trips("follower-1x1", 3), trips("put-200", 3)],
+    [[1], [2], [3], [2, 3, 3]],
+  );
+});

@@ -1,0 +1,44 @@
+/** Runs short scenarios of `npm run bench` on three-member clusters of both servers. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { etcdBinaries, packageRoot } from "../support/index.js";
+import { runProgram } from "./pair.js";
+
+interface ScenarioJson {
+  readonly name: string;
+  readonly ours: { readonly cpuUs: number };
+  readonly ratios: { readonly cpu: readonly number[] };
+  readonly lowerBound: { readonly p50: number } | null;
+}
+
+const skip = (await etcdBinaries()).kind === "skipped" && "Go is missing";
+
+async function bench(...args: string[]): Promise<{ scenarios: ScenarioJson[]; stdout: string; stderr: string }> {
+  const main = join(packageRoot, "dist", "bench", "load", "main.js");
+  const short = ["--members=3", "--turns=1", "--seconds=0.3", "--warmup=0.1"];
+  const { code, stdout, stderr } = await runProgram(process.execPath, [main, ...short, ...args]);
+  assert.equal(code, 0, stderr);
+  const { scenarios } = JSON.parse(stdout.trim().split("\n").at(-1)!) as { scenarios: ScenarioJson[] };
+  return { scenarios, stdout, stderr };
+}
+
+test("reports idle CPU, the lower bound and the estimated ceiling", { skip }, async () => {
+  const { scenarios, stdout } = await bench("--only=idle,put-200,put-100x10");
+  const [idle, ordinary, saturated] = scenarios as [ScenarioJson, ScenarioJson, ScenarioJson];
+  assert.ok(idle.ours.cpuUs > 0 && idle.ratios.cpu[0]! > 0, stdout);
+  assert.ok(ordinary.lowerBound!.p50 > 0, stdout);
+  assert.equal(saturated.lowerBound, null);
+  assert.match(stdout, /estimated ceiling.*\n.*apply \d/);
+});
+
+test("loads a cold cluster over mutual TLS", { skip }, async () => {
+  const { scenarios, stderr } = await bench("--only=put-200", "--mutual-tls", "--cold");
+  assert.ok(scenarios[0]!.ratios.cpu[0]! > 0);
+  assert.doesNotMatch(stderr, /warm-up/);
+});
+
+test("starts both clusters before it measures one, so that their idle periods overlap", { skip }, async () => {
+  const { stderr } = await bench("--only=put-200", "--after-idle=1");
+  assert.match(stderr, /ours × 3: warm-up.*etcd × 3: warm-up.*ours × 3: put.*etcd × 3: put/s);
+});
