@@ -99,7 +99,7 @@ const putCpu = { max: 0.3, aim: 0.2 };
 const sequentialPuts = { ...singleClient, goals: { mean: { max: 0.7, aim: 0.4 } } };
 
 const allClusterScenarios: readonly Scenario[] = [
-  scenario("idle", "idle", { generator: "none", warmups: 4, durations: 2, goals: { cpu: belowEtcd } }),
+  scenario("idle", "idle", { generator: "none", warmups: 2, durations: 2, goals: { cpu: belowEtcd } }),
   scenario("put-200", "put, 200/s offered", ordinaryPuts),
   scenario("put-1x1", "put at the leader, 1 × 1", sequentialPuts),
   scenario("follower-1x1", "put through a follower, 1 × 1", { ...sequentialPuts, destination: "follower" }),
@@ -138,16 +138,18 @@ export function scenariosFor(members: number): readonly Scenario[] {
   return members === 1 ? serverScenarios : allClusterScenarios;
 }
 
-/** Loads that make the JIT compiler optimize the paths of batched puts, single gets and single puts on every member. */
-const warmupLoads = [
-  { durations: 2 },
-  { ...singleClient, connections: 3, call: "range", durations: 1 },
-  { ...singleClient, connections: 3, durations: 3 },
-] as const;
-
-/** Warms up the servers for six times the --warmup option, whichever scenarios are selected. */
+/**
+ * Makes the JIT compiler optimize batched puts, single gets and single puts on every member, whichever scenarios are
+ * selected. A cluster needs longer, because all members compile at the same time, and single puts are slower.
+ */
 export async function warmUp(system: SystemUnderTest, options: BenchOptions, tools: Tools): Promise<void> {
-  for (const load of warmupLoads) {
+  const isCluster = system.pids.length > 1;
+  const loads = [
+    { durations: isCluster ? 4 : 2 },
+    { connections: 3, streams: 1, call: "range", durations: 1 },
+    { connections: 3, streams: 1, durations: isCluster ? 11 : 3 },
+  ] as const;
+  for (const load of loads) {
     const each = scenario("warm-up", "warm-up", { ...load, destination: "all", warmups: 0 });
     await measure(system, each, { ...options, measureMs: options.warmupMs }, tools);
   }

@@ -16,7 +16,7 @@ const skip = (await etcdBinaries()).kind === "skipped" && "Go is missing";
 
 async function bench(...args: string[]): Promise<{ scenarios: ScenarioJson[]; stdout: string; stderr: string }> {
   const main = join(packageRoot, "dist", "bench", "load", "main.js");
-  const short = ["--members=3", "--turns=1", "--seconds=0.3", "--warmup=0.1"];
+  const short = ["--members=3", "--turns=1", "--seconds=0.3", "--warmup=0.05"];
   const { code, stdout, stderr } = await runProgram(process.execPath, [main, ...short, ...args]);
   assert.equal(code, 0, stderr);
   const { scenarios } = JSON.parse(stdout.trim().split("\n").at(-1)!) as { scenarios: ScenarioJson[] };

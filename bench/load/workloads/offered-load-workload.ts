@@ -16,7 +16,7 @@ export const offeredLoadWorkload: Workload<ServerCluster> = {
   run: async (context) => {
     const target = await context.server.target("all");
     await context.warmUp();
-    await context.requests({ connections: 3, streams: 1, warmupMs: 0, measureMs: context.scaled(1500) }, target);
+    await context.requests({ connections: 3, streams: 1, warmupMs: 0, measureMs: context.scaled(5500) }, target);
     const steps: { rate: number; p50: number; p99: number }[] = [];
     let sustained = 0;
     for (const rate of rates) {

@@ -17,7 +17,7 @@ type Stages = Readonly<Record<string, string>>;
 async function run(context: WorkloadContext<SystemUnderTest>, stages: Stages, leaderPid: number): Promise<Readings> {
   const { pids, port, name } = context.server;
   await context.warmUp();
-  await context.requests({ ...singleClient, measureMs: context.scaled(3000) });
+  await context.requests({ ...singleClient, measureMs: context.scaled(6000) });
   const [recording, timelineFile] = [context.file("perf.data"), context.file("timeline")];
   const stop = await startRecording(pids, recording);
   if (typeof stop === "string") {
