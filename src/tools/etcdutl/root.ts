@@ -3,6 +3,7 @@ import { command, completionCommand, print, withHelp, type Command } from "../cl
 import { checkCommand } from "./check.js";
 import { convertCommand } from "./convert.js";
 import { defragCommand } from "./defrag.js";
+import { diskCheckCommand } from "./disk-check/index.js";
 import { hashKvCommand } from "./hashkv.js";
 import { migrateCommand } from "./migrate.js";
 import { globalFlags } from "./show.js";
@@ -29,6 +30,7 @@ export function etcdutl(): Command {
         checkCommand,
         convertCommand,
         defragCommand,
+        diskCheckCommand,
         snapshotCommand,
         hashKvCommand,
         versionCommand,

@@ -85,6 +85,7 @@ const argumentsOf: Readonly<Record<string, string>> = {
   "etcdutl check": "--data-dir <stopped>",
   "etcdutl convert": "--data-dir <stopped> --to=etcd --output-dir <converted>",
   "etcdutl defrag": "--data-dir <stopped>",
+  "etcdutl disk-check": "--data-dir <stopped> --duration=100ms",
   "etcdutl migrate": "--data-dir <stopped> --target-version=3.7",
   "etcdutl hashkv": "<snapshot.db>",
   "etcdutl snapshot status": "<snapshot.db>",

@@ -127,7 +127,7 @@ const extensions: readonly (readonly [() => Command, string, readonly string[]])
   [etcdctl, "", ["diff", "edit", "export", "import", "quota", "rate", "top"]],
   [etcdctl, "role", ["anonymous", "exclude", "include", "inclusions"]],
   [etcdctl, "get", ["--tree"]],
-  [etcdutl, "", ["check", "convert"]],
+  [etcdutl, "", ["check", "convert", "disk-check"]],
   [etcdutl, "snapshot", ["list", "verify"]],
   [etcdutl, "snapshot restore", ["--backup-encryption-key-file", "--history", "--to-revision", "--to-time"]],
   [etcdutl, "snapshot status", ["--backup-encryption-key-file"]],
