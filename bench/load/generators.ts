@@ -87,14 +87,17 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
   const latencies = join(dir, `latencies-${call}`);
   const args = { address: target.address, pid: target.pids.join(), call, connections, streams, rate, keys, seed };
   const more = { "warmup-ms": warmupMs, "measure-ms": measureMs, "value-bytes": settings.valueBytes, latencies };
-  const { prefix, token, whileFile, timelineFile } = settings;
+  const { prefix, whileFile, timelineFile } = settings;
+  // Tokens go through standard input, because every user can read a process's arguments.
+  const tokens = settings.token === undefined ? target.tokens : (): string[] => [settings.token!];
+  const token = tokens && "-";
   const poisson = settings.isPoisson === true ? 1 : undefined;
   const given = { prefix, token, poisson, while: whileFile, timeline: timelineFile, ...target.tls };
   const list = Object.entries({ ...args, ...more, ...given })
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${name}=${value}`);
   const meter = new ForeignCpuMeter(target);
-  const printed = JSON.parse(await runForOutput(program, list, warmupMs + measureMs + graceMs)) as LoadOutput;
+  const printed = JSON.parse(await runForOutput(program, list, warmupMs + measureMs + graceMs, tokens)) as LoadOutput;
   const ownShare = (warmupMs / 1000 + printed.seconds) / printed.seconds;
   const foreignCpu = meter.foreignCores(printed.ownCpuSeconds * ownShare);
   const histogram = newHistogram();

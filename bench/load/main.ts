@@ -20,5 +20,6 @@ try {
   if (!(await main(process.argv.slice(2)))) process.exitCode = 1;
 } catch (error) {
   console.error(`bench: ${(error as Error).message}`);
-  process.exitCode = 1;
+  // A connection attempt to an unresponsive endpoint would keep the process alive.
+  process.exit(1);
 }

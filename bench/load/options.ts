@@ -1,6 +1,7 @@
 /** Command-line options of `npm run bench`. */
 import { tmpdir } from "node:os";
 import { parseArgs } from "node:util";
+import { connectionFlagsOf, connectionOptions, connectionUsage, type ConnectionFlags } from "./running/flags.js";
 
 /** The parameter values that --tune combines. */
 export interface Grid {
@@ -22,6 +23,8 @@ export interface BenchOptions {
   readonly idleMs: number;
   /** Endpoints of an existing cluster to load. If empty, the benchmark starts its own servers. */
   readonly endpoints: readonly string[];
+  /** etcdctl's TLS and authentication flags for `endpoints`. They may contain a password, so never print them. */
+  readonly connectionFlags: ConnectionFlags;
   /** Load the existing cluster even if it holds other data. */
   readonly yes: boolean;
   /** A smoke test, whose results are not meaningful. */
@@ -64,6 +67,7 @@ export const usage = `npm run bench -- [options]
   --after-idle S    run the scenarios in the first minute after the servers have been idle for S seconds
   --endpoints A,B   load an existing etcd-ts or etcd cluster instead; give the host:port of its members
   --yes             load that cluster even if it holds other data
+${connectionUsage}
   --tune            instead, run etcd-ts clusters over a grid of options (about 6 minutes); the default grid is
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
@@ -100,6 +104,7 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       cold: { type: "boolean" },
       "after-idle": text,
       endpoints: text,
+      ...connectionOptions,
       yes: { type: "boolean" },
       page: { type: "boolean" },
       kubernetes: { type: "boolean" },
@@ -139,6 +144,7 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
     cold: values.cold === true,
     idleMs: "after-idle" in values ? numberOf("after-idle", values["after-idle"], Number.NaN) * 1000 : 0,
     endpoints: values.endpoints?.split(",") ?? [],
+    connectionFlags: connectionFlagsOf(values),
     yes: values.yes === true,
     quick: values.quick === true,
     page: values.page === true,

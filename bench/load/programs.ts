@@ -46,12 +46,33 @@ export function packageBin(name: string): string {
   return path;
 }
 
-/** Runs a program to completion and returns its stdout. The program is killed after `msMax`. */
-export async function runForOutput(program: string, args: readonly string[], msMax: number): Promise<string> {
-  const { stdout } = await run(program, [...args], {
+/** Yields lines for a program's stdin. `signal` is aborted when the program has exited. */
+type InputLines = (signal: AbortSignal) => AsyncIterable<string> | Iterable<string>;
+
+/** Runs a program to completion and returns its stdout. The program is killed after `msMax`, or if `input` throws. */
+export async function runForOutput(
+  program: string,
+  args: readonly string[],
+  msMax: number,
+  input?: InputLines,
+): Promise<string> {
+  const running = run(program, [...args], {
     timeout: msMax,
     maxBuffer: outputBytesMax,
     killSignal: "SIGKILL",
   });
-  return stdout;
+  if (input === undefined) return (await running).stdout;
+  const exited = new AbortController();
+  // A write fails if the program has exited, which `running` reports.
+  const stdin = running.child.stdin!.on("error", () => {});
+  const feed = async (): Promise<Awaited<typeof running>> => {
+    for await (const line of input(exited.signal)) stdin.write(`${line}\n`);
+    return running;
+  };
+  try {
+    return (await Promise.race([running, feed()])).stdout;
+  } finally {
+    exited.abort();
+    running.child.kill("SIGKILL");
+  }
 }

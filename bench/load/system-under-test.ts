@@ -28,8 +28,10 @@ export interface Target {
   readonly address: string;
   /** The server processes whose CPU time is counted. */
   readonly pids: readonly number[];
-  /** With TLS, the files of the client certificate and its key. */
-  readonly tls?: { readonly cert: string; readonly key: string };
+  /** With TLS, the load generator's arguments for it, such as `cert` and `key`; see native/loadgen. */
+  readonly tls?: Readonly<Record<string, string>>;
+  /** With authentication, yields the auth token and then each replacement, until `signal` is aborted. */
+  readonly tokens?: (signal: AbortSignal) => AsyncIterable<string>;
 }
 
 const settleMs = 100;

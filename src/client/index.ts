@@ -16,6 +16,7 @@ export { copyDatabase } from "./database-copy.js";
 export {
   clientText,
   EtcdClient,
+  isStaleToken,
   rpcText,
   type EtcdClientOptions,
   type Failure,

@@ -51,7 +51,13 @@ export const extendedFiles: readonly string[] = [
     "secure-cluster",
   ]),
   // Long runs under faults or load.
-  ...inDirectory("test/e2e", ["bench-endpoints", "bench-kubernetes", "bench-scenarios", "hostile-clients"]),
+  ...inDirectory("test/e2e", [
+    "bench-endpoints",
+    "bench-endpoints-secure",
+    "bench-kubernetes",
+    "bench-scenarios",
+    "hostile-clients",
+  ]),
   ...inDirectory("test/e2e/cluster", ["dns-faults", "failures", "faults", "many-watches", "peer-proxies"]),
   "test/fuzz/tls",
 ];

@@ -7,15 +7,20 @@ interface Terminal {
   readonly output: Writable;
 }
 
-/** Returns whether the load may start. Throws if confirmation is required but the input is not a terminal. */
+/**
+ * Returns whether the load may start. `otherKeys` is null if the user is not permitted to count them. Throws if
+ * confirmation is required but the input is not a terminal.
+ */
 export async function confirmLoad(
-  otherKeys: number,
+  otherKeys: number | null,
   isConfirmed: boolean,
   { input, output }: Terminal = { input: process.stdin, output: process.stderr },
 ): Promise<boolean> {
   if (otherKeys === 0) return true;
   output.write(
-    `This cluster holds ${otherKeys.toLocaleString("en-US")} keys that the benchmark did not write.\n` +
+    (otherKeys === null
+      ? "This cluster may hold other data: the user is not permitted to read all keys.\n"
+      : `This cluster holds ${otherKeys.toLocaleString("en-US")} keys that the benchmark did not write.\n`) +
       "The load will slow down its other clients, and the benchmark's history stays in the database until the next compaction.\n",
   );
   if (isConfirmed) return true;

@@ -15,7 +15,18 @@ const uniformHistogram = (count: number, seconds: number): Histogram => ({
 });
 
 const reading = (host: string, overrides: Partial<MemberReading>): MemberReading => ({
-  member: { name: host, host, port: 1, id: host, isLeader: false, version: "3.7.4", dbBytes: 0, quotaBytes: 0 },
+  member: {
+    name: host,
+    host,
+    port: 1,
+    id: host,
+    isSecure: false,
+    serverName: "",
+    isLeader: false,
+    version: "3.7.4",
+    dbBytes: 0,
+    quotaBytes: 0,
+  },
   seconds: 10,
   fsyncs: uniformHistogram(1000, 0.001),
   commits: uniformHistogram(100, 0.01),

@@ -1,16 +1,26 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readEndpoint } from "./endpoint.js";
+import { readEndpoint, resolveEndpoints } from "./endpoint.js";
 
 test("parses host and port, with or without a scheme", () => {
-  assert.deepEqual(readEndpoint("etcd-1.example:2379"), { host: "etcd-1.example", port: 2379 });
-  assert.deepEqual(readEndpoint("http://10.0.0.1:2379/"), { host: "10.0.0.1", port: 2379 });
-  assert.deepEqual(readEndpoint("[::1]:2379"), { host: "[::1]", port: 2379 });
+  assert.deepEqual(readEndpoint("etcd-1.example:2379", false), { host: "etcd-1.example", port: 2379, isSecure: false });
+  assert.deepEqual(readEndpoint("http://10.0.0.1:2379/", false), { host: "10.0.0.1", port: 2379, isSecure: false });
+  assert.deepEqual(readEndpoint("https://[::1]:2379", false), { host: "[::1]", port: 2379, isSecure: true });
 });
 
-test("rejects malformed and https endpoints", () => {
+test("TLS flags apply only to endpoints without a scheme", () => {
+  assert.equal(readEndpoint("a:1", true).isSecure, true);
+  assert.equal(readEndpoint("http://a:1", true).isSecure, false);
+});
+
+test("rejects malformed endpoints, without repeating a password", () => {
   for (const text of ["", "etcd-1", "etcd-1:", ":2379", "a:0", "a:65536", "a:b", "ftp://a:1", "a:1/v3", "::1:2379"]) {
-    assert.throws(() => readEndpoint(text), /is not host:port/, text);
+    assert.throws(() => readEndpoint(text, false), /is not host:port/, text);
   }
-  assert.throws(() => readEndpoint("https://a:2379"), /does not support TLS/);
+  assert.throws(() => readEndpoint("https://root:secret@a:1", false), /^(?!.*secret).*use --user/);
+});
+
+test("rejects mixed schemes and repeated addresses", async () => {
+  await assert.rejects(resolveEndpoints(["https://127.0.0.1:1", "127.0.0.1:2"], false), /all endpoints or none/);
+  await assert.rejects(resolveEndpoints(["http://127.0.0.1:1", "127.0.0.1:1"], false), /same IP address and port/);
 });

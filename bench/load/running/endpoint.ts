@@ -8,20 +8,40 @@ export interface Endpoint {
   /** The IP address, in brackets if it is IPv6. */
   readonly host: string;
   readonly port: number;
+  /** Whether connections use TLS. */
+  readonly isSecure: boolean;
+  /** The host in `name`, for which the server's certificate must be valid. */
+  readonly serverName: string;
 }
 
-/** Parses `host:port` or `http://host:port`. Throws for anything else. */
-export function readEndpoint(text: string): { readonly host: string; readonly port: number } {
-  if (/^https:/i.test(text)) throw new Error(`${text}: the load generator does not support TLS`);
-  const [, host, digits] = /^(?:http:\/\/)?(\[[0-9a-fA-F:.]+\]|[^/:\s]+):(\d+)\/?$/i.exec(text) ?? [];
+/**
+ * Parses `host:port`, with an optional scheme `http://` or `https://`. As in etcdctl, an endpoint without a scheme uses
+ * TLS if any TLS flag is set. Throws for anything else.
+ */
+export function readEndpoint(text: string, hasTlsFlags: boolean): Pick<Endpoint, "host" | "port" | "isSecure"> {
+  // The message omits the endpoint, which may contain a password.
+  if (text.includes("@")) throw new Error("--endpoints: an endpoint must not contain credentials; use --user");
+  const [, scheme, host, digits] = /^(?:(https?):\/\/)?(\[[0-9a-fA-F:.]+\]|[^/:\s]+):(\d+)\/?$/i.exec(text) ?? [];
   const port = Number(digits);
   if (host === undefined || port < 1 || port > 65_535) throw new Error(`--endpoints: "${text}" is not host:port`);
-  return { host, port };
+  return { host, port, isSecure: scheme === undefined ? hasTlsFlags : scheme.toLowerCase() === "https" };
 }
 
-/** Parses an endpoint and resolves its host name. */
-export async function resolveEndpoint(text: string): Promise<Endpoint> {
-  const { host, port } = readEndpoint(text);
-  const { address } = await lookup(host.replace(/^\[|\]$/g, ""));
-  return { name: text, host: isIPv6(address) ? `[${address}]` : address, port };
+/** Parses the endpoints and resolves their host names. Throws if the load generator could not tell them apart. */
+export async function resolveEndpoints(texts: readonly string[], hasTlsFlags: boolean): Promise<Endpoint[]> {
+  const parsed = texts.map((name) => ({ name, ...readEndpoint(name, hasTlsFlags) }));
+  if (new Set(parsed.map(({ isSecure }) => isSecure)).size > 1) {
+    throw new Error("--endpoints: either all endpoints or none must use TLS");
+  }
+  const endpoints = await Promise.all(
+    parsed.map(async (endpoint) => {
+      const serverName = endpoint.host.replace(/^\[|\]$/g, "");
+      const { address } = await lookup(serverName);
+      return { ...endpoint, host: isIPv6(address) ? `[${address}]` : address, serverName };
+    }),
+  );
+  if (new Set(endpoints.map(({ host, port }) => `${host}:${port}`)).size < endpoints.length) {
+    throw new Error("--endpoints: two endpoints have the same IP address and port");
+  }
+  return endpoints;
 }

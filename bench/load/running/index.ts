@@ -10,7 +10,8 @@ import type { BenchOptions } from "../options.js";
 import { buildPrograms } from "../programs.js";
 import { clusterScenarios, measureChecked, type Scenario } from "../scenarios.js";
 import { confirmLoad } from "./consent.js";
-import { resolveEndpoint } from "./endpoint.js";
+import { resolveEndpoints } from "./endpoint.js";
+import { takeConnectionSettings } from "./flags.js";
 import { Interruption } from "./interruption.js";
 import { isNearlyFull, runMonitored } from "./monitor.js";
 import { memberTable, reportRun, type ScenarioMeasurement } from "./report.js";
@@ -18,9 +19,20 @@ import { prefix, RunningCluster } from "./running-cluster.js";
 
 /** Loads the cluster and prints the results. Returns false if the user declined. */
 export async function benchRunningCluster(options: BenchOptions): Promise<boolean> {
-  const cluster = await RunningCluster.connect(await Promise.all(options.endpoints.map(resolveEndpoint)));
+  const settings = await takeConnectionSettings(options.connectionFlags, process.env);
+  const endpoints = await resolveEndpoints(options.endpoints, settings.tls !== undefined);
+  const cluster = await RunningCluster.connect(endpoints, settings);
+  try {
+    return await benchCluster(cluster, options);
+  } finally {
+    cluster.close();
+  }
+}
+
+async function benchCluster(cluster: RunningCluster, options: BenchOptions): Promise<boolean> {
   console.log(`${memberTable(cluster.members)}\n`);
   const chosen = selectScenarios(cluster, options.only);
+  await cluster.checkPermission();
   const otherKeys = await cluster.countOtherKeys();
   cluster.isOnlyWriter = otherKeys === 0;
   if (!(await confirmLoad(otherKeys, options.yes))) return false;
@@ -92,7 +104,7 @@ async function clean(cluster: RunningCluster, keys: number): Promise<void> {
   try {
     await cluster.clean(keys);
     // Do not compact a cluster that holds other data: its users may need the history.
-    if (cluster.isOnlyWriter) await cluster.call("KV/Compact", { revision: String(await cluster.revision()) });
+    if (cluster.isOnlyWriter) await cluster.compact();
     console.error(`bench: deleted all keys under ${prefix}`);
   } catch (error) {
     console.error(`bench: failed to delete the keys (${(error as Error).message}); run etcdctl del --prefix ${prefix}`);

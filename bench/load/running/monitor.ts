@@ -4,7 +4,7 @@
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import { histogramDelta, Metrics, walFsync, type Histogram } from "../metrics.js";
+import { histogramDelta, walFsync, type Histogram, type Metrics } from "../metrics.js";
 import type { RunningCluster, RunningMember } from "./running-cluster.js";
 
 /** One member's metrics over the duration of a scenario. */
@@ -56,9 +56,7 @@ export async function runMonitored<T>(
   whileFile: string,
   load: () => Promise<T>,
 ): Promise<{ result: T; readings: readonly MemberReading[] }> {
-  const read = (): Promise<Metrics[]> =>
-    Promise.all(cluster.members.map(({ host, port }) => Metrics.read(`http://${host}:${port}`)));
-  const before = await read();
+  const before = await cluster.readMetrics();
   const startMs = performance.now();
   writeFileSync(whileFile, "");
   let polling: Promise<void> = Promise.resolve();
@@ -73,7 +71,7 @@ export async function runMonitored<T>(
   }, pollMs);
   try {
     const result = await load();
-    const after = await read();
+    const after = await cluster.readMetrics();
     const seconds = (performance.now() - startMs) / 1000;
     const readings = cluster.members.map((member, i) => readingOf(member, seconds, before[i]!, after[i]!));
     return { result, readings };

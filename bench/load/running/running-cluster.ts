@@ -1,8 +1,13 @@
 /** An existing etcd-ts or etcd cluster, accessed through its endpoints. */
 import { setTimeout as delay } from "node:timers/promises";
+import { ErrPermissionDenied } from "../../../src/proto/errors/index.js";
+import type { ConnectionSettings } from "../../../src/tools/etcdctl/index.js";
 import { base64, type JsonObject } from "../../../test/support/index.js";
-import { callMember, SystemUnderTest, type Destination, type Target } from "../system-under-test.js";
+import type { Metrics } from "../metrics.js";
+import { SystemUnderTest, type Destination, type Target } from "../system-under-test.js";
 import type { Endpoint } from "./endpoint.js";
+import { MemberClient } from "./member-client.js";
+import { renewedTokens } from "./tokens.js";
 
 /** Prefix of all keys that the benchmark writes. */
 export const prefix = "etcd-ts-bench/";
@@ -19,30 +24,43 @@ export interface RunningMember extends Endpoint {
 /** Number of keys per delete request. Deleting all keys at once would stall the cluster's other clients. */
 const deleteBatchKeys = 5000;
 const retryMs = 500;
-/** Timeout for a status request. A live member responds much sooner. */
-const statusTimeoutMs = 10_000;
-/** Maximum number of retries: enough for a cluster that has lost its leader to elect a new one. */
-const retriesMax = 60;
+/** Timeout for a status request or a delete. A live member responds much sooner. */
+const shortTimeoutMs = 10_000;
+/** Maximum time to retry a request: enough for a cluster that has lost its leader to elect a new one. */
+const retryMsMax = 30_000;
 
 export class RunningCluster extends SystemUnderTest {
   readonly name = "the cluster";
   readonly pids = [];
-  readonly #endpoints: readonly Endpoint[];
+  readonly #settings: ConnectionSettings;
+  /** One client for each of `members`, in the same order. */
+  readonly #clients: readonly MemberClient[];
   members: readonly RunningMember[] = [];
 
-  private constructor(endpoints: readonly Endpoint[]) {
+  private constructor(endpoints: readonly Endpoint[], settings: ConnectionSettings) {
     super();
-    this.#endpoints = endpoints;
+    this.#settings = settings;
+    this.#clients = endpoints.map((endpoint) => new MemberClient(endpoint, settings));
   }
 
   /**
-   * Connects to the cluster. Throws if an endpoint does not respond, or if the endpoints are not distinct members of
-   * one cluster.
+   * Connects to the cluster. Throws if an endpoint does not respond or rejects the credentials, or if the endpoints are
+   * not distinct members of one cluster.
    */
-  static async connect(endpoints: readonly Endpoint[]): Promise<RunningCluster> {
-    const cluster = new RunningCluster(endpoints);
-    await cluster.refresh();
+  static async connect(endpoints: readonly Endpoint[], settings: ConnectionSettings): Promise<RunningCluster> {
+    const cluster = new RunningCluster(endpoints, settings);
+    try {
+      await Promise.all(cluster.#clients.map((client) => client.connect()));
+      await cluster.refresh();
+    } catch (error) {
+      cluster.close();
+      throw error;
+    }
     return cluster;
+  }
+
+  close(): void {
+    for (const client of this.#clients) client.close();
   }
 
   /** The member that `call` uses: the leader if it is among the endpoints, otherwise the first one. */
@@ -56,9 +74,28 @@ export class RunningCluster extends SystemUnderTest {
     return this.#preferredMember.port;
   }
 
+  #clientOf(member: RunningMember): MemberClient {
+    return this.#clients[this.members.indexOf(member)]!;
+  }
+
+  override call(path: string, request: JsonObject): Promise<JsonObject> {
+    return this.#clientOf(this.#preferredMember).call(path, request);
+  }
+
+  /** Reads a key under `prefix`, because the user may have no permission for any other. */
+  override async revision(): Promise<number> {
+    const { header } = await this.call("KV/Range", { key: base64(prefix) });
+    return Number((header as JsonObject)["revision"]);
+  }
+
+  /** Returns the metrics of each of `members`. */
+  readMetrics(): Promise<Metrics[]> {
+    return Promise.all(this.#clients.map((client) => client.readMetrics()));
+  }
+
   /** Queries the status of all endpoints to update their identities and roles. */
   async refresh(): Promise<void> {
-    const statuses = await Promise.all(this.#endpoints.map(readStatus));
+    const statuses = await Promise.all(this.#clients.map(readStatus));
     this.members = statuses.map(({ member }) => member);
     if (new Set(statuses.map(({ clusterId }) => clusterId)).size > 1) {
       throw new Error("--endpoints: the endpoints belong to different clusters");
@@ -78,17 +115,36 @@ export class RunningCluster extends SystemUnderTest {
     const loaded =
       destination === "all" ? members : members.filter(({ isLeader }) => isLeader === (destination === "leader"));
     if (loaded.length === 0) throw new Error(`no endpoint is currently a ${destination}`);
-    const addresses = loaded.map(({ host, port }) => `${host}:${port}`);
-    return { address: (destination === "all" ? addresses : addresses.slice(0, 1)).join(), pids: [] };
+    const chosen = destination === "all" ? loaded : loaded.slice(0, 1);
+    const client = this.#clientOf(chosen[0]!);
+    const token = this.#settings.token ?? (await client.login());
+    return {
+      address: chosen.map(({ host, port }) => `${host}:${port}`).join(),
+      pids: [],
+      ...(client.endpoint.isSecure && { tls: tlsArguments(chosen, this.#settings) }),
+      ...(token !== null && { tokens: (signal) => renewedTokens(token, client, signal) }),
+    };
   }
 
-  /** Counts the keys outside the benchmark's prefix. */
-  async countOtherKeys(): Promise<number> {
+  /** Throws if the user may not read and write the keys under `prefix`. It changes nothing. */
+  async checkPermission(): Promise<void> {
+    const range = { key: base64(prefix), range_end: base64(endOf(prefix)) };
+    // A transaction without comparisons succeeds, but the server authorizes its failure branch too.
+    const failure = [{ request_range: range }, { request_delete_range: range }];
+    if ((await ifPermitted(this.call("KV/Txn", { failure }))) !== null) return;
+    throw new Error(
+      `the user may not read and write the benchmark's keys; run etcdctl role grant-permission ROLE readwrite ${prefix} --prefix`,
+    );
+  }
+
+  /** Counts the keys outside the benchmark's prefix. Returns null if the user may not read them all. */
+  async countOtherKeys(): Promise<number | null> {
     const count = async (from: string, to: string): Promise<number> => {
       const request = { key: base64(from), range_end: base64(to), count_only: true };
       return Number((await this.call("KV/Range", request))["count"] ?? 0);
     };
-    return (await count("\0", "\0")) - (await count(prefix, endOf(prefix)));
+    const all = await ifPermitted(count("\0", "\0"));
+    return all === null ? null : all - (await count(prefix, endOf(prefix)));
   }
 
   /**
@@ -97,10 +153,19 @@ export class RunningCluster extends SystemUnderTest {
    */
   async check(): Promise<void> {
     const revision = String(await this.revision());
-    const hashes = await Promise.all(
-      this.members.map((member) => withRetries(() => callMember(member, "Maintenance/HashKV", { revision }))),
+    const hashes = await ifPermitted(
+      Promise.all(this.#clients.map((client) => withRetries(() => client.call("Maintenance/HashKV", { revision })))),
     );
-    if (new Set(hashes.map(({ hash }) => hash)).size > 1) throw new Error(`members differ at revision ${revision}`);
+    if (hashes === null)
+      console.error("bench: skipped the comparison of the members' hashes, which requires the root role");
+    else if (new Set(hashes.map(({ hash }) => hash)).size > 1)
+      throw new Error(`members differ at revision ${revision}`);
+  }
+
+  /** Discards the history of all keys. */
+  async compact(): Promise<void> {
+    const compacted = await ifPermitted(this.call("KV/Compact", { revision: String(await this.revision()) }));
+    if (compacted === null) console.error("bench: skipped the compaction, which requires the root role");
   }
 
   /** Deletes the benchmark's keys: those numbered below `keys` in batches, then anything else under `prefix`. */
@@ -112,11 +177,9 @@ export class RunningCluster extends SystemUnderTest {
 
   async #delete(from: string, to: string): Promise<void> {
     // Try the members in rotation, because one may have gone down.
+    const range = { key: base64(from), range_end: base64(to) };
     await withRetries((tries) =>
-      callMember(this.members[tries % this.members.length]!, "KV/DeleteRange", {
-        key: base64(from),
-        range_end: base64(to),
-      }),
+      this.#clients[tries % this.#clients.length]!.call("KV/DeleteRange", range, shortTimeoutMs),
     );
   }
 
@@ -128,26 +191,46 @@ export class RunningCluster extends SystemUnderTest {
 const endOf = (start: string): string =>
   `${start.slice(0, -1)}${String.fromCharCode(start.charCodeAt(start.length - 1) + 1)}`;
 
+/** Returns the load generator's TLS arguments for these endpoints. */
+function tlsArguments(endpoints: readonly Endpoint[], { files, tls }: ConnectionSettings): Record<string, string> {
+  return {
+    "server-name": endpoints.map(({ serverName }) => serverName).join(),
+    ...Object.fromEntries(Object.entries(files).filter(([, path]) => path !== "")),
+    ...(tls?.skipVerify === true && { "skip-verify": "1" }),
+  };
+}
+
+const isDenied = (error: unknown): boolean => (error as Error).cause instanceof ErrPermissionDenied;
+
+/** Resolves to null if the server denies permission. */
+async function ifPermitted<T>(call: Promise<T>): Promise<T | null> {
+  try {
+    return await call;
+  } catch (error) {
+    if (isDenied(error)) return null;
+    throw error;
+  }
+}
+
 async function withRetries<T>(call: (tries: number) => Promise<T>): Promise<T> {
+  const deadline = performance.now() + retryMsMax;
   for (let tries = 0; ; tries++) {
     try {
       return await call(tries);
     } catch (error) {
-      if (tries === retriesMax) throw error;
+      if (performance.now() >= deadline || isDenied(error)) throw error;
       await delay(retryMs);
     }
   }
 }
 
-async function readStatus(endpoint: Endpoint): Promise<{ member: RunningMember; clusterId: string }> {
-  const response = await callMember(endpoint, "Maintenance/Status", {}, statusTimeoutMs).catch((error: Error) => {
-    throw new Error(`${endpoint.name} does not respond: ${error.message}`);
-  });
+async function readStatus(client: MemberClient): Promise<{ member: RunningMember; clusterId: string }> {
+  const response = await client.call("Maintenance/Status", {}, shortTimeoutMs);
   const header = response["header"] as JsonObject;
   const id = String(header["member_id"]);
   const number = (name: string): number => Number(response[name] ?? 0);
   const member = {
-    ...endpoint,
+    ...client.endpoint,
     id,
     isLeader: response["leader"] === id,
     version: String(response["version"]),

@@ -33,6 +33,8 @@ pub struct Completion {
 pub struct Connection {
     pub wire: Http2Connection,
     blocks: HeaderEncoder,
+    /// The token generation of the last request that `send` queued.
+    token_generation: Option<u32>,
     calls: Calls,
 }
 
@@ -59,6 +61,7 @@ impl Connection {
         Connection {
             wire: Http2Connection::open(address, RECEIVE_WINDOW),
             blocks: HeaderEncoder::new(&address.to_string()),
+            token_generation: None,
             calls: Calls {
                 next_stream: 1,
                 pending: VecDeque::new(),
@@ -86,7 +89,9 @@ impl Connection {
         let Some(stream) = self.open_stream(requests.data_bytes(), key, begin) else {
             return false;
         };
-        requests.write(&mut self.wire.out, stream, key);
+        let generation = Some(requests.token_generation);
+        let is_first = std::mem::replace(&mut self.token_generation, generation) != generation;
+        requests.write(&mut self.wire.out, stream, key, is_first);
         true
     }
 

@@ -28,8 +28,12 @@
 //! - `pid` is the server process. Its CPU time is sampled at the start and end of the measurement.
 //! - For unary calls, `address` may list several members, across which the connections are spread, and `pid` several
 //!   processes, whose CPU time is summed: `address=127.0.0.1:2379,127.0.0.1:3379 pid=17,18`.
-//! - `cert=FILE key=FILE`, both PEM, enable TLS with that client certificate.
-//! - `token=TEXT` authenticates all calls with that token.
+//! - `cert=FILE key=FILE`, both PEM, enable TLS with that client certificate. The server is not verified.
+//! - `server-name=HOST,…`, one for each address, enables TLS as etcdctl uses it. The server's certificate must be valid
+//!   for that host and signed by a CA in `cacert=FILE` or, by default, in the system's trust store, unless
+//!   `skip-verify=1` is given. `cert` and `key` are then optional.
+//! - `token=TEXT` authenticates all calls with that token. `token=-` reads it from standard input instead, where other
+//!   users cannot see it. For unary calls, each further line of input replaces the token.
 //!
 //! The result is printed as one line of JSON. The optional output files hold little-endian integers:
 //!
@@ -59,6 +63,7 @@ mod protobuf;
 mod request;
 mod run;
 mod streams;
+mod token;
 mod transport;
 mod watch;
 
@@ -72,11 +77,15 @@ fn main() {
     let arguments = Arguments::read();
     let addresses = arguments.addresses();
     let address = addresses[0];
-    if let Some(certificate) = arguments.0.get("cert") {
+    if arguments.0.contains_key("server-name") {
+        transport::use_client_tls(&client_tls(&arguments, &addresses));
+    } else if let Some(certificate) = arguments.0.get("cert") {
         transport::use_tls(certificate, arguments.text("key"));
     }
-    if let Some(token) = arguments.0.get("token") {
-        request::use_token(token);
+    match arguments.text("token") {
+        "" => {}
+        "-" => token::follow_stdin(),
+        text => token::set(text.to_owned()),
     }
     match arguments.text("call") {
         "keepalive" => calls::keep_alive(&keep_alives(&arguments, address)),
@@ -94,6 +103,22 @@ fn main() {
             event_ttl: arguments.number("event-ttl", 3600),
         }),
         _ => unary(&arguments, addresses),
+    }
+}
+
+fn client_tls<'a>(arguments: &'a Arguments, addresses: &[SocketAddr]) -> transport::ClientTls<'a> {
+    let names: Vec<&str> = arguments.text("server-name").split(',').collect();
+    assert!(
+        names.len() == addresses.len(),
+        "server-name= must have one host for each address"
+    );
+    let path = |name: &str| arguments.0.get(name).map(String::as_str);
+    transport::ClientTls {
+        server_names: addresses.iter().copied().zip(names).collect(),
+        certificate: path("cert"),
+        key: path("key"),
+        trusted_cas: path("cacert"),
+        skips_verification: arguments.number("skip-verify", 0) != 0,
     }
 }
 

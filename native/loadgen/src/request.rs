@@ -2,9 +2,9 @@
 //! value vary.
 
 use crate::kubernetes::Resource;
+use crate::token;
 use crate::transport::has_tls;
 use std::ops::Range;
-use std::sync::OnceLock;
 
 const HEADERS: u8 = 1;
 const DATA: u8 = 0;
@@ -108,21 +108,27 @@ struct Frames {
 
 /// Generates requests for all connections.
 pub struct Requests {
-    /// A connection's first request, which adds its header fields to the server's HPACK table, as gRPC clients do.
+    /// A connection's first request with this token. It adds its header fields to the server's HPACK table, as gRPC
+    /// clients do.
     first: Frames,
     next: Frames,
     call: Call,
+    /// The generation of the token in the templates.
+    pub token_generation: u32,
 }
 
 impl Requests {
     /// `prefix` is the prefix of the keys that the requests put or read.
     pub fn new(call: Call, authority: &str, prefix: &str, value_bytes: usize) -> Requests {
         let message = message(call, prefix, value_bytes);
+        // Read before the token, so that a concurrent replacement is not missed.
+        let token_generation = token::generation();
         let mut blocks = HeaderEncoder::new(authority);
         Requests {
             first: Frames::of(&blocks.next(call.path()), &message),
             next: Frames::of(&blocks.next(call.path()), &message),
             call,
+            token_generation,
         }
     }
 
@@ -131,9 +137,9 @@ impl Requests {
         self.next.bytes.len() - self.next.data_at - FRAME_HEADER_BYTES
     }
 
-    /// Appends a request for this key.
-    pub fn write(&self, out: &mut Vec<u8>, stream: u32, key: u64) {
-        let frames = if stream == 1 { &self.first } else { &self.next };
+    /// Appends a request for this key. `is_first` is true if the connection has not used these templates yet.
+    pub fn write(&self, out: &mut Vec<u8>, stream: u32, key: u64, is_first: bool) {
+        let frames = if is_first { &self.first } else { &self.next };
         let start = out.len();
         out.extend_from_slice(&frames.bytes);
         let added = &mut out[start..];
@@ -313,16 +319,6 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-static TOKEN: OnceLock<String> = OnceLock::new();
-
-/// Authenticates all subsequent calls with this token.
-pub fn use_token(token: &str) {
-    assert!(
-        TOKEN.set(token.to_owned()).is_ok(),
-        "the token is set only once"
-    );
-}
-
 const METHOD_POST: u8 = 0x83;
 /// HPACK index of the newest dynamic table entry, which follows the static table.
 const FIRST_DYNAMIC_INDEX: u8 = 62;
@@ -335,6 +331,7 @@ fn scheme() -> u8 {
 /// its HPACK index after that.
 pub struct HeaderEncoder {
     authority: String,
+    token: Option<String>,
     /// The fields in the server's dynamic table, oldest first.
     table: Vec<Vec<u8>>,
     /// The last path and its block, if the block can be reused for the next call.
@@ -345,6 +342,7 @@ impl HeaderEncoder {
     pub fn new(authority: &str) -> HeaderEncoder {
         HeaderEncoder {
             authority: authority.to_owned(),
+            token: token::current(),
             table: Vec::new(),
             repeated: None,
         }
@@ -368,7 +366,7 @@ impl HeaderEncoder {
             put_string(&mut field, value);
             fields.push(field);
         }
-        let token = TOKEN.get().map(|token| ("token", token.as_str()));
+        let token = self.token.as_deref().map(|token| ("token", token));
         for (name, value) in [("te", "trailers")].into_iter().chain(token) {
             let mut field = vec![0x40];
             put_string(&mut field, name);

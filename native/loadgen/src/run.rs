@@ -5,6 +5,7 @@ use crate::arrivals::Arrivals;
 use crate::connection::{Completion, Connection};
 use crate::cpu_time::{self, Sample, TICKS_PER_SECOND, ThreadCpu};
 use crate::request::{Call, Requests};
+use crate::token;
 use mio::{Events, Interest, Poll, Token, Waker};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -49,6 +50,14 @@ pub struct Settings {
     /// The measurement ends early when this file is removed.
     pub while_file: Option<PathBuf>,
     pub keeps_timeline: bool,
+}
+
+impl Settings {
+    /// Returns the request templates, with the current token.
+    fn requests(&self) -> Requests {
+        let authority = self.addresses[0].to_string();
+        Requests::new(self.call, &authority, &self.prefix, self.value_bytes)
+    }
 }
 
 /// The results of a run.
@@ -157,12 +166,7 @@ impl<'a> Run<'a> {
         };
         Run {
             settings,
-            requests: Requests::new(
-                settings.call,
-                &settings.addresses[0].to_string(),
-                &settings.prefix,
-                settings.value_bytes,
-            ),
+            requests: settings.requests(),
             connections: (0..settings.connections)
                 .map(|at| Connection::open(settings.addresses[at % settings.addresses.len()]))
                 .collect(),
@@ -288,6 +292,9 @@ impl<'a> Run<'a> {
 
     /// Runs once per loop iteration. Sends the requests that are due, and opens or closes the measurement window.
     fn tick(&mut self) {
+        if self.requests.token_generation != token::generation() {
+            self.requests = self.settings.requests();
+        }
         if self.settings.rate > 0 && !self.stopped {
             self.send_due();
         }

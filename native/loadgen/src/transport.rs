@@ -1,9 +1,11 @@
-//! A nonblocking client socket, with TLS if the run has a certificate. It reads until the socket is drained and writes
-//! until it is full.
+//! A nonblocking client socket, with optional TLS. It reads until the socket is drained and writes until it is full.
 //!
-//! The server's certificate is not verified and sessions are not resumed. Each connection thus costs the server a full
-//! handshake, and the load generator as little as possible.
+//! Sessions are not resumed, so each connection costs the server a full handshake. `use_tls` is for servers that the
+//! benchmark started: it does not verify them, so that a handshake costs the load generator as little as possible.
+//! `use_client_tls` is for existing clusters, and verifies them by the same rules as etcdctl.
 
+use etcd_core::tls::x509::system_roots_pem;
+use etcd_core::tls::{DialConfig, TlsSettings};
 use mio::event::Source;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
@@ -16,11 +18,60 @@ use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme,
     SupportedCipherSuite,
 };
+use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
+static TLS: OnceLock<Tls> = OnceLock::new();
+
+struct Tls {
+    config: Arc<ClientConfig>,
+    /// The name of the server at each address. The default is its IP address.
+    server_names: HashMap<SocketAddr, ServerName<'static>>,
+}
+
+/// The TLS options for an existing cluster. Certificates and key are paths of PEM files.
+pub struct ClientTls<'a> {
+    pub server_names: Vec<(SocketAddr, &'a str)>,
+    pub certificate: Option<&'a str>,
+    pub key: Option<&'a str>,
+    /// Defaults to the system's trust store.
+    pub trusted_cas: Option<&'a str>,
+    pub skips_verification: bool,
+}
+
+/// Enables TLS with these options for all subsequent connections.
+pub fn use_client_tls(options: &ClientTls<'_>) {
+    let read = |path: &str| std::fs::read(path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let settings = TlsSettings {
+        certificate: options.certificate.map(read).unwrap_or_default(),
+        key: options.key.map(read).unwrap_or_default(),
+        trusted_cas: (!options.skips_verification)
+            .then(|| options.trusted_cas.map_or_else(system_roots_pem, read)),
+        revocation_list: None,
+        allowed_hostnames: Vec::new(),
+        allowed_common_names: Vec::new(),
+        allows_tls12: true,
+        allows_tls13: true,
+        cipher_suites: Vec::new(),
+        identifies_users: false,
+    };
+    let DialConfig(config) =
+        DialConfig::new(&settings, vec![b"h2".to_vec()]).unwrap_or_else(|error| panic!("{error}"));
+    let server_names = options.server_names.iter().map(|&(address, name)| {
+        let name = ServerName::try_from(name.to_owned()).expect("server-name=HOST,…");
+        (address, name)
+    });
+    enable(Tls {
+        config,
+        server_names: server_names.collect(),
+    });
+}
+
+fn enable(tls: Tls) {
+    assert!(TLS.set(tls).is_ok(), "TLS is configured only once");
+}
 
 /// Enables TLS with this client certificate for all subsequent connections. Both arguments are paths of PEM files.
 pub fn use_tls(certificate: &str, key: &str) {
@@ -48,14 +99,14 @@ pub fn use_tls(certificate: &str, key: &str) {
         .expect("cert= and key= must match");
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
-    assert!(
-        CONFIG.set(Arc::new(config)).is_ok(),
-        "TLS is configured only once"
-    );
+    enable(Tls {
+        config: Arc::new(config),
+        server_names: HashMap::new(),
+    });
 }
 
 pub fn has_tls() -> bool {
-    CONFIG.get().is_some()
+    TLS.get().is_some()
 }
 
 /// A verifier that accepts any server.
@@ -107,12 +158,18 @@ impl Transport {
         let socket = std::net::TcpStream::connect(address).expect("connect");
         socket.set_nodelay(true).expect("TCP_NODELAY");
         socket.set_nonblocking(true).expect("non-blocking");
-        let tls = CONFIG.get().map(|config| {
-            let name = ServerName::from(address.ip());
-            let mut connection = ClientConnection::new(config.clone(), name).expect("a client");
-            connection.set_buffer_limit(None);
-            Box::new(connection)
-        });
+        let tls = TLS.get().map(
+            |Tls {
+                 config,
+                 server_names,
+             }| {
+                let given = server_names.get(&address).cloned();
+                let name = given.unwrap_or_else(|| ServerName::from(address.ip()));
+                let mut connection = ClientConnection::new(config.clone(), name).expect("a client");
+                connection.set_buffer_limit(None);
+                Box::new(connection)
+            },
+        );
         Transport {
             socket: TcpStream::from_std(socket),
             tls,

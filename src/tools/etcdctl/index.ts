@@ -7,3 +7,4 @@
  *   process.exit(await execute(etcdctl(), ["get", "--prefix", "a"], process.env));
  */
 export { etcdctl } from "./root.js";
+export { readConnectionSettings, type ConnectionSettings } from "./session.js";

@@ -1,6 +1,6 @@
 /** State shared by etcdctl's commands: the global flags, the output format, and connections to the cluster. */
 import { readFileSync } from "node:fs";
-import { openErrorText } from "../../platform/base/index.js";
+import { openErrorText, type Environment } from "../../platform/base/index.js";
 import {
   clientText,
   EtcdClient,
@@ -10,7 +10,7 @@ import {
   tlsOptionsError,
   type TlsOptions,
 } from "../../client/index.js";
-import { promptPassword, CommandError, ExitCode, log, printError, readEnvironment } from "../cli/index.js";
+import { promptPassword, CommandError, ExitCode, FlagSet, log, printError, readEnvironment } from "../cli/index.js";
 import type { Invocation, Flags, Values } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { Display } from "./display.js";
@@ -108,9 +108,52 @@ export class Session {
   }
 }
 
+const connectionFlagNames = [
+  "cacert",
+  "cert",
+  "key",
+  "insecure-skip-tls-verify",
+  "insecure-transport",
+  "user",
+  "password",
+  "auth-jwt-token",
+  "dial-timeout",
+] as const;
+
+/** How to connect to a cluster, for programs other than etcdctl that accept its flags. */
+export interface ConnectionSettings extends ConnectionSecurity {
+  /** The paths of the TLS files, or "" for those that are not set. */
+  readonly files: Pick<TlsFiles, "cacert" | "cert" | "key">;
+  readonly dialTimeoutMs: number;
+}
+
+/**
+ * Applies etcdctl's rules to the TLS and authentication flags in `given` and to their ETCDCTL_* variables. Other
+ * variables are ignored. Prompts for a missing password. Throws CommandError or FlagError.
+ */
+export async function readConnectionSettings(
+  given: Readonly<Partial<Record<(typeof connectionFlagNames)[number], string>>>,
+  environment: Environment,
+): Promise<ConnectionSettings> {
+  const flagSet = new FlagSet();
+  flagSet.add(globalFlags);
+  for (const [name, value] of Object.entries(given)) flagSet.set(name, value);
+  const variables = new Set(connectionFlagNames.map(variableOf));
+  const relevant = Object.fromEntries(Object.entries(environment).filter(([name]) => variables.has(name)));
+  readEnvironment(flagSet, relevant, { names: connectionFlagNames, prefix: "ETCDCTL", known: [...variables] });
+  const flags = flagSet.values(globalFlags);
+  const tls = tlsOf(flags, (name) => flagSet.isChanged(name));
+  const problem = await tlsOptionsError(tls);
+  if (problem !== undefined) throw new CommandError(ExitCode.BadArgs, problem);
+  const { cacert, cert, key } = flags;
+  return { tls, ...credentialsOf(flags, true), files: { cacert, cert, key }, dialTimeoutMs: flags["dial-timeout"] };
+}
+
+const variableOf = (name: string): string => `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`;
+
 function variableLine(name: string, flags: Readonly<Record<string, unknown>>): string {
   const value = flags[name];
-  return `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}=${Array.isArray(value) ? `[${value.join(" ")}]` : String(value)}`;
+  return `${variableOf(name)}=${Array.isArray(value) ? `[${value.join(" ")}]` : String(value)}`;
 }
 
 /** Logs a failed attempt. Otherwise its cause would be lost when a retry or the deadline replaces the error. */
