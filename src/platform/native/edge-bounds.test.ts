@@ -161,7 +161,11 @@ describe("misbehaving clients", () => {
       ({ kind, connectionId }) => kind === CallKind.Call && connectionId === first,
     ).length;
     assert.ok(dispatched <= 1100, `${dispatched} calls were dispatched for a client that reads nothing`);
-    assert.ok(pendingReplyBytes() <= dispatched * framed(response).length, `${pendingReplyBytes()} bytes are pending`);
+    // The other client's last response may still be counted.
+    assert.ok(
+      pendingReplyBytes() <= (dispatched + 1) * framed(response).length,
+      `${pendingReplyBytes()} bytes are pending`,
+    );
     client.destroy();
     other.destroy();
     await harness.close();

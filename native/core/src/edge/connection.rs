@@ -25,6 +25,7 @@ use super::grpc::code;
 use super::hpack::Decoder;
 use super::http1::relay::ServedProtocols;
 use super::keepalive::Keepalive;
+use super::pacing::Pacer;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -152,6 +153,11 @@ pub struct Connection {
     /// ones, entries for calls that have ended or changed state are skipped when reached. `list_max` bounds their
     /// number.
     pub(super) sending: VecDeque<u32>,
+    /// Like `sending`, for calls with at most one frame to send. They go first.
+    pub(super) sending_small: VecDeque<u32>,
+    /// Bytes framed from `sending_small` since `sending` was last served.
+    pub(super) small_run_bytes: usize,
+    pub(super) pacer: Pacer,
     /// Calls whose stream window is exhausted.
     pub(super) window_blocked: Vec<u32>,
     /// Unsent bytes of unary responses, as counted toward `Limits::pending_bytes_max`.
@@ -232,6 +238,9 @@ impl Connection {
             peer_initial_window: i64::from(frame::WINDOW_DEFAULT),
             encoder: Encoder::Empty,
             sending: VecDeque::new(),
+            sending_small: VecDeque::new(),
+            small_run_bytes: 0,
+            pacer: Pacer::default(),
             window_blocked: Vec::new(),
             pending_bytes: 0,
             response_bytes: 0,
@@ -490,6 +499,7 @@ impl Connection {
     pub fn cancel_all_calls(&mut self, context: &mut Context) {
         self.deferred.clear();
         self.sending.clear();
+        self.sending_small.clear();
         self.window_blocked.clear();
         self.awaiting_grant.clear();
         for (_, id) in self.orphans.drain(..) {

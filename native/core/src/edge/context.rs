@@ -54,6 +54,9 @@ pub struct Limits {
     /// further calls are deferred in the edge. Streamed responses do not count, because a client may need to make
     /// another call before it continues reading a stream.
     pub pending_bytes_max: usize,
+    /// Replaces `pending_bytes_max` while the client is reading its responses, so that its small calls are not deferred
+    /// behind a few large responses.
+    pub reading_pending_bytes_max: usize,
     /// Maximum unsent reply bytes across all connections. Beyond it, unary calls are deferred on connections that have
     /// responses waiting, and stalled connections are closed.
     pub pending_bytes_total_max: usize,

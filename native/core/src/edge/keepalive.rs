@@ -125,6 +125,9 @@ impl Connection {
             if *data == GOAWAY_PING && matches!(self.keepalive.stage, Stage::GoawaySent(_)) {
                 self.drain();
             }
+            self.pacer
+                .acknowledged(data, context.now, &mut self.out.bytes);
+            self.dispatch_deferred(context);
             return Ok(());
         }
         frame::put_ping(&mut self.out.bytes, true, data);

@@ -7,8 +7,8 @@
 //! The layers, from the outside in:
 //!
 //! * The event loop and socket I/O: `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs`.
-//! * HTTP/2 and gRPC state, without I/O: `connection.rs`, `settings.rs`, `request.rs`, `receive.rs`, `send.rs` and
-//!   `keepalive.rs`.
+//! * HTTP/2 and gRPC state, without I/O: `connection.rs`, `settings.rs`, `request.rs`, `receive.rs`, `send.rs`,
+//!   `pacing.rs` and `keepalive.rs`.
 //! * Wire formats: `hpack.rs`, `frame.rs` and `grpc.rs`.
 //!
 //! `shared.rs` holds the only state that JavaScript threads access. `client_call.rs` is a minimal client for the same
@@ -39,6 +39,7 @@ mod http1;
 mod huffman;
 mod inflate;
 mod keepalive;
+mod pacing;
 mod receive;
 mod replies;
 mod request;
@@ -149,6 +150,7 @@ impl Limits {
             in_flight_max,
             orphan_time: 1_000_000,
             pending_bytes_max: 4 << 20,
+            reading_pending_bytes_max: 64 << 20,
             pending_bytes_total_max: 256 << 20,
             stall_time: 30_000_000,
             stall_bytes_min: 1 << 20,

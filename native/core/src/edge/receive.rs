@@ -277,6 +277,8 @@ impl Connection {
         let is_under_pressure = context.pending_bytes >= limits.pending_bytes_total_max;
         let pending_max = if is_under_pressure {
             limits.writable_bytes
+        } else if self.pacer.is_client_reading(context.now) {
+            limits.reading_pending_bytes_max
         } else {
             limits.pending_bytes_max
         };

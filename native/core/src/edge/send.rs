@@ -2,6 +2,9 @@
 //!
 //! A reply that fits the windows is framed immediately. Otherwise its bytes are buffered in the call, and are framed
 //! round-robin with other calls, `out_bytes_max` at a time, as the socket and the windows allow.
+//!
+//! A reply is small if it fits in one frame. Small replies go first, and large ones are paced (`pacing.rs`) while they
+//! share the connection with another call.
 
 use super::batch::{ReplyRecord, call_kind, reply_kind};
 use super::call_stats::{ResponseStats, add_response_stats};
@@ -16,6 +19,8 @@ use super::send_buffer::SendBuffer;
 const STATUS_TEXT_BYTES_MAX: usize = 12_000;
 /// Cost of requeuing one blocked call, in the units of `work_bytes`.
 const UNBLOCK_BYTES: usize = 64;
+/// Bytes of queued small replies after which a large reply gets one frame, so that it cannot starve.
+const SMALL_RUN_BYTES_MAX: usize = 64 << 10;
 
 impl Connection {
     /// Handles a reply record from JavaScript for one of this connection's calls.
@@ -82,6 +87,13 @@ impl Connection {
 
     /// Fails a call whose deadline has passed.
     pub fn expire(&mut self, id: u32, context: &mut Context) {
+        let call = context.calls.at(id);
+        if call.headers_sent && call.pending_bytes() > 0 {
+            // After part of a message, a client would report trailers as "unexpected EOF". As grpc-go does, reset the
+            // stream, which the client reports as its expired deadline.
+            frame::put_reset(&mut self.out.bytes, call.stream, Reason::Cancel);
+            return self.release(id, code::DEADLINE_EXCEEDED, context);
+        }
         self.fail(
             id,
             code::DEADLINE_EXCEEDED,
@@ -94,7 +106,10 @@ impl Connection {
     fn send_message(&mut self, id: u32, message: &[u8], context: &mut Context) {
         let total = (PREFIX_BYTES + message.len()) as i64;
         let out_max = context.limits.out_bytes_max;
-        let has_space = self.out.remaining() < out_max && total <= out_max as i64;
+        let is_large = total > PAYLOAD_BYTES_MAX as i64;
+        let has_space = self.out.remaining() < out_max
+            && total <= out_max as i64
+            && (!is_large || self.may_send_large());
         let call = context.calls.at(id);
         let window = self
             .send_window
@@ -104,7 +119,11 @@ impl Connection {
             self.ensure_headers_sent(call);
             call.send_offset -= total;
             self.send_window -= total;
-            return put_data(&mut self.out.bytes, call.stream, &prefix, message);
+            put_data(&mut self.out.bytes, call.stream, &prefix, message);
+            if is_large {
+                self.count_large(total as usize, context.now);
+            }
+            return;
         }
         call.pending.extend(&prefix);
         call.pending.extend(message);
@@ -138,11 +157,33 @@ impl Connection {
 
     /// Adds a call with pending bytes to the send queue.
     pub(super) fn queue(&mut self, id: u32, context: &mut Context) {
-        if self.sending.len() > self.list_max() {
-            self.sending.retain(|&id| is_queued(id, context));
+        let list_max = self.list_max();
+        let list = if context.calls.at(id).pending_bytes() <= PAYLOAD_BYTES_MAX {
+            &mut self.sending_small
+        } else {
+            &mut self.sending
+        };
+        if list.len() > list_max {
+            list.retain(|&id| is_queued(id, context));
         }
         context.calls.at(id).send_state = SendState::Queued;
-        self.sending.push_back(id);
+        list.push_back(id);
+    }
+
+    /// Returns whether large replies are paced. A call that has the connection to itself delays no other.
+    fn is_paced(&self) -> bool {
+        self.streams.len() > 1
+    }
+
+    fn may_send_large(&self) -> bool {
+        !self.is_paced() || self.pacer.is_open()
+    }
+
+    /// Accounts for bytes of a large reply that were just framed.
+    fn count_large(&mut self, count: usize, now: u64) {
+        if self.is_paced() {
+            self.pacer.sent(count, now, &mut self.out.bytes);
+        }
     }
 
     /// Returns the length at which a list of call IDs is purged of ended calls, so that they do not accumulate.
@@ -165,19 +206,27 @@ impl Connection {
         }
     }
 
-    /// Frames pending bytes round-robin, one frame per call, as far as the windows and `out` allow.
+    /// Frames pending bytes round-robin, one frame per call, as far as the windows, the pacer and `out` allow.
     pub fn pump(&mut self, context: &mut Context) {
         while self.send_window > 0 && self.out.remaining() < context.limits.out_bytes_max {
-            let Some(id) = self.sending.pop_front() else {
+            let is_large = !self.sending.is_empty()
+                && (self.sending_small.is_empty() || self.small_run_bytes >= SMALL_RUN_BYTES_MAX)
+                && self.may_send_large();
+            let next = if is_large {
+                self.sending.pop_front()
+            } else {
+                self.sending_small.pop_front()
+            };
+            let Some(id) = next else {
                 return;
             };
             if is_queued(id, context) {
-                self.pump_one(id, context);
+                self.pump_one(id, is_large, context);
             }
         }
     }
 
-    fn pump_one(&mut self, id: u32, context: &mut Context) {
+    fn pump_one(&mut self, id: u32, is_large: bool, context: &mut Context) {
         let call = context.calls.at(id);
         let window = self
             .send_window
@@ -189,6 +238,12 @@ impl Connection {
         let data = call.pending.front(PAYLOAD_BYTES_MAX.min(window as usize));
         let count = data.len();
         put_data(&mut self.out.bytes, call.stream, data, &[]);
+        if is_large {
+            self.small_run_bytes = 0;
+            self.count_large(count, context.now);
+        } else {
+            self.small_run_bytes += count;
+        }
         call.send_offset -= count as i64;
         self.send_window -= count as i64;
         self.pending_bytes -= count;
@@ -198,7 +253,7 @@ impl Connection {
         self.response_bytes -= call.response_bytes(before) - call.response_bytes(before - count);
         call.pending.consume(count);
         if call.pending_bytes() > 0 {
-            self.sending.push_back(id);
+            self.queue(id, context);
         } else {
             call.send_state = SendState::Idle;
             if let Some(end) = call.end.take() {

@@ -4,7 +4,6 @@
 //! wake-up, delivers the replies, and writes each connection's output with one system call. Sockets are registered
 //! once, edge-triggered, so a connection stays in `readable` until a read finds its socket empty.
 
-use super::ListenerConfig;
 use super::batch::call_kind;
 use super::context::Context;
 use super::http1::splice::Side;
@@ -152,9 +151,12 @@ impl Server {
             self.flush_records();
             self.deliver_replies();
             self.run_timers();
+            // A client that has received its response must see gauges that no longer count the call.
+            self.update_gauges();
             self.flush_records();
             self.write_all();
             self.relay();
+            self.update_gauges();
             self.free.append(&mut self.freed);
             if let Some(lines) = &mut self.context.audit {
                 lines.submit();
@@ -272,7 +274,7 @@ impl Server {
         }
     }
 
-    /// Expires deadlines, starts a requested shutdown, runs the periodic tick and updates the gauges.
+    /// Expires deadlines, starts a requested shutdown and runs the periodic tick.
     fn run_timers(&mut self) {
         let now = self.context.now;
         for _ in 0..EXPIRED_MAX {
@@ -298,6 +300,9 @@ impl Server {
                 now + (self.context.limits.probe_timeout / 2).clamp(TICK_MIN_US, TICK_US);
             self.tick();
         }
+    }
+
+    fn update_gauges(&self) {
         let counters = &self.context.counters;
         counters.set_calls(self.context.calls.live());
         counters.set_pending(self.context.pending_bytes + self.bulk.len() - self.bulk_start);

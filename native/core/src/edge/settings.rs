@@ -1,4 +1,7 @@
 //! Handles the SETTINGS and WINDOW_UPDATE frames that a client sends.
+//!
+//! A wider window is not used until the next write. Filling `out` here would pause the processing of the requests that
+//! follow, and put large responses ahead of the small ones that are delivered in this loop iteration.
 
 use super::call_table::SendState;
 use super::connection::{Connection, Encoder};
@@ -46,7 +49,6 @@ impl Connection {
             self.apply_setting(id, frame::read_u32(&entry[2..]), context)?;
         }
         frame::put_settings_ack(&mut self.out.bytes);
-        self.pump(context);
         Ok(())
     }
 
@@ -106,7 +108,6 @@ impl Connection {
             if self.send_window > frame::WINDOW_MAX {
                 return Err(Fatal::new(Reason::FlowControl, "window too large"));
             }
-            self.pump(context);
             return Ok(());
         }
         if header.stream > self.last_stream {
@@ -126,7 +127,6 @@ impl Connection {
             self.reset(header.stream, Reason::FlowControl, context);
         } else if call.send_state == SendState::Blocked {
             self.queue(id, context);
-            self.pump(context);
         }
         Ok(())
     }

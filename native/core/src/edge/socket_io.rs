@@ -429,6 +429,10 @@ fn write_replies(
 ) -> Step {
     let mut written = 0;
     loop {
+        // Yield with `out` empty, so that the next iteration's small replies go first.
+        if written >= WRITE_BYTES && !*full && connection.unsent_bytes() > 0 {
+            return Step::Yield;
+        }
         connection.pump(context);
         let waiting = connection.out.remaining();
         if waiting == 0 {
@@ -436,9 +440,6 @@ fn write_replies(
         }
         if *full {
             return Step::Blocked;
-        }
-        if written >= WRITE_BYTES {
-            return Step::Yield;
         }
         match write_out(socket, &mut connection.out) {
             None => return Step::Closed,

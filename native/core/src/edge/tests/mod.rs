@@ -5,6 +5,7 @@ mod calls;
 mod fuzz;
 mod hostile;
 mod limits;
+mod scheduling;
 
 use crate::edge::batch::{ReplyRecord, call_kind, peek};
 use crate::edge::call_table::MethodKind;
@@ -216,6 +217,7 @@ impl Harness {
         assert_eq!(connection.granted_bytes, granted);
         let lists = [
             connection.sending.len(),
+            connection.sending_small.len(),
             connection.window_blocked.len(),
             connection.deferred.len(),
             connection.awaiting_grant.len(),
