@@ -15,6 +15,7 @@ import { largeWorkloads } from "./large-workloads.js";
 import { leaseWorkloads } from "./lease-workloads.js";
 import { offeredLoadWorkload } from "./offered-load-workload.js";
 import { clusterStagesWorkload, serverStagesWorkload } from "./stage-workloads.js";
+import { sharedConnectionWorkload } from "./shared-connection-workload.js";
 import { steadyWorkload } from "./steady-workload.js";
 import { storeWorkloads } from "./store-workloads.js";
 import type { Readings, Workload } from "./workload.js";
@@ -29,6 +30,7 @@ export const serverWorkloads: readonly Workload<Server>[] = [
   ...leaseWorkloads,
   ...storeWorkloads,
   ...largeWorkloads,
+  sharedConnectionWorkload,
   ...accessWorkloads,
   kubernetesWorkload,
 ];
