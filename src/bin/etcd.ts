@@ -9,11 +9,11 @@
  * still loading it.
  */
 import { arch, platform } from "node:os";
-import { setFlagsFromString } from "node:v8";
 import { DescriptorLimitError, startApi, type Api } from "../api/index.js";
 import {
   createLogger,
   isLogLevel,
+  limitHeapGrowth,
   LogOutputError,
   sampleHeap,
   sourceStack,
@@ -191,9 +191,8 @@ class Member {
       stateChanged: () => api.stateChanged(),
       removed: () => void this.#handleRemoval(),
     });
-    // All of the member's threads have started, so V8 flags may differ from the defaults again (see process.ts).
-    // Collect garbage when a heap has grown by 60%.
-    setFlagsFromString("--heap-growing-percent=60");
+    // The apply thread has started, so V8 flags may differ from the defaults again (see process.ts).
+    limitHeapGrowth(60);
     this.#server = server;
     server.logLevel = this.#logger.level;
     addServerMetrics(server);

@@ -3,17 +3,15 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { Worker, type MessagePort } from "node:worker_threads";
 import type { Piscina } from "piscina";
-import { heapLimits, threadFile, type Logger } from "../platform/base/index.js";
+import { heapLimits, threadFile, type Logger, withCodeCache } from "../platform/base/index.js";
+import { hashPassword, verifyPassword } from "../platform/native/index.js";
 import type { StartRebuild } from "../storage/backend/index.js";
 import { SnapshotFileError, type SnapshotPosition } from "../storage/snap/index.js";
 import { createRebuildStarter } from "./rebuild-client.js";
 import type { BackupInit } from "./backup-messages.js";
 import type { RebuildInit } from "./rebuild-messages.js";
 
-/**
- * Maximum number of pool threads: one shared by all snapshots, and two for short jobs, such as hashing one password at
- * a time.
- */
+/** Maximum number of pool threads: one shared by all snapshots, and two for file checks. */
 const threadsMax = 3;
 /** Maximum number of queued jobs. Callers never submit this many at once. */
 const waitingMax = 16;
@@ -21,6 +19,8 @@ const defaultIdleMs = 10_000;
 
 /** A task for `job.worker.ts`. */
 export type Job =
+  /** Does nothing. Its completion shows that a thread has loaded its code. */
+  | { readonly kind: "load" }
   /** `dbPath` is the path of the LMDB environment, which the apply thread has open. */
   | { readonly kind: "snapshots"; readonly dbPath: string; readonly port: MessagePort }
   | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition };
@@ -31,23 +31,12 @@ export interface RebuildTask {
   readonly port: MessagePort;
 }
 
-/** A task for `password.worker.ts`. */
-export type PasswordJob =
-  | { readonly kind: "hash"; readonly password: Uint8Array; readonly cost: number }
-  | { readonly kind: "fits"; readonly password: Uint8Array; readonly hash: Uint8Array };
-
 /** A task for `backup.worker.ts`. */
 export interface BackupTask {
   readonly kind: "backup";
   readonly init: BackupInit;
   readonly port: MessagePort;
 }
-
-/** The worker file for each kind of job. Kinds that are not listed run in `job.worker.ts`. */
-const files: Readonly<Partial<Record<string, string>>> = {
-  hash: "jobs/password.worker.js",
-  fits: "jobs/password.worker.js",
-};
 
 interface JobPoolOptions {
   readonly logger: Logger;
@@ -80,14 +69,20 @@ export class JobPool {
   }
 
   /**
-   * Rebuilds the database as directed through `port`, on a plain worker thread. Loading the pool would add a third to
+   * Rebuilds the database as directed through `port`, on a plain worker thread. Loading the pool would add half to
    * the CPU time of a small defragmentation, which must finish within etcdctl's 5 s timeout even on a busy host.
    */
   rebuild(init: RebuildInit, port: MessagePort): void {
     const workerData: RebuildTask = { init, port };
     const run = async (): Promise<unknown> => {
       const options = { workerData, transferList: [port], resourceLimits: heapLimits };
-      return once(new Worker(threadFile("jobs/rebuild.worker.js"), options), "exit");
+      const { exited } = await withCodeCache(async () => {
+        const worker = new Worker(threadFile("jobs/rebuild.worker.js"), options);
+        const exited = once(worker, "exit");
+        await Promise.race([once(worker, "message"), exited]);
+        return { exited };
+      });
+      return exited;
     };
     void this.#fatalOnFailure("rebuild", this.#track(run()));
   }
@@ -119,12 +114,12 @@ export class JobPool {
   }
 
   /** Returns the bcrypt hash of a password, as etcd stores it. */
-  async hashPassword(password: string, cost: number): Promise<string> {
-    return (await this.#run({ kind: "hash", password: Buffer.from(password), cost })) as string;
+  hashPassword(password: string, cost: number): Promise<string> {
+    return hashPassword(Buffer.from(password), cost);
   }
 
-  async verifyPassword(password: string, hash: Uint8Array): Promise<boolean> {
-    return (await this.#run({ kind: "fits", password: Buffer.from(password), hash })) as boolean;
+  verifyPassword(password: string, hash: Uint8Array): Promise<boolean> {
+    return verifyPassword(Buffer.from(password), hash);
   }
 
   /** Waits for the running jobs, which the caller must already have told to stop, and then terminates the threads. */
@@ -144,12 +139,17 @@ export class JobPool {
     }
   }
 
-  #run(job: Job | PasswordJob, ...transferList: MessagePort[]): Promise<unknown> {
-    this.#pool ??= this.#start(threadsMax);
-    const filename = fileOf(files[job.kind] ?? "jobs/job.worker.js");
-    return this.#track(
-      this.#pool.then((pool) => pool.run(job, { filename, name: "work", transferList }) as Promise<unknown>),
-    );
+  #run(job: Job, ...transferList: MessagePort[]): Promise<unknown> {
+    const options = { filename: fileOf("jobs/job.worker.js"), name: "work" };
+    const run = async (): Promise<unknown> => {
+      const pool = await withCodeCache(async () => {
+        const pool = await (this.#pool ??= this.#start(threadsMax));
+        await pool.run({ kind: "load" } satisfies Job, options);
+        return pool;
+      });
+      return pool.run(job, { ...options, transferList });
+    };
+    return this.#track(run());
   }
 
   /** Makes `close` wait for the job. */

@@ -1,5 +1,5 @@
 /**
- * Hashes and verifies passwords on a job thread, one at a time, because each takes 50 to 100 ms of CPU time. The queue
+ * Hashes and verifies passwords off the main thread, one at a time, because each takes 50 to 100 ms of CPU time. The queue
  * is bounded. Thread: main.
  */
 import { ErrTooManyRequests } from "../proto/errors/index.js";

@@ -49,11 +49,11 @@ test("a put's header has the cluster ID, the member ID, the new revision and the
 test("hashes the plaintext password in an entry from etcd before 3.5", async () => {
   const harness = await Harness.open();
   harness.applyAsFollower({ authUserAdd: { name: "old", password: "first" } });
-  const matches = (password: string): boolean =>
+  const matches = (password: string): Promise<boolean> =>
     verifyPassword(Buffer.from(password), harness.auth.userOf("old")!.password);
-  assert.deepEqual([matches("first"), matches("")], [true, false]);
+  assert.deepEqual([await matches("first"), await matches("")], [true, false]);
   harness.applyAsFollower({ authUserChangePassword: { name: "old", password: "second" } });
-  assert.deepEqual([matches("first"), matches("second")], [false, true]);
+  assert.deepEqual([await matches("first"), await matches("second")], [false, true]);
 });
 
 test("nested responses carry only the revision, and a nested transaction's header is empty", async () => {

@@ -22,7 +22,7 @@ import {
   type AuthUserAddRequest,
 } from "../../proto/index.js";
 import type { MembershipStore } from "../../state/membership/index.js";
-import { hashPassword } from "../../platform/native/index.js";
+import { hashPasswordSync } from "../../platform/native/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { TenantStore } from "./tenant-store.js";
 import type { FromApply, Login } from "../messages/control.js";
@@ -159,6 +159,6 @@ const defaultBcryptCost = 10;
  */
 function withHash<T extends { readonly password: string; readonly hashedPassword: string }>(request: T): T {
   if (request.password === "" || request.hashedPassword !== "") return request;
-  const hash = hashPassword(Buffer.from(request.password), defaultBcryptCost);
+  const hash = hashPasswordSync(Buffer.from(request.password), defaultBcryptCost);
   return { ...request, hashedPassword: Buffer.from(hash).toString("base64") };
 }

@@ -78,7 +78,7 @@ export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, releaseMemory } from "./memory.js";
 export { memoryLockOf, type MemoryLock } from "./memory-lock.js";
 export { writeBounded } from "./bounded-write.js";
-export { verifyPassword, hashPassword } from "./password.js";
+export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
   newFramedRecords,

@@ -1,23 +1,28 @@
 /**
  * Password hashing with bcrypt. Each call takes 50 to 100 ms of CPU time at etcd's default cost.
  *
- * Thread: a job thread. The apply thread hashes only when it applies very old Raft entries that contain a plaintext
- * password.
+ * Thread: any. The work is done on libuv's thread pool, except by `hashPasswordSync`.
  */
 import { addon } from "./addon.js";
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
-  hashPassword(password: Uint8Array, cost: number): string;
-  verifyPassword(password: Uint8Array, hash: Uint8Array): boolean;
+  hashPassword(password: Uint8Array, cost: number): Promise<string>;
+  hashPasswordSync(password: Uint8Array, cost: number): string;
+  verifyPassword(password: Uint8Array, hash: Uint8Array): Promise<boolean>;
 };
 
 /** Hashes a password with a random salt. `cost` must be from 4 to 31. */
-export function hashPassword(password: Uint8Array, cost: number): string {
+export function hashPassword(password: Uint8Array, cost: number): Promise<string> {
   return native.hashPassword(password, cost);
 }
 
+/** Like `hashPassword`, but blocks the calling thread. */
+export function hashPasswordSync(password: Uint8Array, cost: number): string {
+  return native.hashPasswordSync(password, cost);
+}
+
 /** Returns whether the password matches the hash. */
-export function verifyPassword(password: Uint8Array, hash: Uint8Array): boolean {
+export function verifyPassword(password: Uint8Array, hash: Uint8Array): Promise<boolean> {
   return native.verifyPassword(password, hash);
 }
