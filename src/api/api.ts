@@ -28,6 +28,8 @@ import {
   endlessGatewayPaths,
   type GatewayCounts,
   HttpThread,
+  probePaths,
+  ProbeServer,
   unknownState,
   type HttpWorkerData,
   type ServerState,
@@ -56,9 +58,9 @@ export interface Api {
   /** Paths of the served RPCs, by method index. */
   readonly methodPaths: readonly string[];
   /**
-   * Called once the data directory is locked, which allows the HTTP thread to create its socket there. If there are
-   * dedicated metrics listeners, the thread starts now and serves health checks. Otherwise its first client starts it,
-   * once calls are accepted.
+   * Called once the data directory is locked, which allows the HTTP servers to create their sockets there. If there are
+   * dedicated metrics listeners, the HTTP thread starts now and serves health checks. Otherwise its first client starts
+   * it, once the member is ready, and the main thread serves health probes until it listens.
    */
   dataDirHeld(): void;
   /** Connects health checks to the member immediately, and starts accepting calls as soon as the cluster is ready. */
@@ -99,8 +101,11 @@ class ClientApi implements Api {
   readonly #logger: Logger;
   readonly #requestLog: RequestLog;
   readonly #edge: Edge;
-  /** Unix sockets to which the edge forwards HTTP: one for the client listeners, one for the metrics-only listeners. */
-  readonly #sockets: { readonly clients: EdgeSocket; readonly metrics: EdgeSocket };
+  /**
+   * Unix sockets to which the edge forwards HTTP: for the client listeners, for the metrics-only listeners, and for
+   * health probes that precede the HTTP thread.
+   */
+  readonly #sockets: Readonly<Record<"clients" | "metrics" | "probes", EdgeSocket>>;
   readonly #gateway = new Mailbox(gatewayMailboxBytes);
   readonly alarmBoard = new AlarmBoard().memory;
   #processMetrics: ProcessMetrics | null = null;
@@ -108,6 +113,11 @@ class ClientApi implements Api {
   #server: EtcdServer | null = null;
   #grpcMetrics: GrpcMetrics | null = null;
   #http: HttpThread | null = null;
+  #probeServer: ProbeServer | null = null;
+  #resolveReady = (): void => {};
+  /** Whether the member has joined the cluster. From then on it serves health probes. */
+  #isReady = false;
+  #isClosing = false;
   #isProfiling = false;
   /** Null if tracing is disabled. */
   readonly #spans: SpanExporter | null;
@@ -124,7 +134,11 @@ class ClientApi implements Api {
       slowAfterMs: config.warningUnaryRequestDuration,
     });
     const socket = resolve(config.dataDir, "member", "http.sock");
-    this.#sockets = { clients: new EdgeSocket(socket), metrics: new EdgeSocket(`${socket}-m`) };
+    this.#sockets = {
+      clients: new EdgeSocket(socket),
+      metrics: new EdgeSocket(`${socket}-m`),
+      probes: new EdgeSocket(`${socket}-p`),
+    };
     logger.info("configuring client listeners", {
       "listen-client-urls": config.listenClientUrls.map(({ text }) => text),
     });
@@ -142,6 +156,7 @@ class ClientApi implements Api {
         maxConcurrentStreams: config.maxConcurrentStreams,
         descriptorsMax: clientDescriptorsMax(),
         longPollHttpPaths: endlessGatewayPaths,
+        probes: { socketPath: this.#sockets.probes.path, httpPaths: probePaths },
         reusePort: config.socketReusePort,
         slowAfterMs: this.#requestLog.thresholdMs,
         ...(this.#spans !== null && { tracedPerMillion: config.distributedTracingSamplingRate }),
@@ -163,6 +178,26 @@ class ClientApi implements Api {
     for (const socket of Object.values(this.#sockets)) socket.clear();
     this.#processMetrics = new ProcessMetrics();
     if (this.#hasMetricsListeners) this.#startHttp();
+    else this.#startProbeServer();
+  }
+
+  #startProbeServer(): void {
+    const { probes } = this.#sockets;
+    this.#probeServer = new ProbeServer({
+      ...this.#probeSettings(),
+      logger: this.#logger,
+      state: () => (this.#server === null ? unknownState : stateOf(this.#server)),
+      read: (isSerializable) => this.#earlyRead(isSerializable),
+      // The first result starts the HTTP thread, which owns these metrics and serves all later probes.
+      record: (result) => {
+        if (!this.#isClosing) this.#startHttp().recordProbe(result);
+      },
+      ready: new Promise((resolve) => (this.#resolveReady = resolve)),
+    });
+    this.#probeServer
+      .listen(probes.prepareListen())
+      .then(() => probes.ready())
+      .catch((error: unknown) => this.#logger.warn("failed to listen for early health probes", { error }));
   }
 
   /**
@@ -201,9 +236,12 @@ class ClientApi implements Api {
   async serve(server: EtcdServer): Promise<void> {
     this.#server = server;
     await server.core.ready;
+    this.#isReady = true;
+    this.#resolveReady();
+    this.stateChanged();
     this.#logger.info("ready to serve client requests");
     // Clients connect as soon as the line above is logged, but the cluster version is set a moment later. Their calls
-    // wait in the edge until then.
+    // wait in the edge until then. Health probes do not, because a member that is partitioned now never learns it.
     await server.core.capable;
     const tracer = this.#spans === null ? null : new CallTracer(this.#spans);
     if (tracer !== null) server.onCommitted((callIds) => tracer.committed(callIds));
@@ -243,8 +281,7 @@ class ClientApi implements Api {
   }
 
   stateChanged(): void {
-    // The first state update makes the HTTP thread start serving client requests.
-    if (this.#server !== null && this.#dispatcher !== null) this.#http?.setState(stateOf(this.#server));
+    if (this.#server !== null && this.#isReady) this.#http?.setState(stateOf(this.#server), this.#dispatcher !== null);
   }
 
   get logsDebug(): boolean {
@@ -257,6 +294,8 @@ class ClientApi implements Api {
   }
 
   async close(): Promise<void> {
+    this.#isClosing = true;
+    this.#probeServer?.close();
     // Close the HTTP thread concurrently, or its idle connections would delay the edge for the whole grace period.
     await Promise.all([this.#edge.close(closeGraceMs), this.#http?.close()]);
     this.#auditLog?.close();
@@ -282,9 +321,7 @@ class ClientApi implements Api {
       mailboxHandle: this.#gateway.handle,
       served: this.methodPaths,
       enableGateway: config.enableGrpcGateway,
-      corsOrigins: config.cors,
-      hostWhitelist: config.hostWhitelist,
-      serverVersion: serverVersionText,
+      ...this.#probeSettings(),
       logsDebug: this.logsDebug,
       isAudited: this.#isAudited,
       profiling: this.#servesProfiles
@@ -292,8 +329,21 @@ class ClientApi implements Api {
         : null,
       slowAfterMs: config.warningUnaryRequestDuration,
       messageBytesMax: this.#messageBytesMax,
-      requestTimeoutMs: 5000 + 2 * config.electionTimeout,
       state: unknownState,
+    };
+  }
+
+  /** Returns the settings that the HTTP thread and the probe server share. */
+  #probeSettings(): Pick<
+    HttpWorkerData,
+    "corsOrigins" | "hostWhitelist" | "serverVersion" | "requestTimeoutMs" | "alarmBoard"
+  > {
+    const config = this.#config;
+    return {
+      corsOrigins: config.cors,
+      hostWhitelist: config.hostWhitelist,
+      serverVersion: serverVersionText,
+      requestTimeoutMs: 5000 + 2 * config.electionTimeout,
       alarmBoard: this.alarmBoard,
     };
   }
@@ -318,7 +368,7 @@ class ClientApi implements Api {
   }
 
   /**
-   * Simulates a health check's read before calls are accepted. It sends a barrier along the path of a read: to the
+   * Simulates a health check's read while it cannot be made as a call. It sends a barrier along the path of a read: to the
    * apply thread, after a ReadIndex unless the read is serializable. Returns the error message, or an empty array on
    * success.
    */

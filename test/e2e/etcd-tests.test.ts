@@ -44,7 +44,7 @@ interface TestSelection {
 const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
   e2e: {
     short:
-      "^TestCtlV3(SerializableRead|Elect|GetRevokedCRL|LeaseKeepAlive|Lock|MakeMirror(WithWatchRev)?$|Member(Add(AsLearner)?|Update)$|Snapshot|Watch)|^TestEtcd(MultiPeer|Peer(Name|CN|MultiCN)Auth|UnixPeers|AdvertiseClientUnix|Deprecated)|^TestCurlV3(Watch|CipherSuitesValid)$|^Test(Gateway|GrpcProxy(AutoSync|TLSVersions)|ConnectionMultiplexing|EtcdTLSVersion|CtlV3AuthCertCN)$",
+      "^TestCtlV3(SerializableRead|Elect|GetRevokedCRL|LeaseKeepAlive|Lock|MakeMirror(WithWatchRev)?$|Member(Add(AsLearner)?|Update)$|Snapshot|Watch)|^TestEtcd(MultiPeer|Peer(Name|CN|MultiCN)Auth|UnixPeers|AdvertiseClientUnix|Deprecated)|^TestCurlV3(Watch|CipherSuitesValid)$|^Test(Gateway|GrpcProxy(AutoSync|TLSVersions)|ConnectionMultiplexing|EtcdTLSVersion|CtlV3AuthCertCN|WatchDelayForEvent|HTTPLivezReadyzHandler)$",
     skipped: [
       // These start the server on another release's data directory, or need etcd's example config file. Mixed clusters
       // are tested separately below.
@@ -59,7 +59,7 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
   },
   common: {
     short:
-      "^Test(Alarm|Auth(Enable|JWTOnly|LeaseLeases|MemberAdd)$|Endpoint|KVGet(NoQuorum|Stream)|MemberList|Role(Add|Delete)|User(Add|List)|WaitLeader|Watch)",
+      "^Test(Alarm|DefragmentWithRootAuth|Auth(Enable|JWTOnly|LeaseLeases|MemberAdd)$|Endpoint|KVGet(NoQuorum|Stream)|MemberList|Role(Add|Delete)|User(Add|List)|WaitLeader|Watch)",
     skipped: [],
     passedMin: 25,
   },

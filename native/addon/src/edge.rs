@@ -67,6 +67,8 @@ pub struct EdgeSettings {
     pub listeners: Vec<EdgeListener>,
     pub tls: Option<NativeTlsConfig>,
     pub long_running_paths: Vec<String>,
+    pub probe_socket_path: Option<String>,
+    pub probe_paths: Vec<String>,
     pub methods: Vec<EdgeMethod>,
     pub receive_bytes_max: u32,
     pub max_concurrent_streams: u32,
@@ -260,6 +262,10 @@ fn options(settings: EdgeSettings) -> Result<edge::Options> {
         listeners: listeners.collect(),
         tls: settings.tls.map(tls_settings),
         long_running_paths: settings.long_running_paths,
+        probes: settings.probe_socket_path.map(|path| edge::ProbeConfig {
+            socket_path: path.into(),
+            http_paths: settings.probe_paths,
+        }),
         methods: settings
             .methods
             .into_iter()

@@ -4,9 +4,8 @@
  * order is random.
  */
 import { quoteText, type Logger } from "../../platform/base/index.js";
-import { ErrContextCanceled, toStatus } from "../../proto/errors/index.js";
+import { ErrContextCanceled, type EtcdError, toStatus } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
-import type { CallClient } from "./call-client.js";
 import {
   type Handler,
   type HttpRequest,
@@ -15,15 +14,28 @@ import {
   plainError,
   textType,
 } from "./exchange.js";
-import { checkResults, checkRuns } from "./metrics.js";
 import type { ServerState } from "./server-state.js";
 
+/** A probe's outcome, which is counted in the metrics. */
+export type ProbeResult =
+  | { readonly kind: "health"; readonly passed: boolean }
+  /** A run of one check. `type` is "livez" or "readyz". */
+  | { readonly kind: "check"; readonly type: string; readonly name: string; readonly passed: boolean }
+  /** A check that is listed only while it fails has passed. */
+  | { readonly kind: "unlisted"; readonly type: string; readonly name: string };
+
+/** A health check's read in flight. `cancel` makes it fail with the given error. */
+export interface HealthRead {
+  readonly reply: Promise<unknown>;
+  readonly cancel: (error: EtcdError) => void;
+}
+
 export interface HealthChecksOptions {
-  readonly client: CallClient;
   readonly logger: Logger;
   readonly state: () => ServerState;
-  /** Starts a single-key read as the member itself. The returned ID can be canceled through `client`. */
-  readonly read: (isSerializable: boolean) => { readonly id: number; readonly reply: Promise<unknown> };
+  /** Starts a single-key read as the member itself. */
+  readonly read: (isSerializable: boolean) => HealthRead;
+  readonly record: (result: ProbeResult) => void;
 }
 
 /** An etcd-ts extension. /readyz lists it only while it fails, so that a healthy member's output is etcd's. */
@@ -46,16 +58,16 @@ export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<s
     [storageCheck]: () => state().storageStall,
   };
   return new Map([
-    ...new CheckGroup("livez", { serializable_read: reads.serializable_read }, options.logger).handlers(),
-    ...new CheckGroup("readyz", ready, options.logger).handlers(),
+    ...new CheckGroup("livez", { serializable_read: reads.serializable_read }, options).handlers(),
+    ...new CheckGroup("readyz", ready, options).handlers(),
   ]);
 }
 
-function readCheck({ client, read }: HealthChecksOptions, isSerializable: boolean): Check {
+function readCheck({ read }: HealthChecksOptions, isSerializable: boolean): Check {
   return async (request) => {
     try {
-      const { id, reply } = read(isSerializable);
-      request.onDisconnect(() => client.cancel(id, new ErrContextCanceled()));
+      const { reply, cancel } = read(isSerializable);
+      request.onDisconnect(() => cancel(new ErrContextCanceled()));
       await reply;
       return undefined;
     } catch (error) {
@@ -69,13 +81,13 @@ class CheckGroup {
   readonly #type: string;
   readonly #checks: Readonly<Record<string, Check>>;
   readonly #logger: Logger;
-  /** The last result of the storage check. */
-  #isStalled = false;
+  readonly #record: HealthChecksOptions["record"];
 
-  constructor(type: string, checks: Readonly<Record<string, Check>>, logger: Logger) {
+  constructor(type: string, checks: Readonly<Record<string, Check>>, { logger, record }: HealthChecksOptions) {
     this.#type = type;
     this.#checks = checks;
     this.#logger = logger;
+    this.#record = record;
   }
 
   handlers(): [string, Handler][] {
@@ -95,10 +107,8 @@ class CheckGroup {
   #toRun(request: HttpRequest): string[] {
     const wanted = this.#wanted(request);
     if (!wanted.includes(storageCheck)) return wanted;
-    const wasStalled = this.#isStalled;
-    this.#isStalled = this.#checks[storageCheck]!(request) !== undefined;
-    if (this.#isStalled) return [storageCheck];
-    if (wasStalled) checkResults.with({ type: this.#type, name: storageCheck }).set(1);
+    if (this.#checks[storageCheck]!(request) !== undefined) return [storageCheck];
+    this.#record({ kind: "unlisted", type: this.#type, name: storageCheck });
     return wanted.filter((name) => name !== storageCheck);
   }
 
@@ -136,9 +146,7 @@ class CheckGroup {
     let isHealthy = true;
     for (const name of names) {
       const failure = await this.#checks[name]!(request);
-      const labels = { type: this.#type, name };
-      checkResults.with(labels).set(failure === undefined ? 1 : 0);
-      checkRuns.with({ ...labels, status: failure === undefined ? "success" : "error" }).inc();
+      this.#record({ kind: "check", type: this.#type, name, passed: failure === undefined });
       if (failure === undefined) reason += `[+]${name} ok\n`;
       else {
         reason += `[-]${name} failed: ${failure}\n`;

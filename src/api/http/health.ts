@@ -7,9 +7,8 @@ import { ErrContextDeadlineExceeded, toStatus } from "../../proto/errors/index.j
 import { AlarmType, AlarmTypeDescriptor } from "../../proto/index.js";
 import { type HttpRequest, type HttpResponse, methodNotAllowed, plainError, textType } from "./exchange.js";
 import { storageCheck, type HealthChecksOptions } from "./health-checks.js";
-import { healthFailures, healthSuccess } from "./metrics.js";
 
-interface HealthOptions extends HealthChecksOptions {
+export interface HealthOptions extends HealthChecksOptions {
   readonly requestTimeoutMs: number;
 }
 
@@ -21,7 +20,7 @@ export class HealthHandler {
   }
 
   async handle(request: HttpRequest): Promise<HttpResponse> {
-    const { logger } = this.#options;
+    const { logger, record } = this.#options;
     if (request.method !== "GET") {
       logger.warn("/health error", { "status-code": 405 });
       return methodNotAllowed();
@@ -31,12 +30,11 @@ export class HealthHandler {
     const reason = await this.#reason(excluded, query.get("serializable") === "true");
     const isHealthy = reason === undefined;
     const body = `{"health":"${isHealthy}","reason":${goJsonString(reason ?? "")}}`;
+    record({ kind: "health", passed: isHealthy });
     if (!isHealthy) {
-      healthFailures.inc();
       logger.warn("/health error", { output: body, "status-code": 503 });
       return plainError(503, body);
     }
-    healthSuccess.inc();
     logger.debug("/health OK", { "status-code": 200 });
     return { status: 200, headers: [textType], body };
   }
@@ -63,10 +61,10 @@ export class HealthHandler {
   }
 
   async #readReason(isSerializable: boolean): Promise<string | undefined> {
-    const { client, logger, read, requestTimeoutMs } = this.#options;
+    const { logger, read, requestTimeoutMs } = this.#options;
     try {
-      const { id, reply } = read(isSerializable);
-      const timer = setTimeout(() => client.cancel(id, new ErrContextDeadlineExceeded()), requestTimeoutMs);
+      const { reply, cancel } = read(isSerializable);
+      const timer = setTimeout(() => cancel(new ErrContextDeadlineExceeded()), requestTimeoutMs);
       await reply.finally(() => clearTimeout(timer));
       return undefined;
     } catch (error) {

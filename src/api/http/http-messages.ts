@@ -4,6 +4,7 @@
  */
 import type { LogFields, ProfileRequest } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
+import type { ProbeResult } from "./health-checks.js";
 import type { ServerState } from "./server-state.js";
 
 /** The worker's startup parameters. */
@@ -68,8 +69,10 @@ export type ConcurrencyMessage =
 
 export type ToHttpWorker =
   | ConcurrencyMessage
-  | { readonly kind: "state"; readonly state: ServerState }
+  | { readonly kind: "state"; readonly state: ServerState; readonly acceptsCalls: boolean }
   | { readonly kind: "logsDebug"; readonly logsDebug: boolean }
+  /** The outcome of a probe that the main thread served. */
+  | { readonly kind: "probed"; readonly result: ProbeResult }
   /** The response to a "metrics", "vars", "profiles" or "read" request. */
   | { readonly kind: "texts"; readonly id: number; readonly texts: readonly string[] }
   | { readonly kind: "close" };

@@ -3,7 +3,6 @@
  * channels to the main thread. Tests can run it without a thread, by faking the main thread behind `submit` and `send`.
  */
 import {
-  AlarmBoard,
   assert,
   type LogFields,
   type Logger,
@@ -20,14 +19,15 @@ import { ConcurrencyCalls } from "./concurrency-calls.js";
 import { methodNotAllowed, type Handler, type HttpRequest, type HttpResponse } from "./exchange.js";
 import { Gateway, jsonGrowthMax } from "./gateway.js";
 import { GatewayCounter } from "./gateway-counts.js";
-import { healthCheckHandlers, type HealthChecksOptions } from "./health-checks.js";
+import type { HealthChecksOptions } from "./health-checks.js";
 import { RequestLog } from "../request-stats.js";
-import { HealthHandler } from "./health.js";
 import type { FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import { HttpServer } from "./http-server.js";
 import { MetricsHandler } from "./metrics-handler.js";
+import { recordProbe } from "./metrics.js";
 import { Mux } from "./mux.js";
 import { pprofHandlers } from "./pprof-handler.js";
+import { probeHandlers } from "./probes.js";
 import { Router } from "./router.js";
 import type { ServerState } from "./server-state.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
@@ -59,20 +59,20 @@ export class HttpService {
   /** Callbacks of the pending requests to the main thread, by request ID. */
   readonly #pendingRequests = new Map<number, (texts: readonly string[]) => void>();
   #lastRequestId = 0;
-  readonly #board: AlarmBoard;
   readonly #logger: PortLogger;
   readonly #requestLog: RequestLog;
   #state: ServerState;
-  /** True once the main thread has sent the member's state, which means that it serves clients. */
+  /** True once the main thread accepts calls. */
   #isServing = false;
   #resolveReady = (): void => {};
   readonly #ready = new Promise<void>((resolve) => (this.#resolveReady = resolve));
+  #resolveProbesReady = (): void => {};
+  readonly #probesReady = new Promise<void>((resolve) => (this.#resolveProbesReady = resolve));
 
   constructor(data: HttpWorkerData, { submit, send, reply }: HttpServiceChannels) {
     this.#data = data;
     this.#send = send;
     this.#state = data.state;
-    this.#board = new AlarmBoard(data.alarmBoard);
     this.#counter = new GatewayCounter(data.served.length);
     const audit = data.isAudited ? auditCall : undefined;
     this.client = new CallClient(submit, { callsMax, counter: this.#counter, audit });
@@ -114,12 +114,16 @@ export class HttpService {
     switch (message.kind) {
       case "state":
         this.#state = message.state;
-        this.#isServing = true;
-        this.#resolveReady();
+        this.#isServing = message.acceptsCalls;
+        this.#resolveProbesReady();
+        if (message.acceptsCalls) this.#resolveReady();
         break;
       case "logsDebug":
         this.#logger.logsDebug = message.logsDebug;
         this.#requestLog.logsDebug = message.logsDebug;
+        break;
+      case "probed":
+        recordProbe(message.result);
         break;
       case "texts":
         this.#pendingRequests.get(message.id)?.(message.texts);
@@ -149,23 +153,22 @@ export class HttpService {
   /** Returns the metrics and health check handlers by path. */
   #probes(logger: Logger): ReadonlyMap<string, Handler> {
     const { client } = this;
-    const { served, requestTimeoutMs } = this.#data;
+    const { served, requestTimeoutMs, alarmBoard } = this.#data;
     const method = served.indexOf("/etcdserverpb.KV/Range");
     assert(method !== -1, "http: KV.Range is not served");
     const read: HealthChecksOptions["read"] = (serializable) => {
-      if (!this.#isServing) return { id: 0, reply: this.#readEarly(serializable) };
+      if (!this.#isServing) return { reply: this.#readEarly(serializable), cancel: () => {} };
       const message = encodeRangeRequest({ key: anyKey, keysOnly: true, limit: 1, serializable });
-      return client.start({ method, flags: CallFlag.Root, metadata: [], message });
+      const { id, reply } = client.start({ method, flags: CallFlag.Root, metadata: [], message });
+      return { reply, cancel: (error) => client.cancel(id, error) };
     };
-    const checked = { client, logger, state: () => this.#healthState(), read };
-    const health = new HealthHandler({ ...checked, requestTimeoutMs });
+    const options = { logger, state: () => this.#state, read, record: recordProbe, requestTimeoutMs };
     const metrics = new MetricsHandler(() =>
       this.#queryMain((id) => ({ kind: "metrics", id, counts: this.#counter.counts })),
     );
     return new Map<string, Handler>([
-      ["/health", (request) => health.handle(request)],
       ["/metrics", (request) => metrics.handle(request)],
-      ...healthCheckHandlers(checked),
+      ...probeHandlers(options, alarmBoard),
     ]);
   }
 
@@ -177,15 +180,6 @@ export class HttpService {
     const timeoutMs = this.#data.requestTimeoutMs + textsTimeoutMs;
     const [failure] = await this.#queryMain((id) => ({ kind: "read", id, isSerializable }), timeoutMs);
     if (failure !== undefined) throw new Error(failure);
-  }
-
-  /**
-   * Returns the member's state with the current alarms from shared memory, which may be newer than the last state
-   * update.
-   */
-  #healthState(): ServerState {
-    const others = this.#state.alarms.filter((alarm) => !AlarmBoard.holds(alarm));
-    return { ...this.#state, alarms: [...this.#board.read(), ...others] };
   }
 
   #router(handlers: ReadonlyMap<string, Handler>, logger: Logger): Router {
@@ -203,6 +197,7 @@ export class HttpService {
       hostWhitelist,
       serverVersion,
       ready: this.#ready,
+      probesReady: this.#probesReady,
     });
   }
 

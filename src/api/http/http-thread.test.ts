@@ -124,3 +124,14 @@ test("fails to start, and exits the thread cleanly, if a socket cannot be create
 test("fails to start if the service cannot be constructed", async () => {
   await assert.rejects(start({ served: [] }), /KV.Range is not served/);
 });
+
+test("serves probes, but nothing else, while the member is ready and does not accept calls yet", async (t) => {
+  const socketPath = join(dir, "ready");
+  const thread = await start({ socketPath });
+  t.after(() => thread.close());
+  const version = httpGet(socketPath, "/version");
+  thread.setState(unknownState, false);
+  assert.equal(await httpGet(socketPath, "/livez"), "ok\n");
+  thread.setState({ ...unknownState, clusterVersion: "3.7.0" });
+  assert.match(await version, /"etcdcluster":"3.7.0"/);
+});

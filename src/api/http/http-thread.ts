@@ -7,8 +7,9 @@
  * Thread: main.
  */
 import { Worker } from "node:worker_threads";
-import { heapLimits, threadFile, type Logger, type ProfileRequest } from "../../platform/base/index.js";
+import { heapLimits, threadFile, type Logger, type ProfileRequest, withCodeCache } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
+import type { ProbeResult } from "./health-checks.js";
 import type { ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import type { ServerState } from "./server-state.js";
 
@@ -51,13 +52,14 @@ export class HttpThread {
   /** Starts the worker. Messages sent before it is listening are queued. */
   constructor(options: HttpThreadOptions) {
     this.#options = options;
-    this.listening = new Promise((resolve, reject) => {
+    const listening = new Promise<void>((resolve, reject) => {
       this.#onFailure = reject;
       this.#onListening = () => {
         this.#onFailure = options.onFailure;
         resolve();
       };
     });
+    this.listening = withCodeCache(() => listening);
     this.#worker = new Worker(threadFile("api/http/http.worker.js"), {
       workerData: options.data,
       resourceLimits: { ...heapLimits, stackSizeMb },
@@ -68,14 +70,19 @@ export class HttpThread {
     this.#worker.on("exit", (code) => this.#fail(new Error(`the HTTP thread exited with code ${code}`)));
   }
 
-  /** Sends the member's current state to the worker. */
-  setState(state: ServerState): void {
-    this.#post({ kind: "state", state });
+  /** Sends the member's current state to the worker, which then serves health probes and, if `acceptsCalls`, everything else. */
+  setState(state: ServerState, acceptsCalls = true): void {
+    this.#post({ kind: "state", state, acceptsCalls });
   }
 
   /** Enables or disables the worker's debug logging. */
   set logsDebug(logsDebug: boolean) {
     this.#post({ kind: "logsDebug", logsDebug });
+  }
+
+  /** Adds the outcome of a probe that the main thread served to the worker's metrics. */
+  recordProbe(result: ProbeResult): void {
+    this.#post({ kind: "probed", result });
   }
 
   /** Hands over a call or one of its later events. Ownership of `transfer` passes to the worker. */

@@ -4,7 +4,8 @@
  *
  * Thread: a dedicated worker (http.worker.ts), so that parsing a large body cannot delay Raft heartbeats. `HttpThread`
  * is its handle on the main thread. Its calls reach the main thread through the addon, in the same batches as the
- * edge's, with bit 31 set in their call IDs.
+ * edge's, with bit 31 set in their call IDs. The worker starts on demand. Until it listens, `ProbeServer` serves
+ * health probes on the main thread.
  * Invariants: the worker knows only the member state that the main thread sends it. If the worker dies, the process
  * exits.
  */
@@ -14,4 +15,6 @@ export type { ConcurrencyCall, ConcurrencyMessage, HttpWorkerData } from "./http
 export { HttpThread } from "./http-thread.js";
 export { decodeJson } from "./json-decode.js";
 export { encodeJson } from "./json-encode.js";
+export { ProbeServer } from "./probe-server.js";
+export { probePaths } from "./probes.js";
 export { type ServerState, unknownState } from "./server-state.js";

@@ -1,8 +1,8 @@
 /**
  * Adapts a request and response of Node's HTTP server to the `Exchange` interface.
- * Thread: HTTP.
+ * Thread: HTTP, or main for health probes.
  */
-import type { IncomingMessage, ServerResponse } from "node:http";
+import type { IncomingMessage, ServerOptions, ServerResponse } from "node:http";
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import { type BodySink, type HttpRequest, type HttpResponse, lengthPrefix, statusTexts } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";
@@ -20,6 +20,15 @@ const partBytesMax = 64 << 10;
  * of this name never reaches this server.
  */
 export const renamedUpgradeHeader = "upgrade-again";
+
+/** The edge already limits the size of the headers and the time to send them. Nothing else has a timeout. */
+export const nodeServerOptions: ServerOptions = {
+  maxHeaderSize: 2 << 20,
+  headersTimeout: 0,
+  requestTimeout: 0,
+  keepAliveTimeout: 0,
+  requireHostHeader: false,
+};
 
 /** Returns an `HttpRequest` with only the request line and headers. It has no body and reports no disconnect. */
 export function headOf(request: IncomingMessage): HttpRequest {

@@ -7,19 +7,10 @@ import type { IncomingMessage, Server, ServerOptions } from "node:http";
 import type { Duplex } from "node:stream";
 import type { WebSocketServer } from "ws";
 import type { HttpListener, ListenerOptions } from "./http-listener.js";
-import { headOf, NodeExchange, renamedUpgradeHeader } from "./node-exchange.js";
+import { headOf, NodeExchange, nodeServerOptions, renamedUpgradeHeader } from "./node-exchange.js";
 import { NodeWebSocket } from "./node-web-socket.js";
 import type { PendingResponse } from "./unsent-bytes.js";
 import { type SocketData, webSocketBehavior } from "./web-socket.js";
-
-/** The edge already limits the size of the headers and the time to send them. Nothing else has a timeout. */
-const serverOptions: ServerOptions = {
-  maxHeaderSize: 2 << 20,
-  headersTimeout: 0,
-  requestTimeout: 0,
-  keepAliveTimeout: 0,
-  requireHostHeader: false,
-};
 
 export class NodeListener implements HttpListener {
   readonly pending = new Set<PendingResponse>();
@@ -41,9 +32,12 @@ export class NodeListener implements HttpListener {
     const { accept, handlers, unsent } = this.#options;
     // Node 24.9 and later call this. Older versions emit "upgrade" unconditionally, so those requests are parsed again.
     const shouldUpgradeCallback = (request: IncomingMessage): boolean => handlers.acceptsWebSocket(headOf(request));
-    const server = createServer({ ...serverOptions, shouldUpgradeCallback } as ServerOptions, (request, response) => {
-      accept(new NodeExchange(request, response, { pending: this.pending, unsent }));
-    });
+    const server = createServer(
+      { ...nodeServerOptions, shouldUpgradeCallback } as ServerOptions,
+      (request, response) => {
+        accept(new NodeExchange(request, response, { pending: this.pending, unsent }));
+      },
+    );
     server.on("upgrade", (request, socket, rest) => {
       if (!this.#upgrade(request, socket, rest)) reparseAsHttp(server, request, socket, rest);
     });

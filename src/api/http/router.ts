@@ -17,6 +17,7 @@ import {
 import { gatewayPrefix, oldGatewayPrefix } from "./gateway-routes.js";
 import type { Gateway } from "./gateway.js";
 import { cleanPath, decodePath, malformed, Mux, redirect } from "./mux.js";
+import { isProbePath } from "./probes.js";
 import type { ServerState } from "./server-state.js";
 import { isWebSocketUpgrade, webSocketErrorStatus } from "./web-socket.js";
 
@@ -36,6 +37,8 @@ interface RouterOptions {
   readonly serverVersion: string;
   /** Resolves once the member serves clients. As in etcd, requests wait until then. */
   readonly ready: Promise<void>;
+  /** Replaces `ready` for health probes, which do not need the cluster to have a version. */
+  readonly probesReady?: Promise<void>;
 }
 
 export class Router implements HttpHandlers {
@@ -50,7 +53,8 @@ export class Router implements HttpHandlers {
 
   /** Handles a request. Returns undefined if the client has disconnected. */
   async handle(request: HttpRequest): Promise<HttpResponse | undefined> {
-    await this.#options.ready;
+    const { ready, probesReady = ready } = this.#options;
+    await (isProbePath(request.path) ? probesReady : ready);
     const decoded = decodePath(request.path);
     if (decoded === undefined) return malformed();
     const isOld = decoded.startsWith(oldGatewayPrefix);

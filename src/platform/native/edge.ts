@@ -77,6 +77,8 @@ export interface EdgeOptions {
    * connection, whereas other requests still get their response.
    */
   readonly longPollHttpPaths?: readonly string[];
+  /** A Unix socket that serves GET requests for `httpPaths` and their subpaths while the HTTP server is not listening. */
+  readonly probes?: { readonly socketPath: string; readonly httpPaths: readonly string[] };
   /** Sets SO_REUSEPORT, so that other processes can listen on the same TCP ports. Default: false. */
   readonly reusePort?: boolean;
   /** The methods to serve. Call records identify a method by its index in this list. */
@@ -154,6 +156,8 @@ interface EdgeSettings {
   }[];
   tls: NativeTlsConfig | null;
   longRunningPaths: string[];
+  probeSocketPath: string | null;
+  probePaths: string[];
   methods: { path: string; kind: number; blocking: boolean }[];
   receiveBytesMax: number;
   maxConcurrentStreams: number;
@@ -308,6 +312,8 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
     }),
     tls: options.tls ?? null,
     longRunningPaths: [...(options.longPollHttpPaths ?? [])],
+    probeSocketPath: options.probes?.socketPath ?? null,
+    probePaths: [...(options.probes?.httpPaths ?? [])],
     methods: options.methods.map(({ path, kind, blocking }) => ({ path, kind, blocking: blocking ?? false })),
     receiveBytesMax: options.receiveBytesMax,
     maxConcurrentStreams: options.maxConcurrentStreams,

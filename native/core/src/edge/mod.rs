@@ -90,6 +90,7 @@ pub struct Options {
     /// HTTP paths whose requests can block indefinitely. Such a request is canceled as soon as its client half-closes
     /// the connection.
     pub long_running_paths: Vec<String>,
+    pub probes: Option<ProbeConfig>,
     pub methods: Vec<Method>,
     pub limits: Limits,
     /// The audit log, if auditing is enabled.
@@ -110,6 +111,13 @@ pub struct ListenerConfig {
     pub http_path: Option<PathBuf>,
     /// With TLS, whether a client's certificate must be valid for the address that it connects from.
     pub checks_hosts: bool,
+}
+
+/// A server that responds to health probes while the HTTP server is not listening.
+pub struct ProbeConfig {
+    pub socket_path: PathBuf,
+    /// It receives the GET requests for these paths and their subpaths.
+    pub http_paths: Vec<String>,
 }
 
 /// Whether a listener uses TLS.
@@ -214,6 +222,7 @@ impl Edge {
             options.clock_offset,
         );
         server.handshakes = handshakes;
+        server.probes = options.probes;
         let thread = std::thread::Builder::new()
             .name("edge".into())
             .spawn(move || server.run())

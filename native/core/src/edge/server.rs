@@ -11,6 +11,7 @@ use super::keepalive::TickAction;
 use super::shared::{self, Shared};
 use super::socket::{Listener, Socket};
 use super::socket_io::{BUFFER_BYTES, Client, ClientState};
+use super::{ListenerConfig, ProbeConfig};
 use crate::tls::HandshakePool;
 use mio::event::Event;
 use mio::{Events, Poll, Token};
@@ -40,6 +41,7 @@ pub struct Server {
     pub(super) listener_configs: Vec<ListenerConfig>,
     /// See `Options::long_running_paths`.
     pub(super) long_running_paths: Vec<String>,
+    pub(super) probes: Option<ProbeConfig>,
     /// The TLS handshake pool, if any listener uses TLS. Must be set before `run`.
     pub handshakes: Option<HandshakePool>,
     pub(super) clients: Vec<Option<Client>>,
@@ -105,6 +107,7 @@ impl Server {
             listeners,
             listener_configs,
             long_running_paths,
+            probes: None,
             handshakes: None,
             clients: Vec::new(),
             free: Vec::new(),

@@ -298,7 +298,13 @@ impl Server {
             .http_path
             .as_deref()
             .expect("served by HTTP");
-        let mut server = match UnixStream::connect(path) {
+        let mut is_probe = false;
+        let connected = UnixStream::connect(path).or_else(|error| {
+            let stream = self.connect_probe(slot, &error).ok_or(error)?;
+            is_probe = true;
+            Ok::<_, io::Error>(stream)
+        });
+        let mut server = match connected {
             Ok(stream) => Socket::Unix(stream),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 // The HTTP server's listen backlog is full.
@@ -318,8 +324,24 @@ impl Server {
         }
         if let ClientState::Http1(splice) = &mut self.client(slot).state {
             splice.connected(server);
+            if is_probe {
+                splice.disconnect_after_response();
+            }
         }
         self.mark_readable(slot);
+    }
+
+    /// Connects to the probe server if `error` shows that the HTTP server is not listening, and the client's request is
+    /// a health probe.
+    fn connect_probe(&self, slot: u32, error: &io::Error) -> Option<UnixStream> {
+        let probes = self.probes.as_ref()?;
+        let ClientState::Http1(splice) = &self.clients[slot as usize].as_ref()?.state else {
+            return None;
+        };
+        if error.kind() == io::ErrorKind::WouldBlock || !splice.is_get_of(&probes.http_paths) {
+            return None;
+        }
+        UnixStream::connect(&probes.socket_path).ok()
     }
 
     /// Tells JavaScript, once, to start the HTTP server. It is started lazily for its first client.

@@ -85,6 +85,8 @@ pub enum Side {
 /// A proxy between one HTTP/1.1 client and the HTTP server.
 pub struct Splice {
     server: Option<Socket>,
+    /// Whether `server` must not receive another request.
+    is_server_single_use: bool,
     client_source: Source,
     server_source: Source,
     stage: Stage,
@@ -133,6 +135,7 @@ impl Splice {
             remote,
             is_relayed: false,
             server: None,
+            is_server_single_use: false,
             client_source: Source {
                 ready: true,
                 ..Source::default()
@@ -171,6 +174,24 @@ impl Splice {
     pub fn connected(&mut self, server: Socket) {
         self.server = Some(server);
         self.server_source = Source::default();
+        self.is_server_single_use = false;
+    }
+
+    /// Uses the current server connection only for the waiting request. The next request gets a new one.
+    pub fn disconnect_after_response(&mut self) {
+        self.is_server_single_use = true;
+    }
+
+    /// Returns whether the waiting request is a GET without a body, for one of `paths` or a subpath.
+    pub fn is_get_of(&self, paths: &[String]) -> bool {
+        let Stage::HeadComplete(request) = &self.stage else {
+            return false;
+        };
+        let is_within = |path: &String| {
+            let rest = request.path().strip_prefix(path.as_bytes());
+            rest.is_some_and(|rest| rest.is_empty() || rest[0] == b'/')
+        };
+        request.head.starts_with(b"GET ") && request.body.is_done() && paths.iter().any(is_within)
     }
 
     /// Marks one side as readable. `ending` means that the event also reported that the remote side closed.
@@ -380,6 +401,7 @@ impl Splice {
                 if self.closes {
                     self.finish();
                 } else {
+                    self.server.take_if(|_| self.is_server_single_use);
                     self.stage = Stage::Head(0);
                 }
                 true
