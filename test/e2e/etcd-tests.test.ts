@@ -28,7 +28,7 @@ const tlsVariants = "(No|Peer|Auto)TLS|ClientTLSDisable|(Interactive|KeepAlive)C
  */
 const clusterSizeVariants = "^Test(KVGetStream|Role|User|Watch$)/PeerTLS";
 const portVariants =
-  "^TestConnectionMultiplexing/^Server(Non)?TLS$|^TestConnectionMultiplexing/SeparateHTTP/ServerNonTLS";
+  "^TestConnectionMultiplexing/^Server(Non)?TLS$|^TestConnectionMultiplexing/SeparateHTTP/ServerNonTLS|^TestWatchDelayForEvent/^(TLS|Separate)";
 
 /**
  * Selects tests by name patterns, and sets the minimum number of tests and subtests that must pass. Tests of keys,
@@ -51,7 +51,7 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
       "Downgrade|Upgrade|MixVersions|ExampleConfig",
       // These open the database file directly as bbolt.
       "CorruptHash|InPlaceRecovery|DetectsCorruption|CompactHashCheck|DefragOffline|RestoreCompactionRevBump",
-      "ConsistentIndex|ForceNewCluster_MemberCount",
+      "ConsistentIndex|ForceNewCluster_MemberCount|HTTPLivezReadyzHandler/corrupt",
       // These need an external network or a particular member ID, and fail with etcd too.
       "PeerLocalAddr|GetFormat|HTTPHealthHandler",
     ],
