@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
@@ -75,12 +75,14 @@ test("measures both phases, reports too few samples, and leaves the directories 
 test("rejects invalid flags and paths", async (t) => {
   const dir = await newDirectory(t);
   writeFileSync(join(dir, "file"), "");
+  symlinkSync("/unmounted/etcd", join(dir, "link"));
   for (const [arg, expectedCode, message] of [
     ["--duration=0s", 128, /--duration must be between/],
     ["--peer-rtt=6s", 128, /--peer-rtt must be between 0s and 5s/],
     ["--data-dir=", 128, /must not be empty/],
     ["--write-out=protobuf", 4, /output formats/],
     [`--wal-dir=${dir}/file`, 6, /file is not a directory/],
+    [`--data-dir=${dir}/link/data`, 6, /link is a symbolic link to \/unmounted\/etcd, which does not exist/],
   ] as const) {
     const { stderr, code } = await check(dir, arg);
     assert.match(stderr, message);
@@ -109,6 +111,39 @@ test("a database on tmpfs is not durable, wherever the WAL is", async (t) => {
   assert.equal(code, 11);
 });
 
+test("follows an existing member's WAL or database to another file system", async (t) => {
+  const disk = await newTmpfs(t, 100);
+  if (disk === null) return;
+  for (const linked of ["wal", "snap"]) {
+    const dir = await newDirectory(t);
+    mkdirSync(join(dir, "member", linked === "wal" ? "snap" : "wal"), { recursive: true });
+    symlinkSync(disk.path, join(dir, "member", linked));
+    const { stdout, code } = await check(dir, "-w", "json");
+    const { wal, data } = (JSON.parse(stdout) as DiskCheckReport).volumes!;
+    assert.deepEqual([wal.path, data.path], linked === "wal" ? [disk.path, dir] : [dir, disk.path]);
+    assert.deepEqual([code, readdirSync(disk.path)], [11, []]);
+  }
+});
+
+test("a loop device whose file is on tmpfs is not durable", async (t) => {
+  const memory = await newTmpfs(t, 200);
+  if (memory === null) return;
+  const unmounts: (() => void)[] = [];
+  const disk = FreezableDisk.mount(await newDirectory(t, unmounts), join(memory.path, "image"), 128);
+  if (typeof disk === "string") return t.skip(disk);
+  unmounts.push(() => disk.unmount());
+  const { stdout, code } = await check(disk.path);
+  assert.match(stdout, /Verdict: not-durable/);
+  assert.equal(code, 11);
+});
+
+test("warns of another check's files, and keeps them", async (t) => {
+  const dir = await newDirectory(t);
+  mkdirSync(join(dir, ".etcdutl-disk-check-old"));
+  assert.match((await check(dir)).stderr, /Warning: .* holds the files of another check: \.etcdutl-disk-check-old\. /);
+  assert.deepEqual(readdirSync(dir), [".etcdutl-disk-check-old"]);
+});
+
 test("does not start on a nearly full disk, and cleans up if the disk fills up later", async (t) => {
   const disk = await newTmpfs(t, 20);
   if (disk === null) return;
@@ -121,7 +156,8 @@ test("does not start on a nearly full disk, and cleans up if the disk fills up l
   await untilWalExists(disk.path);
   disk.setFreeSpace(1);
   const { stderr, code } = await result;
-  assert.match(stderr, /no space left on device/i);
+  assert.match(stderr, /no space left on (the )?device/i);
+  assert.doesNotMatch(stderr, /restart/);
   assert.deepEqual([code, readdirSync(disk.path)], [6, []]);
 });
 

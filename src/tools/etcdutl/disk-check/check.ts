@@ -4,16 +4,16 @@ import { join } from "node:path";
 import { durationText, fail, type Environment } from "../../../platform/base/index.js";
 import { p999SamplesMin } from "./latency.js";
 import type { Measurements, Role } from "./messages.js";
-import { isInMemory } from "./mounts.js";
 import { requireFreeSpace, volumeWarnings } from "./preflight.js";
 import { runProbe, type Stall } from "./probe-process.js";
 import { recommend } from "./recommendation.js";
 import type { Report, VolumeSummary } from "./report.js";
 import { verdictOf } from "./verdict.js";
-import type { Volume } from "./volume.js";
+import { scratchPrefix, type Volume } from "./volume.js";
 
 interface CheckOptions {
   readonly directories: Readonly<Record<Role, string>>;
+  readonly fileDirectories: Readonly<Record<Role, string>>;
   readonly durationMs: number;
   readonly stallTimeoutMs: number;
   readonly roundTripMs: number | null;
@@ -24,8 +24,8 @@ interface CheckOptions {
 
 /** Throws CommandError if the check cannot be completed for a reason other than a hung disk. */
 export async function checkDisk(options: CheckOptions): Promise<Report> {
-  const { directories, durationMs, notify } = options;
-  const inspected = await runProbe({ directories, durationMs }, options);
+  const { directories, fileDirectories, durationMs, notify } = options;
+  const inspected = await runProbe({ directories, fileDirectories, durationMs }, options);
   if (inspected.kind === "stall") return hungReport(inspected, options);
   if (inspected.kind !== "volumes") fail("disk check: expected the volumes", { kind: inspected.kind });
   const { wal, data } = inspected.volumes;
@@ -36,7 +36,7 @@ export async function checkDisk(options: CheckOptions): Promise<Report> {
 
   notify(`Measuring for ${durationText(durationMs)}: first the WAL alone, then during database commits.`);
   const scratch = { wal: scratchIn(wal), data: scratchIn(data) };
-  const measured = await runProbe({ directories, durationMs, scratch }, options);
+  const measured = await runProbe({ directories, fileDirectories, durationMs, scratch }, options);
   if (measured.kind === "stall") return { ...hungReport(measured, options), volumes, warnings };
   if (measured.kind !== "measurements") fail("disk check: expected the measurements", { kind: measured.kind });
   const { measurements } = measured;
@@ -44,7 +44,7 @@ export async function checkDisk(options: CheckOptions): Promise<Report> {
   for (const warning of moreWarnings) notify(`Warning: ${warning}`);
 
   const phases = [measurements.alone.writeAndFdatasync, measurements.duringCommits.writeAndFdatasync];
-  const inMemory = [wal, data].filter(({ mount }) => mount !== null && isInMemory(mount));
+  const inMemory = [wal, data].filter(({ isInMemory }) => isInMemory);
   const conditions = {
     syncMsMedian: Math.max(...phases.map(({ p50Ms }) => p50Ms)),
     syncMsMax: Math.max(...phases.map(({ maxMs }) => maxMs)),
@@ -59,7 +59,7 @@ export async function checkDisk(options: CheckOptions): Promise<Report> {
   };
 }
 
-const scratchIn = ({ path }: Volume): string => join(path, `.etcdutl-disk-check-${randomUUID()}`);
+const scratchIn = ({ path }: Volume): string => join(path, `${scratchPrefix}${randomUUID()}`);
 
 function summaryOf({ path, mount, freeBytes }: Volume): VolumeSummary {
   return { path, fileSystem: mount?.type ?? null, device: mount?.source ?? null, freeBytes };

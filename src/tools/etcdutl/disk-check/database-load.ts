@@ -34,7 +34,8 @@ export class DatabaseLoad {
     this.#backend = LmdbBackend.open({
       ...lmdbBackendDefaults,
       dbPath,
-      onFatal: (error) => supervisor.fail(new Error(`${dbPath}: ${error.message}`)),
+      // The text after a semicolon is advice for a member's operator, such as to restart it.
+      onFatal: (error) => supervisor.fail(new Error(`${dbPath}: ${error.message.split("; ")[0]}`)),
       onCommit: ({ seconds }) => {
         this.#commitsMs.push(1000 * seconds);
         supervisor.activity("data", "committing to the database");

@@ -9,6 +9,7 @@
  */
 import { resolve } from "node:path";
 import { durationText } from "../../../platform/base/index.js";
+import { memberPaths } from "../../../server/index.js";
 import { command, CommandError, durationFlag, ExitCode, print, printError, stringFlag } from "../../cli/index.js";
 import { globalFlags } from "../show.js";
 import { checkDisk } from "./check.js";
@@ -48,8 +49,10 @@ export const diskCheckCommand = command({
     }
     if (args.length > 0) throw new CommandError(ExitCode.BadArgs, "disk-check accepts no arguments");
     if (flags["data-dir"] === "") throw new CommandError(ExitCode.BadArgs, "--data-dir must not be empty");
+    const { snapDir, walDir } = memberPaths(flags["data-dir"], flags["wal-dir"]);
     const report = await checkDisk({
       directories: { data: resolve(flags["data-dir"]), wal: resolve(flags["wal-dir"] || flags["data-dir"]) },
+      fileDirectories: { data: resolve(snapDir), wal: resolve(walDir) },
       durationMs: requireRange("duration", flags.duration, 100, durationMsMax),
       stallTimeoutMs: requireRange("stall-timeout", flags["stall-timeout"], 1000, durationMsMax),
       roundTripMs: flagSet.isChanged("peer-rtt")

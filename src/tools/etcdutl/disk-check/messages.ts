@@ -9,6 +9,8 @@ export type Role = "wal" | "data";
 export interface ProbeTask {
   /** The absolute paths of the member's directories, which need not exist. */
   readonly directories: Readonly<Record<Role, string>>;
+  /** The directories, at or below those, that directly hold the database and the WAL. */
+  readonly fileDirectories: Readonly<Record<Role, string>>;
   /** Total time to measure. Each of the two phases gets half. */
   readonly durationMs: number;
   /** The scratch directories to create for the probe's files. Absent if the probe is only to inspect the volumes. */

@@ -29,7 +29,7 @@ export function requireFreeSpace({ wal, data }: Volumes): void {
 
 export function volumeWarnings(volumes: Volumes, directories: Readonly<Record<Role, string>>): string[] {
   const warnings = (["data", "wal"] as const).flatMap((role) => {
-    const { path, exists, mount, memberPids } = volumes[role];
+    const { path, exists, mount, memberPids, otherScratch } = volumes[role];
     const caveat = mount === null ? "is on an unknown file system, which may not be durable" : durabilityCaveat(mount);
     return [
       !exists &&
@@ -37,6 +37,8 @@ export function volumeWarnings(volumes: Volumes, directories: Readonly<Record<Ro
       caveat !== null && `${path} ${caveat}.`,
       memberPids.length > 0 &&
         `A running member (PID ${memberPids.join(", ")}) uses the disk of ${path}. The check slows it down, and its writes affect the results.`,
+      otherScratch.length > 0 &&
+        `${path} holds the files of another check: ${otherScratch.join(", ")}. If that check is still running, it affects the results. Otherwise, delete them.`,
     ];
   });
   return [...new Set(warnings.filter((warning) => warning !== false))];

@@ -8,14 +8,14 @@ import { inspectVolume, type Volume } from "./volume.js";
 import { WalLoad } from "./wal-load.js";
 
 export async function runProbeTask(
-  { directories, durationMs, scratch }: ProbeTask,
+  { directories, fileDirectories, durationMs, scratch }: ProbeTask,
   supervisor: Supervisor,
 ): Promise<ProbeResult> {
   if (scratch !== undefined)
     return { kind: "measurements", measurements: await measure(scratch, durationMs, supervisor) };
   const inspect = (role: Role): Volume => {
     supervisor.activity(role, "inspecting the file system");
-    const volume = inspectVolume(directories[role]);
+    const volume = inspectVolume(directories[role], fileDirectories[role]);
     supervisor.activity(role, null);
     return volume;
   };
