@@ -4,6 +4,7 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import type { Registry as PromRegistry } from "prom-client";
+import { EventLoopLag, neverSampleMs } from "./event-loop-lag.js";
 import type { Registry } from "./registry.js";
 
 function tryReadFile(path: string): string | undefined {
@@ -75,13 +76,15 @@ export class ProcessMetrics {
   readonly #registry = createDefaultRegistry();
 
   async text(): Promise<string> {
-    return (await this.#registry).metrics();
+    const { register, lag } = await this.#registry;
+    lag.endPeriod();
+    return register.metrics();
   }
 }
 
-async function createDefaultRegistry(): Promise<PromRegistry> {
+async function createDefaultRegistry(): Promise<{ register: PromRegistry; lag: EventLoopLag }> {
   const { collectDefaultMetrics, Registry } = await import("prom-client");
   const register = new Registry();
-  collectDefaultMetrics({ register });
-  return register;
+  collectDefaultMetrics({ register, eventLoopMonitoringPrecision: neverSampleMs });
+  return { register, lag: new EventLoopLag(register) };
 }
