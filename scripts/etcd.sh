@@ -30,12 +30,15 @@ esac
 # The semi-space is 2 MiB per thread instead of 16. It then fits in the CPU caches, and a minor collection pauses a
 # thread for 1 ms instead of up to 5. The old generation is collected when it has grown by 60%, instead of fourfold.
 # Its first collection is at 32 MiB, because nearly everything allocated at startup stays live.
+# V8's memory reducer mistakes a light load for idleness, and compacts the heap three times, with pauses of up to 15 ms.
+# The member collects by itself once it is really idle.
 # Threads share one mapping of V8's builtins, because a copy per thread costs 1 MiB and brings no speedup here.
 # V8 gets one background thread, because four threads compiling newly hot code take CPU time from request handling.
 exec "$node" \
   --max-semi-space-size=2 \
   --initial-old-space-size=32 \
   --heap-growing-percent=60 \
+  --no-memory-reducer \
   --no-short-builtin-calls \
   --v8-pool-size=1 \
   "$debugger" \

@@ -55,7 +55,7 @@ function rewriteCommandLine(): void {
  */
 function resetV8(): void {
   const defaults = ["--max-semi-space-size=0", "--initial-old-space-size=0", "--short-builtin-calls"];
-  for (const flag of [...defaults, "--heap-growing-percent=0"]) setFlagsFromString(flag);
+  for (const flag of [...defaults, "--memory-reducer", "--heap-growing-percent=0"]) setFlagsFromString(flag);
 }
 
 /**

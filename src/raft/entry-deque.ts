@@ -15,6 +15,8 @@ const batchOverheadBytes = 512;
 const heldBytes = (batch: EntryBatch): number => batch.bytes.length + batchOverheadBytes;
 
 export class EntryDeque {
+  /** Reused, because V8 discards optimized code for a class when a garbage collection finds no instance of it. */
+  readonly #budget = new SizeBudget();
   #batches: EntryBatch[] = [];
   /** Batches before this position are compacted. */
   #head = 0;
@@ -136,7 +138,8 @@ export class EntryDeque {
     }
     const taken: EntryBatch[] = [];
     if (first > last) return taken;
-    const budget = new SizeBudget(bytesMax);
+    const budget = this.#budget;
+    budget.reset(bytesMax);
     let position = this.#positionOf(first);
     for (let next = first; next <= last; position++) {
       const batch = this.#batches[position]!;

@@ -51,11 +51,12 @@ export function entryCount(batches: readonly EntryBatch[]): number {
 
 /** Admits entries in order until `bytesMax` is used up. The first entry is always admitted, whatever its size. */
 export class SizeBudget {
-  #bytesLeft: number;
+  #bytesLeft = 0;
   #hasAdmittedEntry = false;
 
-  constructor(bytesMax: number) {
+  reset(bytesMax: number): void {
     this.#bytesLeft = bytesMax;
+    this.#hasAdmittedEntry = false;
   }
 
   /**

@@ -30,10 +30,15 @@ function intervalsWith(action: string, all: readonly string[]): number[] {
 }
 
 test("collects and releases memory after startup and after each busy period", () => {
-  const idle = Array.from({ length: 20 }, () => 0.05);
+  const idle = Array.from({ length: 20 }, () => 0.01);
   const all = actionsFor([1.5, 0.2, ...idle, 0.3, 1, 0.01, ...idle]);
   assert.deepEqual(intervalsWith("collectrelease", all), [2, 24]);
   assert.deepEqual(intervalsWith("release", all), [3, 15, 25, 37]);
+});
+
+test("does not pause a light load for a collection", () => {
+  const all = actionsFor([1, ...Array.from({ length: 100 }, (_, second) => (second % 2 === 0 ? 0.04 : 0.11)), 0]);
+  assert.deepEqual([intervalsWith("collectrelease", all), intervalsWith("release", all)], [[101], [58]]);
 });
 
 test("limits the rate of collections under an intermittent load", () => {

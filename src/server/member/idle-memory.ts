@@ -1,5 +1,5 @@
 /**
- * Decides when to return unused memory to the OS: once after each busy period, as soon as the load drops, and
+ * Decides when to return unused memory to the OS: once after each busy period, as soon as the member is idle, and
  * periodically during a long one. Startup counts as a busy period.
  *
  * After a busy period, the threads' heaps are garbage collected and memory is released. It is released again one
@@ -15,6 +15,8 @@
 
 /** An interval counts as busy if the CPU time of all threads is at least this fraction of it. */
 const busyCpuShareMin = 0.1;
+/** An interval counts as idle below this fraction. A few hundred requests per second lie between the two. */
+const idleCpuShareMax = 0.025;
 /** Number of busy intervals after which memory is released despite the load. */
 const busyIntervalsMax = 60;
 /** Minimum number of intervals between collections, so that an intermittent load is not paused repeatedly. */
@@ -52,7 +54,7 @@ export class IdleMemory {
   tick(): void {
     const { intervalMs, cpuMs, collect } = this.#options;
     const now = cpuMs();
-    const isBusy = now - this.#cpuMs >= busyCpuShareMin * intervalMs;
+    const share = (now - this.#cpuMs) / intervalMs;
     this.#cpuMs = now;
     this.#sinceCollection++;
     // The CPU time of a collection does not count as load, or it would trigger another collection.
@@ -60,7 +62,7 @@ export class IdleMemory {
       this.#collected = false;
       this.#untilFinalRelease = finalReleaseIntervals;
       this.#release();
-    } else if (isBusy) {
+    } else if (share >= busyCpuShareMin || (share >= idleCpuShareMax && this.#busyIntervals > 0)) {
       this.#untilFinalRelease = 0;
       if (++this.#busyIntervals >= busyIntervalsMax) this.#release();
     } else if (this.#busyIntervals > 0) {

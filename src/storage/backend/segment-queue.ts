@@ -14,6 +14,11 @@ export class SegmentQueue {
   #filling = false;
   /** Number of the first segment. Numbers start at 1 and are never reused. */
   #firstNumber = 1;
+  /**
+   * Never read. If a garbage collection finds no segment alive, as it usually does at low load, V8 discards the class's
+   * hidden class and with it the optimized code of every put.
+   */
+  lastReleased: WriteSegment | undefined;
 
   constructor(pool: BlockPool) {
     this.#pool = pool;
@@ -56,6 +61,7 @@ export class SegmentQueue {
   /** Drops the oldest `count` segments; returns the number of the last one. */
   release(count: number): number {
     for (let i = 0; i < count; i++) this.#segments[i]!.release();
+    this.lastReleased = this.#segments[count - 1] ?? this.lastReleased;
     this.#segments = this.#segments.slice(count);
     this.#firstNumber += count;
     return this.#firstNumber - 1;

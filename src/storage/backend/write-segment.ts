@@ -376,6 +376,7 @@ export class WriteSegment {
   release(): void {
     for (const block of this.#instructions) this.#pool.release(block);
     for (const block of this.#values) this.#pool.release(block);
+    this.#instructions.length = this.#values.length = 0;
   }
 }
 
