@@ -158,7 +158,7 @@ impl Server {
     fn admit(&mut self, listener: usize, mut socket: Socket, remote: String, common_name: String) {
         let slot = self.allocate_slot();
         if socket
-            .register(self.poll.registry(), self.token(slot, Side::Client))
+            .register(&self.registry, self.token(slot, Side::Client))
             .is_err()
         {
             return self.free.push(slot);

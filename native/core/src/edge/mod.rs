@@ -6,7 +6,7 @@
 //!
 //! The layers, from the outside in:
 //!
-//! * The event loop and socket I/O: `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs`.
+//! * The event loop and socket I/O: `event_loop.rs`, `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs`.
 //! * HTTP/2 and gRPC state, without I/O: `connection.rs`, `settings.rs`, `request.rs`, `receive.rs`, `send.rs`,
 //!   `pacing.rs` and `keepalive.rs`.
 //! * Wire formats: `hpack.rs`, `frame.rs` and `grpc.rs`.
@@ -31,6 +31,7 @@ mod connection;
 mod context;
 mod counters;
 mod deadlines;
+mod event_loop;
 mod frame;
 mod grpc;
 mod header_field;
@@ -213,7 +214,7 @@ impl Edge {
         let mut context = Context::new(options.limits, options.methods, counters);
         context.audit = options.audit.map(Lines::new);
         let mut server = Server::new(
-            poll,
+            poll.registry().try_clone().map_err(start_error)?,
             listeners,
             options.listeners,
             options.long_running_paths,
@@ -225,7 +226,7 @@ impl Edge {
         server.probes = options.probes;
         let thread = std::thread::Builder::new()
             .name("edge".into())
-            .spawn(move || server.run())
+            .spawn(move || event_loop::run(server, poll))
             .map_err(start_error)?;
         Ok(Edge {
             shared,

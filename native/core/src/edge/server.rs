@@ -1,6 +1,6 @@
-//! The edge thread's event loop, which handles all sockets, replies and timers.
+//! The iterations of the edge's event loop (`event_loop.rs`), which handle all sockets, replies and timers.
 //!
-//! Each iteration waits for events, then accepts, reads and parses, passes the new calls to JavaScript with at most one
+//! Each iteration accepts, reads and parses, passes the new calls to JavaScript with at most one
 //! wake-up, delivers the replies, and writes each connection's output with one system call. Sockets are registered
 //! once, edge-triggered, so a connection stays in `readable` until a read finds its socket empty.
 
@@ -8,19 +8,18 @@ use super::batch::call_kind;
 use super::context::Context;
 use super::http1::splice::Side;
 use super::keepalive::TickAction;
-use super::shared::{self, Shared};
+use super::shared::Shared;
 use super::socket::{Listener, Socket};
 use super::socket_io::{BUFFER_BYTES, Client, ClientState};
 use super::{ListenerConfig, ProbeConfig};
 use crate::tls::HandshakePool;
 use mio::event::Event;
-use mio::{Events, Poll, Token};
+use mio::{Events, Registry, Token};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub const WAKER_TOKEN: Token = Token(0);
-const EVENTS_MAX: usize = 1024;
 /// Microseconds within which a client must complete its protocol preface after it sends the first byte. A client that
 /// has sent nothing may be a pooled connection, so it is closed after this time only if other clients are waiting to be
 /// accepted.
@@ -35,7 +34,7 @@ const TICK_MIN_US: u64 = 10_000;
 const EXPIRED_MAX: usize = 1024;
 /// The state of the edge thread: listeners, clients and timers.
 pub struct Server {
-    pub(super) poll: Poll,
+    pub(super) registry: Registry,
     pub(super) listeners: Vec<Listener>,
     /// The configuration of each listener, in the same order as `listeners`.
     pub(super) listener_configs: Vec<ListenerConfig>,
@@ -93,7 +92,7 @@ enum Target {
 impl Server {
     /// Creates the server. `clock_offset` is the current time in microseconds since the process started.
     pub fn new(
-        poll: Poll,
+        registry: Registry,
         listeners: Vec<Listener>,
         listener_configs: Vec<ListenerConfig>,
         long_running_paths: Vec<String>,
@@ -103,7 +102,7 @@ impl Server {
     ) -> Server {
         Server {
             client_tokens: 1 + listeners.len(),
-            poll,
+            registry,
             listeners,
             listener_configs,
             long_running_paths,
@@ -137,60 +136,59 @@ impl Server {
         }
     }
 
-    /// Runs the event loop until a requested shutdown has completed.
-    pub fn run(mut self) {
-        let mut events = Events::with_capacity(EVENTS_MAX);
-        while !self.is_shutdown_complete() {
-            self.wait(&mut events);
-            self.context.now = self.clock_offset + self.started.elapsed().as_micros() as u64;
-            self.context.limits.slow_after = self.shared.slow_after();
-            for event in &events {
-                self.handle_event(event);
-            }
-            self.retry();
-            self.process_handshake_results();
-            self.read_all();
-            self.relay();
-            self.flush_records();
-            self.deliver_replies();
-            self.run_timers();
-            // A client that has received its response must see gauges that no longer count the call.
-            self.update_gauges();
-            self.flush_records();
-            self.write_all();
-            self.relay();
-            self.update_gauges();
-            self.free.append(&mut self.freed);
-            if let Some(lines) = &mut self.context.audit {
-                lines.submit();
-            }
+    /// Runs one iteration of the event loop.
+    pub(super) fn iterate(&mut self, events: &Events) {
+        self.update_clock();
+        for event in events {
+            self.handle_event(event);
         }
-        // Calls that outlasted the grace period still need their audit lines.
+        self.retry();
+        self.process_handshake_results();
+        self.read_all();
+        self.relay();
+        self.flush_records();
+        self.deliver_replies();
+        self.run_timers();
+        self.write_output();
+        self.free.append(&mut self.freed);
+    }
+
+    /// Delivers and writes the queued replies between two iterations.
+    pub(super) fn write_replies(&mut self) {
+        self.update_clock();
+        self.deliver_replies();
+        self.write_output();
+    }
+
+    fn write_output(&mut self) {
+        // A client that has received its response must see gauges that no longer count the call.
+        self.update_gauges();
+        self.flush_records();
+        self.write_all();
+        self.relay();
+        self.update_gauges();
+        if let Some(lines) = &mut self.context.audit {
+            lines.submit();
+        }
+    }
+
+    fn update_clock(&mut self) {
+        self.context.now = self.clock_offset + self.started.elapsed().as_micros() as u64;
+        self.context.limits.slow_after = self.shared.slow_after();
+    }
+
+    /// Cancels the calls that outlasted the grace period of a shutdown, because they still need their audit lines.
+    pub(super) fn cancel_remaining_calls(&mut self) {
         for client in self.clients.iter_mut().flatten() {
             if let ClientState::Http2(connection) = &mut client.state {
                 connection.cancel_all_calls(&mut self.context);
             }
         }
-        shared::clear_current(&self.shared);
     }
 
-    fn is_shutdown_complete(&self) -> bool {
+    pub(super) fn is_shutdown_complete(&self) -> bool {
         self.close_at
             .is_some_and(|at| self.live_clients() == 0 || self.context.now >= at)
-    }
-
-    fn wait(&mut self, events: &mut Events) {
-        let timeout = if self.is_busy() {
-            Some(Duration::ZERO)
-        } else {
-            self.timeout()
-        };
-        if timeout == Some(Duration::ZERO) || !self.shared.may_sleep() {
-            self.poll_for(events, Some(Duration::ZERO));
-        } else {
-            self.poll_for(events, timeout);
-        }
-        self.shared.mark_awake();
     }
 
     /// Returns whether work is pending, so that the loop must not block.
@@ -199,18 +197,8 @@ impl Server {
         can_read || !self.dirty.is_empty() || self.bulk_start < self.bulk.len()
     }
 
-    fn poll_for(&mut self, events: &mut Events, timeout: Option<Duration>) {
-        if let Err(error) = self.poll.poll(events, timeout) {
-            assert!(
-                error.kind() == std::io::ErrorKind::Interrupted,
-                "poll failed: {error}"
-            );
-            events.clear();
-        }
-    }
-
-    /// Returns the time until the next timer, or `None` if there is none.
-    fn timeout(&self) -> Option<Duration> {
+    /// Returns the time of the next timer, or `None` if there is none.
+    pub(super) fn next_timer(&self) -> Option<u64> {
         let tick = (self.live_clients() > 0).then_some(self.next_tick);
         let times = [
             tick,
@@ -218,7 +206,12 @@ impl Server {
             self.retry_at,
             self.close_at,
         ];
-        let at = times.into_iter().flatten().min()?;
+        times.into_iter().flatten().min()
+    }
+
+    /// Returns the time until the next timer, or `None` if there is none.
+    pub(super) fn timeout(&self) -> Option<Duration> {
+        let at = self.next_timer()?;
         let now = self.clock_offset + self.started.elapsed().as_micros() as u64;
         Some(Duration::from_micros(at.saturating_sub(now)))
     }

@@ -8,10 +8,18 @@ use crate::queue::mailbox::Mailbox;
 use mio::Waker;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 /// Maximum size of the queue of calls for JavaScript. No connection is read while it is full.
 pub const CALLS_BYTES_MAX: usize = 8 << 20;
+
+/// Limits on a batch of replies that its sender may write itself. Each reply may cost it a system call, and a busy
+/// sender has no time for that.
+const DIRECT_REPLIES_MAX: usize = 2;
+const DIRECT_BYTES_MAX: usize = 16 << 10;
+
+/// Writes the queued replies on the calling thread. Returns false if the edge thread must be woken to finish the work.
+pub type DirectWriter = Box<dyn Fn(&Shared) -> bool + Send + Sync>;
 
 /// Edge thread state: running.
 const AWAKE: u8 = 0;
@@ -27,6 +35,7 @@ pub struct Shared {
     pub counters: Arc<Counters>,
     replies: Mutex<Replies>,
     waker: Waker,
+    direct_writer: OnceLock<DirectWriter>,
     /// `AWAKE`, `ASLEEP` or `NOTIFIED`.
     state: AtomicU8,
     /// Whether the edge has stopped reading connections until `calls` is drained.
@@ -66,6 +75,7 @@ impl Shared {
             counters,
             replies: Mutex::default(),
             waker,
+            direct_writer: OnceLock::new(),
             state: AtomicU8::new(AWAKE),
             stalled: AtomicBool::new(false),
             closing: AtomicU64::new(0),
@@ -85,18 +95,33 @@ impl Shared {
     /// Queues replies to this edge's calls. Called on JavaScript threads.
     pub(super) fn push_replies(&self, records: &[u8], is_bulk: bool) {
         if is_bulk {
-            return self.push_bulk(EVENTS, records.to_vec());
+            self.push_bulk(EVENTS, records.to_vec());
+        } else {
+            self.lock_replies().priority.extend_from_slice(records);
         }
-        self.lock_replies().priority.extend_from_slice(records);
-        self.wake();
+        let writer = self
+            .direct_writer
+            .get()
+            .filter(|_| self.is_asleep() && is_small(records));
+        if !writer.is_some_and(|write| write(self)) {
+            self.wake();
+        }
     }
 
     fn push_bulk(&self, queue: usize, batch: Vec<u8>) {
         let mut replies = self.lock_replies();
         replies.bulk_bytes += batch.len();
         replies.bulk[queue].push_back(batch);
-        drop(replies);
-        self.wake();
+    }
+
+    /// Lets senders of small replies write them while the edge thread is asleep.
+    pub(super) fn set_direct_writer(&self, writer: DirectWriter) {
+        let _ = self.direct_writer.set(writer);
+    }
+
+    /// Whether the edge thread is asleep and nothing has woken it yet.
+    pub(super) fn is_asleep(&self) -> bool {
+        self.state.load(Ordering::SeqCst) == ASLEEP
     }
 
     fn lock_replies(&self) -> MutexGuard<'_, Replies> {
@@ -187,6 +212,15 @@ impl Shared {
     }
 }
 
+/// Returns whether a batch of replies is within the limits for a direct write.
+fn is_small(records: &[u8]) -> bool {
+    let mut rest = records;
+    for _ in 0..DIRECT_REPLIES_MAX {
+        rest = &rest[peek(rest).map_or(0, |(length, _)| length)..];
+    }
+    rest.is_empty() && records.len() <= DIRECT_BYTES_MAX
+}
+
 /// Registers this edge as the one that receives replies.
 pub fn set_current(shared: Arc<Shared>) {
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(shared);
@@ -268,6 +302,7 @@ pub fn reply_to_call(records: Vec<u8>) {
     let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
     if let Some(shared) = current.as_ref() {
         shared.push_bulk(RANGES, records);
+        shared.wake();
     }
 }
 

@@ -319,7 +319,7 @@ impl Server {
             Err(_) => return self.drop_client(slot),
         };
         let token = self.token(slot, Side::Server);
-        if server.register(self.poll.registry(), token).is_err() {
+        if server.register(&self.registry, token).is_err() {
             return self.drop_client(slot);
         }
         if let ClientState::Http1(splice) = &mut self.client(slot).state {

@@ -46,7 +46,15 @@ pub fn server() -> (Server, Arc<Shared>) {
     let waker = Waker::new(poll.registry(), Token(0)).expect("waker");
     let context = context(|_| {});
     let shared = Arc::new(Shared::new(waker, context.counters.clone()));
-    let server = Server::new(poll, vec![], vec![], vec![], context, shared.clone(), 0);
+    let server = Server::new(
+        poll.registry().try_clone().expect("registry"),
+        vec![],
+        vec![],
+        vec![],
+        context,
+        shared.clone(),
+        0,
+    );
     (server, shared)
 }
 
