@@ -105,6 +105,11 @@ export class ApplyLoop {
     this.#options.schedule(this.#turn);
   };
 
+  /** Runs an iteration now, unless one is already scheduled. Must be called from the top of the event loop. */
+  runNow(): void {
+    if (!this.#scheduled) this.#turn();
+  }
+
   /** Called when the backend has flushed. Schedules a progress report to the main thread. */
   committed(): void {
     this.#progressDue = true;
@@ -148,7 +153,8 @@ export class ApplyLoop {
     watches.flush();
     const isFarBehind = applier.appliedIndex - this.#progress.appliedIndex >= progressEntries;
     const isNewTerm = applier.appliedTerm !== this.#reportedTerm;
-    if (isFarBehind || isNewTerm || this.#progressDue) this.reportProgress();
+    const hasWatchingChanged = watches.streams > 0 !== this.#progress.watchStreams > 0;
+    if (isFarBehind || isNewTerm || hasWatchingChanged || this.#progressDue) this.reportProgress();
     if (backend.isFull && !this.#full) this.#waitForCapacity();
     const hasEntries = this.#suspended || (this.#canApply && this.#queued.length > 0);
     if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork) this.wake();
@@ -279,7 +285,7 @@ export class ApplyLoop {
 
   /** Reports the applied index, the revisions and the database size to the main thread. */
   reportProgress(): void {
-    const { applier, backend, store, toMain } = this.#options;
+    const { applier, backend, store, watches, toMain } = this.#options;
     const progress = this.#progress;
     const sizes = backend.sizes();
     progress.appliedIndex = applier.appliedIndex;
@@ -288,6 +294,7 @@ export class ApplyLoop {
     progress.compactRevision = store.compactRevision;
     progress.dbSize = sizes.total;
     progress.dbSizeInUse = sizes.inUse;
+    progress.watchStreams = watches.streams;
     writeProgress(this.#progressView, progress);
     // If the main thread's mailbox is full, the next loop iteration retries.
     this.#progressDue = !toMain.send(this.#progressBytes, progressMessageBytes);

@@ -227,6 +227,11 @@ export class ApplyThread {
     this.#loop.wake();
   }
 
+  /** See `ApplyLoop.runNow`. */
+  runNow(): void {
+    this.#loop.runNow();
+  }
+
   /** Resolves to the store's revision once all entries sent by the main thread are applied. */
   async settled(): Promise<number> {
     await this.#loop.drain();

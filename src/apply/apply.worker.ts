@@ -66,9 +66,11 @@ async function start(init: ApplyInit): Promise<void> {
     }),
     logger,
   });
-  fromMain.onWake(() => thread.wake());
+  fromMain.onWake(() => thread.runNow());
   port.on("message", (message: ToApply | ToApplyWorker) => {
     if (handleWorkerMessage(message, logger)) return;
+    // Entries may be in the mailbox without a wake-up, and the response must reflect them.
+    thread.runNow();
     void thread.handle(message).then((ended) => {
       if (!ended) return;
       fromMain.clearWake();

@@ -1,74 +1,46 @@
-/**
- * Accumulates bytes and frames them as a single HTTP/1.1 chunk, so that they can be sent with one write. The buffer is
- * reused after the chunk has been written.
- */
-const numberBytes = 8;
+/** Accumulates bytes and frames them as a single HTTP/1.1 chunk, so that they can be sent with one write. */
+
 /** Size of the chunk header: the length as eight zero-padded hex digits, followed by CRLF. */
-const headBytes = 8 + 2;
-const tailBytes = 2;
+export const chunkHeadBytes = 8 + 2;
+const chunkTailBytes = 2;
 const bytesMin = 4 << 10;
 /** Maximum size of a buffer that is kept for reuse. */
-const reusedBytesMax = 1 << 20;
+const reusedBytesMax = 2 << 20;
 const [carriageReturn, lineFeed] = [0x0d, 0x0a];
-
-/** Returns the data of a chunk from `takeChunk`, without its HTTP/1.1 framing. */
-export const chunkData = (chunk: Uint8Array): Uint8Array => chunk.subarray(headBytes, chunk.length - tailBytes);
+const hexDigits = Uint8Array.from(Buffer.from("0123456789abcdef"));
 
 export class ChunkBuffer {
-  #bytes: Buffer = Buffer.allocUnsafeSlow(bytesMin);
-  #length = headBytes;
-  #spare: Buffer | null = null;
+  /** The chunk. Callers `reserve` space, write at `end`, and then advance it. */
+  bytes = new Uint8Array(bytesMin);
+  end = chunkHeadBytes;
 
-  /** Number of data bytes in the current chunk. */
+  /** Number of data bytes in the chunk. */
   get length(): number {
-    return this.#length - headBytes;
+    return this.end - chunkHeadBytes;
   }
 
-  byte(value: number): void {
-    this.#reserve(1);
-    this.#bytes[this.#length++] = value;
-  }
-
-  number(value: number): void {
-    this.#reserve(numberBytes);
-    this.#bytes.writeUInt32BE(Math.floor(value / 2 ** 32), this.#length);
-    this.#bytes.writeUInt32BE(value % 2 ** 32, this.#length + 4);
-    this.#length += numberBytes;
-  }
-
-  bytes(value: Uint8Array): void {
-    this.#reserve(value.length);
-    this.#bytes.set(value, this.#length);
-    this.#length += value.length;
-  }
-
-  /**
-   * Returns the framed chunk and starts a new one. The returned bytes stay valid until they are passed to `recycle`.
-   */
-  takeChunk(): Uint8Array {
-    const taken = this.#bytes;
-    const end = this.#length;
-    taken.write((end - headBytes).toString(16).padStart(headBytes - 2, "0"), "latin1");
-    for (const at of [headBytes - 2, end]) {
-      taken[at] = carriageReturn;
-      taken[at + 1] = lineFeed;
+  /** Makes space for `count` more bytes, and returns the buffer. */
+  reserve(count: number): Uint8Array {
+    const size = this.end + count + chunkTailBytes;
+    if (size > this.bytes.length) {
+      const larger = new Uint8Array(Math.max(size, 2 * this.bytes.length));
+      larger.set(this.bytes.subarray(0, this.end));
+      this.bytes = larger;
     }
-    this.#bytes = this.#spare ?? Buffer.allocUnsafeSlow(bytesMin);
-    this.#spare = null;
-    this.#length = headBytes;
-    return taken.subarray(0, end + tailBytes);
+    return this.bytes;
   }
 
-  /** Makes a chunk's buffer available for reuse. The caller must have finished reading it. */
-  recycle({ buffer }: Uint8Array): void {
-    if (buffer.byteLength <= reusedBytesMax) this.#spare = Buffer.from(buffer);
+  /** Writes the framing around the data, and returns the size of the whole chunk. */
+  frame(): number {
+    const { bytes, end } = this;
+    for (let at = 7, rest = end - chunkHeadBytes; at >= 0; at--, rest >>>= 4) bytes[at] = hexDigits[rest & 15]!;
+    bytes[8] = bytes[end] = carriageReturn;
+    bytes[9] = bytes[end + 1] = lineFeed;
+    return end + chunkTailBytes;
   }
 
-  #reserve(bytes: number): void {
-    const size = this.#length + bytes + tailBytes;
-    if (size <= this.#bytes.length) return;
-    const larger = Buffer.allocUnsafeSlow(Math.max(size, 2 * this.#bytes.length));
-    larger.set(this.#bytes.subarray(0, this.#length));
-    this.#bytes = larger;
+  clear(): void {
+    this.end = chunkHeadBytes;
+    if (this.bytes.length > reusedBytesMax) this.bytes = new Uint8Array(bytesMin);
   }
 }

@@ -1,186 +1,155 @@
+/** Encodes and decodes raftpb.Entry messages, directly from and to entry batches. */
+import { ByteSlab, copyOf, EntryBatch, EntryType, normalEntryTypes } from "../platform/base/index.js";
+import { FieldCursor, sizeVarint, writeVarint } from "../proto/index.js";
+
+const typeTag = 0x08;
+const termTag = 0x10;
+const indexTag = 0x18;
+const dataTag = 0x22;
+/** Maximum overhead of an encoded entry: the framing that precedes it, tags, type, term, index and data length. */
+const entryOverheadMax = 8 + 2 + 11 + 11 + 6;
+const countMin = 64;
+/** Maximum number of entries for which a collector keeps its arrays. */
+const reusedCountMax = 1 << 16;
+
+/** Returns an upper bound on the encoded size of the batches, including the framing of each entry. */
+export function entriesBytesMax(batches: readonly EntryBatch[]): number {
+  let size = 0;
+  for (let i = 0; i < batches.length; i++)
+    size += batches[i]!.bytes.length + batches[i]!.ends.length * entryOverheadMax;
+  return size;
+}
+
+/** Returns the encoded size of the batch's entry number `i`. */
+export function entrySize({ term, firstIndex, types, ends }: EntryBatch, i: number): number {
+  const length = ends[i]! - (i === 0 ? 0 : ends[i - 1]!);
+  const typeSize = types[i] === EntryType.Normal ? 0 : 2;
+  const positionSize = term === 0 ? 0 : 2 + sizeVarint(term) + sizeVarint(firstIndex + i);
+  return typeSize + positionSize + (length === 0 ? 0 : 1 + sizeVarint(length) + length);
+}
+
 /**
- * Encodes and decodes Raft entries for peers, as a sequence of length-prefixed raftpb.Entry messages. A batch usually
- * goes to several followers at once, so it is encoded only once. Buffers are reused across event loop turns, because
- * allocating a megabyte per turn would keep V8's garbage collector busy.
+ * Encodes the batch's entry number `i` at offset `at`, and returns the end offset. Zero values are omitted, like unset
+ * proto2 fields.
  */
-import { ByteSlab, EntryBatch, EntryType } from "../platform/base/index.js";
-import { FieldCursor, writeVarint } from "../proto/index.js";
-
-/** Size of each entry's length prefix, a big-endian uint64, both here and in a MsgApp stream. */
-export const entryLengthBytes = 8;
-const EntryTag = { Type: 0x08, Term: 0x10, Index: 0x18, Data: 0x22 } as const;
-/** Maximum overhead of an encoded entry: its length prefix, tags, type, term, index and data length. */
-const entryHeadBytesMax = entryLengthBytes + 2 + 11 + 11 + 6;
-/**
- * Maximum number of entry batches whose encoding is cached. The same batches go to every follower within one event loop
- * iteration.
- */
-const cachedMax = 16;
-const bytesMin = 64 << 10;
-/** Maximum size of a buffer that is kept for reuse. */
-const reusedBytesMax = 4 << 20;
-
-/** Encodes the entries at offset `at` and returns the end offset. Zero values are omitted, like unset proto2 fields. */
-function writeEntries(batch: EntryBatch, bytes: Buffer, at: number): number {
-  const { term, firstIndex, types, ends, count } = batch;
-  let start = 0;
-  for (let i = 0; i < count; i++) {
-    const lengthAt = at;
-    const end = ends[i]!;
-    at += entryLengthBytes;
-    if (types[i] !== EntryType.Normal) {
-      bytes[at++] = EntryTag.Type;
-      bytes[at++] = types[i]!;
-    }
-    if (term !== 0) {
-      bytes[at++] = EntryTag.Term;
-      at = writeVarint(term, bytes, at);
-      bytes[at++] = EntryTag.Index;
-      at = writeVarint(firstIndex + i, bytes, at);
-    }
-    if (end > start) {
-      bytes[at++] = EntryTag.Data;
-      at = writeVarint(end - start, bytes, at);
-      bytes.set(batch.bytes.subarray(start, end), at);
-      at += end - start;
-    }
-    bytes.writeUInt32BE(0, lengthAt);
-    bytes.writeUInt32BE(at - lengthAt - entryLengthBytes, lengthAt + 4);
-    start = end;
+export function writeEntry(batch: EntryBatch, i: number, into: Uint8Array, at: number): number {
+  const { term, types, ends, bytes } = batch;
+  const start = i === 0 ? 0 : ends[i - 1]!;
+  const end = ends[i]!;
+  if (types[i] !== EntryType.Normal) {
+    into[at++] = typeTag;
+    into[at++] = types[i]!;
   }
-  return at;
+  if (term !== 0) {
+    into[at++] = termTag;
+    at = writeVarint(term, into, at);
+    into[at++] = indexTag;
+    at = writeVarint(batch.firstIndex + i, into, at);
+  }
+  if (end === start) return at;
+  into[at++] = dataTag;
+  at = writeVarint(end - start, into, at);
+  into.set(ends.length === 1 ? bytes : bytes.subarray(start, end), at);
+  return at + end - start;
 }
-
-/** Encodes entry batches in wire format and caches the results. */
-export class EncodedEntries {
-  readonly #cached: { readonly batch: EntryBatch; readonly bytes: Uint8Array }[] = [];
-  #bytes = Buffer.allocUnsafeSlow(bytesMin);
-  #length = 0;
-
-  /** Returns the encoded entries. The caller must copy them before `clear`, which allows the buffer to be reused. */
-  of(batch: EntryBatch): Uint8Array {
-    const found = this.#cached.find((each) => each.batch === batch);
-    if (found !== undefined) return found.bytes;
-    // Evict only the cache, not the bytes: a message with many batches still refers to them until it is written.
-    if (this.#cached.length >= cachedMax) this.#cached.length = 0;
-    const needed = batch.bytes.length + batch.count * entryHeadBytesMax;
-    // Views that were already returned keep the previous buffer alive.
-    if (this.#length + needed > this.#bytes.length) this.#renew(Math.max(needed, 2 * this.#bytes.length));
-    const end = writeEntries(batch, this.#bytes, this.#length);
-    const bytes = this.#bytes.subarray(this.#length, end);
-    this.#length = end;
-    this.#cached.push({ batch, bytes });
-    return bytes;
-  }
-
-  /** Empties the cache and reuses the buffer. Called when all pending messages have been written. */
-  clear(): void {
-    this.#cached.length = 0;
-    this.#length = 0;
-    if (this.#bytes.length > reusedBytesMax) this.#renew(bytesMin);
-  }
-
-  #renew(size: number): void {
-    this.#bytes = Buffer.allocUnsafeSlow(size);
-    this.#length = 0;
-  }
-}
-
-/** A decoded raftpb.Entry. */
-interface DecodedEntry {
-  readonly Type?: number | undefined;
-  readonly Term?: number | undefined;
-  readonly Index?: number | undefined;
-  readonly Data?: Uint8Array | undefined;
-}
-
-const noData = new Uint8Array(0);
 
 /**
- * Groups decoded entries into batches of consecutive entries of the same term. It copies their data, so that the input
- * buffer can be reused.
+ * Decodes the entries of one message at a time, and groups them into batches of consecutive entries of the same term.
+ * The batches hold copies of the data, so that the input buffer can be reused.
  */
 export class EntryCollector {
   readonly #cursor = new FieldCursor();
   /** Allocator for batch data, because a follower's Raft log retains thousands of small batches. */
   readonly #slab = new ByteSlab();
-  readonly #batches: EntryBatch[] = [];
-  #bytes = new Uint8Array(4 << 10);
-  #ends = new Uint32Array(64);
-  #types = new Uint8Array(64);
+  #batches: EntryBatch[] | null = null;
+  /** For each entry of the current batch: where its data starts in the input, and where it ends in the batch. */
+  #starts = new Uint32Array(countMin);
+  #ends = new Uint32Array(countMin);
+  #types = new Uint8Array(countMin);
+  #isAllNormal = true;
   #length = 0;
   #count = 0;
   #term = 0;
   /** Index of the current batch's first entry; 0 for proposals, which have no index yet. */
   #firstIndex = 0;
 
-  /** Decodes and adds the entry in `bytes[start, end)`. Throws ProtoError. */
+  /**
+   * Decodes and adds the entry in `bytes[start, end)`. All entries up to the next `takeBatches` must be in the same
+   * buffer. Throws ProtoError.
+   */
   read(bytes: Uint8Array, start: number, end: number): void {
     const cursor = this.#cursor;
-    let [type, term, index, dataStart, dataEnd] = [0, 0, 0, 0, 0];
+    let type = 0;
+    let term = 0;
+    let index = 0;
+    let dataStart = 0;
+    let dataEnd = 0;
     cursor.reset(bytes, start, end);
     while (cursor.next()) {
-      if (cursor.tag === EntryTag.Data) [dataStart, dataEnd] = [cursor.start, cursor.end];
-      else if (cursor.tag === EntryTag.Index) index = position(cursor.int64);
-      else if (cursor.tag === EntryTag.Term) term = position(cursor.int64);
-      else if (cursor.tag === EntryTag.Type) type = cursor.int64;
+      const { tag } = cursor;
+      if (tag === dataTag) {
+        dataStart = cursor.start;
+        dataEnd = cursor.end;
+      } else if (tag === indexTag) index = positionOf(cursor);
+      else if (tag === termTag) term = positionOf(cursor);
+      else if (tag === typeTag) type = Math.min(positionOf(cursor), 0xff);
     }
-    this.#add(type, term, index, bytes, dataStart, dataEnd);
-  }
-
-  add({ Type = EntryType.Normal, Term = 0, Index = 0, Data = noData }: DecodedEntry): void {
-    this.#add(Type, Term, Index, Data, 0, Data.length);
-  }
-
-  takeBatches(): readonly EntryBatch[] {
-    if (this.#count > 0) this.#close();
-    if (this.#bytes.length > reusedBytesMax) this.#bytes = new Uint8Array(bytesMin);
-    return this.#batches.splice(0);
-  }
-
-  #add(type: number, term: number, index: number, bytes: Uint8Array, start: number, end: number): void {
     const next = this.#firstIndex === 0 ? 0 : this.#firstIndex + this.#count;
-    if (this.#count > 0 && (term !== this.#term || index !== next)) this.#close();
+    if (this.#count > 0 && (term !== this.#term || index !== next)) this.#closeBatch(bytes);
     if (this.#count === 0) {
       this.#term = term;
       this.#firstIndex = index;
     }
-    this.#reserve(end - start);
-    this.#bytes.set(bytes.subarray(start, end), this.#length);
-    this.#length += end - start;
-    this.#types[this.#count] = Math.min(type, 0xff);
-    this.#ends[this.#count++] = this.#length;
+    if (this.#count === this.#ends.length) this.#resize(2 * this.#count);
+    if (type !== EntryType.Normal) this.#isAllNormal = false;
+    const i = this.#count++;
+    this.#types[i] = type;
+    this.#starts[i] = dataStart;
+    this.#ends[i] = this.#length += dataEnd - dataStart;
   }
 
-  #close(): void {
-    const batch = new EntryBatch({
-      term: this.#term,
-      firstIndex: this.#firstIndex,
-      types: new Uint8Array(this.#types.subarray(0, this.#count)),
-      ends: new Uint32Array(this.#ends.subarray(0, this.#count)),
-      bytes: this.#slab.copy(this.#bytes, this.#length),
-    });
-    this.#batches.push(batch);
+  /** Returns the entries that were read from `bytes`, or null if there were none. */
+  takeBatches(bytes: Uint8Array): readonly EntryBatch[] | null {
+    if (this.#count === 0) return null;
+    this.#closeBatch(bytes);
+    if (this.#ends.length > reusedCountMax) this.#resize(countMin);
+    const batches = this.#batches;
+    this.#batches = null;
+    return batches;
+  }
+
+  #closeBatch(source: Uint8Array): void {
+    const count = this.#count;
+    const ends = this.#ends.slice(0, count);
+    const bytes = this.#slab.allocate(this.#length);
+    for (let i = 0, at = 0; i < count; at = ends[i++]!) {
+      const start = this.#starts[i]!;
+      bytes.set(source.subarray(start, start + ends[i]! - at), at);
+    }
+    const types = this.#isAllNormal ? normalEntryTypes(count) : copyOf(this.#types, 0, count);
+    const batch = new EntryBatch({ term: this.#term, firstIndex: this.#firstIndex, types, ends, bytes });
+    if (this.#batches === null) this.#batches = [batch];
+    else this.#batches.push(batch);
+    this.#isAllNormal = true;
     this.#length = 0;
     this.#count = 0;
   }
 
-  #reserve(bytes: number): void {
-    if (this.#length + bytes > this.#bytes.length) {
-      const larger = new Uint8Array(Math.max(this.#length + bytes, 2 * this.#bytes.length));
-      larger.set(this.#bytes.subarray(0, this.#length));
-      this.#bytes = larger;
-    }
-    if (this.#count < this.#ends.length) return;
-    const [ends, types] = [new Uint32Array(2 * this.#count), new Uint8Array(2 * this.#count)];
-    ends.set(this.#ends);
-    types.set(this.#types);
-    [this.#ends, this.#types] = [ends, types];
+  #resize(capacity: number): void {
+    const [starts, ends, types] = [new Uint32Array(capacity), new Uint32Array(capacity), new Uint8Array(capacity)];
+    starts.set(this.#starts.subarray(0, this.#count));
+    ends.set(this.#ends.subarray(0, this.#count));
+    types.set(this.#types.subarray(0, this.#count));
+    [this.#starts, this.#ends, this.#types] = [starts, ends, types];
   }
 }
 
 /**
- * Converts a uint64 term or index that was read as int64. Values too large to represent exactly become 2^53 − 1, which
- * Raft rejects.
+ * Returns the cursor's uint64 as a term or index. Values too large to represent exactly become 2^53 − 1, which Raft
+ * rejects.
  */
-const position = (value: number): number => (value < 0 ? Number.MAX_SAFE_INTEGER : value);
+export function positionOf(cursor: FieldCursor): number {
+  const { low, high } = cursor;
+  if (high === 0 && low >= 0) return low;
+  return high < 0 ? Number.MAX_SAFE_INTEGER : cursor.int64;
+}

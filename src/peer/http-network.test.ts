@@ -13,7 +13,7 @@ import { ErrCompacted, ErrUnhealthy } from "../proto/errors/index.js";
 import type { Member } from "../state/membership/index.js";
 import { Registry } from "../platform/metrics/index.js";
 import { emptyConfState } from "../proto/index.js";
-import { message, MessageType, type Message, type StepResult } from "../raft/index.js";
+import { message, MessageType, type Message } from "../raft/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
 import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
@@ -91,9 +91,8 @@ class TestMember implements PeerHandler {
     const peerURLs = [`http://${host}:${this.port}`];
     return { id: this.memberId, name: "", peerURLs, clientURLs: [], isLearner: false };
   }
-  receive(each: Message): StepResult {
-    this.received.add(each);
-    return "ok";
+  receive(messages: readonly Message[]): void {
+    for (const each of messages) this.received.add(each);
   }
   async receiveSnapshot(each: Message, file: SnapshotBytes): Promise<void> {
     const chunks: Uint8Array[] = [];

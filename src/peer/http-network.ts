@@ -2,15 +2,14 @@
  * The production `PeerNetwork`. It speaks etcd's rafthttp protocol, so etcd-ts and etcd members can form one cluster.
  * It reaches each peer by its peer URLs, and delivers incoming messages to the attached member.
  */
-import type { ServerResponse } from "node:http";
 import type { Logger } from "../platform/base/index.js";
 import { memberIdText, type Member } from "../state/membership/index.js";
 import type { Registry } from "../platform/metrics/index.js";
+import { PeerSockets, type WalHandle } from "../platform/native/index.js";
 import type { Message } from "../raft/index.js";
 import type { TlsFiles } from "../platform/tls/index.js";
 import { CallerCheck } from "./caller-check.js";
 import { OwnRequests } from "./caller-proof.js";
-import { EncodedEntries } from "./entry-codec.js";
 import { PeerMetrics } from "./metrics.js";
 import type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
 import { identityHeaders, extensionHeaders, type LocalMember } from "./peer-client.js";
@@ -22,6 +21,8 @@ import { callPeer, confirmAt, fetchStore, type PeerRpcOptions } from "./peer-rpc
 import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
+import { keepAlivesPerTimeout } from "./stream-reader.js";
+import type { StreamRequest } from "./stream-writer.js";
 
 interface HttpNetworkOptions {
   /** This member's advertised peer URLs. */
@@ -58,11 +59,15 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   readonly #dialer: PeerDialer;
   readonly #agent: PeerAgent;
   readonly #ownRequests = new OwnRequests();
-  readonly #encoded = new EncodedEntries();
+  readonly #sockets = new PeerSockets(() => this.#deliver());
+  readonly #keepAliveTimer: NodeJS.Timeout;
   readonly #peers = new Map<bigint, RemotePeer>();
   #member: PeerHandler | null = null;
   #local: LocalMember | null = null;
-  #isFlushDue = false;
+  /** Messages from the streams that have not been delivered yet. */
+  #received: Message[] = [];
+  #followsWal = false;
+  #isClosed = false;
   requiresTenants = false;
 
   constructor(options: HttpNetworkOptions) {
@@ -82,7 +87,11 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       tls: this.#tls,
       ownRequests: this.#ownRequests,
       callers,
+      sockets: this.#sockets,
     });
+    this.#keepAliveTimer = setInterval(() => {
+      for (const peer of this.#peers.values()) peer.keepAlive();
+    }, idleTimeoutMs / keepAlivesPerTimeout).unref();
   }
 
   /** Resolves with the bound port. Rejects with the OS error. */
@@ -109,11 +118,21 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   }
 
   send(messages: readonly Message[]): void {
-    for (const message of messages) this.#peers.get(message.to)?.send(message);
-    if (this.#isFlushDue) return;
-    this.#isFlushDue = true;
-    // Flush once, so that all messages sent in this event loop turn share one write per stream.
-    queueMicrotask(() => this.#flush());
+    for (let i = 0; i < messages.length; i++) this.#peers.get(messages[i]!.to)?.send(messages[i]!);
+    // All messages for one stream share one write.
+    for (let i = 0; i < messages.length; i++) this.#peers.get(messages[i]!.to)?.flush();
+  }
+
+  followWal(wal: WalHandle): void {
+    this.#sockets.followWal(wal);
+    this.#followsWal = true;
+  }
+
+  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean {
+    const peer = this.#peers.get(acknowledgment.to);
+    return (
+      this.#followsWal && peer !== undefined && peer.acknowledgeWhenDurable(acknowledgment, walToken, canCommitWait)
+    );
   }
 
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void {
@@ -144,11 +163,14 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true;
     for (const peer of this.#peers.values()) peer.stop();
     this.#peers.clear();
+    clearInterval(this.#keepAliveTimer);
     this.#agent.destroy();
     await this.#server.close();
     this.#tls.close();
+    this.#sockets.close();
   }
 
   isPeer(id: bigint): boolean {
@@ -187,17 +209,20 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     }
   }
 
-  #flush(): void {
-    this.#isFlushDue = false;
-    for (const peer of this.#peers.values()) peer.flush();
-    this.#encoded.clear();
+  #deliver(): void {
+    const messages = this.#received;
+    if (messages.length === 0) return;
+    this.#received = [];
+    this.#member!.receive(messages);
   }
 
-  attachStream(from: bigint, kind: StreamKind, response: ServerResponse): void {
-    this.#peers.get(from)!.attach(kind, response);
+  attachStream(from: bigint, kind: StreamKind, request: StreamRequest): void {
+    this.#peers.get(from)!.attach(kind, request);
   }
 
   #add(id: bigint, peerUrls: readonly string[], isNonMember: boolean): void {
+    // A membership change may still be applied during shutdown.
+    if (this.#isClosed) return;
     const { logger, idleTimeoutMs } = this.#options;
     const local = this.#local!;
     this.#peers.get(id)?.stop();
@@ -211,7 +236,8 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       id,
       peerUrls,
       handler: this.#member!,
-      encoded: this.#encoded,
+      onMessage: (message) => this.#received.push(message),
+      sockets: this.#sockets,
       dialer: this.#dialer,
       agent: this.#agent,
       logger,

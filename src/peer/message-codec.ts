@@ -1,12 +1,14 @@
 /**
- * Encodes and decodes raftpb.Message, compatibly with etcd.
+ * Encodes and decodes raftpb.Message, compatibly with etcd. The generated codec would allocate an object per entry and
+ * convert both member IDs for each message, so it is used only for snapshots.
  *
  * Invariants: a decoded message shares no memory with its input. Terms and indexes beyond 2^53 are decoded as 2^53 − 1,
  * which Raft rejects.
  */
+import { copyOf } from "../platform/base/index.js";
 import {
   decodeRaftMessage,
-  sizeDelimited,
+  FieldCursor,
   sizeRaftMessage,
   writeRaftMessage,
   writeVarint,
@@ -14,103 +16,142 @@ import {
   type RaftMessage,
   type RaftMessageInit,
 } from "../proto/index.js";
-import { message, type Message, type MessageType, type Snapshot } from "../raft/index.js";
-import { EntryCollector, entryLengthBytes, type EncodedEntries } from "./entry-codec.js";
+import { blankMessage, none, type Message, type MessageType, type Snapshot } from "../raft/index.js";
+import { entriesBytesMax, EntryCollector, entrySize, positionOf, writeEntry } from "./entry-codec.js";
 
+const typeTag = 0x08;
+const toTag = 0x10;
+const fromTag = 0x18;
+const termTag = 0x20;
+const logTermTag = 0x28;
+const indexTag = 0x30;
 const entriesTag = 0x3a;
+const commitTag = 0x40;
+const snapshotTag = 0x4a;
+const rejectTag = 0x50;
+const rejectHintTag = 0x58;
+const contextTag = 0x62;
+/** Maximum size of the numeric fields, and of the context's tag and length. */
+const fixedBytesMax = 10 * 11;
 
-const omitZero = <T extends number | bigint>(value: T): T | undefined => (value ? value : undefined);
-
-/** Returns fields 1 to 6 of raftpb.Message, which are encoded before the entries. */
-function headOf(m: Message): RaftMessageInit {
-  return {
-    type: m.type,
-    to: omitZero(m.to),
-    from: omitZero(m.from),
-    term: omitZero(m.term),
-    logTerm: omitZero(m.logTerm),
-    index: omitZero(m.index),
-  };
+/** Returns an upper bound on the encoded size of a message. */
+export function messageBytesMax({ entries, snapshot, context }: Message): number {
+  const snapshotBytes = snapshot === null ? 0 : sizeRaftMessage(snapshotField(snapshot));
+  return fixedBytesMax + entriesBytesMax(entries) + snapshotBytes + (context === null ? 0 : context.length);
 }
 
-/** Returns fields 8 to 12 of raftpb.Message, which are encoded after the entries. */
-function tailOf(m: Message): RaftMessageInit {
-  return {
-    commit: omitZero(m.commit),
-    snapshot: m.snapshot === null ? undefined : snapshotFields(m.snapshot),
-    reject: m.reject ? true : undefined,
-    rejectHint: omitZero(m.rejectHint),
-    context: m.context ?? undefined,
-  };
+function snapshotField({ index, term, confState, data }: Snapshot): RaftMessageInit {
+  return { snapshot: { data, metadata: { confState, index, term } } };
 }
 
-function snapshotFields({ index, term, confState, data }: Snapshot): RaftMessageInit["snapshot"] {
-  return { data, metadata: { confState, index, term } };
+/** Encodes a numeric field, unless it is zero, and returns the end offset. */
+function writeNumber(tag: number, value: number, into: Uint8Array, at: number): number {
+  if (value === 0) return at;
+  into[at] = tag;
+  return writeVarint(value, into, at + 1);
 }
 
-export function encodeMessage(m: Message, encoded: EncodedEntries): Uint8Array {
-  const head = headOf(m);
-  const tail = tailOf(m);
-  const batches = m.entries.map((batch) => encoded.of(batch));
-  let size = sizeRaftMessage(head) + sizeRaftMessage(tail);
-  for (const entries of batches) size += sizeOfRepeated(entries);
-  const bytes = Buffer.allocUnsafeSlow(size);
-  let at = writeRaftMessage(head, bytes, 0);
-  for (const entries of batches) at = writeRepeated(entries, bytes, at);
-  writeRaftMessage(tail, bytes, at);
-  return bytes;
-}
+/** Encodes messages. It caches the encoded sender and recipient, which rarely change on one stream. */
+export class MessageEncoder {
+  #to = none;
+  #from = none;
+  #addresses = new Uint8Array(0);
 
-const entryLength = (entries: Uint8Array, at: number): number => {
-  return ((entries[at + 4]! << 24) | (entries[at + 5]! << 16) | (entries[at + 6]! << 8) | entries[at + 7]!) >>> 0;
-};
-
-function sizeOfRepeated(entries: Uint8Array): number {
-  let size = 0;
-  for (let at = 0; at < entries.length;) {
-    const length = entryLength(entries, at);
-    size += 1 + sizeDelimited(length);
-    at += entryLengthBytes + length;
+  /** Encodes `m` at offset `at`, and returns the end offset. `into` must have space for `messageBytesMax(m)`. */
+  write(m: Message, into: Uint8Array, at: number): number {
+    into[at++] = typeTag;
+    into[at++] = m.type;
+    if (m.to !== this.#to || m.from !== this.#from) this.#encodeAddresses(m);
+    into.set(this.#addresses, at);
+    at = writeNumber(termTag, m.term, into, at + this.#addresses.length);
+    at = writeNumber(logTermTag, m.logTerm, into, at);
+    at = writeNumber(indexTag, m.index, into, at);
+    const { entries, snapshot, context } = m;
+    for (let b = 0; b < entries.length; b++) {
+      const batch = entries[b]!;
+      for (let i = 0; i < batch.ends.length; i++) {
+        into[at] = entriesTag;
+        at = writeEntry(batch, i, into, writeVarint(entrySize(batch, i), into, at + 1));
+      }
+    }
+    at = writeNumber(commitTag, m.commit, into, at);
+    if (snapshot !== null) at = writeRaftMessage(snapshotField(snapshot), into, at);
+    at = writeNumber(rejectTag, m.reject ? 1 : 0, into, at);
+    at = writeNumber(rejectHintTag, m.rejectHint, into, at);
+    if (context === null) return at;
+    into[at] = contextTag;
+    at = writeVarint(context.length, into, at + 1);
+    into.set(context, at);
+    return at + context.length;
   }
-  return size;
-}
 
-function writeRepeated(entries: Uint8Array, bytes: Uint8Array, to: number): number {
-  for (let at = 0; at < entries.length;) {
-    const length = entryLength(entries, at);
-    bytes[to++] = entriesTag;
-    to = writeVarint(length, bytes, to);
-    at += entryLengthBytes;
-    bytes.set(entries.subarray(at, at + length), to);
-    to += length;
-    at += length;
+  #encodeAddresses({ to, from }: Message): void {
+    const fields = { to: to === none ? undefined : to, from: from === none ? undefined : from };
+    this.#to = to;
+    this.#from = from;
+    this.#addresses = new Uint8Array(sizeRaftMessage(fields));
+    writeRaftMessage(fields, this.#addresses, 0);
   }
-  return to;
 }
 
-/** Decodes a message. Throws ProtoError if it is malformed. `entries` is used as scratch space and left empty. */
-export function decodeMessage(
-  bytes: Uint8Array,
-  start = 0,
-  end = bytes.length,
-  entries = new EntryCollector(),
-): Message {
-  const m = decodeRaftMessage(bytes, start, end);
-  for (const entry of m.entries) entries.add(entry);
-  return message({
-    type: (m.type ?? 0) as MessageType,
-    to: m.to ?? 0n,
-    from: m.from ?? 0n,
-    term: m.term ?? 0,
-    logTerm: m.logTerm ?? 0,
-    index: m.index ?? 0,
-    entries: entries.takeBatches(),
-    commit: m.commit ?? 0,
-    snapshot: snapshotOf(m.snapshot),
-    reject: m.reject ?? false,
-    rejectHint: m.rejectHint ?? 0,
-    context: m.context === undefined ? null : Uint8Array.from(m.context),
-  });
+export function encodeMessage(m: Message): Uint8Array {
+  const bytes = new Uint8Array(messageBytesMax(m));
+  return bytes.subarray(0, new MessageEncoder().write(m, bytes, 0));
+}
+
+/** Converts member IDs to bigint. It caches the last one, because that conversion is slow. */
+class IdReader {
+  #low = 0;
+  #high = 0;
+  #id = none;
+
+  read(cursor: FieldCursor): bigint {
+    if (cursor.low !== this.#low || cursor.high !== this.#high) {
+      this.#low = cursor.low;
+      this.#high = cursor.high;
+      this.#id = BigInt.asUintN(64, cursor.int64Exact);
+    }
+    return this.#id;
+  }
+}
+
+/** Decodes messages. After an exception it must not be used again. */
+export class MessageDecoder {
+  readonly entries = new EntryCollector();
+  readonly #cursor = new FieldCursor();
+  readonly #to = new IdReader();
+  readonly #from = new IdReader();
+
+  /** Decodes `bytes[start, end)`. Throws ProtoError if it is malformed. */
+  read(bytes: Uint8Array, start: number, end: number): Message {
+    const cursor = this.#cursor;
+    const m = blankMessage(0, none, none, 0);
+    let hasSnapshot = false;
+    cursor.reset(bytes, start, end);
+    while (cursor.next()) {
+      const { tag } = cursor;
+      if (tag === typeTag) m.type = cursor.low as MessageType;
+      else if (tag === toTag) m.to = this.#to.read(cursor);
+      else if (tag === fromTag) m.from = this.#from.read(cursor);
+      else if (tag === termTag) m.term = positionOf(cursor);
+      else if (tag === logTermTag) m.logTerm = positionOf(cursor);
+      else if (tag === indexTag) m.index = positionOf(cursor);
+      else if (tag === entriesTag) this.entries.read(bytes, cursor.start, cursor.end);
+      else if (tag === commitTag) m.commit = positionOf(cursor);
+      else if (tag === rejectHintTag) m.rejectHint = positionOf(cursor);
+      else if (tag === contextTag) m.context = copyOf(bytes, cursor.start, cursor.end);
+      else if (tag === rejectTag) m.reject = cursor.bool;
+      else if (tag === snapshotTag) hasSnapshot = true;
+    }
+    m.entries = this.entries.takeBatches(bytes) ?? m.entries;
+    if (hasSnapshot) m.snapshot = snapshotOf(decodeRaftMessage(bytes, start, end).snapshot);
+    return m;
+  }
+}
+
+/** Decodes a message. Throws ProtoError if it is malformed. */
+export function decodeMessage(bytes: Uint8Array): Message {
+  return new MessageDecoder().read(bytes, 0, bytes.length);
 }
 
 /** Returns null for an absent or empty snapshot. Older etcd versions encode an empty one in every message. */

@@ -2,8 +2,9 @@
  * The only interface between a member and its network. Both sides run on the main thread. Every `done` callback is
  * called at most once, and never synchronously.
  */
+import type { WalHandle } from "../platform/native/index.js";
 import type { Member } from "../state/membership/index.js";
-import type { Message, StepResult } from "../raft/index.js";
+import type { Message } from "../raft/index.js";
 import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 /**
@@ -26,6 +27,14 @@ export interface PeerNetwork {
    * `PeerHandler.unreachable`. The array is not retained, and the messages must not be modified.
    */
   send(messages: readonly Message[]): void;
+  /** Sets the WAL whose tokens `acknowledgeWhenDurable` refers to. */
+  followWal(wal: WalHandle): void;
+  /**
+   * Has the WAL's thread send a MsgAppResp as soon as the write numbered `walToken` is durable, without waking this
+   * thread. Returns false if that is not possible now; the caller must then send it. With `canCommitWait`, the leader may
+   * delay telling this member that the entries are committed.
+   */
+  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean;
   /** Sends a MsgSnap with its snapshot file. `done` receives null if the peer has accepted both. */
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void;
   /** Sends a peer RPC to a member's peer URLs. The member's ID need not be known yet. */
@@ -55,8 +64,8 @@ export interface PeerNetwork {
 export interface PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Handles a Raft message other than MsgSnap. A result other than "ok" is only for logging. */
-  receive(message: Message): StepResult;
+  /** Handles Raft messages, other than MsgSnap, that arrived together. */
+  receive(messages: readonly Message[]): void;
   /**
    * Handles a MsgSnap and its file. Resolves once the file is on disk and Raft has received the message. Rejects if the
    * file is invalid or the disk is full, and the sender may then retry.

@@ -17,6 +17,12 @@ export class NoNetwork implements PeerNetwork {
 
   setMembers(): void {}
 
+  followWal(): void {}
+
+  acknowledgeWhenDurable(): boolean {
+    return false;
+  }
+
   send(messages: readonly Message[]): void {
     for (const { to } of messages) {
       if (this.#warned.has(to)) continue;

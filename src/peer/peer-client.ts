@@ -10,7 +10,7 @@ import {
   type IncomingMessage,
   type OutgoingHttpHeaders,
 } from "node:http";
-import type { Socket } from "node:net";
+import type { PeerSocket } from "../platform/native/index.js";
 import { memberIdText, serverVersionText } from "../state/membership/index.js";
 import { isSecureUrl, peerAddressOf, requestAddress } from "./peer-address.js";
 import type { PeerDialer } from "./peer-dialer.js";
@@ -109,24 +109,24 @@ export class PeerUrls {
     return httpRequest;
   }
 
-  /**
-   * Sends a GET and passes the raw response bytes to `onData`, which must consume them synchronously because the buffer
-   * is reused. Throws TypeError if the URL is invalid.
-   */
-  stream(
-    { path, headers = {}, idleTimeoutMs = 0 }: Omit<PeerRequest, "method">,
-    onData: (bytes: Uint8Array) => void,
-  ): Socket {
+  /** Connects `socket` and sends a GET on it. The socket closes with the error if that fails. */
+  stream({ path, headers = {} }: Pick<PeerRequest, "path" | "headers">, socket: PeerSocket): void {
     const url = this.picked;
-    const address = peerAddressOf(url);
-    const socket = this.#dialer.stream(address, isSecureUrl(url), onData);
-    socket.setTimeout(idleTimeoutMs, () => socket.destroy(new Error("i/o timeout")));
-    socket.on("error", () => this.unreachable(url));
-    const fields = { Host: new URL(url).host, ...headers };
-    const lines = Object.entries(fields).map(([name, value]) => `${name}: ${String(value)}`);
-    socket.write(`GET ${path} HTTP/1.1\r\n${lines.join("\r\n")}\r\n\r\n`);
-    return socket;
+    try {
+      const fields = { Host: new URL(url).host, ...headers };
+      const head = httpHead(`GET ${path} HTTP/1.1`, fields);
+      socket.write(head, head.length);
+      this.#dialer.connectStream(peerAddressOf(url), isSecureUrl(url), socket);
+    } catch (error) {
+      socket.destroy(error as Error);
+    }
   }
+}
+
+/** Encodes the first line and the headers of an HTTP request or response. */
+export function httpHead(firstLine: string, headers: OutgoingHttpHeaders): Buffer {
+  const lines = Object.entries(headers).map(([name, value]) => `${name}: ${String(value)}\r\n`);
+  return Buffer.from(`${firstLine}\r\n${lines.join("")}\r\n`);
 }
 
 export const pathOf = (request: IncomingMessage): string => (request.url ?? "").split("?", 1)[0]!;

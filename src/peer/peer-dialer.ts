@@ -1,13 +1,10 @@
 /** Opens connections to peers, with TLS if the URL requires it. */
 import { Agent, type ClientRequestArgs } from "node:http";
-import { connect, isIP, type LookupFunction, type OnReadOpts, type Socket } from "node:net";
+import { connect, isIP, type LookupFunction, type Socket } from "node:net";
 import { callbackify } from "node:util";
-import { resolveHost } from "../platform/native/index.js";
+import { resolveHost, type PeerSocket } from "../platform/native/index.js";
 import type { PeerAddress } from "./peer-address.js";
-import type { PeerTls } from "./peer-tls.js";
-
-/** Read buffer shared by all streams. This is safe because each read callback finishes before the next read starts. */
-const streamBuffer = Buffer.allocUnsafeSlow(256 << 10);
+import type { Destination, PeerTls } from "./peer-tls.js";
 
 /** Replaces Node's DNS lookup, in which all host names share two threads of libuv's pool. */
 const lookup: LookupFunction = (host, { all }, done) =>
@@ -31,31 +28,23 @@ export class PeerDialer {
     this.#localAddress = localAddress;
   }
 
-  connect(address: PeerAddress, isSecure: boolean): Socket {
-    return this.#dial(address, isSecure);
-  }
-
-  /**
-   * Connects and passes received bytes to `onData`, which must consume them synchronously because the buffer is reused.
-   */
-  stream(address: PeerAddress, isSecure: boolean, onData: (bytes: Uint8Array) => void): Socket {
-    const callback = (length: number): boolean => {
-      onData(streamBuffer.subarray(0, length));
-      return true;
-    };
-    return this.#dial(address, isSecure, { buffer: streamBuffer, callback });
-  }
-
   /**
    * Opens a connection with Nagle's algorithm disabled, because small messages such as heartbeats must not be delayed.
    */
-  #dial(address: PeerAddress, isSecure: boolean, onread?: OnReadOpts): Socket {
-    const reading = onread && { onread };
-    if ("path" in address) return connect({ ...address, ...reading });
-    const from = this.#localAddress === undefined ? {} : { localAddress: this.#localAddress };
-    return isSecure
-      ? this.#tls.dial({ ...address, ...from }, onread)
-      : connect({ ...address, ...from, noDelay: true, lookup, ...reading });
+  connect(address: PeerAddress, isSecure: boolean): Socket {
+    if ("path" in address) return connect(address);
+    const destination = this.#destinationOf(address);
+    return isSecure ? this.#tls.dial(destination) : connect({ ...destination, noDelay: true, lookup });
+  }
+
+  /** Connects a socket for a stream of Raft messages. It closes with the error if that fails. */
+  connectStream(address: PeerAddress, isSecure: boolean, into: PeerSocket): void {
+    if (isSecure && "host" in address) this.#tls.dialStream(this.#destinationOf(address), into);
+    else into.adopt(this.connect(address, false));
+  }
+
+  #destinationOf(address: { readonly host: string; readonly port: number }): Destination {
+    return this.#localAddress === undefined ? address : { ...address, localAddress: this.#localAddress };
   }
 }
 

@@ -4,9 +4,10 @@
  * that handles them.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import type { AddressInfo } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { pipeline } from "node:stream/promises";
 import type { Logger } from "../platform/base/index.js";
+import type { PeerSockets } from "../platform/native/index.js";
 import { compareMajorMinor, memberIdText, parseVersion, serverVersionText } from "../state/membership/index.js";
 import { ProtoError } from "../proto/index.js";
 import { MessageType, type Message } from "../raft/index.js";
@@ -17,6 +18,8 @@ import { fromLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler } from "./network.js";
 import type { PeerAddress } from "./peer-address.js";
 import {
+  advertisesLmdb,
+  httpHead,
   idOf,
   minClusterVersion,
   minClusterVersionOfTenants,
@@ -37,6 +40,7 @@ import type { PeerTls } from "./peer-tls.js";
 import { clusterMismatch, incompatibleVersion, removedSender, wrongReceiver } from "./peer-error-texts.js";
 import { SnapshotBody } from "./snapshot-body.js";
 import type { StreamKind } from "./stream-codec.js";
+import type { StreamRequest } from "./stream-writer.js";
 
 /** Same as etcd's ReadTimeout for the peer port. */
 const requestMsMax = 5 * 60_000;
@@ -53,7 +57,7 @@ export interface PeerStreams {
    */
   readonly requiresTenants: boolean;
   /** Called when a peer opens a stream to receive this member's messages. */
-  attachStream(from: bigint, kind: StreamKind, response: ServerResponse): void;
+  attachStream(from: bigint, kind: StreamKind, request: StreamRequest): void;
   /** Called when a sender, which may not be a known member yet, advertises its peer URLs. */
   notePeerUrls(from: bigint, peerUrls: readonly string[]): void;
 }
@@ -67,6 +71,7 @@ interface PeerServerOptions {
   readonly tls: PeerTls;
   readonly ownRequests: OwnRequests;
   readonly callers: CallerCheck;
+  readonly sockets: PeerSockets;
 }
 
 export class PeerServer {
@@ -227,10 +232,28 @@ export class PeerServer {
       logger.warn("ignored streaming request; ID mismatch", { ...fields, "remote-peer-id-header": to });
       return errorResponse(412, "to field mismatch");
     }
-    httpResponse.writeHead(200, streamHeaders(member));
-    httpResponse.flushHeaders();
-    streams.attachStream(from, kind as StreamKind, httpResponse);
+    const { socket } = httpResponse;
+    // The response has no socket while an earlier one on the same connection is unfinished.
+    if (socket === null) return errorResponse(400, "a stream request cannot be pipelined");
+    streams.attachStream(from, kind as StreamKind, this.#streamRequestOf(member, request, socket));
     return null;
+  }
+
+  #streamRequestOf(member: PeerHandler, { httpVersion, headers }: IncomingMessage, socket: Socket): StreamRequest {
+    const { sockets, tls } = this.#options;
+    const isChunked = httpVersion !== "1.0";
+    const framing = isChunked ? { "Transfer-Encoding": "chunked" } : { Connection: "close" };
+    const head = httpHead("HTTP/1.1 200 OK", { ...streamHeaders(member), Date: new Date().toUTCString(), ...framing });
+    return {
+      isChunked,
+      acceptsLmdb: advertisesLmdb(headers),
+      accept: (listener) => {
+        const stream = sockets.open(listener);
+        stream.write(head, head.length);
+        tls.handOver(socket, stream);
+        return stream;
+      },
+    };
   }
 
   async #sendStore(
@@ -274,7 +297,7 @@ export class PeerServer {
     metrics.receivedBytes.with(fromLabel(message.from)).inc(body.length);
     const rejection = this.#checkAddressing(member, message);
     if (rejection !== null) return rejection;
-    member.receive(message);
+    member.receive([message]);
     return { status: 204, body: "" };
   }
 

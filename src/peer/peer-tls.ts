@@ -1,10 +1,17 @@
 /**
  * TLS connections with peers. Threads in the Rust addon perform the handshakes and the encryption, and exchange the
- * plaintext with this module through Unix sockets. The threads start with the first connection or listener.
+ * plaintext with this module through Unix sockets. Streams of Raft messages use those threads only for the handshake.
+ * The threads start with the first connection or listener.
  */
-import { Socket, type OnReadOpts } from "node:net";
+import { Socket } from "node:net";
 import { assert, type Logger } from "../platform/base/index.js";
-import { tlsDialConfig, TlsSockets, type TlsDialConfig } from "../platform/native/index.js";
+import {
+  tlsDialConfig,
+  TlsSockets,
+  type PeerSocket,
+  type TlsDestination,
+  type TlsDialConfig,
+} from "../platform/native/index.js";
 import {
   peerDialConfig,
   listenConfig,
@@ -13,7 +20,7 @@ import {
   type TlsFiles,
 } from "../platform/tls/index.js";
 
-interface Destination {
+export interface Destination {
   readonly host: string;
   readonly port: number;
   /** Source address. By default the OS chooses. */
@@ -29,6 +36,8 @@ export class PeerTls {
   readonly #accept: ((socket: Socket) => void)[] = [];
   /** Outgoing connections, by the ID that the Rust addon assigned to the connection attempt. */
   readonly #dialed = new Map<number, Socket>();
+  /** The Rust addon's ID of each incoming connection. */
+  readonly #accepted = new WeakMap<Socket, number>();
 
   /**
    * `files` holds our peer certificate and the CAs that verify peers. If null, present no certificate and use the
@@ -51,17 +60,32 @@ export class PeerTls {
   }
 
   /** Opens a TLS connection. Writes are buffered until the handshake completes. */
-  dial({ host, port, localAddress }: Destination, onread?: OnReadOpts): Socket {
+  dial(destination: Destination): Socket {
     try {
-      const destination = { host, port, path: null, serverName: host, localAddress: localAddress ?? null };
-      const { dial, fd } = this.#ensureStarted().dial(destination, this.#dialConfig!);
-      const socket = new Socket({ fd, readable: true, writable: true, ...(onread && { onread }) });
+      const { dial, fd } = this.#ensureStarted().dial(tlsDestinationOf(destination), this.#dialConfig!);
+      const socket = new Socket({ fd, readable: true, writable: true });
       this.#dialed.set(dial, socket);
       return socket.on("close", () => this.#dialed.delete(dial));
     } catch (error) {
       // For example, the process is out of sockets. Report it as an "error" event, like any other connection failure.
       return new Socket().destroy(error as Error);
     }
+  }
+
+  /** Connects a socket for a stream of Raft messages. It closes with the error if that fails. */
+  dialStream(destination: Destination, into: PeerSocket): void {
+    try {
+      this.#ensureStarted().dialDirect(tlsDestinationOf(destination), this.#dialConfig!, into);
+    } catch (error) {
+      into.destroy(error as Error);
+    }
+  }
+
+  /** Hands an incoming connection, with or without TLS, to `into`. `socket` then closes. */
+  handOver(socket: Socket, into: PeerSocket): void {
+    const connection = this.#accepted.get(socket);
+    if (connection === undefined) into.adopt(socket);
+    else this.#sockets!.detach(connection, into);
   }
 
   close(): void {
@@ -88,11 +112,16 @@ export class PeerTls {
     const { accepted, rejected, failed } = this.#sockets!.takeEvents();
     for (const { dial, error } of failed) this.#dialed.get(dial)?.destroy(error);
     for (const one of rejected) logRejected(this.#logger, "peer", one);
-    for (const { fd, listener, remote } of accepted) {
+    for (const { fd, connection, listener, remote } of accepted) {
       const socket = new Socket({ fd, readable: true, writable: true });
       // This is the Unix socket that carries the decrypted data, so Node does not know the peer's address.
       Object.defineProperty(socket, "remoteAddress", { value: remote.slice(0, remote.lastIndexOf(":")) });
+      this.#accepted.set(socket, connection);
       this.#accept[listener]!(socket);
     }
   }
+}
+
+function tlsDestinationOf({ host, port, localAddress }: Destination): TlsDestination {
+  return { host, port, path: null, serverName: host, localAddress: localAddress ?? null };
 }

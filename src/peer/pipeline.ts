@@ -8,7 +8,6 @@ import type { Agent, ClientRequest, IncomingMessage } from "node:http";
 import { once } from "node:events";
 import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
-import type { EncodedEntries } from "./entry-codec.js";
 import { encodeMessage } from "./message-codec.js";
 import type { SnapshotBytes } from "./network.js";
 import { identityHeaders, wholeBody, type LocalMember, type PeerUrls } from "./peer-client.js";
@@ -32,7 +31,6 @@ interface PipelineOptions {
   readonly local: LocalMember;
   readonly id: bigint;
   readonly urls: PeerUrls;
-  readonly encoded: EncodedEntries;
   readonly idleTimeoutMs: number;
   /** Called when a message of `bytes` has been accepted, or has failed with `error`. */
   readonly done: (message: Message, bytes: number, error: Error | null) => void;
@@ -66,8 +64,8 @@ export class Pipeline {
   }
 
   async #post(message: Message): Promise<void> {
-    const { encoded, done, idleTimeoutMs } = this.#options;
-    const body = encodeMessage(message, encoded);
+    const { done, idleTimeoutMs } = this.#options;
+    const body = encodeMessage(message);
     this.#posts++;
     let error: Error | null = null;
     try {
@@ -87,7 +85,7 @@ export class Pipeline {
    * Sends a snapshot. Resolves with the number of bytes sent once the peer has stored the file, and rejects otherwise.
    */
   async sendSnapshot(message: Message, file: SnapshotBytes): Promise<number> {
-    const head = encodeMessage(message, this.#options.encoded);
+    const head = encodeMessage(message);
     const length = Buffer.alloc(lengthBytes);
     length.writeUInt32BE(head.length, 4);
     const request = this.#startRequest("/raft/snapshot", "application/octet-stream", snapshotIdleTimeoutMs);

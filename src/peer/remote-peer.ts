@@ -2,29 +2,31 @@
  * The connections to one peer: the streams, and the pipeline for when no stream is open. Each side dials the streams on
  * which it receives. There are two in each direction, one for MsgApp and one for all other messages.
  */
-import type { Agent, ServerResponse } from "node:http";
+import type { Agent } from "node:http";
 import type { Logger } from "../platform/base/index.js";
+import { createLoopTimer, type PeerSockets } from "../platform/native/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import { messageName, MessageType, type Message } from "../raft/index.js";
-import type { EncodedEntries } from "./entry-codec.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
-import { CommitIndexCoalescer } from "./commit-index-coalescer.js";
-import { identityHeaders, PeerUrls, advertisesLmdb, type LocalMember } from "./peer-client.js";
+import { CommitIndexCoalescer, withCommitCanWait } from "./commit-index-coalescer.js";
+import { identityHeaders, PeerUrls, type LocalMember } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import { PeerStatus } from "./peer-status.js";
 import { Pipeline, RemovedError } from "./pipeline.js";
 import { Prober } from "./prober.js";
 import { StreamKind, streamNames } from "./stream-codec.js";
 import { StreamReader } from "./stream-reader.js";
-import { StreamWriter } from "./stream-writer.js";
+import { StreamWriter, type StreamRequest } from "./stream-writer.js";
 
 interface RemotePeerOptions {
   readonly local: LocalMember;
   readonly id: bigint;
   readonly peerUrls: readonly string[];
   readonly handler: PeerHandler;
-  readonly encoded: EncodedEntries;
+  /** Receives the messages from the peer's streams. */
+  readonly onMessage: (message: Message) => void;
+  readonly sockets: PeerSockets;
   readonly dialer: PeerDialer;
   /** The pool of connections for requests other than Raft messages. */
   readonly agent: Agent;
@@ -50,7 +52,9 @@ export class RemotePeer {
   readonly #urls: PeerUrls;
   readonly #status: PeerStatus;
   readonly #pipeline: Pipeline;
-  readonly #writers: ReadonlyMap<StreamKind, StreamWriter>;
+  /** The stream for MsgApp, and the one for all other messages. A non-member's are never opened. */
+  readonly #appends: StreamWriter;
+  readonly #others: StreamWriter;
   readonly #readers: readonly StreamReader[];
   readonly #prober: Prober | null;
   #advertisesLmdb = false;
@@ -61,10 +65,10 @@ export class RemotePeer {
   readonly #commitCoalescer = new CommitIndexCoalescer((append) => {
     this.#route(append);
     this.flush();
-  });
+  }, createLoopTimer);
 
   constructor(options: RemotePeerOptions) {
-    const { id, local, logger, metrics, peerUrls, encoded, dialer, idleTimeoutMs, isNonMember } = options;
+    const { id, local, logger, metrics, peerUrls, dialer, idleTimeoutMs, isNonMember } = options;
     this.#options = options;
     this.#urls = new PeerUrls(peerUrls, dialer);
     this.#status = new PeerStatus({
@@ -78,12 +82,12 @@ export class RemotePeer {
       local,
       id,
       urls: this.#urls,
-      encoded,
       idleTimeoutMs,
       done: (message, bytes, error) => this.#posted(message, bytes, error),
     });
     const kinds = isNonMember ? [] : Object.values(StreamKind);
-    this.#writers = new Map(kinds.map((kind) => [kind, this.#writer(kind)]));
+    this.#appends = this.#writer(StreamKind.MsgApp);
+    this.#others = this.#writer(StreamKind.Message);
     this.#readers = kinds.map((kind) => this.#reader(kind));
     this.#prober = isNonMember
       ? null
@@ -110,32 +114,47 @@ export class RemotePeer {
    * because it may have restarted as another program, such as etcd.
    */
   get acceptsLmdb(): boolean {
-    return this.#advertisesLmdb && [...this.#writers.values()].some(({ isOpen }) => isOpen);
+    return this.#advertisesLmdb && (this.#appends.isOpen || this.#others.isOpen);
   }
 
   /** Called when the peer opens a stream to receive this member's messages. */
-  attach(kind: StreamKind, response: ServerResponse): void {
-    this.#advertisesLmdb = advertisesLmdb(response.req.headers);
-    this.#writers.get(kind)?.attach(response);
+  attach(kind: StreamKind, request: StreamRequest): void {
+    this.#advertisesLmdb = request.acceptsLmdb;
+    (kind === StreamKind.MsgApp ? this.#appends : this.#others).attach(request);
   }
 
   /** Queues a message for the next `flush`. */
   send(message: Message): void {
-    if (message.type === MessageType.App && this.#commitCoalescer.tryHold(message)) return;
+    const { type } = message;
+    if (type === MessageType.App && this.#commitCoalescer.tryHold(message)) return;
+    // The follower cannot serve the read until it knows that the read's index is committed.
+    if (type === MessageType.ReadIndexResp) this.#commitCoalescer.release();
     this.#route(message);
   }
 
+  /** See `PeerNetwork.acknowledgeWhenDurable`. */
+  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean {
+    if (!this.#others.add(canCommitWait ? withCommitCanWait(acknowledgment) : acknowledgment)) return false;
+    this.#others.flush(walToken);
+    return true;
+  }
+
   #route(message: Message): void {
-    const appends = this.#writers.get(StreamKind.MsgApp);
-    const others = this.#writers.get(StreamKind.Message);
-    const isAppend = message.type === MessageType.App;
-    const transport =
-      isAppend && appends?.isOpen === true ? appends : others?.isOpen === true ? others : this.#pipeline;
+    const isAppend = message.type === MessageType.App && this.#appends.isOpen;
+    const transport = isAppend ? this.#appends : this.#others.isOpen ? this.#others : this.#pipeline;
     if (!transport.add(message)) this.#dropped(message);
   }
 
   flush(): void {
-    for (const writer of this.#writers.values()) writer.flush();
+    this.#appends.flush();
+    this.#others.flush();
+  }
+
+  /** Sends link heartbeats and closes silent streams. Must be called `keepAlivesPerTimeout` times per read timeout. */
+  keepAlive(): void {
+    this.#appends.keepAlive();
+    this.#others.keepAlive();
+    for (const reader of this.#readers) reader.keepAlive();
   }
 
   async sendSnapshot(message: Message, file: SnapshotBytes): Promise<void> {
@@ -162,21 +181,21 @@ export class RemotePeer {
     this.#commitCoalescer.stop();
     this.#prober?.stop();
     for (const reader of this.#readers) reader.stop();
-    for (const writer of this.#writers.values()) writer.stop();
+    this.#appends.stop();
+    this.#others.stop();
     this.#pipeline.stop();
     this.#status.stop();
   }
 
   #writer(kind: StreamKind): StreamWriter {
-    const { id, local, logger, metrics, encoded, handler, idleTimeoutMs } = this.#options;
+    const { id, local, logger, metrics, handler } = this.#options;
     const sentBytes = metrics.sentBytes.with(toLabel(id));
     const fields = {
       "stream-writer-type": streamNames[kind],
       "local-member-id": memberIdText(local.memberId),
       "remote-peer-id": memberIdText(id),
     };
-    // Send three link heartbeats within the peer's read timeout.
-    return new StreamWriter(kind, encoded, idleTimeoutMs / 3, {
+    return new StreamWriter(kind, {
       established: () => {
         this.#status.activate();
         logger.info("established TCP streaming connection with remote peer", fields);
@@ -191,7 +210,7 @@ export class RemotePeer {
   }
 
   #reader(kind: StreamKind): StreamReader {
-    const { id, local, logger, metrics, handler, idleTimeoutMs } = this.#options;
+    const { id, local, logger, metrics, handler, sockets, onMessage } = this.#options;
     const receivedBytes = metrics.receivedBytes.with(fromLabel(id));
     return new StreamReader({
       kind,
@@ -199,11 +218,11 @@ export class RemotePeer {
       id,
       urls: this.#urls,
       status: this.#status,
+      sockets,
       logger,
-      idleTimeoutMs,
       onMessage: (message) => {
-        this.#commitCoalescer.noteReceived(message.type);
-        handler.receive(message);
+        this.#commitCoalescer.noteReceived(message);
+        onMessage(message);
       },
       received: (bytes) => receivedBytes.inc(bytes),
       removed: () => handler.removed(),
@@ -223,7 +242,7 @@ export class RemotePeer {
    */
   #checkExited(): void {
     if (!this.#mayReportExit || performance.now() - this.#refusedAtMs > connRefusedValidMs) return;
-    if ([...this.#readers, ...this.#writers.values()].some(({ isOpen }) => isOpen)) return;
+    if ([...this.#readers, this.#appends, this.#others].some(({ isOpen }) => isOpen)) return;
     this.#mayReportExit = false;
     this.#options.handler.peerExited(this.#options.id);
   }

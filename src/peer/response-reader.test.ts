@@ -3,11 +3,10 @@ import { test } from "node:test";
 import { HttpResponseError, ResponseReader } from "./response-reader.js";
 
 const read = (text: string, splitBytes: number): { reader: ResponseReader; body: string } => {
-  const reader = new ResponseReader();
   const bytes = Buffer.from(text);
   let body = "";
-  for (let at = 0; at < bytes.length; at += splitBytes)
-    reader.read(bytes.subarray(at, at + splitBytes), (data) => (body += Buffer.from(data).toString()));
+  const reader = new ResponseReader((_bytes, start, end) => (body += bytes.toString("latin1", start, end)));
+  for (let at = 0; at < bytes.length; at += splitBytes) reader.read(bytes, at, Math.min(bytes.length, at + splitBytes));
   return { reader, body };
 };
 

@@ -1,10 +1,12 @@
 /**
- * Incrementally parses an HTTP/1.1 response from arbitrary chunks, and passes on the body as views of the input. A peer
+ * Incrementally parses an HTTP/1.1 response from arbitrary chunks, and passes on the body as ranges of the input. A peer
  * stream delivers thousands of chunks per second, and Node's HTTP client would allocate objects and copy data for each.
  */
 import { latin1Of } from "../platform/base/index.js";
 const headBytesMax = 64 << 10;
-const [lineFeed, lineBytesMax] = [0x0a, 64];
+const lineBytesMax = 64;
+const lineFeed = 0x0a;
+const space = 0x20;
 
 export class HttpResponseError extends Error {
   override readonly name = "HttpResponseError";
@@ -16,14 +18,25 @@ export interface ResponseHead {
   readonly headers: Readonly<Record<string, string>>;
 }
 
+/** Receives the body data `bytes[start, end)`. */
+type BodyListener = (bytes: Uint8Array, start: number, end: number) => void;
+
 export class ResponseReader {
+  readonly #onBody: BodyListener;
   #head: ResponseHead | null = null;
-  /** The part of the status line and headers, or of a chunk-size line, that has been received so far. */
+  /** The part of the status line and headers that has been received so far. */
   #text = "";
   #isChunked = false;
   /** Number of bytes remaining in the body or in the current HTTP chunk. */
   #remaining = 0;
   #isEnded = false;
+  /** The length of the chunk-size line so far, and its value, which is -1 before the first digit. */
+  #lineBytes = 0;
+  #chunkSize = -1;
+
+  constructor(onBody: BodyListener) {
+    this.#onBody = onBody;
+  }
 
   /** The status and headers, or null until they are complete. */
   get head(): ResponseHead | null {
@@ -34,17 +47,17 @@ export class ResponseReader {
     return this.#isEnded;
   }
 
-  /** Parses `bytes` and passes the body data in them to `onData`. Throws HttpResponseError. */
-  read(bytes: Uint8Array, onData: (data: Uint8Array) => void): void {
-    let at = this.#head === null ? this.#readHead(bytes) : 0;
-    while (at < bytes.length && !this.#isEnded) {
-      if (this.#remaining === 0) at = this.#readLine(bytes, at);
+  /** Parses `bytes[at, end)` and passes on the body data in them. Throws HttpResponseError. */
+  read(bytes: Uint8Array, at: number, end: number): void {
+    if (this.#head === null) at += this.#readHead(bytes.subarray(at, end));
+    while (at < end && !this.#isEnded) {
+      if (this.#remaining === 0) at = this.#readLine(bytes, at, end);
       else {
-        const end = Math.min(bytes.length, at + this.#remaining);
-        this.#remaining -= end - at;
+        const dataEnd = Math.min(end, at + this.#remaining);
+        this.#remaining -= dataEnd - at;
         if (this.#remaining === 0 && !this.#isChunked) this.#isEnded = true;
-        onData(bytes.subarray(at, end));
-        at = end;
+        this.#onBody(bytes, at, dataEnd);
+        at = dataEnd;
       }
     }
   }
@@ -75,18 +88,31 @@ export class ResponseReader {
   }
 
   /** Reads a chunk-size line, skipping the line break that ends the previous chunk. */
-  #readLine(bytes: Uint8Array, at: number): number {
-    const feed = bytes.indexOf(lineFeed, at);
-    const end = feed === -1 ? bytes.length : feed + 1;
-    this.#text += String.fromCharCode(...bytes.subarray(at, Math.min(end, at + lineBytesMax + 1)));
-    if (this.#text.length > lineBytesMax) throw new HttpResponseError("malformed chunked encoding");
-    if (feed === -1) return end;
-    const line = this.#text.trim();
-    this.#text = "";
-    if (line === "") return end;
-    if (!/^[0-9a-f]+$/i.test(line)) throw new HttpResponseError("malformed chunked encoding");
-    this.#remaining = Number.parseInt(line, 16);
-    this.#isEnded = this.#remaining === 0;
-    return end;
+  #readLine(bytes: Uint8Array, at: number, end: number): number {
+    let size = this.#chunkSize;
+    let length = this.#lineBytes;
+    while (at < end) {
+      const byte = bytes[at++]!;
+      if (++length > lineBytesMax) throw new HttpResponseError("malformed chunked encoding");
+      if (byte === lineFeed && size !== -1) {
+        this.#remaining = size;
+        this.#isEnded = size === 0;
+        size = -1;
+        length = 0;
+        break;
+      }
+      if (byte > space) size = (size === -1 ? 0 : size * 16) + hexValue(byte);
+    }
+    this.#chunkSize = size;
+    this.#lineBytes = length;
+    return at;
   }
+}
+
+/** Returns the value of a hexadecimal digit. Throws HttpResponseError for any other character. */
+function hexValue(byte: number): number {
+  if (byte >= 0x30 && byte <= 0x39) return byte - 0x30;
+  const lower = byte | 0x20;
+  if (lower >= 0x61 && lower <= 0x66) return lower - 0x61 + 10;
+  throw new HttpResponseError("malformed chunked encoding");
 }

@@ -2,9 +2,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { EntryBatch, EntryType, SeededPrng } from "../platform/base/index.js";
-import { emptyConfState } from "../proto/index.js";
+import { decodeRaftMessage, emptyConfState } from "../proto/index.js";
 import { message, MessageType, type Message } from "../raft/index.js";
-import { EncodedEntries } from "./entry-codec.js";
 import { decodeMessage, encodeMessage } from "./message-codec.js";
 import { StreamDecoder, StreamEncoder, StreamError, type StreamKind } from "./stream-codec.js";
 
@@ -28,13 +27,13 @@ const append = (term: number, index: number, commit: number, ...entries: EntryBa
   message({ type: MessageType.App, from, to, term, logTerm: term, index, entries, commit });
 
 const streamOf = (kind: StreamKind, ...messages: Message[]): Buffer => {
-  const encoder = new StreamEncoder(kind, new EncodedEntries());
+  const encoder = new StreamEncoder(kind);
   for (const each of messages) encoder.add(each);
-  return contentOf(encoder.takeChunk());
+  return contentOf(encoder);
 };
 /** Returns the data of an HTTP/1.1 chunk, after checking its framing. */
-const contentOf = (chunk: Uint8Array): Buffer => {
-  const text = Buffer.from(chunk);
+const contentOf = ({ output }: StreamEncoder): Buffer => {
+  const text = Buffer.from(output.bytes.subarray(0, output.frame()));
   const content = text.subarray(10, -2);
   assert.equal(text.toString("latin1", 0, 10), `${content.length.toString(16).padStart(8, "0")}\r\n`);
   assert.equal(text.toString("latin1", text.length - 2), "\r\n");
@@ -42,9 +41,14 @@ const contentOf = (chunk: Uint8Array): Buffer => {
 };
 
 const read = (kind: StreamKind, chunks: readonly Uint8Array[]): Message[] => {
-  const decoder = new StreamDecoder(kind, { from, to });
   const received: Message[] = [];
-  for (const chunk of chunks) decoder.read(chunk, (each) => received.push(each));
+  const decoder = new StreamDecoder(kind, { from, to }, (each) => received.push(each));
+  for (const chunk of chunks) {
+    // As in a socket's buffer, the chunk lies between other bytes and is overwritten afterward.
+    const buffer = Buffer.concat([Buffer.alloc(3, 0xff), chunk, Buffer.alloc(20, 0xff)]);
+    decoder.read(buffer, 3, 3 + chunk.length);
+    buffer.fill(0xff);
+  }
   return received;
 };
 
@@ -89,9 +93,9 @@ describe("streams between members", () => {
       ["msgapp", "00"],
       ["message", "00000000000000020808"],
     ] as const) {
-      const encoder = new StreamEncoder(kind, new EncodedEntries());
+      const encoder = new StreamEncoder(kind);
       encoder.heartbeat();
-      const bytes = contentOf(encoder.takeChunk());
+      const bytes = contentOf(encoder);
       assert.equal(Buffer.from(bytes).toString("hex"), hex);
       assert.deepEqual(read(kind, [bytes]), []);
     }
@@ -101,14 +105,14 @@ describe("streams between members", () => {
     const bytes = Buffer.from("080810011802200028003000400050005800", "hex");
     const heartbeat = message({ type: MessageType.Heartbeat, to: 1n, from: 2n });
     assert.deepEqual(decodeMessage(bytes), heartbeat);
-    assert.deepEqual(decodeMessage(encodeMessage(heartbeat, new EncodedEntries())), heartbeat);
+    assert.deepEqual(decodeMessage(encodeMessage(heartbeat)), heartbeat);
   });
 
   test("round-trips a snapshot message", () => {
     const confState = { ...emptyConfState, voters: [1n, from], learners: [7n] };
     const snapshot = { index: 9, term: 2, confState, data: Uint8Array.of(1, 2) };
     const sent = message({ type: MessageType.Snap, from, to, term: 3, snapshot });
-    assert.deepEqual(decodeMessage(encodeMessage(sent, new EncodedEntries())), sent);
+    assert.deepEqual(decodeMessage(encodeMessage(sent)), sent);
   });
 
   test("decodes complete messages in order however the stream is split", () => {
@@ -136,6 +140,26 @@ describe("streams between members", () => {
       }
       assert.deepEqual(read(kind, chunks).map(plain), sent.map(plain), kind);
     }
+  });
+
+  test("agrees with the generated codec on every field, including large values", () => {
+    const fields = { type: MessageType.AppResp, to: 2n ** 64n - 3n, from: 2n ** 63n + 1n, term: 2 ** 31, logTerm: 300 };
+    const rest = {
+      index: 2 ** 52 + 1,
+      commit: 2 ** 32 + 5,
+      reject: true,
+      rejectHint: 127,
+      context: Uint8Array.of(1, 2),
+    };
+    const sent = message({ ...fields, ...rest });
+    const bytes = encodeMessage(sent);
+    const generated = decodeRaftMessage(bytes);
+    for (const [name, value] of Object.entries({ ...fields, ...rest }))
+      assert.deepEqual(generated[name as keyof typeof generated], value, name);
+    assert.deepEqual(decodeMessage(bytes), sent);
+    assert.equal(decodeMessage(Buffer.from("080420ffffffffffffffffff01", "hex")).term, Number.MAX_SAFE_INTEGER);
+    const appends = [append(3, 2 ** 40, 2 ** 40), append(3, 2 ** 40, 2 ** 40 + 1, batchOf(3, 2 ** 40 + 1, "a"))];
+    assert.deepEqual(read("msgapp", [streamOf("msgapp", ...appends)]).map(plain), appends.map(plain));
   });
 
   test("round-trips proposals, whose entries have no index yet", () => {

@@ -10,10 +10,10 @@
  * entries. Numbers are big-endian. The decoder throws StreamError for malformed input.
  */
 import { ProtoError } from "../proto/index.js";
-import { message, MessageType, type Message } from "../raft/index.js";
+import { blankMessage, lastIndexOf, MessageType, none, type Message } from "../raft/index.js";
 import { ChunkBuffer } from "./chunk-buffer.js";
-import { EntryCollector, type EncodedEntries } from "./entry-codec.js";
-import { decodeMessage, encodeMessage } from "./message-codec.js";
+import { writeEntry } from "./entry-codec.js";
+import { messageBytesMax, MessageDecoder, MessageEncoder } from "./message-codec.js";
 
 export const StreamKind = { MsgApp: "msgapp", Message: "message" } as const;
 export type StreamKind = (typeof StreamKind)[keyof typeof StreamKind];
@@ -28,70 +28,95 @@ export class StreamError extends Error {
   override readonly name = "StreamError";
 }
 
-/** Maximum message size. As in etcd, a larger message closes the stream. */
-const messageBytesMax = 512 << 20;
+/** Maximum frame size. As in etcd, a larger message closes the stream. */
+const frameBytesMax = 512 << 20;
 const numberBytes = 8;
+/** Returned in place of an end offset when the rest of a frame has not arrived yet. */
+const incomplete = -1;
 /** Maximum size of the reassembly buffer that is kept after a large frame has been decoded. */
-const reusedBytesMax = 1 << 20;
+const reusedBytesMax = 2 << 20;
 const Frame = { LinkHeartbeat: 0, AppEntries: 1, MsgApp: 2 } as const;
-/** The link heartbeat of a message stream: a MsgHeartbeat without sender or recipient. */
-const linkHeartbeat = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 8, 8);
+/** The link heartbeat of each stream. On a message stream it is a MsgHeartbeat without sender or recipient. */
+const linkHeartbeats: Readonly<Record<StreamKind, Uint8Array>> = {
+  msgapp: Uint8Array.of(Frame.LinkHeartbeat),
+  message: Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 8, 8),
+};
 
-/** Encodes the messages of one stream. The accumulated output is collected once per event loop turn. */
+/** Writes a big-endian uint64, and returns the end offset. */
+function writeNumber(value: number, into: Uint8Array, at: number): number {
+  for (let i = at + numberBytes - 1; i >= at; i--) {
+    const byte = value % 256;
+    into[i] = byte;
+    value = (value - byte) / 256;
+  }
+  return at + numberBytes;
+}
+
+/** Reads a big-endian uint64. */
+function numberAt(bytes: Uint8Array, at: number): number {
+  let value = 0;
+  for (let i = at; i < at + numberBytes; i++) value = value * 256 + bytes[i]!;
+  return value;
+}
+
+/** Reads a length or a count. Throws StreamError if it exceeds the limit. */
+function lengthAt(bytes: Uint8Array, at: number): number {
+  const value = numberAt(bytes, at);
+  if (value > frameBytesMax) throw new StreamError("error limit exceeded");
+  return value;
+}
+
+/** Encodes the messages of one stream into `output`. */
 export class StreamEncoder {
+  readonly output = new ChunkBuffer();
   readonly #kind: StreamKind;
-  readonly #encoded: EncodedEntries;
-  readonly #output = new ChunkBuffer();
+  readonly #messages = new MessageEncoder();
   /** Term and index of the last append that was sent. */
   #term = 0;
   #index = 0;
 
-  constructor(kind: StreamKind, encoded: EncodedEntries) {
+  constructor(kind: StreamKind) {
     this.#kind = kind;
-    this.#encoded = encoded;
-  }
-
-  /** Number of buffered bytes. */
-  get length(): number {
-    return this.#output.length;
   }
 
   heartbeat(): void {
-    if (this.#kind === StreamKind.MsgApp) this.#output.byte(Frame.LinkHeartbeat);
-    else this.#output.bytes(linkHeartbeat);
+    const { output } = this;
+    const frame = linkHeartbeats[this.#kind];
+    output.reserve(frame.length).set(frame, output.end);
+    output.end += frame.length;
   }
 
   add(m: Message): void {
-    if (this.#kind === StreamKind.Message) return this.#writeMessage(m);
-    if (m.index === this.#index && m.logTerm === this.#term && m.logTerm === m.term) return this.#writeEntries(m);
-    this.#output.byte(Frame.MsgApp);
-    this.#writeMessage(m);
+    const { output } = this;
+    const into = output.reserve(1 + 2 * numberBytes + messageBytesMax(m));
+    if (this.#kind === StreamKind.Message) {
+      output.end = this.#writeMessage(m, into, output.end);
+      return;
+    }
+    const continues = m.index === this.#index && m.logTerm === this.#term && m.logTerm === m.term;
     this.#term = m.term;
-    this.#index = m.entries.at(-1)?.lastIndex ?? m.index;
+    this.#index = lastIndexOf(m);
+    into[output.end] = continues ? Frame.AppEntries : Frame.MsgApp;
+    output.end = continues ? this.#writeEntries(m, into, output.end + 1) : this.#writeMessage(m, into, output.end + 1);
   }
 
-  /** Returns all buffered output as one HTTP/1.1 chunk, which stays valid until it is passed to `recycle`. */
-  takeChunk(): Uint8Array {
-    return this.#output.takeChunk();
+  #writeMessage(m: Message, into: Uint8Array, at: number): number {
+    const end = this.#messages.write(m, into, at + numberBytes);
+    writeNumber(end - at - numberBytes, into, at);
+    return end;
   }
 
-  recycle(chunk: Uint8Array): void {
-    this.#output.recycle(chunk);
-  }
-
-  #writeMessage(m: Message): void {
-    const bytes = encodeMessage(m, this.#encoded);
-    this.#output.number(bytes.length);
-    this.#output.bytes(bytes);
-  }
-
-  #writeEntries(m: Message): void {
-    const lastIndex = m.entries.at(-1)?.lastIndex ?? m.index;
-    this.#output.byte(Frame.AppEntries);
-    this.#output.number(lastIndex - m.index);
-    for (const batch of m.entries) this.#output.bytes(this.#encoded.of(batch));
-    this.#output.number(m.commit);
-    this.#index = lastIndex;
+  #writeEntries({ entries, index, commit }: Message, into: Uint8Array, at: number): number {
+    at = writeNumber(this.#index - index, into, at);
+    for (let b = 0; b < entries.length; b++) {
+      const batch = entries[b]!;
+      for (let i = 0; i < batch.ends.length; i++) {
+        const end = writeEntry(batch, i, into, at + numberBytes);
+        writeNumber(end - at - numberBytes, into, at);
+        at = end;
+      }
+    }
+    return writeNumber(commit, into, at);
   }
 }
 
@@ -101,185 +126,135 @@ interface StreamEnds {
   readonly to: bigint;
 }
 
-/** Buffers the start of a frame until the rest of it arrives. */
-class PartialFrame {
-  #bytes: Buffer = Buffer.alloc(0);
-  #length = 0;
-  /** Minimum number of buffered bytes at which the frame could be complete. */
-  #needed = 0;
-
-  /** Appends `chunk` and returns all buffered bytes, or null if they are known to be too few for a frame. */
-  append(chunk: Uint8Array): Buffer | null {
-    if (this.#length === 0) return Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
-    this.#reserve(chunk.length);
-    this.#bytes.set(chunk, this.#length);
-    this.#length += chunk.length;
-    return this.#length < this.#needed ? null : this.#bytes.subarray(0, this.#length);
-  }
-
-  /** Retains `rest`, the start of a frame that is at least `needed` bytes long. */
-  keep(rest: Uint8Array, needed: number): void {
-    this.#needed = needed;
-    if (rest.length === 0) {
-      this.#length = 0;
-      if (this.#bytes.length > reusedBytesMax) this.#bytes = Buffer.alloc(0);
-      return;
-    }
-    if (rest.buffer === this.#bytes.buffer) {
-      if (rest.byteOffset > 0) this.#bytes.copyWithin(0, rest.byteOffset, rest.byteOffset + rest.length);
-    } else {
-      this.#length = 0;
-      this.#reserve(rest.length);
-      this.#bytes.set(rest);
-    }
-    this.#length = rest.length;
-  }
-
-  #reserve(bytes: number): void {
-    const size = this.#length + bytes;
-    if (size <= this.#bytes.length) return;
-    const larger = Buffer.allocUnsafeSlow(Math.max(size, 2 * this.#bytes.length));
-    larger.set(this.#bytes.subarray(0, this.#length));
-    this.#bytes = larger;
-  }
-}
-
-/** Reads a length or a count. Throws StreamError if it exceeds the limit. */
-function numberAt(bytes: Buffer, at: number): number {
-  const value = bytes.readUInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4);
-  if (value > messageBytesMax) throw new StreamError("error limit exceeded");
-  return value;
-}
-
-/** The end offset of a frame. If the frame is incomplete, `isComplete` is false and `end` is a lower bound. */
-interface Extent {
-  readonly end: number;
-  readonly isComplete: boolean;
-}
-
-/** Decodes messages from a stream that arrives in arbitrary chunks. */
+/** Decodes messages from a stream that arrives in arbitrary chunks. After an exception it must not be used again. */
 export class StreamDecoder {
   readonly #kind: StreamKind;
   readonly #ends: StreamEnds;
-  readonly #partial = new PartialFrame();
-  readonly #collected = new EntryCollector();
+  readonly #onMessage: (m: Message) => void;
+  readonly #messages = new MessageDecoder();
   #term = 0;
   #index = 0;
+  /** The start of a frame whose rest has not arrived yet. */
+  #partial = new Uint8Array(0);
+  #partialLength = 0;
   /**
-   * Progress of scanning a partly received msgapp frame of Raft entries: the number of entries scanned, and their end
-   * offset relative to the frame's start.
+   * Progress of scanning a partly received frame of entries: the number of entries scanned, and their end offset
+   * relative to the frame's start.
    */
-  #scanned = { entries: 0, bytes: 0 };
+  #scannedEntries = 0;
+  #scannedBytes = 0;
 
-  constructor(kind: StreamKind, ends: StreamEnds) {
+  constructor(kind: StreamKind, ends: StreamEnds, onMessage: (m: Message) => void) {
     this.#kind = kind;
     this.#ends = ends;
+    this.#onMessage = onMessage;
   }
 
-  /** Calls `onMessage` for each message that is now complete. Keeps no reference to `chunk`. */
-  read(chunk: Uint8Array, onMessage: (m: Message) => void): void {
-    const bytes = this.#partial.append(chunk);
-    if (bytes === null) return;
-    let at = 0;
-    let needed = 0;
-    while (at < bytes.length) {
-      const { end, isComplete } = this.#extent(bytes, at);
-      if (!isComplete) {
-        needed = end - at;
-        break;
-      }
-      this.#readFrame(bytes, at, end, onMessage);
-      at = end;
-      this.#scanned = { entries: 0, bytes: 0 };
+  /** Decodes `bytes[start, end)`, and passes on each message that is now complete. */
+  read(bytes: Uint8Array, start: number, end: number): void {
+    if (this.#partialLength === 0) {
+      const rest = this.#readFrames(bytes, start, end);
+      if (rest < end) this.#keep(bytes.subarray(rest, end));
+      return;
     }
-    this.#partial.keep(bytes.subarray(at), needed);
+    this.#keep(bytes.subarray(start, end));
+    const rest = this.#readFrames(this.#partial, 0, this.#partialLength);
+    if (rest > 0) this.#partial.copyWithin(0, rest, this.#partialLength);
+    this.#partialLength -= rest;
+    if (this.#partialLength === 0 && this.#partial.length > reusedBytesMax) this.#partial = new Uint8Array(0);
   }
 
-  #extent(bytes: Buffer, at: number): Extent {
-    if (this.#kind === StreamKind.Message) return this.#lengthThenBytes(bytes, at);
+  #keep(bytes: Uint8Array): void {
+    const length = this.#partialLength + bytes.length;
+    if (length > this.#partial.length) {
+      const larger = new Uint8Array(Math.max(length, 2 * this.#partial.length));
+      larger.set(this.#partial.subarray(0, this.#partialLength));
+      this.#partial = larger;
+    }
+    this.#partial.set(bytes, this.#partialLength);
+    this.#partialLength = length;
+  }
+
+  /** Decodes the complete frames in `bytes[at, end)`, and returns the offset after them. */
+  #readFrames(bytes: Uint8Array, at: number, end: number): number {
+    try {
+      while (at < end) {
+        const next = this.#readFrame(bytes, at, end);
+        if (next === incomplete) break;
+        at = next;
+      }
+      return at;
+    } catch (error) {
+      throw error instanceof ProtoError ? new StreamError(error.message) : error;
+    }
+  }
+
+  /** Decodes the frame at `at` and returns its end offset, or returns `incomplete`. */
+  #readFrame(bytes: Uint8Array, at: number, end: number): number {
+    if (this.#kind === StreamKind.Message) return this.#readMessage(bytes, at, end);
     switch (bytes[at]) {
-      case Frame.LinkHeartbeat:
-        return { end: at + 1, isComplete: true };
       case Frame.AppEntries:
-        return this.#entriesExtent(bytes, at);
+        return this.#readEntries(bytes, at + 1, end);
       case Frame.MsgApp:
-        return this.#lengthThenBytes(bytes, at + 1);
+        return this.#readMessage(bytes, at + 1, end);
+      case Frame.LinkHeartbeat:
+        return at + 1;
       default:
         throw new StreamError(`failed to parse type ${bytes[at]} in msgappv2 stream`);
     }
   }
 
-  #lengthThenBytes(bytes: Buffer, at: number): Extent {
-    const start = at + numberBytes;
-    if (start > bytes.length) return { end: start, isComplete: false };
-    const end = start + numberAt(bytes, at);
-    return { end, isComplete: end <= bytes.length };
-  }
-
-  #entriesExtent(bytes: Buffer, frame: number): Extent {
-    const start = frame + 1 + numberBytes;
-    if (start > bytes.length) return { end: start, isComplete: false };
-    const count = numberAt(bytes, frame + 1);
-    let { entries, bytes: passed } = this.#scanned;
-    let at = Math.max(start, frame + passed);
-    let extent: Extent = { end: at, isComplete: true };
-    for (; entries < count; entries++) {
-      extent = this.#lengthThenBytes(bytes, at);
-      if (!extent.isComplete) break;
-      at = extent.end;
-    }
-    passed = at - frame;
-    this.#scanned = { entries, bytes: passed };
-    if (passed > messageBytesMax) throw new StreamError("error limit exceeded");
-    if (!extent.isComplete) return extent;
-    return { end: at + numberBytes, isComplete: at + numberBytes <= bytes.length };
-  }
-
-  #readFrame(bytes: Buffer, at: number, end: number, onMessage: (m: Message) => void): void {
-    try {
-      if (this.#kind === StreamKind.Message) return this.#readMessage(bytes, at, end, onMessage);
-      if (bytes[at] === Frame.MsgApp) return this.#readMessage(bytes, at + 1, end, onMessage);
-      if (bytes[at] === Frame.AppEntries) this.#readEntries(bytes, at + 1, end, onMessage);
-    } catch (error) {
-      if (error instanceof ProtoError) throw new StreamError(error.message);
-      throw error;
-    }
-  }
-
-  #readMessage(bytes: Buffer, at: number, end: number, onMessage: (m: Message) => void): void {
-    const m = decodeMessage(bytes, at + numberBytes, end, this.#collected);
+  #readMessage(bytes: Uint8Array, at: number, end: number): number {
+    const next = endOfDelimited(bytes, at, end);
+    if (next === incomplete) return incomplete;
+    const m = this.#messages.read(bytes, at + numberBytes, next);
     if (this.#kind === StreamKind.MsgApp) {
       this.#term = m.term;
-      this.#index = m.entries.at(-1)?.lastIndex ?? m.index;
+      this.#index = lastIndexOf(m);
     }
-    const isLinkHeartbeat = m.type === MessageType.Heartbeat && m.from === 0n && m.to === 0n;
-    if (!isLinkHeartbeat) onMessage(m);
+    const isLinkHeartbeat = m.type === MessageType.Heartbeat && m.from === none && m.to === none;
+    if (!isLinkHeartbeat) this.#onMessage(m);
+    return next;
   }
 
-  #readEntries(bytes: Buffer, at: number, end: number, onMessage: (m: Message) => void): void {
-    const count = numberAt(bytes, at);
-    at += numberBytes;
-    for (let i = 0; i < count; i++) {
+  #readEntries(bytes: Uint8Array, start: number, end: number): number {
+    const commitAt = this.#scanEntries(bytes, start, end);
+    if (commitAt === incomplete || commitAt + numberBytes > end) return incomplete;
+    const collector = this.#messages.entries;
+    for (let at = start + numberBytes; at < commitAt;) {
       const next = at + numberBytes + numberAt(bytes, at);
-      this.#collected.read(bytes, at + numberBytes, next);
+      collector.read(bytes, at + numberBytes, next);
       at = next;
     }
-    const term = this.#term;
-    const index = this.#index;
-    this.#index += count;
-    const commit = bytes.readUInt32BE(end - 8) * 2 ** 32 + bytes.readUInt32BE(end - 4);
-    const { from, to } = this.#ends;
-    onMessage(
-      message({
-        type: MessageType.App,
-        from,
-        to,
-        term,
-        logTerm: term,
-        index,
-        entries: this.#collected.takeBatches(),
-        commit,
-      }),
-    );
+    const m = blankMessage(MessageType.App, this.#ends.from, this.#ends.to, this.#term);
+    m.logTerm = this.#term;
+    m.index = this.#index;
+    m.entries = collector.takeBatches(bytes) ?? m.entries;
+    m.commit = numberAt(bytes, commitAt);
+    this.#index += this.#scannedEntries;
+    this.#scannedEntries = 0;
+    this.#scannedBytes = 0;
+    this.#onMessage(m);
+    return commitAt + numberBytes;
   }
+
+  /** Returns the end offset of the entries whose count is at `start`, or `incomplete`. */
+  #scanEntries(bytes: Uint8Array, start: number, end: number): number {
+    const first = start + numberBytes;
+    if (first > end) return incomplete;
+    for (const count = lengthAt(bytes, start); this.#scannedEntries < count; this.#scannedEntries++) {
+      const next = endOfDelimited(bytes, first + this.#scannedBytes, end);
+      if (next === incomplete) return incomplete;
+      this.#scannedBytes = next - first;
+      if (this.#scannedBytes > frameBytesMax) throw new StreamError("error limit exceeded");
+    }
+    return first + this.#scannedBytes;
+  }
+}
+
+/** Returns the end offset of the length-prefixed bytes at `at`, or `incomplete` if they extend beyond `end`. */
+function endOfDelimited(bytes: Uint8Array, at: number, end: number): number {
+  if (at + numberBytes > end) return incomplete;
+  const next = at + numberBytes + lengthAt(bytes, at);
+  return next > end ? incomplete : next;
 }

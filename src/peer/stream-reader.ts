@@ -2,8 +2,8 @@
  * The receiving end of a stream. It dials a peer to receive its messages, and redials whenever the connection closes. A
  * stream that stays silent past the read timeout, despite the peer's link heartbeats, is closed.
  */
-import type { Socket } from "node:net";
 import type { Logger } from "../platform/base/index.js";
+import type { PeerSocket, PeerSockets } from "../platform/native/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import { ResponseReader, type ResponseHead } from "./response-reader.js";
@@ -14,6 +14,8 @@ import { StreamDecoder, streamNames, type StreamKind } from "./stream-codec.js";
 
 /** Minimum time between two dial attempts, as in etcd. */
 const retryMs = 100;
+/** Number of calls of `keepAlive` in one read timeout. */
+export const keepAlivesPerTimeout = 6;
 const errorBodyBytesMax = 1 << 12;
 
 interface StreamReaderOptions {
@@ -21,9 +23,9 @@ interface StreamReaderOptions {
   readonly local: LocalMember;
   readonly id: bigint;
   readonly urls: PeerUrls;
+  readonly sockets: PeerSockets;
   readonly status: PeerStatus;
   readonly logger: Logger;
-  readonly idleTimeoutMs: number;
   readonly onMessage: (message: Message) => void;
   readonly received: (bytes: number) => void;
   readonly opened: () => void;
@@ -35,14 +37,15 @@ interface StreamReaderOptions {
 
 /** The response to one dial attempt: either a stream of messages or an error body. */
 class StreamResponse {
-  readonly #reader = new ResponseReader();
-  readonly #decoder: StreamDecoder;
-  readonly #onMessage: (message: Message) => void;
+  readonly #reader: ResponseReader;
   #errorBody = "";
 
-  constructor(decoder: StreamDecoder, onMessage: (message: Message) => void) {
-    this.#decoder = decoder;
-    this.#onMessage = onMessage;
+  constructor(decoder: StreamDecoder) {
+    this.#reader = new ResponseReader((bytes, start, end) => {
+      if (this.isOpen) decoder.read(bytes, start, end);
+      else if (this.#errorBody.length < errorBodyBytesMax)
+        this.#errorBody += Buffer.from(bytes.subarray(start, end)).toString();
+    });
   }
 
   get head(): ResponseHead | null {
@@ -58,18 +61,17 @@ class StreamResponse {
     return this.#errorBody.trimEnd();
   }
 
-  read(bytes: Uint8Array): void {
-    this.#reader.read(bytes, (chunk) => {
-      if (this.isOpen) this.#decoder.read(chunk, this.#onMessage);
-      else if (this.#errorBody.length < errorBodyBytesMax) this.#errorBody += Buffer.from(chunk).toString();
-    });
+  read(bytes: Uint8Array, start: number, end: number): void {
+    this.#reader.read(bytes, start, end);
   }
 }
 
 export class StreamReader {
   readonly #options: StreamReaderOptions;
   readonly #fields: { readonly [name: string]: string };
-  #socket: Socket | null = null;
+  #socket: PeerSocket | null = null;
+  /** Number of calls of `keepAlive` since the last dial or received data. */
+  #silentChecks = 0;
   #retry: NodeJS.Timeout | null = null;
   #dialedMs = 0;
   #isOpen = false;
@@ -93,6 +95,11 @@ export class StreamReader {
     this.#dial();
   }
 
+  /** Closes the connection if it has been silent for the read timeout. Must be called periodically. */
+  keepAlive(): void {
+    if (++this.#silentChecks > keepAlivesPerTimeout) this.#socket?.destroy(new Error("i/o timeout"));
+  }
+
   stop(): void {
     this.#isStopped = true;
     if (this.#retry !== null) clearTimeout(this.#retry);
@@ -101,30 +108,32 @@ export class StreamReader {
   }
 
   #dial(): void {
-    const { kind, local, id, urls, idleTimeoutMs, onMessage } = this.#options;
+    const { kind, local, id, urls, sockets, onMessage } = this.#options;
     this.#retry = null;
     this.#dialedMs = performance.now();
     const path = `/raft/stream/${kind}/${memberIdText(local.memberId)}`;
     const headers = { ...identityHeaders(local), "X-Raft-To": memberIdText(id) };
-    const response = new StreamResponse(new StreamDecoder(kind, { from: id, to: local.memberId }), onMessage);
-    try {
-      this.#socket = urls.stream({ path, headers, idleTimeoutMs }, (bytes) => this.#read(response, bytes));
-    } catch (error) {
-      return this.#failed("dial", error as Error);
-    }
-    let error: Error | null = null;
-    this.#socket.on("error", (thrown) => (error = thrown));
-    this.#socket.on("close", () => {
-      if (!this.#isStopped) this.#closed(response, error);
+    const response = new StreamResponse(new StreamDecoder(kind, { from: id, to: local.memberId }, onMessage));
+    const url = urls.picked;
+    this.#silentChecks = 0;
+    this.#socket = sockets.open({
+      received: (bytes, start, end) => this.#read(response, bytes, start, end),
+      closed: (error) => {
+        if (this.#isStopped) return;
+        if (error !== null) urls.unreachable(url);
+        this.#closed(response, error);
+      },
     });
+    urls.stream({ path, headers }, this.#socket);
   }
 
-  #read(response: StreamResponse, bytes: Uint8Array): void {
+  #read(response: StreamResponse, bytes: Uint8Array, start: number, end: number): void {
     const { status, logger, opened, received } = this.#options;
     const wasOpen = response.isOpen;
-    received(bytes.length);
+    this.#silentChecks = 0;
+    received(end - start);
     try {
-      response.read(bytes);
+      response.read(bytes, start, end);
     } catch (error) {
       this.#socket!.destroy(error as Error);
     }

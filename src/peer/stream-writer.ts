@@ -1,17 +1,28 @@
 /**
  * The sending end of a stream that a peer has opened. Raft messages are written as the body of an HTTP response that
- * never ends. All messages added in one event loop turn are sent with one write.
+ * never ends. All messages added before a `flush` are sent with one write.
  *
  * At most `waitingBytesMax` unsent bytes are buffered. Beyond that, messages are dropped and Raft is notified.
  */
-import type { ServerResponse } from "node:http";
-import type { Socket } from "node:net";
+import type { PeerSocket, PeerSocketListener } from "../platform/native/index.js";
 import type { Message } from "../raft/index.js";
-import { chunkData } from "./chunk-buffer.js";
-import type { EncodedEntries } from "./entry-codec.js";
+import { chunkHeadBytes } from "./chunk-buffer.js";
 import { StreamEncoder, type StreamKind } from "./stream-codec.js";
 
 const waitingBytesMax = 32 << 20;
+
+/** A peer's request to open a stream, which has passed all checks. */
+export interface StreamRequest {
+  /** Takes over the connection and sends the response headers. */
+  readonly accept: (listener: PeerSocketListener) => PeerSocket;
+  /**
+   * Whether the response uses chunked transfer encoding. False for an HTTP/1.0 request, as nginx sends by default: that
+   * body ends when the connection closes.
+   */
+  readonly isChunked: boolean;
+  /** Whether the peer accepts an LMDB file as a snapshot. */
+  readonly acceptsLmdb: boolean;
+}
 
 interface StreamWriterHooks {
   readonly established: () => void;
@@ -22,28 +33,17 @@ interface StreamWriterHooks {
 
 export class StreamWriter {
   readonly #kind: StreamKind;
-  readonly #encoded: EncodedEntries;
   readonly #hooks: StreamWriterHooks;
-  readonly #heartbeat: NodeJS.Timeout;
-  /**
-   * The socket of the open response. Chunks are written to it directly, which avoids ServerResponse's allocations per
-   * write.
-   */
-  #socket: Socket | null = null;
+  #socket: PeerSocket | null = null;
   #encoder: StreamEncoder;
-  /**
-   * Whether the response uses chunked transfer encoding. False for an HTTP/1.0 request, as nginx sends by default: that
-   * body ends when the connection closes.
-   */
   #isChunked = true;
+  /** Whether anything was written since the last `keepAlive`. */
+  #hasWritten = false;
 
-  constructor(kind: StreamKind, encoded: EncodedEntries, heartbeatMs: number, hooks: StreamWriterHooks) {
+  constructor(kind: StreamKind, hooks: StreamWriterHooks) {
     this.#kind = kind;
-    this.#encoded = encoded;
     this.#hooks = hooks;
-    this.#encoder = new StreamEncoder(kind, encoded);
-    this.#heartbeat = setInterval(() => this.#sendHeartbeat(), heartbeatMs);
-    this.#heartbeat.unref();
+    this.#encoder = new StreamEncoder(kind);
   }
 
   /** Whether a connection is attached, so that messages can be added. */
@@ -51,48 +51,58 @@ export class StreamWriter {
     return this.#socket !== null;
   }
 
-  /** Switches the stream to this response, whose headers have already been sent, and closes the previous connection. */
-  attach({ socket, chunkedEncoding }: ServerResponse): void {
-    if (socket === null) return;
-    this.#isChunked = chunkedEncoding;
-    const previous = this.#socket;
-    this.#socket = socket;
-    this.#encoder = new StreamEncoder(this.#kind, this.#encoded);
-    previous?.destroy();
-    socket.on("close", () => {
-      if (this.#socket !== socket) return;
-      this.#socket = null;
-      this.#hooks.lost(socket.writableLength + this.#encoder.length > 0);
+  /** Switches the stream to a new connection, and closes the previous one. */
+  attach({ accept, isChunked }: StreamRequest): void {
+    this.#socket?.destroy();
+    const socket = accept({
+      // The peer sends nothing after its request.
+      received: () => {},
+      closed: (_error, hasLostBytes) => {
+        if (this.#socket !== socket) return;
+        this.#socket = null;
+        this.#hooks.lost(hasLostBytes);
+      },
     });
+    this.#socket = socket;
+    this.#isChunked = isChunked;
+    this.#encoder = new StreamEncoder(this.#kind);
     this.#hooks.established();
   }
 
   /** Buffers a message. Returns false, and drops it, if there is no connection or the peer is reading too slowly. */
   add(message: Message): boolean {
-    if (this.#socket === null || this.#socket.writableLength + this.#encoder.length > waitingBytesMax) return false;
-    this.#encoder.add(message);
+    const encoder = this.#encoder;
+    if (this.#socket === null || this.#socket.unsentBytes + encoder.output.length > waitingBytesMax) return false;
+    encoder.add(message);
     return true;
   }
 
-  /** Writes the buffered messages. */
-  flush(): void {
-    if (this.#socket === null || this.#encoder.length === 0) return;
-    const encoder = this.#encoder;
-    const chunk = encoder.takeChunk();
-    this.#socket.write(this.#isChunked ? chunk : chunkData(chunk), () => encoder.recycle(chunk));
-    this.#hooks.sent(chunk.length);
+  /** Writes the buffered messages. With a `walToken`, the WAL's thread writes them once that token is durable. */
+  flush(walToken?: number): void {
+    const socket = this.#socket;
+    const { output } = this.#encoder;
+    if (socket === null || output.length === 0) return;
+    const bytes = this.#isChunked ? output.bytes : output.bytes.subarray(chunkHeadBytes);
+    const length = this.#isChunked ? output.frame() : output.length;
+    if (walToken === undefined) {
+      socket.write(bytes, length);
+      this.#hasWritten = true;
+    } else socket.writeWhenDurable(bytes, length, walToken);
+    output.clear();
+    this.#hooks.sent(length);
+  }
+
+  /** Sends a link heartbeat if nothing was written since the last call. */
+  keepAlive(): void {
+    if (!this.#hasWritten && this.#socket?.unsentBytes === 0) {
+      this.#encoder.heartbeat();
+      this.flush();
+    }
+    this.#hasWritten = false;
   }
 
   stop(): void {
-    clearInterval(this.#heartbeat);
-    const socket = this.#socket;
+    this.#socket?.destroy();
     this.#socket = null;
-    socket?.destroy();
-  }
-
-  #sendHeartbeat(): void {
-    if (this.#socket === null || this.#socket.writableNeedDrain) return;
-    this.#encoder.heartbeat();
-    this.flush();
   }
 }

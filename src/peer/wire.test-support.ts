@@ -1,11 +1,8 @@
 /** Passes Raft messages through the real stream encoder and decoder, so that tests see them as a peer would. */
 import { MessageType, type Message } from "../raft/index.js";
-import { EncodedEntries } from "./entry-codec.js";
+import { chunkHeadBytes } from "./chunk-buffer.js";
 import { decodeMessage, encodeMessage } from "./message-codec.js";
 import { StreamDecoder, StreamEncoder, StreamKind } from "./stream-codec.js";
-
-/** Size of the framing before and after the data of an HTTP/1.1 chunk. */
-const [chunkHeadBytes, chunkTailBytes] = [10, 2];
 
 interface Stream {
   readonly encoder: StreamEncoder;
@@ -14,23 +11,20 @@ interface Stream {
 
 /** The outgoing streams of one member. */
 export class Wire {
-  readonly #encoded = new EncodedEntries();
+  readonly #decoded: Message[] = [];
   readonly #streams = new Map<string, Stream>();
 
   roundTrip(m: Message): Message {
     const { encoder, decoder } = this.#streamOf(m);
     encoder.add(m);
-    this.#encoded.clear();
-    const chunk = encoder.takeChunk();
-    const read: Message[] = [];
-    decoder.read(chunk.subarray(chunkHeadBytes, -chunkTailBytes), (each) => read.push(each));
-    encoder.recycle(chunk);
-    return read[0]!;
+    decoder.read(encoder.output.bytes, chunkHeadBytes, encoder.output.end);
+    encoder.output.clear();
+    return this.#decoded.pop()!;
   }
 
   /** Round-trips a MsgSnap, which is not sent on a stream but in the request that carries the snapshot file. */
   roundTripSnapshot(m: Message): Message {
-    return decodeMessage(encodeMessage(m, this.#encoded));
+    return decodeMessage(encodeMessage(m));
   }
 
   #streamOf({ type, from, to }: Message): Stream {
@@ -39,8 +33,8 @@ export class Wire {
     const found = this.#streams.get(name);
     if (found !== undefined) return found;
     const stream = {
-      encoder: new StreamEncoder(kind, this.#encoded),
-      decoder: new StreamDecoder(kind, { from, to }),
+      encoder: new StreamEncoder(kind),
+      decoder: new StreamDecoder(kind, { from, to }, (each) => this.#decoded.push(each)),
     };
     this.#streams.set(name, stream);
     return stream;

@@ -5,7 +5,7 @@
 import { fail } from "../platform/base/index.js";
 import { restoreConfState } from "./conf-change.js";
 import { switchToConf } from "./membership.js";
-import { MessageType, type Message } from "./message.js";
+import { blankMessage, lastIndexOf, MessageType, type Message } from "./message.js";
 import type { Raft, StepResult } from "./raft.js";
 import { none, Role, type Snapshot } from "./types.js";
 
@@ -16,7 +16,7 @@ import { none, Role, type Snapshot } from "./types.js";
 export function handleAppend(raft: Raft, m: Message): StepResult {
   const { log } = raft;
   if (m.index < log.committed) {
-    raft.sendAfterAppend({ type: MessageType.AppResp, to: m.from, index: log.committed });
+    raft.acknowledge(m.from, log.committed);
     return "ok";
   }
   if (!log.matches(m.index, m.logTerm)) {
@@ -30,9 +30,11 @@ export function handleAppend(raft: Raft, m: Message): StepResult {
     if (conflict <= log.lastIndex) raft.logger.info("replacing conflicting entries", { index: conflict });
     log.append(m.entries, conflict);
   }
-  const lastNew = m.entries.length === 0 ? m.index : m.entries.at(-1)!.lastIndex;
-  log.commitTo(Math.min(m.commit, lastNew));
-  raft.sendAfterAppend({ type: MessageType.AppResp, to: m.from, index: lastNew });
+  const lastNew = lastIndexOf(m);
+  const commit = Math.min(m.commit, lastNew);
+  const isOnlyCommit = m.entries.length === 0 && commit > log.committed && lastNew === raft.acknowledgedIndex;
+  log.commitTo(commit);
+  if (!isOnlyCommit || raft.config.omitRepeatedAcknowledgments !== true) raft.acknowledge(m.from, lastNew);
   return "ok";
 }
 
@@ -61,7 +63,9 @@ export function handleHeartbeat(raft: Raft, m: Message): StepResult {
   // must not vote or respond again.
   if (m.commit > raft.log.lastIndex) return "commitBeyondLog";
   raft.log.commitTo(m.commit);
-  raft.send({ type: MessageType.HeartbeatResp, to: m.from, context: m.context });
+  const response = blankMessage(MessageType.HeartbeatResp, raft.id, m.from, raft.term);
+  response.context = m.context;
+  raft.messages.push(response);
   return "ok";
 }
 
@@ -70,7 +74,7 @@ export function handleSnapshot(raft: Raft, m: Message): StepResult {
   const restored = restore(raft, snapshot);
   const index = restored ? raft.log.lastIndex : raft.log.committed;
   raft.logger.info(restored ? "restored snapshot" : "ignored snapshot", { index: snapshot.index, term: snapshot.term });
-  raft.sendAfterAppend({ type: MessageType.AppResp, to: m.from, index });
+  raft.acknowledge(m.from, index);
   return "ok";
 }
 

@@ -70,6 +70,12 @@ export interface RawNodeConfig {
    * that cannot win does not delay the rest.
    */
   readonly staggerElections?: boolean;
+  /**
+   * A follower does not respond to an empty append that only advances its commit index, if it has already acknowledged
+   * the same entries. A leader that missed that acknowledgment sends another append after a heartbeat, and gets a
+   * response then, because the commit index cannot advance forever without new entries.
+   */
+  readonly omitRepeatedAcknowledgments?: boolean;
   /** Make a leader step down as soon as it is removed or demoted to learner. etcd leaves this off. */
   readonly stepDownOnRemoval?: boolean;
   readonly prng: Prng;

@@ -4,7 +4,7 @@
  */
 import { handleAppend, handleHeartbeat, handleSnapshot } from "./append.js";
 import { CampaignType, hup } from "./election.js";
-import { MessageType, type Message } from "./message.js";
+import { blankMessage, MessageType, type Message } from "./message.js";
 import type { Raft, StepResult } from "./raft.js";
 import { none } from "./types.js";
 
@@ -30,7 +30,7 @@ export function stepFollower(raft: Raft, m: Message): StepResult {
       return "ok";
     case MessageType.ReadIndex:
       // Without a leader the request is dropped, and the requester retries.
-      if (raft.lead !== none) raft.send({ ...m, to: raft.lead });
+      if (raft.lead !== none) forward(raft, m);
       return "ok";
     case MessageType.ReadIndexResp:
       raft.readStates.push({ index: m.index, context: m.entries[0]!.bytes });
@@ -53,8 +53,15 @@ function noteLeaderContact(raft: Raft, m: Message): void {
 function forwardProposal(raft: Raft, m: Message): StepResult {
   if (raft.lead === none) return "noLeader";
   if (raft.config.disableProposalForwarding === true) return "forwardingDisabled";
-  raft.send({ ...m, to: raft.lead });
+  forward(raft, m);
   return "ok";
+}
+
+/** Forwards a proposal or read to the leader, under the original sender's ID and without a term. */
+function forward(raft: Raft, { type, from, entries }: Message): void {
+  const forwarded = blankMessage(type, from, raft.lead, 0);
+  forwarded.entries = entries;
+  raft.messages.push(forwarded);
 }
 
 function forwardTransfer(raft: Raft, m: Message): StepResult {

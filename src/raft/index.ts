@@ -36,7 +36,16 @@ export {
 } from "./conf-change.js";
 export { RaftConfigError, RaftStateError, type InitialState, type RawNodeConfig } from "./config.js";
 export { entryCount } from "./entry-size.js";
-export { localAppendThread, localApplyThread, message, messageName, MessageType, type Message } from "./message.js";
+export {
+  blankMessage,
+  lastIndexOf,
+  localAppendThread,
+  localApplyThread,
+  message,
+  messageName,
+  MessageType,
+  type Message,
+} from "./message.js";
 export { Progress, ProgressState, progressStateNames } from "./progress.js";
 export { jointIndex, jointVote, majorityIndex, majorityVote, VoteResult } from "./quorum.js";
 export { type StepResult } from "./raft.js";

@@ -102,6 +102,37 @@ export function messageFrom(from: bigint, term: number, fields: MessageFields): 
   };
 }
 
+/** A message that is still being built. */
+type DraftMessage = { -readonly [Field in keyof Message]: Message[Field] };
+
+/**
+ * Creates a message whose other fields the caller sets before it passes it on. Code that runs for every request uses
+ * this, because `message` reads objects of many shapes, which is slow.
+ */
+export function blankMessage(type: MessageType, from: bigint, to: bigint, term: number): DraftMessage {
+  return {
+    type,
+    to,
+    from,
+    term,
+    logTerm: 0,
+    index: 0,
+    entries: noEntries,
+    commit: 0,
+    snapshot: null,
+    reject: false,
+    rejectHint: 0,
+    context: null,
+    vote: 0n,
+    responses: noMessages,
+  };
+}
+
+/** Returns the index of a MsgApp's last entry, or of the entry that precedes it if it has none. */
+export function lastIndexOf({ index, entries }: Message): number {
+  return entries.length === 0 ? index : entries[entries.length - 1]!.lastIndex;
+}
+
 /** Returns whether a message type is local, and so must never arrive from the network. */
 export function isLocalType(type: MessageType): boolean {
   switch (type) {

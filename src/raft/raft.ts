@@ -9,7 +9,7 @@ import { assert, fail, silentLogger, type EntryBatch, type Logger, type Prng } f
 import { restoreConfState } from "./conf-change.js";
 import { RaftStateError, type RawNodeConfig } from "./config.js";
 import { RaftLog } from "./log.js";
-import { messageFrom, MessageType, type Message, type MessageFields } from "./message.js";
+import { blankMessage, messageFrom, MessageType, type Message, type MessageFields } from "./message.js";
 import { ReadOnly } from "./read-only.js";
 import { Tracker } from "./tracker.js";
 import { none, Role, roleNames, type ReadState, type SoftState } from "./types.js";
@@ -80,6 +80,8 @@ export class Raft {
   pendingConfIndex = 0;
   /** The index up to which the active configuration includes all changes. */
   confIndex = 0;
+  /** The index of this follower's last acknowledgment in the current term, or 0. */
+  acknowledgedIndex = 0;
   /** Approximate payload bytes in this leader's log that are not applied yet. */
   uncommittedSize = 0;
 
@@ -250,6 +252,7 @@ export class Raft {
       if (member.id === this.id) member.match = this.log.lastIndex;
     }
     this.pendingConfIndex = 0;
+    this.acknowledgedIndex = 0;
     this.uncommittedSize = 0;
     this.readOnly.reset();
     this.earlyReads = [];
@@ -285,6 +288,14 @@ export class Raft {
     this.messagesAfterAppend.push(messageFrom(this.id, this.#term, fields));
   }
 
+  /** Queues the acknowledgment that this member's log matches the leader's up to `index`. See `sendAfterAppend`. */
+  acknowledge(leader: bigint, index: number): void {
+    const acknowledgment = blankMessage(MessageType.AppResp, this.id, leader, this.#term);
+    acknowledgment.index = index;
+    this.acknowledgedIndex = index;
+    this.messagesAfterAppend.push(acknowledgment);
+  }
+
   /**
    * Appends entries as the leader, assigning their term and index. The leader acknowledges them to itself once they are
    * durable (thesis §10.2.1).
@@ -298,7 +309,7 @@ export class Raft {
       next += batch.count;
     }
     this.log.append(stamped, this.log.lastIndex + 1);
-    this.sendAfterAppend({ type: MessageType.AppResp, to: this.id, index: this.log.lastIndex });
+    this.acknowledge(this.id, this.log.lastIndex);
   }
 
   /**

@@ -18,7 +18,15 @@ import { checkConfig, type RawNodeConfig } from "./config.js";
 import { ConfChangeTransition, type ConfChangeV2 } from "./conf-change.js";
 import { leaderExited, startCampaign } from "./election.js";
 import { applyConfChange } from "./membership.js";
-import { localAppendThread, localApplyThread, message, MessageType, noMessages, type Message } from "./message.js";
+import {
+  blankMessage,
+  localAppendThread,
+  localApplyThread,
+  message,
+  MessageType,
+  noMessages,
+  type Message,
+} from "./message.js";
 import { Raft, type StepResult } from "./raft.js";
 import type { Progress } from "./progress.js";
 import { step, tick } from "./step.js";
@@ -160,7 +168,9 @@ export class RawNode {
   }
 
   #stepLocal(type: MessageType, entries: readonly EntryBatch[]): StepResult {
-    return step(this.#raft, message({ type, to: none, from: this.#raft.id, entries }));
+    const request = blankMessage(type, this.#raft.id, none, 0);
+    request.entries = entries;
+    return step(this.#raft, request);
   }
 
   /** Validates and processes a message from a peer. */
@@ -246,6 +256,20 @@ export class RawNode {
     this.#raft.log.compact(index);
   }
 
+  /**
+   * Whether Raft could make progress now if it learned that its pending log writes are durable. If not, the host may
+   * delay reporting them until the next input. A follower's acknowledgments are the host's concern.
+   */
+  get awaitsOwnLog(): boolean {
+    const { id, role, log, tracker } = this.#raft;
+    if (log.committed > log.stable) return true;
+    if (role !== Role.Leader) return role !== Role.Follower;
+    const { members, confState } = tracker;
+    const ownMatch = tracker.progressOf(id)?.match ?? 0;
+    for (let i = 0; i < members.length; i++) if (members[i]!.match > ownMatch) return true;
+    return confState.voters.length === 1;
+  }
+
   hasReady(): boolean {
     const raft = this.#raft;
     const { log } = raft;
@@ -286,55 +310,48 @@ export class RawNode {
     const readStates = raft.readStates.length > 0 ? raft.readStates : noReadStates;
     const mustSync = entries.length > 0 || this.#mustSyncHardState();
     const appendResponse = this.#storageAppendResponse(snapshot);
-    const afterAppend = raft.messagesAfterAppend;
-    const apply = committed.length > 0 ? this.#applyMessage(committed) : null;
-    let { messages } = raft;
+    let apply = committed.length > 0 ? this.#applyMessage(committed) : null;
     let append: Message | null = null;
-    if (this.#async) {
-      const responses = appendResponse === null ? afterAppend : [...afterAppend, appendResponse];
-      const needed = entries.length > 0 || hardState !== null || snapshot !== null || afterAppend.length > 0;
-      if (needed) append = this.#appendMessage({ entries, hardState, snapshot, responses });
-    } else {
+    let messages = raft.messages.length > 0 ? raft.messages : noMessages;
+    const afterAppend = raft.messagesAfterAppend;
+    if (raft.messages.length > 0) raft.messages = [];
+    if (!this.#async) {
+      raft.messagesAfterAppend = [];
       messages = [...messages, ...afterAppend.filter((m) => m.to !== raft.id)];
       this.#onAdvance = [
         ...afterAppend.filter((m) => m.to === raft.id),
         ...(appendResponse === null ? noMessages : [appendResponse]),
         ...(apply === null ? noMessages : apply.responses),
       ];
+      apply = null;
+    } else if (entries.length > 0 || hardState !== null || snapshot !== null || afterAppend.length > 0) {
+      raft.messagesAfterAppend = [];
+      if (appendResponse !== null) afterAppend.push(appendResponse);
+      append = this.#appendMessage(entries, hardState, snapshot, afterAppend);
     }
-    this.#accept({ softState, hardState, committed });
-    const work = this.#async ? { append, apply } : { append: null, apply: null };
-    return { softState, hardState, readStates, entries, snapshot, committed, messages, ...work, mustSync };
-  }
-
-  /** Marks the work that `ready` returns as handed out. */
-  #accept(ready: Pick<Ready, "softState" | "hardState" | "committed">): void {
-    const raft = this.#raft;
-    if (ready.softState !== null) this.#lastSoftState = ready.softState;
-    if (ready.hardState !== null) this.#lastHardState = ready.hardState;
-    raft.messages = [];
-    raft.messagesAfterAppend = [];
-    raft.readStates = [];
-    raft.log.acceptUnstable();
-    if (ready.committed.length > 0) raft.log.acceptApplying(ready.committed, !this.#async);
+    if (softState !== null) this.#lastSoftState = softState;
+    if (hardState !== null) this.#lastHardState = hardState;
+    if (readStates.length > 0) raft.readStates = [];
+    log.acceptUnstable();
+    if (committed.length > 0) log.acceptApplying(committed, !this.#async);
+    return { softState, hardState, readStates, entries, snapshot, committed, messages, append, apply, mustSync };
   }
 
   #appendMessage(
-    work: Pick<Message, "entries" | "snapshot" | "responses"> & { readonly hardState: HardState | null },
+    entries: readonly EntryBatch[],
+    hardState: HardState | null,
+    snapshot: Snapshot | null,
+    responses: readonly Message[],
   ): Message {
-    const { hardState, entries, snapshot, responses } = work;
-    const from = this.#raft.id;
-    return message({
-      type: MessageType.StorageAppend,
-      to: localAppendThread,
-      from,
-      entries,
-      snapshot,
-      responses,
-      term: hardState?.term ?? 0,
-      vote: hardState?.vote ?? none,
-      commit: hardState?.commit ?? 0,
-    });
+    const append = blankMessage(MessageType.StorageAppend, this.#raft.id, localAppendThread, 0);
+    append.entries = entries;
+    append.snapshot = snapshot;
+    append.responses = responses;
+    if (hardState === null) return append;
+    append.term = hardState.term;
+    append.vote = hardState.vote;
+    append.commit = hardState.commit;
+    return append;
   }
 
   /**
@@ -346,21 +363,21 @@ export class RawNode {
   #storageAppendResponse(snapshot: Snapshot | null): Message | null {
     const { log, term, id } = this.#raft;
     if (!log.hasUnstable && snapshot === null) return null;
-    return message({
-      type: MessageType.StorageAppendResp,
-      to: id,
-      from: localAppendThread,
-      term,
-      index: log.hasUnstable ? log.lastIndex : 0,
-      logTerm: log.hasUnstable ? log.lastTerm : 0,
-      snapshot,
-    });
+    const response = blankMessage(MessageType.StorageAppendResp, localAppendThread, id, term);
+    response.snapshot = snapshot;
+    if (!log.hasUnstable) return response;
+    response.index = log.lastIndex;
+    response.logTerm = log.lastTerm;
+    return response;
   }
 
   #applyMessage(entries: readonly EntryBatch[]): Message {
-    const from = this.#raft.id;
-    const response = message({ type: MessageType.StorageApplyResp, to: from, from: localApplyThread, entries });
-    return message({ type: MessageType.StorageApply, to: localApplyThread, from, entries, responses: [response] });
+    const response = blankMessage(MessageType.StorageApplyResp, localApplyThread, this.#raft.id, 0);
+    response.entries = entries;
+    const apply = blankMessage(MessageType.StorageApply, this.#raft.id, localApplyThread, 0);
+    apply.entries = entries;
+    apply.responses = [response];
+    return apply;
   }
 
   /** Synchronous mode only: reports that the last Ready's work is durable and applied. */

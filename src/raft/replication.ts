@@ -4,7 +4,7 @@
  */
 import { fail } from "../platform/base/index.js";
 import { entryCount, payloadSize } from "./entry-size.js";
-import { MessageType, noEntries } from "./message.js";
+import { blankMessage, MessageType, noEntries } from "./message.js";
 import { ProgressState, type Progress } from "./progress.js";
 import type { Raft } from "./raft.js";
 
@@ -25,7 +25,12 @@ export function maybeSendAppend(raft: Raft, to: Progress, sendIfEmpty: boolean):
   const entries = throttled || upToDate ? noEntries : log.entriesFrom(to.next, raft.config.maxSizePerMessage);
   if (entries.length === 0 && !sendIfEmpty) return false;
   const commit = log.committed;
-  raft.send({ type: MessageType.App, to: to.id, index, logTerm: log.termOrZero(index), entries, commit });
+  const append = blankMessage(MessageType.App, raft.id, to.id, raft.term);
+  append.index = index;
+  append.logTerm = log.termOrZero(index);
+  append.entries = entries;
+  append.commit = commit;
+  raft.messages.push(append);
   to.sentEntries(entryCount(entries), payloadSize(entries));
   to.sentCommit = commit;
   return true;
@@ -66,7 +71,10 @@ export function broadcastHeartbeat(raft: Raft): void {
     if (member.id === raft.id) continue;
     // Cap the commit index at what the follower is known to have, because its log may differ beyond that (paper §5.3).
     const commit = Math.min(member.match, raft.log.committed);
-    raft.send({ type: MessageType.Heartbeat, to: member.id, commit, context });
+    const heartbeat = blankMessage(MessageType.Heartbeat, raft.id, member.id, raft.term);
+    heartbeat.commit = commit;
+    heartbeat.context = context;
+    raft.messages.push(heartbeat);
     member.sentCommit = commit;
   }
 }

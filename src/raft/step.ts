@@ -136,6 +136,8 @@ function tickElection(raft: Raft): void {
   const { ignoredPreVote } = raft;
   if (ignoredPreVote !== null && --ignoredPreVote.ticksLeft === 0) raft.ignoredPreVote = null;
   raft.electionElapsed += 1;
+  // Most ticks follow a heartbeat. They need not work out this member's position in the campaign order.
+  if (raft.electionElapsed === 1 && raft.lead !== none) return;
   if (!raft.promotable || raft.electionElapsed < electionTimeout(raft)) return;
   raft.electionElapsed = 0;
   startCampaign(raft);

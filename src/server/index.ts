@@ -37,7 +37,7 @@ export { addServerMetrics } from "./member/metrics.js";
 export { Permission } from "../apply/index.js";
 export { anonymousCaller, type Callers, invalidTokenCaller } from "./requests/callers.js";
 export type { MemberSnapshots, OpenSnapshot } from "./raft/snapshot-sender.js";
-export { PeerService, type PeerServiceOptions } from "./member/peer-service.js";
+export { PeerService } from "./member/peer-service.js";
 export { Defragmentations, type DefragmentListener } from "./maintenance/defragmentations.js";
 export { Replies, type ErrorSink } from "./requests/replies.js";
 export type { LeaseListener } from "./leases/lease-keeper.js";

@@ -1,4 +1,4 @@
-/** Tests /health and /readyz of a member whose database is on a frozen file system while its WAL still works. */
+/** Tests a member whose database or WAL is on a frozen file system. */
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -50,4 +50,38 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
   disk.thaw();
   await until(isHealthy, "the member is healthy again");
   assert.equal(await get("/readyz"), "200 ok");
+});
+
+test("a single member serves reads while its WAL's disk is frozen", async (t) => {
+  const directory = await temporaryDir();
+  const mount = join(directory.path, "disk");
+  await mkdir(mount);
+  const disk = FreezableDisk.mount(mount, `${mount}.image`, 400);
+  let member: Member | null = null;
+  t.after(async () => {
+    if (typeof disk !== "string") disk.unmount();
+    await member?.kill();
+    await directory.remove();
+  });
+  if (typeof disk === "string") return t.skip(disk);
+  // Without fsync, the disk appears fast until it freezes, however busy the machine is.
+  const flags = [`--wal-dir=${join(mount, "wal")}`, "--unsafe-no-fsync"];
+  member = await Member.start(await optionsWithFixedIds(ourCommand(), join(directory.path, "data"), flags));
+  const { port } = member;
+  const key = base64("key");
+  for (let i = 0; i < 50; i++) await callAt(port, "KV/Put", { key, value: base64("before") });
+
+  disk.freeze();
+  const put = callAt(port, "KV/Put", { key, value: base64("after") });
+  const client = new HttpClient(port);
+  t.after(() => client.close());
+  const isPending = async (): Promise<boolean> =>
+    /^etcd_server_proposals_pending 1$/m.test((await client.send({ method: "GET", path: "/metrics" })).body.toString());
+  await until(isPending, "the put waits for the disk");
+  for (const serializable of [true, false])
+    assert.match(JSON.stringify(await callAt(port, "KV/Range", { key, serializable })), new RegExp(base64("before")));
+
+  disk.thaw();
+  await put;
+  assert.match(JSON.stringify(await callAt(port, "KV/Range", { key })), new RegExp(base64("after")));
 });

@@ -42,10 +42,15 @@ export class ApplySide implements MemberApply {
     return this.#held.length > 0;
   }
 
-  entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number): void {
+  entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number, canWait: boolean): void {
     this.#hooks.onEntriesSent(batch, callIds);
     this.#writer.entries(batch, callIds, 0, raftTerm, startMs);
-    this.#send();
+    const { bytes, length } = this.#writer;
+    if (!canWait || this.blocked || !this.toApply.sendQuietly(bytes, length)) this.#send();
+  }
+
+  wake(): void {
+    this.toApply.wake();
   }
 
   install(index: number, term: number): void {

@@ -21,14 +21,22 @@ export class SimulatedMailbox {
   }
 
   send(bytes: Uint8Array, length: number): boolean {
+    const isSent = this.sendQuietly(bytes, length);
+    this.wake();
+    return isSent;
+  }
+
+  sendQuietly(bytes: Uint8Array, length: number): boolean {
     if (this.#bytes > 0 && this.#bytes + length > capacityBytes) return false;
     this.#messages.push(copyOf(bytes, 0, length));
     this.#bytes += length;
-    if (!this.#woken) {
-      this.#woken = true;
-      this.#receiver.run(this.#random.around(0.02), this.#onWake);
-    }
     return true;
+  }
+
+  wake(): void {
+    if (this.#woken || this.#messages.length === 0) return;
+    this.#woken = true;
+    this.#receiver.run(this.#random.around(0.02), this.#onWake);
   }
 
   /**

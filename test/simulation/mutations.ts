@@ -10,13 +10,7 @@ const raftMutations: readonly Mutation[] = [
   {
     name: "vote not persisted",
     rule: "term and vote are durable before they take effect (figure 2)",
-    edits: [
-      edit(
-        "server/raft/raft-loop",
-        "if (message.entries.length > 0 || voteChanged)",
-        "if (message.entries.length > 0)",
-      ),
-    ],
+    edits: [edit("server/raft/raft-loop", "if (entries.length > 0 || voteChanged)", "if (entries.length > 0)")],
   },
   {
     name: "vote forgotten at a restart",
@@ -40,7 +34,7 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "raft/append",
-        "raft.sendAfterAppend({ type: MessageType.AppResp, to: m.from, index: lastNew });",
+        "raft.acknowledge(m.from, lastNew);",
         "raft.send({ type: MessageType.AppResp, to: m.from, index: lastNew });",
       ),
     ],
@@ -51,8 +45,8 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "raft/raft",
-        "this.sendAfterAppend({ type: MessageType.AppResp, to: this.id, index: this.log.lastIndex });",
-        "this.tracker.progressOf(this.id).maybeUpdate(this.log.lastIndex); this.sendAfterAppend({ type: MessageType.AppResp, to: this.id, index: this.log.lastIndex });",
+        "this.acknowledge(this.id, this.log.lastIndex);",
+        "this.tracker.progressOf(this.id).maybeUpdate(this.log.lastIndex); this.acknowledge(this.id, this.log.lastIndex);",
       ),
     ],
   },
@@ -64,6 +58,17 @@ const raftMutations: readonly Mutation[] = [
         "server/raft/raft-loop",
         "if (this.#durableToken === this.#token)",
         "this.#durableToken = this.#token;\n        if (true)",
+      ),
+    ],
+  },
+  {
+    name: "acknowledgment tied to the previous write",
+    rule: "the WAL's thread sends an acknowledgment only after the write that it covers",
+    edits: [
+      edit(
+        "server/raft/raft-loop",
+        "acknowledgeWhenDurable(response, this.#token,",
+        "acknowledgeWhenDurable(response, this.#token - 1,",
       ),
     ],
   },
@@ -302,7 +307,7 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "raft/append",
-        "raft.sendAfterAppend({ type: MessageType.AppResp, to: m.from, index });",
+        "raft.acknowledge(m.from, index);",
         "raft.send({ type: MessageType.AppResp, to: m.from, index });",
       ),
     ],

@@ -36,6 +36,8 @@ export class SimulatedFile implements SnapshotBytes {
 export class SimulatedPeers implements PeerNetwork {
   readonly #process: MemberProcess;
   readonly #wire = new Wire();
+  readonly #deferred: { readonly acknowledgment: Message; readonly walToken: number }[] = [];
+  #durableToken = -1;
   /** Null before the member starts listening and after it stops. */
   handler: PeerHandler | null = null;
 
@@ -55,6 +57,24 @@ export class SimulatedPeers implements PeerNetwork {
       member.world.checker.sent(member, message);
       member.world.network.send(member, this.#wire.roundTrip(message));
     }
+  }
+
+  /** Nothing to do, because the simulated WAL calls `walSynced`. */
+  followWal(): void {}
+
+  acknowledgeWhenDurable(acknowledgment: Message, walToken: number): boolean {
+    // Sometimes act as if the stream were closed.
+    if (this.#process.member.world.netRandom.oneIn(8)) return false;
+    this.#deferred.push({ acknowledgment, walToken });
+    this.walSynced(this.#durableToken);
+    return true;
+  }
+
+  /** Sends the acknowledgments that waited for `token` or an earlier one. */
+  walSynced(token: number): void {
+    this.#durableToken = token;
+    while (this.#deferred.length > 0 && this.#deferred[0]!.walToken <= token)
+      this.send([this.#deferred.shift()!.acknowledgment]);
   }
 
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void {

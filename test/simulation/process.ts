@@ -18,7 +18,6 @@ import {
   PeerService,
   type MemberSnapshots,
   type OpenSnapshot,
-  type PeerServiceOptions,
 } from "../../src/server/index.js";
 import {
   Bucket,
@@ -52,6 +51,7 @@ export class MemberProcess {
   readonly peers = new SimulatedPeers(this);
   readonly #walWriter: Thread;
   readonly #flusher: Thread;
+  readonly #arrived: Message[] = [];
   #core: MemberCore | null = null;
   #apply: ApplySide | null = null;
   #applyThread: ApplyThread | null = null;
@@ -176,7 +176,7 @@ export class MemberProcess {
       writer: this.#walWriter,
       owner: this.main,
       faultPoint: (point) => this.member.faultPoint(point),
-      synced: () => {},
+      synced: (token) => this.peers.walSynced(token),
       noteFault: (what) => world.faultCounts.note(what),
       released: (index) => world.checker.released(this.member, index, this.member.backend.flushedIndex),
     });
@@ -310,7 +310,8 @@ export class MemberProcess {
     const wal = this.#wal!;
     const removed = (): void => member.onRemoved();
     Object.assign(this.#apply!.progress, { appliedIndex: ready.consistentIndex, flushedIndex: ready.consistentIndex });
-    this.#core = new MemberCore(
+    this.#core = new ObservedCore(
+      this,
       {
         config: { ...world.config, name: member.name },
         identity,
@@ -320,6 +321,8 @@ export class MemberProcess {
             if (work.hardState !== null) world.checker.hardStateWritten(member, work.hardState);
             wal.append(work);
           },
+          setQuiet: (isQuiet) => wal.setQuiet(isQuiet),
+          poll: () => wal.poll(),
           appendSnapshotMark: (mark, token) => void wal.appendSnapshotMark(mark, token),
           appendInstall: (mark, hardState, token) => void wal.appendInstall(mark, hardState, token),
           release: (index) => wal.release(index),
@@ -343,9 +346,7 @@ export class MemberProcess {
       { log, ready, logBytesMax: world.scenario.logBytesMax },
     );
     this.calls.start(this.#core);
-    this.peers.attach(
-      new ObservedPeerService(this, { core: this.#core, identity, snapshots: this.#snapshots, removed }),
-    );
+    this.peers.attach(new PeerService({ core: this.#core, identity, snapshots: this.#snapshots, removed }));
     this.#core.start();
     this.#tick();
     this.calls.wake();
@@ -427,30 +428,32 @@ export class MemberProcess {
 
   /** Called when a message from a peer arrives. */
   deliver(message: Message): void {
+    // Messages that arrive while the main thread is busy are delivered together.
+    if (this.#arrived.push(message) > 1) return;
     this.main.run(0, () => {
-      if (this.#core === null || this.#stopping) return;
-      this.peers.handler!.receive(message);
+      const messages = this.#arrived.splice(0);
+      if (this.#core !== null && !this.#stopping) this.peers.handler!.receive(messages);
+      if (this.#core !== null) this.#traceRole();
     });
   }
 
   /** Called with the result of stepping a message into Raft. */
   received(message: Message, result: StepResult): void {
-    this.#traceRole();
     this.member.world.received(this.member, message, result);
   }
 }
 
-/** The member's real `PeerService`, extended to report the result of each message to the simulation. */
-class ObservedPeerService extends PeerService {
+/** The member's real core, extended to report the result of each message to the simulation. */
+class ObservedCore extends MemberCore {
   readonly #process: MemberProcess;
 
-  constructor(process: MemberProcess, options: PeerServiceOptions) {
-    super(options);
+  constructor(process: MemberProcess, ...parameters: ConstructorParameters<typeof MemberCore>) {
+    super(...parameters);
     this.#process = process;
   }
 
-  override receive(message: Message): StepResult {
-    const result = super.receive(message);
+  override step(message: Message): StepResult {
+    const result = super.step(message);
     this.#process.received(message, result);
     return result;
   }

@@ -3,7 +3,7 @@
  * wakes its owner, each after a simulated disk delay.
  */
 import { copyOf } from "../../src/platform/base/index.js";
-import type { WalHandle } from "../../src/platform/native/index.js";
+import { WalFlag, walFlagLimit, type WalHandle } from "../../src/platform/native/index.js";
 import type { WalHandleFactory } from "../../src/storage/wal/index.js";
 import type { Random } from "./random.js";
 import type { LogDisk } from "./log-disk.js";
@@ -11,7 +11,6 @@ import { LogState } from "./log-records.js";
 import type { Thread, Timeline } from "./timeline.js";
 
 const batchBytesMax = 4 << 20;
-const failedFlag = 1;
 /** A sync that takes at least this long counts as slow. */
 const slowMs = 5;
 
@@ -47,8 +46,8 @@ interface SimulatedWalDependencies {
   readonly writer: Thread;
   readonly owner: Thread;
   readonly faultPoint: (faultPoint: FaultPoint) => void;
-  /** Called after each successful sync. */
-  readonly synced: () => void;
+  /** Called on the writer thread after each successful sync. */
+  readonly synced: (token: number) => void;
   readonly released: (index: number) => void;
   readonly noteFault: (what: DiskFaultEffect) => void;
 }
@@ -64,6 +63,8 @@ class SimulatedWal implements WalHandle {
   #waitingBytes = 0;
   #busy = false;
   #durableToken = -1;
+  #polledToken = -1;
+  #isQuiet = false;
   #failed = false;
   /** Set while closing. Called once the queue is empty. */
   #onIdle: (() => void) | null = null;
@@ -99,23 +100,9 @@ class SimulatedWal implements WalHandle {
     return this.#waitingBytes;
   }
 
-  /**
-   * If the WAL is idle, writes and syncs synchronously half of the time. A crash can then happen only before or after
-   * the write.
-   */
-  appendInline(records: Uint8Array, length: number, token: number): boolean {
-    const { disk, behavior, timeline, random, synced, noteFault } = this.#dependencies;
-    const isIdle =
-      !this.#busy && !this.#closed && !this.#failed && !behavior.failNext && timeline.now >= behavior.hungUntil;
-    if (!isIdle || random.oneIn(2)) {
-      this.append(records, length, token);
-      return false;
-    }
-    if (disk.write(copyOf(records, 0, length), random) === "misdirected") noteFault("write misdirected");
-    disk.sync();
-    synced();
-    this.#durableToken = token;
-    return true;
+  setQuiet(isQuiet: boolean): void {
+    this.#isQuiet = isQuiet;
+    if (!isQuiet && this.#durableToken > this.#polledToken) this.#wake();
   }
 
   /** Starts the next batch with the queued records. */
@@ -166,13 +153,13 @@ class SimulatedWal implements WalHandle {
       return;
     }
     disk.sync();
-    synced();
     this.#waitingBytes -= length;
     this.#durableToken = token;
     this.#busy = false;
     faultPoint("afterSync");
     if (!writer.alive) return;
-    this.#wake();
+    synced(token);
+    if (!this.#isQuiet) this.#wake();
     this.#next();
   }
 
@@ -186,9 +173,9 @@ class SimulatedWal implements WalHandle {
     this.#dependencies.disk.release(index);
   }
 
-  poll(into: Float64Array): void {
-    into[0] = this.#durableToken;
-    into[1] = this.#failed ? failedFlag : 0;
+  poll(): number {
+    this.#polledToken = this.#durableToken;
+    return walFlagLimit * (this.#durableToken + 1) + (this.#failed ? WalFlag.Failed : 0);
   }
 
   stats(into: Float64Array): void {

@@ -1,6 +1,7 @@
 //! N-API bindings for the edge, the client-facing network front end (`etcd_core::edge`).
 
 use crate::audit::{EdgeAudit, open_audit};
+use crate::direct::DirectFunctions;
 use crate::mailbox::encode_receive_result;
 use crate::wake::wake_function;
 use etcd_core::edge::{
@@ -8,7 +9,7 @@ use etcd_core::edge::{
 };
 use etcd_core::queue::mailbox::Mailbox;
 use napi::bindgen_prelude::{
-    AsyncTask, Error, Float64ArraySlice, Function, Result, Uint8Array, Uint8ArraySlice, Unknown,
+    AsyncTask, Error, Float64ArraySlice, Function, Object, Result, Uint8Array, Unknown,
 };
 use napi::{Env, Task};
 use napi_derive::napi;
@@ -129,19 +130,21 @@ impl EdgeHandle {
         self.edge.addresses().to_vec()
     }
 
-    /// Copies complete call records into `into`. Returns the number of bytes copied, 0 if the queue is empty, or the
-    /// negated size of the first record if it does not fit.
+    /// Returns `drain`, which copies complete call records into a buffer. Its result is the number of bytes copied, 0 if
+    /// the queue is empty, or the negated size of the first record if it does not fit.
     #[napi]
-    pub fn drain(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
-        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the buffer.
-        let into = unsafe { into.as_mut() };
-        encode_receive_result(self.edge.drain(into))
+    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
+        DirectFunctions::new(env, self.edge.clone())?
+            .add("drain", |edge, args| {
+                Ok(encode_receive_result(edge.drain(args.buffer()?)))
+            })?
+            .finish()
     }
 
     /// Copies the metric counters into `into`, in the layout of `etcd_core::edge::Counters::read`.
     #[napi]
     pub fn counters(&self, mut into: Float64ArraySlice<'_>) {
-        // SAFETY: as in `drain`.
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
         let into = unsafe { into.as_mut() };
         self.edge.counters().read(into);
     }
@@ -203,11 +206,17 @@ impl Task for Close {
     }
 }
 
-/// Submits the reply records in `bytes[0, length)`. Any JavaScript thread may call this. Bulk replies have lower
-/// priority than other replies.
+/// Returns `replyBatch(bytes, length, isBulk)`, which submits reply records from any JavaScript thread. Bulk replies have
+/// lower priority than other replies.
 #[napi]
-pub fn reply_batch(bytes: &[u8], length: u32, is_bulk: bool) {
-    edge::reply_batch(&bytes[..length as usize], is_bulk);
+pub fn edge_functions(env: &Env) -> Result<Object<'_>> {
+    DirectFunctions::new(env, ())?
+        .add("replyBatch", |(), args| {
+            let is_bulk = args.get(2)?;
+            args.bytes()
+                .map(|records| edge::reply_batch(records, is_bulk))
+        })?
+        .finish()
 }
 
 /// Returns the number of reply bytes that have not yet been sent to clients.

@@ -1,10 +1,11 @@
 //! N-API bindings for mailboxes, the bounded message queues between threads (`etcd_core::queue::mailbox`).
 
+use crate::direct::DirectFunctions;
 use crate::wake::wake_function;
 use etcd_core::queue::byte_queue::BufferTooSmall;
 use etcd_core::queue::mailbox::Mailbox;
 use napi::Env;
-use napi::bindgen_prelude::{Error, Function, Result, Uint8ArraySlice, Unknown};
+use napi::bindgen_prelude::{Error, Function, Object, Result, Unknown};
 use napi_derive::napi;
 use std::sync::Arc;
 
@@ -40,19 +41,24 @@ impl MailboxHandle {
         self.mailbox.handle()
     }
 
-    /// Sends `bytes[0, length)` as one message. Returns false if the mailbox is too full.
+    /// Returns the methods that run for every request. `src/platform/native/mailbox.ts` documents them.
     #[napi]
-    pub fn send(&self, bytes: &[u8], length: u32) -> bool {
-        self.mailbox.send(&bytes[..length as usize])
+    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
+        DirectFunctions::new(env, self.mailbox.clone())?
+            .add("send", |mailbox, args| Ok(mailbox.send(args.bytes()?)))?
+            .add("sendQuietly", |mailbox, args| {
+                Ok(mailbox.send_quietly(args.bytes()?))
+            })?
+            .add("receive", |mailbox, args| {
+                Ok(encode_receive_result(mailbox.receive(args.buffer()?)))
+            })?
+            .finish()
     }
 
-    /// Copies complete messages into `into`. Returns the number of bytes copied, 0 if the mailbox is empty, or the
-    /// negated size of the first message if it does not fit.
+    /// Wakes the receiver if it is waiting and messages are queued.
     #[napi]
-    pub fn receive(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
-        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the buffer.
-        let into = unsafe { into.as_mut() };
-        encode_receive_result(self.mailbox.receive(into))
+    pub fn wake(&self) {
+        self.mailbox.wake_if_due();
     }
 
     /// Registers `callback` to run on the calling thread when messages arrive.

@@ -1,6 +1,7 @@
 //! N-API bindings for TLS connections to peers and from etcd-ts's own clients (`etcd_core::tls::sockets`).
 
 use crate::edge::{NativeTlsConfig, listen_error, tls_settings};
+use crate::peer_sockets::PeerSocketHandle;
 use crate::wake::wake_function;
 use etcd_core::edge::Address;
 use etcd_core::tls::sockets::{self, Accepted, Destination, DialConfig, DialFailure, Rejected};
@@ -22,6 +23,7 @@ pub struct TlsSocketEvents {
 #[napi(object, use_nullable = true)]
 pub struct TlsAccepted {
     pub fd: i32,
+    pub connection: f64,
     pub listener: u32,
     pub remote: String,
 }
@@ -55,6 +57,28 @@ pub struct TlsDestination {
     pub path: Option<String>,
     pub server_name: String,
     pub local_address: Option<String>,
+}
+
+impl TlsDestination {
+    fn into_core(self) -> Result<Destination> {
+        let TlsDestination {
+            host,
+            port,
+            path,
+            server_name,
+            local_address,
+        } = self;
+        let local = local_address.map(|text| text.parse()).transpose();
+        let local = local.map_err(|error| Error::from_reason(format!("local address: {error}")))?;
+        let address = path.map_or(Address::Tcp { host, port }, |path| {
+            Address::Unix(path.into())
+        });
+        Ok(Destination {
+            address,
+            server_name,
+            local,
+        })
+    }
 }
 
 /// A parsed configuration for outgoing connections.
@@ -124,26 +148,31 @@ impl TlsSocketsHandle {
         destination: TlsDestination,
         config: &TlsDialConfig,
     ) -> Result<TlsDialResult> {
-        let TlsDestination {
-            host,
-            port,
-            path,
-            server_name,
-            local_address,
-        } = destination;
-        let local = local_address.map(|text| text.parse()).transpose();
-        let local = local.map_err(|error| Error::from_reason(format!("local address: {error}")))?;
-        let address = path.map_or(Address::Tcp { host, port }, |path| {
-            Address::Unix(path.into())
-        });
-        let destination = Destination {
-            address,
-            server_name,
-            local,
-        };
+        let destination = destination.into_core()?;
         let (dial, plain) = self.sockets.dial(destination, config.config.clone())?;
         let fd = plain.into_raw_fd();
         Ok(TlsDialResult { dial, fd })
+    }
+
+    #[napi]
+    pub fn dial_direct(
+        &self,
+        destination: TlsDestination,
+        config: &TlsDialConfig,
+        into: &PeerSocketHandle,
+    ) -> Result<()> {
+        self.sockets.dial_direct(
+            destination.into_core()?,
+            config.config.clone(),
+            &into.socket,
+        );
+        Ok(())
+    }
+
+    #[napi]
+    pub fn detach(&self, connection: f64, into: &PeerSocketHandle) {
+        self.sockets
+            .detach(connection as usize, into.socket.clone());
     }
 
     /// Returns and clears the pending connection events.
@@ -173,6 +202,7 @@ impl TlsSocketsHandle {
 fn accepted(connection: Accepted) -> TlsAccepted {
     TlsAccepted {
         fd: connection.plain.into_raw_fd(),
+        connection: connection.connection as f64,
         listener: connection.listener as u32,
         remote: connection.remote,
     }

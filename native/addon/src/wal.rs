@@ -1,9 +1,11 @@
 //! N-API bindings for the WAL (`etcd_core::wal`) and for CRC-32C. `src/platform/native/wal.ts` declares the same names.
 
+use crate::direct::DirectFunctions;
 use crate::wake::{Wake, wake_function};
-use etcd_core::wal::{Options, OsDisk, Recovered, Replay, Wal, WalError};
+use etcd_core::wal::{Observer, Options, OsDisk, Recovered, Replay, Wal, WalError};
 use napi::bindgen_prelude::{
-    AsyncTask, BigInt, Env, Error, Float64ArraySlice, Function, Result, Task, Uint8Array, Unknown,
+    AsyncTask, BigInt, Env, Error, Float64ArraySlice, Function, Object, Result, Task, Uint8Array,
+    Unknown,
 };
 use napi_derive::napi;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,6 +13,9 @@ use std::time::Duration;
 
 /// Approximate size of the chunks in which entries are replayed.
 const REPLAY_CHUNK_BYTES: usize = 1 << 20;
+
+/// Number of low bits in the result of `poll` that hold the status flags.
+const FLAG_BITS: u32 = 2;
 
 /// Returns the CRC-32C of `bytes`, continuing from `crc`.
 #[napi(js_name = "crc32c")]
@@ -250,6 +255,17 @@ pub struct WalHandle {
     replay: Arc<Mutex<Option<Replay>>>,
 }
 
+/// Converts a token from JavaScript. Tokens are offset by 1, because the WAL uses 0 to mean that nothing is durable yet.
+pub fn core_token(token: f64) -> u64 {
+    token as u64 + 1
+}
+
+impl WalHandle {
+    pub fn observe(&self, observer: Observer) {
+        self.wal.observe(observer);
+    }
+}
+
 #[napi]
 impl WalHandle {
     /// Returns the recovered state on the first call, and null afterward.
@@ -266,35 +282,27 @@ impl WalHandle {
         })
     }
 
-    /// Queues the records in `records[0, length)`. Returns the number of bytes waiting to be written.
+    /// Returns the methods that run for every append.
     #[napi]
-    pub fn append(&self, records: &[u8], length: u32, token: f64) -> f64 {
-        // Tokens are offset by 1, because the WAL uses 0 to mean that nothing is durable yet.
-        self.wal
-            .append(&records[..length as usize], token as u64 + 1) as f64
-    }
-
-    /// Like `append`, but may write and sync the records on the calling thread. Returns true if it did, in which case
-    /// they are durable.
-    #[napi]
-    pub fn append_inline(&self, records: &[u8], length: u32, token: f64) -> bool {
-        self.wal
-            .append_inline(&records[..length as usize], token as u64 + 1)
+    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
+        DirectFunctions::new(env, self.wal.clone())?
+            .add("append", |wal, args| {
+                let token = core_token(args.get(2)?);
+                Ok(wal.append(args.bytes()?, token) as f64)
+            })?
+            .add("setQuiet", |wal, args| {
+                args.get(0).map(|is_quiet| wal.set_quiet(is_quiet))
+            })?
+            .add("poll", |wal, _| {
+                let progress = wal.poll();
+                Ok((progress.durable << FLAG_BITS | u64::from(progress.flags)) as f64)
+            })?
+            .finish()
     }
 
     #[napi]
     pub fn release(&self, index: f64) {
         self.wal.release(index as u64);
-    }
-
-    /// Writes the newest durable token (-1 if there is none) and the status flags to `into`.
-    #[napi]
-    pub fn poll(&self, mut into: Float64ArraySlice<'_>) {
-        let progress = self.wal.poll();
-        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
-        let into = unsafe { into.as_mut() };
-        into[0] = progress.durable as f64 - 1.0;
-        into[1] = progress.flags.into();
     }
 
     /// Copies the WAL's counters into `into`, in the layout of `etcd_core::wal::Stats::read`.

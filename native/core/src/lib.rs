@@ -4,6 +4,7 @@
 //! * [`edge`]: the client-facing server: HTTP/2, gRPC framing, deadlines and HTTP/1.1 forwarding.
 //! * [`lmdb`]: direct access to the LMDB file: verification, compression, bulk loading and large reads.
 //! * [`password`]: bcrypt password hashes.
+//! * [`peer`]: the sockets that carry Raft messages between members.
 //! * `protobuf`: an in-place reader of protobuf messages.
 //! * [`queue`]: bounded queues between threads.
 //! * [`sys`]: helpers for the operating system and V8.
@@ -16,6 +17,7 @@ pub mod audit;
 pub mod edge;
 pub mod lmdb;
 pub mod password;
+pub mod peer;
 mod protobuf;
 pub mod queue;
 pub mod sys;

@@ -3,7 +3,6 @@
  * the overhead (a buffer object, its external memory record and the allocator's header) would cost the garbage
  * collector more than the data.
  */
-import { copyOf } from "./copy-of.js";
 
 /**
  * Size of a block. A block lives as long as any string in it, so little is wasted if strings are released in allocation
@@ -19,14 +18,20 @@ export class ByteSlab {
 
   /** Returns a copy of `bytes[0, length)` that is never overwritten. */
   copy(bytes: Uint8Array, length: number): Uint8Array {
-    if (length > shortBytesMax) return copyOf(bytes, 0, length);
+    const copy = this.allocate(length);
+    copy.set(bytes.subarray(0, length));
+    return copy;
+  }
+
+  /** Returns `length` bytes for the caller to fill. They are never reused. */
+  allocate(length: number): Uint8Array {
+    if (length > shortBytesMax) return new Uint8Array(length);
     if (this.#length + length > this.#block.length) {
       this.#block = new Uint8Array(blockBytes);
       this.#length = 0;
     }
     const start = this.#length;
     this.#length += length;
-    this.#block.set(bytes.subarray(0, length), start);
     return this.#block.subarray(start, this.#length);
   }
 }

@@ -15,6 +15,14 @@ import { fail } from "./assert.js";
 export const EntryType = { Normal: 0, ConfChange: 1, ConfChangeV2: 2 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
+/** Shared `types` arrays for small batches, indexed by entry count. */
+const sharedNormalTypes = Array.from({ length: 64 }, (_, count) => new Uint8Array(count));
+
+/** Returns the `types` of a batch of `count` normal entries. The array may be shared. */
+export function normalEntryTypes(count: number): Uint8Array {
+  return sharedNormalTypes[count] ?? new Uint8Array(count);
+}
+
 export class EntryBatch {
   readonly term: number;
   /** Index of the first entry; 0 in a proposal, which has not been assigned an index yet. */

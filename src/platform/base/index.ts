@@ -27,7 +27,7 @@ export { AlarmBoard } from "./alarm-board.js";
 export { assert, AssertionError, fail } from "./assert.js";
 export { ByteSlab } from "./byte-slab.js";
 export { copyOf } from "./copy-of.js";
-export { EntryBatch, EntryType } from "./entry-batch.js";
+export { EntryBatch, EntryType, normalEntryTypes } from "./entry-batch.js";
 export { parseGoDuration } from "./go-duration.js";
 export { parseTime, TimeError } from "./parse-time.js";
 export { parseGoInteger } from "./go-integer.js";

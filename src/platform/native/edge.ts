@@ -10,6 +10,7 @@
  */
 import { systemReason } from "../base/index.js";
 import { addon } from "./addon.js";
+import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 import type { EdgeAudit } from "./audit.js";
 
 /** The streaming type of an RPC method. */
@@ -169,8 +170,8 @@ interface EdgeSettings {
   clockOffset: number;
 }
 interface Native {
-  EdgeHandle: { start(settings: EdgeSettings, onWake: () => void): EdgeHandle };
-  replyBatch(bytes: Uint8Array, length: number, isBulk: boolean): void;
+  EdgeHandle: { start(settings: EdgeSettings, onWake: () => void): Incomplete<EdgeHandle> };
+  edgeFunctions(): { replyBatch(bytes: Uint8Array, length: number, isBulk: boolean): void };
   pendingReplyBytes(): number;
   gatewaySubmit(bytes: Uint8Array, length: number): boolean;
   setGatewayMailbox(handle: number | null): void;
@@ -179,6 +180,7 @@ interface Native {
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as Native;
+const direct = native.edgeFunctions();
 const [perMethod, totals] = native.edgeCounterCounts();
 
 /**
@@ -265,7 +267,8 @@ export class Edge {
  */
 export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
   try {
-    return new Edge(native.EdgeHandle.start(toNativeSettings(options), onWake), options.methods.length);
+    const handle = native.EdgeHandle.start(toNativeSettings(options), onWake);
+    return new Edge(withDirectMethods(handle), options.methods.length);
   } catch (error) {
     throw listenError(error);
   }
@@ -275,7 +278,7 @@ export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
  * Sends the reply batch `bytes[0, length)` to the edge. Replies to the JSON gateway's calls go to its mailbox instead.
  */
 export function replyBatch(bytes: Uint8Array, length: number): void {
-  native.replyBatch(bytes, length, false);
+  direct.replyBatch(bytes, length, false);
 }
 
 /**
@@ -283,7 +286,7 @@ export function replyBatch(bytes: Uint8Array, length: number): void {
  * must send all its replies to one call through the same function, or they could be reordered.
  */
 export function bulkReplyBatch(bytes: Uint8Array, length: number): void {
-  native.replyBatch(bytes, length, true);
+  direct.replyBatch(bytes, length, true);
 }
 
 /** Returns the total size of the replies that clients have not read yet. Thread: any. */

@@ -79,6 +79,7 @@ export { collectGarbage, releaseMemory } from "./memory.js";
 export { memoryLockOf, type MemoryLock } from "./memory-lock.js";
 export { writeBounded } from "./bounded-write.js";
 export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";
+export { PeerSockets, type PeerSocket, type PeerSocketListener } from "./peer-sockets.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
   newFramedRecords,
@@ -96,6 +97,7 @@ export {
   type RecordSnapshot,
 } from "./record-reads.js";
 export { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
+export { createLoopTimer, type LoopTimer } from "./timer.js";
 export {
   systemRoots,
   tlsDialConfig,
@@ -109,6 +111,7 @@ export {
   createWalHandle,
   openWalHandle,
   walBuckets,
+  walFlagLimit,
   walStatsNumbers,
   withWalErrors,
   type WalHandle,

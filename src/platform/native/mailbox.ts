@@ -9,19 +9,22 @@
  * Thread: any thread may send, and one thread receives.
  */
 import { addon } from "./addon.js";
+import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 
 /** As declared in native/addon/src/mailbox.rs. */
 interface MailboxHandle {
   readonly handle: number;
   send(bytes: Uint8Array, length: number): boolean;
+  sendQuietly(bytes: Uint8Array, length: number): boolean;
+  wake(): void;
   receive(into: Uint8Array): number;
   onWake(callback: () => void): void;
   clearWake(): void;
   close(): void;
 }
 interface MailboxHandleClass {
-  new (capacityBytes: number): MailboxHandle;
-  attach(handle: number): MailboxHandle;
+  new (capacityBytes: number): Incomplete<MailboxHandle>;
+  attach(handle: number): Incomplete<MailboxHandle>;
 }
 
 // The cast is safe because the addon is built from this tree or published with this version.
@@ -35,10 +38,11 @@ export class Mailbox {
 
   /** Creates a mailbox with the given capacity in bytes, or attaches to an existing one. */
   constructor(capacityBytes: number | { attachTo: number }) {
-    this.#native =
+    this.#native = withDirectMethods(
       typeof capacityBytes === "number"
         ? new NativeMailboxClass(capacityBytes)
-        : NativeMailboxClass.attach(capacityBytes.attachTo);
+        : NativeMailboxClass.attach(capacityBytes.attachTo),
+    );
   }
 
   /** Attaches to a mailbox that another thread created. Throws if it has been closed. */
@@ -57,6 +61,16 @@ export class Mailbox {
    */
   send(bytes: Uint8Array, length: number): boolean {
     return this.#native.send(bytes, length);
+  }
+
+  /** Like `send`, but the receiver is not woken until the next `send` or `wake`. */
+  sendQuietly(bytes: Uint8Array, length: number): boolean {
+    return this.#native.sendQuietly(bytes, length);
+  }
+
+  /** Wakes the receiver if it is waiting and messages are queued. */
+  wake(): void {
+    this.#native.wake();
   }
 
   /**

@@ -4,13 +4,16 @@
  *
  * Thread: the one that created the `TlsSockets`.
  */
-import { getSystemErrorName } from "node:util";
 import { addon } from "./addon.js";
 import { listenError, type NativeTlsConfig } from "./edge.js";
+import type { PeerSocket, PeerSocketHandle } from "./peer-sockets.js";
+import { socketErrorOf } from "./socket-error.js";
 
 /** An incoming connection that has completed its handshake. */
 interface TlsAccepted {
   readonly fd: number;
+  /** Identifies the connection for `detach`. */
+  readonly connection: number;
   /** Index of the listener that accepted it, in the order of the `listen` calls. */
   readonly listener: number;
   /** The client's address, as "ip:port". */
@@ -59,6 +62,8 @@ export interface TlsDialConfig {
 interface TlsSocketsHandle {
   listen(host: string, port: number, checksHosts: boolean): string;
   dial(destination: TlsDestination, config: TlsDialConfig): { dial: number; fd: number };
+  dialDirect(destination: TlsDestination, config: TlsDialConfig, into: PeerSocketHandle): void;
+  detach(connection: number, into: PeerSocketHandle): void;
   drainEvents(): {
     accepted: TlsAccepted[];
     rejected: TlsRejected[];
@@ -115,9 +120,19 @@ export class TlsSockets {
     return this.#native.dial(destination, config);
   }
 
+  /** Starts connecting. `into` gets the connection, or closes with the error. */
+  dialDirect(destination: TlsDestination, config: TlsDialConfig, into: PeerSocket): void {
+    this.#native.dialDirect(destination, config, into.handle);
+  }
+
+  /** Hands an accepted connection to `into`, and closes its plaintext socket. Data in transit is lost. */
+  detach(connection: number, into: PeerSocket): void {
+    this.#native.detach(connection, into.handle);
+  }
+
   takeEvents(): SocketEvents {
     const { accepted, rejected, failed } = this.#native.drainEvents();
-    return { accepted, rejected, failed: failed.map(({ dial, ...cause }) => ({ dial, error: errorOf(cause) })) };
+    return { accepted, rejected, failed: failed.map(({ dial, ...cause }) => ({ dial, error: socketErrorOf(cause) })) };
   }
 
   /** Sets the TLS configuration for future handshakes. If it is invalid, throws and keeps the previous one. */
@@ -129,8 +144,4 @@ export class TlsSockets {
   close(): void {
     this.#native.close();
   }
-}
-
-function errorOf({ errno, error }: { readonly errno: number; readonly error: string }): NodeJS.ErrnoException {
-  return Object.assign(new Error(error), errno > 0 && { code: getSystemErrorName(-errno) });
 }

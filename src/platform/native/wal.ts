@@ -2,12 +2,13 @@
  * Bindings of the Rust WAL (native/core/src/wal), as declared in native/addon/src/wal.rs. They work on encoded records;
  * storage/wal builds the entry-level API on top.
  *
- * Files are opened, read and closed on other threads. `append` only copies bytes into a queue, whereas `appendInline` may
- * block on a fast disk.
+ * Files are opened, read and closed on other threads. `append` only copies bytes into a queue, so no call blocks on
+ * the disk.
  *
  * Thread: the one that opened the WAL.
  */
 import { addon } from "./addon.js";
+import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 import { walErrorOf } from "./wal-errors.js";
 
 export interface WalHandleOptions {
@@ -43,13 +44,16 @@ export interface WalHandle {
   /** Queues whole records, and returns the number of bytes waiting to be written. */
   append(records: Uint8Array, length: number, token: number): number;
   /**
-   * Like `append`, but if the WAL is idle and the disk is fast, writes and syncs on the calling thread. Returns true if
-   * it did, which means that the records are durable.
+   * Turns the wake-ups for completed writes off or on. Turning them on causes one if a write has completed since the
+   * last `poll`.
    */
-  appendInline(records: Uint8Array, length: number, token: number): boolean;
+  setQuiet(isQuiet: boolean): void;
   release(index: number): void;
-  /** Fills `into` with the newest durable token (-1 if none) and the `WalFlag` bits, and re-arms the wake-up. */
-  poll(into: Float64Array): void;
+  /**
+   * Returns `walFlagLimit * (token + 1) + flags` for the newest durable token (-1 if none) and the `WalFlag` bits, and
+   * re-arms the wake-up.
+   */
+  poll(): number;
   stats(into: Float64Array): void;
   failure(): string | null;
   close(): Promise<void>;
@@ -57,6 +61,7 @@ export interface WalHandle {
 
 /** Status bits reported by `poll`. */
 export const WalFlag = { Failed: 1, SpaceLow: 2 } as const;
+export const walFlagLimit = 4;
 
 /**
  * Number of values that `stats` fills in: the fsync histogram's bucket counts and sum in seconds, the same for writes,
@@ -68,8 +73,8 @@ export const walBuckets: readonly number[] = Array.from({ length: 14 }, (_, i) =
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
-  walCreate(options: WalHandleOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle>;
-  walOpen(options: WalHandleOptions, onWake: () => void): Promise<WalHandle>;
+  walCreate(options: WalHandleOptions, metadata: Uint8Array, onWake: () => void): Promise<Incomplete<WalHandle>>;
+  walOpen(options: WalHandleOptions, onWake: () => void): Promise<Incomplete<WalHandle>>;
 };
 
 /**
@@ -81,12 +86,12 @@ export function createWalHandle(
   metadata: Uint8Array,
   onWake: () => void,
 ): Promise<WalHandle> {
-  return withWalErrors(native.walCreate(options, metadata, onWake));
+  return withWalErrors(native.walCreate(options, metadata, onWake).then(withDirectMethods));
 }
 
 /** Opens an existing WAL, verifies all of it, and truncates a torn write at its end. Throws WalError. */
 export function openWalHandle(options: WalHandleOptions, onWake: () => void): Promise<WalHandle> {
-  return withWalErrors(native.walOpen(options, onWake));
+  return withWalErrors(native.walOpen(options, onWake).then(withDirectMethods));
 }
 
 /** Converts a rejection from the addon to the matching WalError. */

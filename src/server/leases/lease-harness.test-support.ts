@@ -55,7 +55,7 @@ export class LeaseHarness {
   onLeasesChanged: () => void = () => {};
   readonly #raft = this.#createRaftView();
   readonly #applyCalls = new ApplyCalls({
-    raft: this.#raft,
+    raft: Object.assign(this.#createRaftView(), { noteApplyCall: () => {} }),
     apply: {
       calls: ({ minAppliedIndex }, records, length) => this.#recordCalls(this.calls, minAppliedIndex, records, length),
     },

@@ -9,7 +9,7 @@ import { openTokens, type Tokens } from "../../state/auth/index.js";
 import { JobPool, Passwords, SnapshotClient } from "../../jobs/index.js";
 import { memberIdText } from "../../state/membership/index.js";
 import { registry } from "../../platform/metrics/index.js";
-import { collectGarbage, releaseMemory } from "../../platform/native/index.js";
+import { collectGarbage, createLoopTimer, releaseMemory } from "../../platform/native/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { volumeSpaceAsync } from "../../storage/backend/index.js";
 import type { WalStats } from "../../storage/wal/index.js";
@@ -27,16 +27,15 @@ import { CommitMonitor } from "./commit-monitor.js";
 import { MemberCore } from "./member-core.js";
 import { Replies } from "../requests/replies.js";
 import { PeerService } from "./peer-service.js";
+import { Ticker } from "./ticker.js";
 import { SnapshotFiles } from "../cluster/snapshot-files.js";
 import type { MemberDependencies } from "./member-dependencies.js";
 import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
 import { advanceFirstElection } from "../raft/first-election.js";
 import type { ServerDependencies } from "./server-dependencies.js";
 
-/** Poll interval for free disk space. */
-const spaceIntervalMs = 1000;
-/** Interval between checks of whether to return unused memory to the OS. */
-const memoryIntervalMs = 1000;
+/** Interval between checks of the free disk space, and of whether to return unused memory to the OS. */
+const checkIntervalMs = 1000;
 
 /** The components that `start` creates and passes to the constructor. */
 interface ServerParts {
@@ -77,9 +76,8 @@ export class EtcdServer {
   readonly #logger: Logger;
   readonly #jobs: JobPool;
   readonly #backups: Backups | undefined;
-  readonly #ticker: NodeJS.Timeout;
-  readonly #spaceTimer: NodeJS.Timeout;
-  readonly #memoryTimer: NodeJS.Timeout;
+  readonly #ticker: Ticker;
+  readonly #checkTimer: NodeJS.Timeout;
   readonly #databaseLock: DatabaseLock | null;
   readonly #cancelTickAdvance: () => void;
   readonly #detach: () => void;
@@ -150,13 +148,17 @@ export class EtcdServer {
     if (!storage.isNew && hasFeature(dependencies.config, "InitialCorruptCheck")) await core.corruption?.initial();
     const { apply: hashes, identity } = storage;
     const backsUp = backups !== undefined;
-    network.attach(new PeerService({ core, identity, snapshots: files, hashes, tokens, backsUp, removed }));
+    const heartbeatReceived = (): void => server.#ticker.heartbeatReceived();
+    network.attach(
+      new PeerService({ core, identity, snapshots: files, hashes, tokens, backsUp, removed, heartbeatReceived }),
+    );
+    network.followWal(storage.wal.handle);
     core.start();
     backups?.start(core.raft, backupQueryOf(network, core.cluster.view));
     const detach = (): void => {
       core = null;
     };
-    return new EtcdServer({
+    const server = new EtcdServer({
       dependencies,
       storage,
       core,
@@ -171,6 +173,7 @@ export class EtcdServer {
       databaseLock,
       detach,
     });
+    return server;
   }
 
   private constructor({
@@ -205,15 +208,22 @@ export class EtcdServer {
     this.snapshots = snapshots;
     this.commitMonitor = new CommitMonitor({ ...dependencies, raft: core.raft, progress: storage.apply.progress });
     defragmentations.subscribe(this.commitMonitor);
-    this.#ticker = setInterval(() => {
-      core.tick();
-      this.commitMonitor.tick();
-      tokens.tick();
-    }, this.config.heartbeatInterval);
-    this.#spaceTimer = setInterval(() => void space.poll(), spaceIntervalMs);
+    this.#ticker = new Ticker({
+      intervalMs: this.config.heartbeatInterval,
+      nowMs: () => performance.now(),
+      createTimer: createLoopTimer,
+      tick: () => {
+        core.tick();
+        this.commitMonitor.tick();
+        tokens.tick();
+      },
+    });
     const release = (): void => void releaseMemory();
-    const memory = new IdleMemory({ intervalMs: memoryIntervalMs, cpuMs, collect: collectGarbage, release });
-    this.#memoryTimer = setInterval(() => memory.tick(), memoryIntervalMs);
+    const memory = new IdleMemory({ intervalMs: checkIntervalMs, cpuMs, collect: collectGarbage, release });
+    this.#checkTimer = setInterval(() => {
+      void space.poll();
+      memory.tick();
+    }, checkIntervalMs);
     void space.poll();
     this.#databaseLock = databaseLock;
     const { memberId, config } = this;
@@ -258,9 +268,8 @@ export class EtcdServer {
   async stop(): Promise<void> {
     await this.#transferLeadership();
     await this.#backups?.stop();
-    clearInterval(this.#ticker);
-    clearInterval(this.#spaceTimer);
-    clearInterval(this.#memoryTimer);
+    this.#ticker.stop();
+    clearInterval(this.#checkTimer);
     this.#cancelTickAdvance();
     this.#databaseLock?.release();
     await this.#network.close();

@@ -50,7 +50,9 @@ class Harness extends MemberHarness {
   }
 
   receive(fields: Partial<Message> & { readonly type: MessageType }): string {
-    return this.core.receive(message({ to: 1n, from: 2n, term: 2, ...fields }));
+    const result = this.core.step(message({ to: 1n, from: 2n, term: 2, ...fields }));
+    this.core.raft.pump();
+    return result;
   }
 
   propose(callId: number, request = put): EtcdError | null {
@@ -505,7 +507,9 @@ test("calls stateChanged after a promoted learner has become a voter", () => {
   core.start();
   const data = new Uint8Array();
   const entries = [EntryBatch.single({ term: 2, index: 3, type: EntryType.ConfChange, data })];
-  core.receive(message({ type: MessageType.App, to: 1n, from: 2n, term: 2, index: 2, logTerm: 1, entries, commit: 3 }));
+  core.receiveAll([
+    message({ type: MessageType.App, to: 1n, from: 2n, term: 2, index: 2, logTerm: 1, entries, commit: 3 }),
+  ]);
   core.onDurable(harness.appends.at(-1)!.token);
   observed.length = 0;
   core.onApplyEvent({

@@ -154,13 +154,19 @@ export class MemberCore implements RaftListener {
     return [...voters, ...learners].filter((id) => id !== this.#dependencies.identity.memberId);
   }
 
-  /** Handles a Raft message from a peer. */
-  receive(message: Message): StepResult {
+  /** Handles Raft messages from peers. They share one WAL write and one write to each peer. */
+  receiveAll(messages: readonly Message[]): void {
+    this.raft.pollWal();
+    for (let i = 0; i < messages.length; i++) this.step(messages[i]!);
+    this.raft.pump();
+    this.#dependencies.replies.flush();
+  }
+
+  /** Passes one message to Raft, without doing the work that results. */
+  step(message: Message): StepResult {
     const result = this.raft.node.step(message);
     if (result === "commitBeyondLog") this.#failOnLogLoss(message);
     if (result === "leaderTransfer") this.#hold(message);
-    this.raft.pump();
-    this.#dependencies.replies.flush();
     return result;
   }
 
@@ -177,7 +183,7 @@ export class MemberCore implements RaftListener {
     const held = this.#held;
     this.#held = [];
     this.#heldBytes = 0;
-    for (const message of held) this.receive(message);
+    this.receiveAll(held);
   }
 
   /**
@@ -234,6 +240,7 @@ export class MemberCore implements RaftListener {
   tick(): void {
     const now = this.#dependencies.nowMs();
     const { cluster, isLeader, raft, requests, space } = this;
+    raft.tick();
     const stalledMs = raft.stalledMs(now);
     // A member with a stalled disk cannot lead, so it should not campaign either.
     if (isLeader || !cluster.transfer.isStalled(stalledMs)) raft.node.tick();

@@ -45,6 +45,8 @@ export class MemberHarness {
       identity: { memberId: 1n, clusterId: 9n },
       wal: options.wal ?? {
         append: (work) => this.appended(work),
+        setQuiet: () => {},
+        poll: () => {},
         appendSnapshotMark: () => {},
         appendInstall: () => assert.fail("unexpected snapshot"),
         release: () => {},
@@ -53,6 +55,7 @@ export class MemberHarness {
         blocked: false,
         progress: this.progress,
         entries: (batch, callIds) => void this.sentToApply.push({ batch, callIds: [...callIds] }),
+        wake: () => {},
         install: () => assert.fail("unexpected snapshot"),
         caller: () => {},
         calls: (header, _records, length) => void this.reads.push({ header, length }),

@@ -9,7 +9,14 @@ import { PeerService } from "./peer-service.js";
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
 test("keeps the file of a snapshot received twice only until it is installed", async () => {
-  const wal = { append: () => {}, appendSnapshotMark: () => {}, appendInstall: () => {}, release: () => {} };
+  const wal = {
+    append: () => {},
+    appendSnapshotMark: () => {},
+    appendInstall: () => {},
+    release: () => {},
+    setQuiet: () => {},
+    poll: () => {},
+  };
   const harness = new MemberHarness(3, { wal });
   const core = new MemberCore(harness.dependencies, harness.state);
   core.start();

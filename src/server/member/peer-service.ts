@@ -9,7 +9,7 @@ import { EtcdError, ErrMemberNotFound } from "../../proto/errors/index.js";
 import { serverVersionText, type Member } from "../../state/membership/index.js";
 import type { PeerRpcCallback, PeerHandler, PeerRpcRequest, PeerTopic, SnapshotBytes } from "../../peer/index.js";
 import { emptyConfState } from "../../proto/index.js";
-import { message as raftMessage, MessageType, type Message, type StepResult } from "../../raft/index.js";
+import { message as raftMessage, MessageType, type Message } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
@@ -20,7 +20,7 @@ import type { MemberCore } from "./member-core.js";
 /** One handler per peer RPC. */
 type RpcHandlers = { readonly [T in PeerTopic]: (request: PeerRpcRequest<T>, done: PeerRpcCallback<T>) => void };
 
-export interface PeerServiceOptions {
+interface PeerServiceOptions {
   readonly core: MemberCore;
   readonly identity: MemberIdentity;
   readonly snapshots: MemberSnapshots;
@@ -30,6 +30,8 @@ export interface PeerServiceOptions {
   readonly tokens?: Pick<Tokens, "find">;
   /** Whether --backup-to is set. */
   readonly backsUp?: boolean;
+  /** Called after messages that end with a heartbeat have been processed. */
+  readonly heartbeatReceived?: () => void;
   /** Called when this member has been removed from its cluster. */
   readonly removed: () => void;
 }
@@ -58,9 +60,10 @@ export class PeerService implements PeerHandler {
     this.clusterId = options.identity.clusterId;
   }
 
-  receive(message: Message): StepResult {
+  receive(messages: readonly Message[]): void {
     try {
-      return this.#options.core.receive(message);
+      this.#options.core.receiveAll(messages);
+      if (messages[messages.length - 1]!.type === MessageType.Heartbeat) this.#options.heartbeatReceived?.();
     } catch (error) {
       // The network would treat the exception as a malformed message and only close the connection. But Raft's state
       // may be partly modified, so rethrow it as an uncaught exception to make the member exit.
@@ -74,7 +77,7 @@ export class PeerService implements PeerHandler {
   async receiveSnapshot(message: Message, bytes: SnapshotBytes): Promise<void> {
     const { core, snapshots } = this.#options;
     await snapshots.keep(message, bytes);
-    this.receive(message);
+    this.receive([message]);
     const { index } = message.snapshot!;
     // A duplicate snapshot has the same file name as the first copy, which may still be needed.
     if (!core.raft.needsSnapshot(index)) await snapshots.drop(index);

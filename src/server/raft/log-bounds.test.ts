@@ -81,6 +81,9 @@ class Leader extends MemberHarness {
 
   /** Resolves when all WAL writes are durable. */
   async waitUntilDurable(): Promise<void> {
+    // Without a tick, the WAL would not report writes that Raft is not waiting for.
+    this.loop.tick();
+    this.loop.pump();
     while (!this.loop.allDurable) {
       await new Promise<void>((resolve) => (this.#wake = resolve));
       if (this.#failure !== null) throw this.#failure;

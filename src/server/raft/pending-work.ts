@@ -14,7 +14,7 @@ interface Work {
    * index for an apply.
    */
   readonly until: number;
-  readonly responses: Message[];
+  responses: readonly Message[];
   readonly startMs: number;
 }
 
@@ -41,13 +41,14 @@ export class PendingWork {
    * has completed.
    */
   holdUntil(until: number, responses: readonly Message[], startMs: number): void {
-    const last = this.#work.at(-1);
+    const last = this.#work[this.#work.length - 1];
     if (last === undefined || last.until !== until) {
-      this.#work.push({ until, responses: [...responses], startMs });
+      this.#work.push({ until, responses, startMs });
       return;
     }
     for (const response of responses) {
-      if (!last.responses.some((other) => isSameResponse(response, other))) last.responses.push(response);
+      if (!last.responses.some((other) => isSameResponse(response, other)))
+        last.responses = [...last.responses, response];
     }
   }
 
@@ -56,11 +57,12 @@ export class PendingWork {
    * response that waited for it to `deliver`.
    */
   complete(until: number, deliver: (response: Message) => void): void {
-    let count = 0;
-    while (count < this.#work.length && this.#work[count]!.until <= until) count++;
-    if (count === 0) return;
-    // Remove the items first, because `deliver` may add new ones.
-    for (const { responses } of this.#work.splice(0, count)) for (const response of responses) deliver(response);
+    const work = this.#work;
+    while (work.length > 0 && work[0]!.until <= until) {
+      // Remove the item first, because `deliver` may add new ones.
+      const { responses } = work.shift()!;
+      for (let i = 0; i < responses.length; i++) deliver(responses[i]!);
+    }
   }
 }
 

@@ -18,11 +18,8 @@ const self = 0x77n;
 const peer = 0x99n;
 const proposedMs = 5;
 
-/**
- * Creates a single member whose WAL and apply thread progress only when the test says so. With `isDiskFast`, the WAL
- * also supports synchronous writes.
- */
-function createHarness(isDiskFast = false) {
+/** Creates a single member whose WAL and apply thread progress only when the test says so. */
+function createHarness() {
   const entries = firstEntries([{ id: self, name: "a", peerURLs: ["http://a:1"], clientURLs: [], isLearner: false }]);
   const hardState = { term: 1, vote: none, commit: 1 };
   const node = new RawNode({
@@ -47,13 +44,12 @@ function createHarness(isDiskFast = false) {
     },
   });
   const appends: WalAppend[] = [];
-  const syncAppends: WalAppend[] = [];
   const marks: { index: number }[] = [];
   const installMarks: { index: number; token: number }[] = [];
   const installed: number[] = [];
   const sent: Message[] = [];
   const applied: { batch: EntryBatch; callIds: number[]; startMs: number }[] = [];
-  const progress = { appliedIndex: 0, flushedIndex: 0 };
+  const progress = { appliedIndex: 0, flushedIndex: 0, watchStreams: 0 };
   const lines: string[] = [];
   const log = (message: string, fields = {}): void => void lines.push(`${message} ${JSON.stringify(fields)}`);
   let now = 0;
@@ -69,7 +65,8 @@ function createHarness(isDiskFast = false) {
       node,
       wal: {
         append: (work) => void appends.push(work),
-        ...(isDiskFast ? { appendInline: (work: WalAppend) => syncAppends.push(work) > 0 } : {}),
+        setQuiet: () => {},
+        poll: () => {},
         appendSnapshotMark: (mark) => void marks.push(mark),
         appendInstall: ({ index }, _hardState, token) => void installMarks.push({ index, token }),
         release: () => {},
@@ -78,12 +75,17 @@ function createHarness(isDiskFast = false) {
         blocked: false,
         progress,
         entries: (batch, callIds, _term, startMs) => void applied.push({ batch, callIds: [...callIds], startMs }),
+        wake: () => {},
         install: (index) => void installed.push(index),
       },
       snapshots: { send: () => assert.fail("unexpected snapshot"), neededIndex: () => Infinity, logCut: () => {} },
       network: {
+        acknowledgeWhenDurable: () => false,
         send: (messages) => {
-          assert.ok(isDiskFast || messages.every(({ to }) => to === peer), "unexpected recipient");
+          assert.ok(
+            messages.every(({ to }) => to === peer),
+            "unexpected recipient",
+          );
           sent.push(...messages);
         },
       },
@@ -105,7 +107,6 @@ function createHarness(isDiskFast = false) {
     loop,
     node,
     appends,
-    here: syncAppends,
     marks,
     installMarks,
     installed,
@@ -132,8 +133,8 @@ function createHarness(isDiskFast = false) {
 }
 
 /** Applies the first conf change and makes the member leader. */
-function createLeader(isDiskFast = false): ReturnType<typeof createHarness> {
-  const member = createHarness(isDiskFast);
+function createLeader(): ReturnType<typeof createHarness> {
+  const member = createHarness();
   member.loop.pump();
   member.loop.confChangeApplied(1, (node): ConfState =>
     node.applyConfChange({ transition: 0, changes: [{ type: 0, nodeId: self }] }, 1),
@@ -181,33 +182,6 @@ test("proposals of several wake-ups wait for one sync and are applied in order",
     member.applied.slice(before).flatMap(({ callIds }) => callIds),
     [1, 2, 3, 4],
   );
-});
-
-test("writes a single request synchronously, and batches of several on the WAL thread", () => {
-  const member = createLeader(true);
-  const before = member.applied.length;
-  const written = member.here.length;
-  member.propose(7);
-  assert.equal(member.here.length, written + 1);
-  assert.deepEqual(member.applied[before]!.callIds, [7]);
-  member.propose(8, 9);
-  assert.equal(member.here.length, written + 1);
-  assert.equal(member.applied.length, before + 1, "not yet synced");
-  // A synchronous write is ordered after the pending ones, so it makes them durable as well.
-  member.propose(10);
-  assert.deepEqual(
-    member.applied.slice(before + 1).flatMap(({ callIds }) => callIds),
-    [8, 9, 10],
-  );
-  assert.ok(member.loop.allDurable);
-});
-
-test("a leader with a learner never writes the WAL synchronously", () => {
-  const member = createLeader(true);
-  member.node.applyConfChange({ transition: 0, changes: [{ type: 3, nodeId: 0x88n }] }, member.node.lastIndex);
-  const written = member.here.length;
-  member.propose(7);
-  assert.equal(member.here.length, written);
 });
 
 test("defers writing the commit index until the next append", () => {

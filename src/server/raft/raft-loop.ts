@@ -3,6 +3,10 @@
  * fsync and apply overlap because Raft runs with asynchronous storage writes. An entry goes to the apply thread only
  * once it is durable locally, so no client response is sent before that.
  *
+ * At low load, waking a thread costs more than the work that it then does, so wake-ups are avoided where nothing waits
+ * for them. The WAL's thread sends a follower's acknowledgments itself, and wakes this thread only if Raft can make
+ * progress; otherwise the next message or tick finds the write complete. `ApplyDemand` does the same for apply.
+ *
  * Thread: main. Owns the RawNode.
  *
  * Invariant: storage work completes, and its responses are delivered, in the order in which Raft issued it.
@@ -30,6 +34,7 @@ import { isConfChange, type LogTruncation } from "../disk/log-truncation.js";
 import { ownSequenceOf } from "../requests/request-header.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
 import type { Waiters } from "../requests/waiters.js";
+import { ApplyDemand } from "./apply-demand.js";
 import { UnappliedBytes } from "./unapplied-bytes.js";
 import { PendingWork } from "./pending-work.js";
 import type { SnapshotSender } from "./snapshot-sender.js";
@@ -47,11 +52,10 @@ interface LogWork {
 /** The part of the WAL (`Wal` in storage/wal) that this loop uses. */
 export interface LogWriter {
   append(work: LogWork): void;
-  /**
-   * Appends to the WAL, possibly synchronously on this thread. Returns true if this write and all earlier ones are
-   * already durable, in which case no completion callback follows.
-   */
-  appendInline?(work: LogWork): boolean;
+  /** While the WAL is quiet, completed writes are reported only from `poll`. */
+  setQuiet(isQuiet: boolean): void;
+  /** Reports completed writes synchronously. */
+  poll(): void;
   appendSnapshotMark(mark: SnapshotMark, token: number): void;
   /** Records that a snapshot is to be installed, which invalidates all earlier entries. */
   appendInstall(mark: SnapshotMark, hardState: HardState, token: number): void;
@@ -61,9 +65,10 @@ export interface LogWriter {
 /** The part of `ApplyClient` that this loop uses. */
 export interface Applier {
   readonly blocked: boolean;
-  readonly progress: { readonly appliedIndex: number; readonly flushedIndex: number };
-  /** See `ApplyMessageWriter.entries`. */
-  entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number): void;
+  readonly progress: { readonly appliedIndex: number; readonly flushedIndex: number; readonly watchStreams: number };
+  /** See `ApplyMessageWriter.entries`. With `canWait`, the thread is not woken until the next message or `wake`. */
+  entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number, canWait: boolean): void;
+  wake(): void;
   /**
    * Replaces the state with the snapshot at `index` and `term`, whose file is already on disk. Later entries may follow
    * at once.
@@ -85,7 +90,7 @@ export interface RaftLoopOptions {
   readonly node: RawNode;
   readonly wal: LogWriter;
   readonly apply: Applier;
-  readonly network: Pick<PeerNetwork, "send">;
+  readonly network: Pick<PeerNetwork, "send" | "acknowledgeWhenDurable">;
   /** Sends the messages that carry a snapshot. */
   readonly snapshots: Pick<SnapshotSender, "send" | "neededIndex" | "logCut">;
   readonly waiters: Waiters;
@@ -109,6 +114,7 @@ export class RaftLoop {
   readonly #appends = new PendingWork();
   readonly #applies = new PendingWork();
   readonly #unapplied = new UnappliedBytes();
+  readonly #demand: ApplyDemand;
   /** Snapshots from the leader that will be installed once their WAL record, the write numbered `until`, is durable. */
   readonly #installs: { readonly until: number; readonly index: number; readonly term: number }[] = [];
   /**
@@ -123,6 +129,11 @@ export class RaftLoop {
   #confChangedIndex = 0;
   #token = 0;
   #durableToken = 0;
+  /** The last WAL write whose completion must wake this thread, whatever Raft's state. */
+  #urgentToken = 0;
+  #isWalQuiet = false;
+  /** The last WAL write as of the previous `writeCommitWhenIdle`. */
+  #tokenAtIdleCheck = 0;
   #softState: SoftState = { lead: none, role: Role.Follower };
   #vote = none;
   #term = 0;
@@ -138,6 +149,7 @@ export class RaftLoop {
   constructor(options: RaftLoopOptions, hardState: { term: number; vote: bigint; commit: number }) {
     this.#options = options;
     this.#node = options.node;
+    this.#demand = new ApplyDemand(options.apply.progress);
     this.#term = hardState.term;
     this.#vote = hardState.vote;
     this.#commitIndex = hardState.commit;
@@ -209,9 +221,34 @@ export class RaftLoop {
       if (ready.messages.length > 0) this.#send(ready.messages);
       if (ready.append !== null) this.#append(ready.append);
       if (ready.apply !== null) this.#apply(ready.apply);
-      for (const state of ready.readStates) this.#options.listener.readIndexConfirmed(state);
+      for (let i = 0; i < ready.readStates.length; i++) this.#options.listener.readIndexConfirmed(ready.readStates[i]!);
     }
     this.#pumping = false;
+    if (this.#durableToken !== this.#token) this.#updateWalQuiet();
+  }
+
+  #updateWalQuiet(): void {
+    const isQuiet = this.#urgentToken <= this.#durableToken && !this.#node.awaitsOwnLog;
+    if (isQuiet === this.#isWalQuiet) return;
+    this.#isWalQuiet = isQuiet;
+    this.#options.wal.setQuiet(isQuiet);
+  }
+
+  /** Processes the WAL writes that have completed without a wake-up. Must be called before messages are stepped. */
+  pollWal(): void {
+    if (this.#isWalQuiet && this.#durableToken !== this.#token) this.#options.wal.poll();
+  }
+
+  /** Must be called once per heartbeat interval, before Raft's own tick. Bounds the delay of every skipped wake-up. */
+  tick(): void {
+    this.pollWal();
+    this.#urgentToken = this.#token;
+    if (this.#demand.tick()) this.#options.apply.wake();
+  }
+
+  /** Called when a read or another call is sent to the apply thread. */
+  noteApplyCall(): void {
+    this.#demand.noteCall();
   }
 
   #softStateChanged(state: SoftState): void {
@@ -233,7 +270,8 @@ export class RaftLoop {
   /** Called when all WAL writes up to the sequence number `token` are durable. */
   durable(token: number): void {
     this.#durableToken = token;
-    const tookMs = this.stalledMs(this.#options.nowMs());
+    // A quiet write may have completed long before it is noticed. A slow one stops being quiet at the next tick.
+    const tookMs = this.#isWalQuiet ? 0 : this.stalledMs(this.#options.nowMs());
     if (tookMs > slowSyncMs) {
       const fields = { took: printDuration(tookMs), "expected-duration": printDuration(slowSyncMs) };
       this.#options.logger.warn("slow fdatasync", fields);
@@ -244,7 +282,7 @@ export class RaftLoop {
       const { index, term } = this.#installs.shift()!;
       this.#options.apply.install(index, term);
     }
-    this.#appends.complete(token, (response) => this.#deliver(response));
+    this.#appends.complete(token, this.#deliver);
     this.pump();
   }
 
@@ -253,7 +291,7 @@ export class RaftLoop {
     const known = Math.max(this.#options.apply.progress.appliedIndex, this.#confChangedIndex);
     const until = Math.min(known, (this.#confChanges[0] ?? Infinity) - 1);
     this.#node.confChangesApplied(until);
-    this.#applies.complete(until, (response) => this.#deliver(response));
+    this.#applies.complete(until, this.#deliver);
     this.pump();
     this.truncateLog();
   }
@@ -286,11 +324,12 @@ export class RaftLoop {
   }
 
   /**
-   * Writes the commit index to the WAL if no append has included it yet and no write is in flight, so that writes do
-   * not pile up on a hung disk. Called periodically.
+   * Writes the commit index to the WAL if no append has included it yet. Called periodically. It does nothing while
+   * appends keep coming, or while a write is in flight, so that writes do not pile up on a hung disk.
    */
   writeCommitWhenIdle(): void {
-    if (this.allDurable) this.writeCommit();
+    if (this.allDurable && this.#token === this.#tokenAtIdleCheck) this.writeCommit();
+    this.#tokenAtIdleCheck = this.#token;
   }
 
   #commit(index: number): void {
@@ -311,36 +350,56 @@ export class RaftLoop {
     }
     if (message.commit > this.#commitIndex) this.#commit(message.commit);
     if (message.snapshot !== null) this.#install(message.snapshot);
-    if (message.entries.length === 0 && !voteChanged && message.responses.length === 0) return;
-    for (const batch of message.entries) {
+    const { entries } = message;
+    if (entries.length === 0 && !voteChanged && message.responses.length === 0) return;
+    if (entries.length > 0 || voteChanged) this.#write(entries);
+    if (voteChanged) this.#urgentToken = this.#token;
+    for (let i = 0; i < entries.length; i++) {
+      const batch = entries[i]!;
       this.#unapplied.appended(batch);
       this.#options.truncation.appended(batch.bytes.length);
       this.#options.disk?.appended(batch);
     }
-    if (message.entries.length > 0 || voteChanged) this.#write(message.entries);
-    this.#appends.holdUntil(this.#token, message.responses, this.#options.nowMs());
+    this.#appends.holdUntil(this.#token, this.#handOverAcknowledgments(message), this.#options.nowMs());
     if (this.#durableToken === this.#token) this.durable(this.#token);
   }
 
+  /**
+   * Hands the acknowledgments of a WAL append to the network, which sends them once it is durable. Returns the responses
+   * that this thread must deliver then.
+   */
+  #handOverAcknowledgments({ entries, snapshot, responses }: Message): readonly Message[] {
+    const { id, network } = this.#options;
+    // Without new entries there would be no bound on their number while the disk hangs.
+    const mayHandOver = entries.length > 0 && snapshot === null;
+    const kept: Message[] = [];
+    for (let i = 0; i < responses.length; i++) {
+      const response = responses[i]!;
+      if (response.to !== id) {
+        const isEligible = mayHandOver && response.type === MessageType.AppResp && !response.reject;
+        if (isEligible && network.acknowledgeWhenDurable(response, this.#token, this.#canCommitWait(entries))) continue;
+        this.#urgentToken = this.#token;
+      }
+      kept.push(response);
+    }
+    return kept;
+  }
+
+  /** Returns whether no client of this member is waiting for these entries to be committed. */
+  #canCommitWait(batches: readonly EntryBatch[]): boolean {
+    if (this.#options.waiters.open > 0) return false;
+    for (let i = 0; i < batches.length; i++) if (!this.#demand.canWait(batches[i]!)) return false;
+    return true;
+  }
+
   #write(batches: readonly EntryBatch[]): void {
-    const work = { batches, hardState: this.#hardState(), token: ++this.#token };
-    const { wal } = this.#options;
-    if (wal.appendInline === undefined || !this.#mayWriteSynchronously(batches)) wal.append(work);
-    else if (wal.appendInline(work)) this.#durableToken = work.token;
+    this.#options.wal.append({ batches, hardState: this.#hardState(), token: ++this.#token });
   }
 
   /** Returns the current HardState and marks the commit index as written. The caller must write it. */
   #hardState(): HardState {
     this.#commitUnwritten = false;
     return { term: this.#term, vote: this.#vote, commit: this.#commitIndex };
-  }
-
-  /**
-   * Returns whether this thread may block on the WAL write. That is so for a single request in a single-member cluster,
-   * where no heartbeat can be delayed and there is no other work to do. It saves two thread switches.
-   */
-  #mayWriteSynchronously(batches: readonly EntryBatch[]): boolean {
-    return this.#isOnlyMember && batches.length === 1 && batches[0]!.count === 1;
   }
 
   /** Whether this is the cluster's only member. */
@@ -360,14 +419,15 @@ export class RaftLoop {
     this.#options.truncation.installed({ index, confState });
     this.#unapplied.clear();
     this.#installIndex = index;
+    this.#urgentToken = this.#token;
     this.#installs.push({ until: this.#token, index, term });
   }
 
   #send(messages: readonly Message[]): void {
     const { network, snapshots } = this.#options;
-    if (messages.every(({ type }) => type !== MessageType.Snap)) return network.send(messages);
-    network.send(messages.filter(({ type }) => type !== MessageType.Snap));
-    for (const message of messages) if (message.type === MessageType.Snap) snapshots.send(message);
+    if (!messages.some(isSnapshot)) return network.send(messages);
+    network.send(messages.filter((message) => !isSnapshot(message)));
+    for (const message of messages) if (isSnapshot(message)) snapshots.send(message);
   }
 
   #apply(message: Message): void {
@@ -378,6 +438,7 @@ export class RaftLoop {
       const callIds = new Uint32Array(batch.count);
       let start = 0;
       let startMs = 0;
+      let hasWaiter = false;
       for (let i = 0; i < batch.count; i++) {
         const end = batch.ends[i]!;
         if (batch.types[i] === EntryType.Normal) {
@@ -385,13 +446,14 @@ export class RaftLoop {
           if (sequence !== -1) callIds[i] = waiters.resolve(sequence);
           // The entries of a batch were normally proposed together and share a start time. If another leader has
           // regrouped them, use the start time of the first one that a local client waits for.
-          if (callIds[i] !== 0 && startMs === 0) startMs = waiters.startMs;
+          if (callIds[i] !== 0 && !hasWaiter) startMs = waiters.startMs;
+          hasWaiter ||= callIds[i] !== 0;
         } else if (isConfChange(batch, i)) {
           this.#confChanges.push(batch.firstIndex + i);
         }
         start = end;
       }
-      apply.entries(batch, callIds, this.#term, startMs);
+      apply.entries(batch, callIds, this.#term, startMs, this.#demand.tryDelay(batch, hasWaiter));
       backups?.committed(batch);
       lastIndex = batch.lastIndex;
       lastTerm = batch.term;
@@ -401,13 +463,13 @@ export class RaftLoop {
       this.#committedTerm = lastTerm;
       listener.committedIn(lastTerm);
     }
-    this.#applies.holdUntil(lastIndex, message.responses, this.#options.nowMs());
+    this.#applies.holdUntil(lastIndex, message.responses, 0);
   }
 
-  #deliver(response: Message): void {
+  readonly #deliver = (response: Message): void => {
     if (response.to === this.#options.id) this.#node.stepStorageResponse(response);
     else this.#send([response]);
-  }
+  };
 
   /**
    * Truncates the in-memory Raft log and the WAL up to what is durable in LMDB. Must also be called periodically,
@@ -431,6 +493,8 @@ export class RaftLoop {
     node.compact(cut.compactIndex);
   }
 }
+
+const isSnapshot = ({ type }: Message): boolean => type === MessageType.Snap;
 
 /** Returns Raft's status in the JSON form of go.etcd.io/raft. `progress` is empty except on the leader. */
 export function raftStatusOf({ id, hardState, softState, applied, progress, leadTransferee }: Status): object {

@@ -27,7 +27,8 @@ class Harness extends MemberHarness {
   }
 
   receive(fields: Partial<Message> & { readonly type: MessageType }): void {
-    assert.equal(this.core.receive(message({ to: 1n, from: 2n, term: this.core.term, ...fields })), "ok");
+    assert.equal(this.core.step(message({ to: 1n, from: 2n, term: this.core.term, ...fields })), "ok");
+    this.core.raft.pump();
   }
 
   /** Ticks until the member campaigns, and returns the type of its vote request. */

@@ -73,6 +73,7 @@ function makeRawNode(
     preVote: config.preVote,
     staggerElections: config.preVote,
     checkQuorum: true,
+    omitRepeatedAcknowledgments: true,
     ...limits,
     maxUncommittedSize,
     asyncStorageWrites: true,

@@ -9,7 +9,7 @@ import type { RaftLoop } from "../raft/raft-loop.js";
 import { anonymousCaller } from "./callers.js";
 
 export interface ApplyCallsOptions {
-  readonly raft: Pick<RaftLoop, "term" | "commitIndex" | "leader">;
+  readonly raft: Pick<RaftLoop, "term" | "commitIndex" | "leader" | "noteApplyCall">;
   readonly apply: {
     /**
      * Sends the encoded calls in `records` to the apply thread, which responds once the header's `minAppliedIndex` is
@@ -42,6 +42,7 @@ export class ApplyCalls {
   send(minAppliedIndex: number, records: Uint8Array, length: number, startMs = this.#options.nowMs()): void {
     const { raft, apply } = this.#options;
     const { term: raftTerm, commitIndex, leader: leaderId } = raft;
+    raft.noteApplyCall();
     apply.calls({ raftTerm, minAppliedIndex, commitIndex, leaderId, startMs }, records, length);
   }
 

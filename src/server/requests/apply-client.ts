@@ -140,11 +140,16 @@ export class ApplyClient implements MemberHashes {
     return this.#held.length > 0;
   }
 
-  /** Sends a batch of committed entries. See `ApplyMessageWriter.entries`. */
-  entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number): void {
+  /** Sends a batch of committed entries. See `Applier.entries`. */
+  entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number, canWait: boolean): void {
     this.onEntries?.(callIds);
     this.#writer.entries(batch, callIds, 0, raftTerm, startMs);
-    this.#send();
+    const { bytes, length } = this.#writer;
+    if (!canWait || this.blocked || !this.#toApply.sendQuietly(bytes, length)) this.#send();
+  }
+
+  wake(): void {
+    this.#toApply.wake();
   }
 
   /** Requests installation of the snapshot at `index` and `term`. */

@@ -5,7 +5,7 @@
  *
  * Thread: main. The buffer is reused; `takeBatch` copies the batch out of it once.
  */
-import { ByteSlab, EntryBatch, EntryType, fail } from "../../platform/base/index.js";
+import { ByteSlab, EntryBatch, fail, normalEntryTypes } from "../../platform/base/index.js";
 import { RequestField, RequestHeaderTag, sizeVarint } from "../../proto/index.js";
 import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";
@@ -20,13 +20,6 @@ const identityBytesMax = 1 + 5 + 1 + 10;
 const bytesMin = 1 << 14;
 const bytesKept = 1 << 20;
 const countMin = 64;
-
-/** Shared `types` arrays for small batches, indexed by entry count. All entries are of type Normal. */
-const sharedNormalTypes = Array.from({ length: countMin }, (_, count) => new Uint8Array(count).fill(EntryType.Normal));
-
-function normalTypes(count: number): Uint8Array {
-  return sharedNormalTypes[count] ?? new Uint8Array(count).fill(EntryType.Normal);
-}
 
 /** A batch of proposals, as returned by `takeBatch`. */
 export interface ProposalBatch {
@@ -101,7 +94,7 @@ export class ProposalBuilder {
       batch: new EntryBatch({
         term: 0,
         firstIndex: 0,
-        types: normalTypes(this.#count),
+        types: normalEntryTypes(this.#count),
         ends: this.#ends.slice(0, this.#count),
         bytes: this.#slab.copy(this.#bytes, this.#length),
       }),

@@ -3,6 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { EntryBatch, SeededPrng } from "../../platform/base/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import {
@@ -186,19 +187,25 @@ describe("wal", () => {
     await third.wal.close();
   });
 
-  test("a synchronous append is durable on return, skips onDurable, and is replayed", async () => {
+  test("a quiet WAL reports completed writes only when it is polled or stops being quiet", async () => {
     const session = await Session.create();
-    let synchronous = 0;
-    for (let index = 1; index <= 300; index++) {
-      const work = { batches: [oneEntry(index, `entry ${index}`)], hardState: null, token: index };
-      if (session.wal.appendInline(work)) synchronous++;
-      else await session.until(index);
-    }
-    await session.wal.close();
-    assert.ok(session.calls <= 300 - synchronous, `${session.calls} calls, ${synchronous} synchronous appends`);
-    const reopened = await Session.open();
-    assert.equal((await ReplayedLog.of(reopened.wal)).entries.size, 300);
-    await reopened.wal.close();
+    const { wal } = session;
+    const written = async (index: number): Promise<void> => {
+      const before = wal.stats().writtenBytes;
+      wal.append({ batches: [oneEntry(index, "quiet")], hardState: null, token: index });
+      while (wal.stats().writtenBytes === before) await setImmediate();
+    };
+    wal.setQuiet(true);
+    // The second write starts only after the first is durable.
+    await written(1);
+    await written(2);
+    await setImmediate();
+    assert.equal(session.calls, 0);
+    wal.poll();
+    assert.equal(session.calls, 1);
+    wal.setQuiet(false);
+    await session.until(2);
+    await wal.close();
   });
 
   test("a later batch replaces the tail (§5.3)", async () => {

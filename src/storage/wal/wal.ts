@@ -15,6 +15,7 @@ import {
   openWalHandle,
   walErrorOf,
   WalFlag,
+  walFlagLimit,
   withWalErrors,
   type WalHandle,
   type WalHandleOptions,
@@ -97,7 +98,6 @@ const segmentFile = /^[0-9a-f]{16}-[0-9a-f]{8}\.seg(\.tmp)?$/;
 export class Wal {
   readonly #options: WalOptions;
   readonly #encoder = new RecordWriter();
-  readonly #progress = new Float64Array(2);
   #handle: WalHandle | null = null;
   #recovered: WalRecovered = { metadata: new Uint8Array(0), lastIndex: 0, direct: true };
   /** True once appends are allowed: the WAL is new or has been replayed. */
@@ -118,7 +118,7 @@ export class Wal {
     factory: WalHandleFactory = nativeHandleFactory,
   ): Promise<Wal> {
     const wal = new Wal(options);
-    wal.#attach(await factory.create(toNativeOptions(options), metadata, () => wal.#poll()));
+    wal.#attach(await factory.create(toNativeOptions(options), metadata, () => wal.poll()));
     wal.#ready = true;
     return wal;
   }
@@ -128,7 +128,7 @@ export class Wal {
    */
   static async open(options: WalOptions, factory: WalHandleFactory = nativeHandleFactory): Promise<Wal> {
     const wal = new Wal(options);
-    wal.#attach(await factory.open(toNativeOptions(options), () => wal.#poll()));
+    wal.#attach(await factory.open(toNativeOptions(options), () => wal.poll()));
     return wal;
   }
 
@@ -178,24 +178,24 @@ export class Wal {
    * Queues entries and the HardState as one atomic write: after a crash, either all of it is present or none. Entries
    * at or below the last index replace the existing ones from their first index on. Returns the number of queued bytes.
    */
-  append(work: WalAppend): number {
-    this.#encode(work);
-    return this.#send(work.token);
+  append({ batches, hardState, token }: WalAppend): number {
+    const encoder = this.#encoder;
+    for (let i = 0; i < batches.length; i++) encoder.entries(batches[i]!);
+    if (hardState !== null) encoder.hardState(hardState);
+    return this.#send(token);
   }
 
   /**
-   * Appends entries and the HardState atomically, as `append` does. If the WAL is idle and the disk has been fast
-   * recently, it writes and syncs on the calling thread, which takes about 0.1 ms. Returns true if it did: all appends
-   * numbered up to `work.token` are then durable, and `onDurable` is not called for this one.
+   * While the WAL is quiet, a completed write does not wake this thread, and `onDurable` is called only from `poll`.
+   * Failures are still reported. When it stops being quiet, completed writes are reported asynchronously.
    */
-  appendInline(work: WalAppend): boolean {
-    this.#encode(work);
-    this.#checkToken(work.token);
-    const encoder = this.#encoder;
-    const isDurable = this.#opened().appendInline(encoder.bytes, encoder.length, work.token);
-    encoder.clear();
-    if (isDurable) this.#durableToken = work.token;
-    return isDurable;
+  setQuiet(isQuiet: boolean): void {
+    this.#opened().setQuiet(isQuiet);
+  }
+
+  /** The native WAL, for `PeerNetwork.followWal`. */
+  get handle(): WalHandle {
+    return this.#opened();
   }
 
   /** Appends a snapshot record, which states that the Raft entries up to `mark.index` are durable in the store. */
@@ -213,20 +213,10 @@ export class Wal {
     return this.#send(token);
   }
 
-  #encode({ batches, hardState }: WalAppend): void {
-    const encoder = this.#encoder;
-    for (let i = 0; i < batches.length; i++) encoder.entries(batches[i]!);
-    if (hardState !== null) encoder.hardState(hardState);
-  }
-
-  #checkToken(token: number): void {
+  #send(token: number): number {
     assert(this.#ready, "wal: append before the WAL was replayed");
     if (token < this.#lastToken) fail("wal: token decreased", { token, lastToken: this.#lastToken });
     this.#lastToken = token;
-  }
-
-  #send(token: number): number {
-    this.#checkToken(token);
     const encoder = this.#encoder;
     const waiting = this.#opened().append(encoder.bytes, encoder.length, token);
     encoder.clear();
@@ -247,7 +237,7 @@ export class Wal {
   async close(): Promise<void> {
     const handle = this.#opened();
     await handle.close();
-    this.#poll();
+    this.poll();
   }
 
   #opened(): WalHandle {
@@ -262,15 +252,15 @@ export class Wal {
     this.#handle = handle;
     if (!recovered.direct && (this.#options.direct ?? true)) this.#options.onBuffered?.("O_DIRECT: invalid argument");
     // The Rust writer thread may have signaled progress before the handle was set.
-    this.#poll();
+    this.poll();
   }
 
   /** Reads the writer's progress and invokes the callbacks. */
-  #poll(): void {
+  poll(): void {
     if (this.#handle === null) return;
-    this.#handle.poll(this.#progress);
-    const durable = this.#progress[0]!;
-    const flags = this.#progress[1]!;
+    const progress = this.#handle.poll();
+    const flags = progress % walFlagLimit;
+    const durable = (progress - flags) / walFlagLimit - 1;
     if (flags !== 0 || this.#spaceLow) this.#handleFlags(flags);
     if (durable > this.#durableToken) {
       this.#durableToken = durable;

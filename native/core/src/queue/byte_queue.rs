@@ -141,6 +141,13 @@ impl ByteQueue {
 
     /// Sends one record, consisting of `parts` followed by `padding` zero bytes. Returns false if it does not fit.
     pub fn send(&self, parts: [&[u8]; 2], padding: usize) -> bool {
+        let is_sent = self.send_quietly(parts, padding);
+        self.wake_if_due();
+        is_sent
+    }
+
+    /// Like `send`, but does not wake the receiver.
+    pub fn send_quietly(&self, parts: [&[u8]; 2], padding: usize) -> bool {
         let length = parts[0].len() + parts[1].len() + padding;
         let mut inbound = lock(&self.inbound);
         if !self.fits(length) {
@@ -159,11 +166,6 @@ impl ByteQueue {
         block.extend_from_slice(parts[0]);
         block.extend_from_slice(parts[1]);
         block.resize(block.len() + padding, 0);
-        let due = std::mem::replace(&mut inbound.armed, false);
-        drop(inbound);
-        if due {
-            self.wake.wake();
-        }
         true
     }
 

@@ -51,11 +51,23 @@ impl Mailbox {
 
     /// Sends one message. Returns false if the mailbox is full or closed.
     pub fn send(&self, message: &[u8]) -> bool {
+        let is_sent = self.send_quietly(message);
+        self.wake_if_due();
+        is_sent
+    }
+
+    /// Wakes the receiver if it is waiting and messages are queued.
+    pub fn wake_if_due(&self) {
+        self.queue.wake_if_due();
+    }
+
+    /// Like `send`, but does not wake the receiver.
+    pub fn send_quietly(&self, message: &[u8]) -> bool {
         if self.closed.load(Ordering::Acquire) || message.len() > MESSAGE_BYTES_MAX {
             return false;
         }
         let (prefix, padding) = frame(message);
-        self.queue.send([&prefix, message], padding)
+        self.queue.send_quietly([&prefix, message], padding)
     }
 
     /// Sends one message regardless of the capacity, for traffic that is bounded elsewhere. A closed mailbox drops it.

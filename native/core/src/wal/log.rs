@@ -13,7 +13,7 @@ use super::preallocate::{
 use super::replay::Replay;
 use super::scan::{Scan, TornTail, scan};
 use super::segment::TEMPORARY_SUFFIX;
-use super::shared::{Notify, Options, Progress, Shared, lock};
+use super::shared::{Notify, Observer, Options, Progress, Shared, lock};
 use super::state::LogState;
 use super::stats::Stats;
 use super::writer::{self, Writer, head_buffer};
@@ -40,7 +40,6 @@ pub struct Recovered {
 /// An open WAL. [`Wal::close`] stops its threads.
 pub struct Wal {
     shared: Arc<Shared>,
-    writer: Arc<Mutex<Writer>>,
     threads: Mutex<Option<Threads>>,
 }
 
@@ -100,7 +99,6 @@ impl Wal {
             older,
             chain,
             state,
-            fast_batches: 0,
         };
         Ok((Self::start(shared, writer, guard)?, recovered))
     }
@@ -141,7 +139,6 @@ impl Wal {
             older,
             chain: scan.chain,
             state: scan.state,
-            fast_batches: 0,
         };
         Ok((Self::start(shared, writer, guard)?, recovered, replay))
     }
@@ -157,14 +154,11 @@ impl Wal {
         let preallocator = spawn("wal-prepare")
             .spawn(move || preallocate::run(&for_preallocator))
             .map_err(WalError::io("start thread for", &dir))?;
-        let (for_writer, thread_state) = (shared.clone(), Arc::new(Mutex::new(writer)));
-        let writer_state = thread_state.clone();
         let writer = spawn("wal")
-            .spawn(move || writer::run(&for_writer, &thread_state))
+            .spawn(move || writer::run(writer))
             .map_err(WalError::io("start thread for", &dir))?;
         Ok(Self {
             shared,
-            writer: writer_state,
             threads: Mutex::new(Some(Threads {
                 writer,
                 preallocator,
@@ -179,30 +173,16 @@ impl Wal {
         self.shared.append(records, token)
     }
 
-    /// Like `append`, but writes and syncs on the calling thread if the WAL is idle, the disk has recently been fast,
-    /// and the segment has space. That saves two thread switches. Returns true if the records are durable; no wake-up
-    /// follows in that case.
-    ///
-    /// A stalling disk blocks the caller at most once. Later appends go to the writer thread until the disk is fast
-    /// again.
-    pub fn append_inline(&self, records: &[u8], token: u64) -> bool {
-        let Some(mut chunk) = self.shared.claim(records, token) else {
-            self.shared.append(records, token);
-            return false;
-        };
-        let written = lock(&self.writer).write_claimed(&mut chunk);
-        match written {
-            Ok(done) => {
-                self.shared.end_claim(chunk, done);
-                done
-            }
-            Err(error) => {
-                // All further appends are dropped, so this chunk is the last.
-                self.shared.fail(error);
-                self.shared.drop_claim();
-                false
-            }
-        }
+    /// Turns the wake-ups for completed writes off or on. Failures and low space always cause one. Turning them on
+    /// causes one if a write has completed since the last `poll`.
+    pub fn set_quiet(&self, is_quiet: bool) {
+        self.shared.set_quiet(is_quiet);
+    }
+
+    /// Sets a function that the writer thread calls with the newest durable token after each sync. It must not block.
+    /// Only the first call has an effect.
+    pub fn observe(&self, observer: Observer) {
+        let _ = self.shared.observer.set(observer);
     }
 
     /// Allows the segments that hold only entries up to `index` to be recycled.

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::aligned::AlignedBuffer;
@@ -79,8 +79,6 @@ pub(crate) struct Queue {
     queued_bytes: usize,
     release: Option<u64>,
     closing: bool,
-    /// Whether the writer thread, or a caller writing inline, is processing work from this queue.
-    busy: bool,
     /// Whether the writer thread is asleep and must be woken.
     parked: bool,
 }
@@ -94,6 +92,9 @@ pub(crate) enum Work {
 
 /// Called on a WAL thread when the result of [`Shared::poll`] has changed. Must not block.
 pub type Notify = Box<dyn Fn() + Send + Sync>;
+
+/// Called on the writer thread with the newest durable token. Must not block.
+pub type Observer = Box<dyn Fn(u64) + Send + Sync>;
 
 /// Bit in [`Progress::flags`]: the WAL has failed permanently.
 pub const FLAG_FAILED: u32 = 1;
@@ -114,11 +115,16 @@ pub(crate) struct Shared {
     pub stats: Stats,
     pub spares: Mutex<Spares>,
     pub spares_changed: Condvar,
+    pub observer: OnceLock<Observer>,
     queue: Mutex<Queue>,
     queue_changed: Condvar,
     /// Incremented on every change of the queue, so that the writer can spin without the lock.
     queue_version: AtomicU64,
     durable: AtomicU64,
+    /// The value of `durable` that `poll` returned last.
+    polled: AtomicU64,
+    /// Whether completed writes cause no wake-up.
+    is_quiet: AtomicBool,
     flags: AtomicU32,
     wake_pending: AtomicBool,
     notify: Notify,
@@ -145,7 +151,10 @@ impl Shared {
             queue: Mutex::new(Queue::default()),
             queue_changed: Condvar::new(),
             queue_version: AtomicU64::new(0),
+            observer: OnceLock::new(),
             durable: AtomicU64::new(0),
+            polled: AtomicU64::new(0),
+            is_quiet: AtomicBool::new(false),
             flags: AtomicU32::new(0),
             wake_pending: AtomicBool::new(false),
             notify,
@@ -163,44 +172,6 @@ impl Shared {
         let queued = queue.queued_bytes;
         self.wake_writer(queue);
         queued
-    }
-
-    /// Claims the WAL so that the caller can write `records` inline. Returns `None` if the WAL is not idle or has
-    /// failed.
-    pub fn claim(&self, records: &[u8], token: u64) -> Option<Chunk> {
-        let mut queue = lock(&self.queue);
-        if !queue.is_idle() || self.failed() {
-            return None;
-        }
-        queue.busy = true;
-        queue.push(records, token, self.options.batch_bytes_max);
-        match queue.pop_work() {
-            Some(Work::Write(chunk)) => Some(chunk),
-            _ => unreachable!("a chunk was pushed"),
-        }
-    }
-
-    /// Ends a claim. If `done`, the chunk is durable. Otherwise it is handed to the writer thread.
-    pub fn end_claim(&self, chunk: Chunk, done: bool) {
-        if done {
-            self.durable.store(chunk.token, Ordering::Release);
-        }
-        let mut queue = lock(&self.queue);
-        queue.busy = false;
-        if done {
-            queue.recycle_buffer(chunk.buffer, self.options.batch_bytes_max);
-        } else {
-            queue.queued_bytes += chunk.buffer.len() - BATCH_HEAD_BYTES;
-            queue.chunks.push_front(chunk);
-            self.wake_writer(queue);
-        }
-    }
-
-    /// Ends a claim whose write has failed.
-    pub fn drop_claim(&self) {
-        let mut queue = lock(&self.queue);
-        queue.busy = false;
-        self.wake_writer(queue);
     }
 
     pub fn release(&self, index: u64) {
@@ -229,11 +200,7 @@ impl Shared {
         let mut queue = lock(&self.queue);
         let mut spun = self.options.spin.is_zero();
         loop {
-            // A claimed chunk must be written before any other work.
-            if !queue.busy
-                && let Some(work) = queue.pop_work()
-            {
-                queue.busy = true;
+            if let Some(work) = queue.pop_work() {
                 return work;
             }
             if spun {
@@ -258,17 +225,23 @@ impl Shared {
         }
     }
 
-    /// Ends the writer thread's current task. `chunk`, if any, is now durable. The caller is woken last, so that it
-    /// finds the WAL idle even if it preempts this thread.
-    pub fn end_work(&self, chunk: Option<Chunk>) {
-        if let Some(chunk) = &chunk {
-            self.durable.store(chunk.token, Ordering::Release);
+    /// Reports that `chunk` is durable.
+    pub fn report_durable(&self, chunk: Chunk) {
+        // Sequential consistency with `set_quiet` ensures that at least one of the two sends the wake-up.
+        self.durable.store(chunk.token, Ordering::SeqCst);
+        if let Some(observer) = self.observer.get() {
+            observer(chunk.token);
         }
-        let mut queue = lock(&self.queue);
-        queue.busy = false;
-        if let Some(chunk) = chunk {
-            queue.recycle_buffer(chunk.buffer, self.options.batch_bytes_max);
-            drop(queue);
+        lock(&self.queue).recycle_buffer(chunk.buffer, self.options.batch_bytes_max);
+        if !self.is_quiet.load(Ordering::SeqCst) {
+            self.wake_caller();
+        }
+    }
+
+    /// See `Wal::set_quiet`.
+    pub fn set_quiet(&self, is_quiet: bool) {
+        self.is_quiet.store(is_quiet, Ordering::SeqCst);
+        if !is_quiet && self.durable.load(Ordering::SeqCst) > self.polled.load(Ordering::Relaxed) {
             self.wake_caller();
         }
     }
@@ -317,8 +290,10 @@ impl Shared {
     /// Returns the current progress. Any later change triggers another wake-up.
     pub fn poll(&self) -> Progress {
         self.wake_pending.swap(false, Ordering::AcqRel);
+        let durable = self.durable.load(Ordering::Acquire);
+        self.polled.store(durable, Ordering::Relaxed);
         Progress {
-            durable: self.durable.load(Ordering::Acquire),
+            durable,
             flags: self.flags.load(Ordering::Acquire),
         }
     }
@@ -345,11 +320,6 @@ impl Queue {
             self.chunks.push_back(Chunk { buffer, token });
         }
         self.queued_bytes += records.len();
-    }
-
-    /// Returns whether nothing is queued or in progress.
-    fn is_idle(&self) -> bool {
-        !self.busy && !self.closing && self.chunks.is_empty() && self.release.is_none()
     }
 
     fn recycle_buffer(&mut self, buffer: AlignedBuffer, bytes_max: usize) {

@@ -1,11 +1,11 @@
 //! The writer thread. It takes a chunk from the queue, seals it as a batch, writes and syncs it, and reports it as
-//! durable. When the WAL is idle and the disk is fast, the caller may do this on its own thread instead.
+//! durable.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::aligned::AlignedBuffer;
 use super::codec::{
@@ -14,13 +14,8 @@ use super::codec::{
 use super::error::WalError;
 use super::preallocate::{OpenSegment, Released, write_zeros};
 use super::scan::UsedSegment;
-use super::shared::{Chunk, Shared, Work, lock};
+use super::shared::{Chunk, Shared, Work};
 use super::state::LogState;
-
-/// A batch counts as fast if it is written and synced within this time.
-const FAST_BATCH_TIME: Duration = Duration::from_millis(1);
-/// Number of consecutive fast batches after which the caller may write inline.
-pub(crate) const FAST_BATCHES_MIN: u32 = 16;
 
 /// The size of a segment that is enlarged for a big batch is a multiple of this.
 const LARGE_SEGMENT_STEP: u64 = 1 << 20;
@@ -36,28 +31,25 @@ pub(crate) struct Writer {
     pub older: VecDeque<UsedSegment>,
     pub chain: Chain,
     pub state: LogState,
-    /// Number of consecutive fast batches.
-    pub fast_batches: u32,
 }
 
 /// Main loop of the writer thread. Runs until the WAL is closed or fails.
-pub(crate) fn run(shared: &Shared, writer: &Mutex<Writer>) {
+pub(crate) fn run(mut writer: Writer) {
+    let shared = writer.shared.clone();
     loop {
-        let work = shared.next_work();
-        let mut guard = lock(writer);
-        let done = match work {
+        let done = match shared.next_work() {
             // Chunks that were queued before a failure are dropped.
             Work::Write(_) if shared.failed() => Ok(None),
-            Work::Write(chunk) => guard.write_chunk(chunk),
+            Work::Write(chunk) => writer.write_chunk(chunk),
             Work::Release(index) => {
-                guard.release(index);
+                writer.release(index);
                 Ok(None)
             }
             Work::Close => return,
         };
-        drop(guard);
         match done {
-            Ok(durable) => shared.end_work(durable),
+            Ok(Some(chunk)) => shared.report_durable(chunk),
+            Ok(None) => {}
             Err(error) => {
                 shared.fail(error);
                 return;
@@ -67,18 +59,6 @@ pub(crate) fn run(shared: &Shared, writer: &Mutex<Writer>) {
 }
 
 impl Writer {
-    /// Writes a claimed chunk on the caller's thread. Returns false, without writing, if the segment is full or the
-    /// disk has not been fast.
-    pub fn write_claimed(&mut self, chunk: &mut Chunk) -> Result<bool, WalError> {
-        let fits = self.offset + padded(chunk.buffer.len()) as u64 <= self.current.size;
-        if !fits || self.fast_batches < FAST_BATCHES_MIN {
-            return Ok(false);
-        }
-        self.apply(&chunk.buffer.as_ref()[BATCH_HEAD_BYTES..])?;
-        self.write_batch(&mut chunk.buffer)?;
-        Ok(!self.shared.failed())
-    }
-
     /// Writes a chunk and returns it once it is durable. Returns `None` if the preallocation thread failed in the
     /// meantime.
     fn write_chunk(&mut self, mut chunk: Chunk) -> Result<Option<Chunk>, WalError> {
@@ -134,12 +114,6 @@ impl Writer {
                 .map_err(|e| WalError::io("sync", &self.path())(e))?;
             stats.fsync.observe(written.elapsed());
         }
-        let is_fast = start.elapsed() <= FAST_BATCH_TIME;
-        self.fast_batches = if is_fast {
-            self.fast_batches.saturating_add(1)
-        } else {
-            0
-        };
         self.chain = chain;
         self.offset += buffer.len() as u64;
         Ok(())

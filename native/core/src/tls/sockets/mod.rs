@@ -1,5 +1,6 @@
-//! TLS connections for JavaScript, which reads and writes plaintext on a Unix socket. Used for peer connections and by
-//! our own clients.
+//! TLS connections for JavaScript, which reads and writes plaintext on a Unix socket. Used for HTTP requests between
+//! peers and by our own clients. The streams of Raft messages bypass this relay: `dial_direct` and `detach` hand their
+//! connections to a `PeerSocket`.
 //!
 //! The JavaScript thread calls `TlsSockets`: `listen` and `dial` create connections, and `take_events` returns what has
 //! happened after each wake-up. `Pump` copies the data of all connections on its own thread. Incoming handshakes run in
@@ -9,6 +10,7 @@
 //! stops reading in that direction until the buffer has been written.
 
 use crate::edge::socket::{Address, ListenError, Listener, Socket, prepare, write_some};
+use crate::peer::{Failure, PeerSocket};
 use crate::tls::{
     AcceptedConnection, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool, HandshakeProgress,
     TlsConfig, TlsConfigHandle, TlsSettings, TlsStream, describe_failure,
@@ -58,6 +60,8 @@ pub struct SocketEvents {
 /// An incoming connection that passed the handshake.
 pub struct Accepted {
     pub plain: OwnedFd,
+    /// Identifies the connection for `detach`.
+    pub connection: usize,
     /// Index of the listener, in the order of the calls to `listen`.
     pub listener: usize,
     /// The remote address, as "ip:port".
@@ -95,10 +99,12 @@ struct Shared {
     closing: AtomicBool,
 }
 
-/// A listener or connection that is handed to the pump.
+/// Work that is handed to the pump.
 enum PumpItem {
     Listener(OpenListener),
     Dialed(Connection),
+    /// A request to hand over the accepted connection with this ID.
+    Detach(usize, Arc<PeerSocket>),
 }
 
 struct OpenListener {
@@ -183,31 +189,60 @@ impl TlsSockets {
         let dial = self.dials.fetch_add(1, Ordering::Relaxed);
         let (near, far) = plain_pair()?;
         let shared = self.shared.clone();
+        self.start_dial(destination, config, move |connected| match connected {
+            Ok(secure) => {
+                let connection = Connection::new(secure, near, Some(dial));
+                shared.send_to_pump(PumpItem::Dialed(connection));
+            }
+            Err(Failure { errno, message }) => shared.report_failure(DialFailure {
+                dial,
+                errno,
+                why: message,
+                _plain: near,
+            }),
+        })?;
+        Ok((dial, far))
+    }
+
+    /// Starts connecting, and hands the connection or the failure to `into`.
+    pub fn dial_direct(
+        &self,
+        destination: Destination,
+        config: DialConfig,
+        into: &Arc<PeerSocket>,
+    ) {
+        let socket = into.clone();
+        let done = move |connected| socket.connect(connected);
+        if let Err(error) = self.start_dial(destination, config, done) {
+            into.connect(Err(error.into()));
+        }
+    }
+
+    /// Hands an accepted connection to `into`. It is closed instead if the remote side has not read earlier output.
+    pub fn detach(&self, connection: usize, into: Arc<PeerSocket>) {
+        self.shared.send_to_pump(PumpItem::Detach(connection, into));
+    }
+
+    /// Connects on a new thread, and calls `done` there.
+    fn start_dial(
+        &self,
+        destination: Destination,
+        config: DialConfig,
+        done: impl FnOnce(Result<Socket, Failure>) + Send + 'static,
+    ) -> io::Result<()> {
+        let shared = self.shared.clone();
         if shared.dials_in_flight.fetch_add(1, Ordering::SeqCst) >= DIALS_MAX {
             shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
             return Err(io::Error::other("too many concurrent connection attempts"));
         }
         let run = move || {
-            match connect(&destination, &config) {
-                Ok(secure) => {
-                    let connection = Connection::new(secure, near, Some(dial));
-                    shared.send_to_pump(PumpItem::Dialed(connection));
-                }
-                Err((errno, why)) => shared.report_failure(DialFailure {
-                    dial,
-                    errno,
-                    why,
-                    _plain: near,
-                }),
-            }
+            done(connect(&destination, &config));
             shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
         };
         let thread = std::thread::Builder::new().name("tls-dial".into());
-        if let Err(error) = thread.spawn(run) {
+        thread.spawn(run).map(drop).inspect_err(|_| {
             self.shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
-            return Err(error);
-        }
-        Ok((dial, far))
+        })
     }
 
     /// Returns and clears the pending events.
@@ -262,15 +297,16 @@ impl Shared {
     }
 }
 
-/// Connects and completes the handshake. An error is the operating system's error number, or 0, and a message.
-fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, (i32, String)> {
+/// Connects and completes the handshake.
+fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, Failure> {
     let Destination {
         address,
         server_name,
         local,
     } = destination;
-    let name =
-        ServerName::try_from(server_name.clone()).map_err(|error| (0, format!("tls: {error}")))?;
+    let tls_failure = |message| Failure { errno: 0, message };
+    let name = ServerName::try_from(server_name.clone())
+        .map_err(|error| tls_failure(format!("tls: {error}")))?;
     let (target, socket) = match address {
         Address::Tcp { host, port } if host.contains(':') => (
             format!("tcp [{host}]:{port}"),
@@ -285,11 +321,11 @@ fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, (i3
             mio::net::UnixStream::connect(path).map(Socket::Unix),
         ),
     };
-    let socket = socket.map_err(|error| {
-        let why = format!("dial {target}: {}", connect_error_text(&error));
-        (error.raw_os_error().unwrap_or(0), why)
+    let socket = socket.map_err(|error| Failure {
+        errno: error.raw_os_error().unwrap_or(0),
+        message: format!("dial {target}: {}", connect_error_text(&error)),
     })?;
-    client_handshake(socket, config, name).map_err(|why| (0, why))
+    client_handshake(socket, config, name).map_err(tls_failure)
 }
 
 /// Formats an operating system error as Go does: "connect: connection refused".
@@ -436,7 +472,10 @@ impl Pump {
 
     fn register_item(&mut self, item: PumpItem) {
         match item {
-            PumpItem::Dialed(connection) => self.add(connection),
+            PumpItem::Dialed(connection) => {
+                self.add(connection);
+            }
+            PumpItem::Detach(id, into) => into.connect(self.detach(id).map_err(Failure::from)),
             PumpItem::Listener(mut open) => {
                 let registered = open.listener.register(self.poll.registry(), LISTENERS);
                 registered.expect("the listener can be registered");
@@ -444,6 +483,16 @@ impl Pump {
                 self.accept_pending = true;
             }
         }
+    }
+
+    /// Stops relaying a connection and returns its TLS socket. JavaScript sees its plaintext socket close.
+    fn detach(&mut self, id: usize) -> io::Result<Socket> {
+        let connection = self.connections.remove(&id);
+        // A TLS stream with a blocked write expects the same bytes again, which its new owner does not have.
+        let connection = connection.filter(|connection| connection.outgoing.unsent.is_empty());
+        let mut secure = connection.ok_or(ErrorKind::ConnectionReset)?.secure;
+        secure.deregister(self.poll.registry())?;
+        Ok(secure)
     }
 
     fn accept(&mut self) {
@@ -489,9 +538,10 @@ impl Pump {
                     let Ok((near, plain)) = plain_pair() else {
                         continue;
                     };
-                    self.add(Connection::new(admitted.socket, near, None));
+                    let connection = self.add(Connection::new(admitted.socket, near, None));
                     let accepted = Accepted {
                         plain,
+                        connection,
                         listener: admitted.listener,
                         remote: admitted.remote,
                     };
@@ -502,7 +552,8 @@ impl Pump {
         }
     }
 
-    fn add(&mut self, mut connection: Connection) {
+    /// Starts relaying a connection and returns its ID.
+    fn add(&mut self, mut connection: Connection) -> usize {
         let id = self.next;
         self.next += 1;
         let registry = self.poll.registry();
@@ -515,6 +566,7 @@ impl Pump {
             connection.mark_busy(id, &mut self.busy);
             self.connections.insert(id, connection);
         }
+        id
     }
 
     fn transfer(&mut self, id: usize) {

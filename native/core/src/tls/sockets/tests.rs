@@ -1,6 +1,7 @@
 //! Tests of `TlsSockets` that use both plaintext ends of a connection, as JavaScript does.
 
 use super::*;
+use crate::peer::PeerSockets;
 use std::io::Write;
 use std::sync::mpsc::{Receiver, channel};
 
@@ -21,6 +22,17 @@ fn settings(common_name: &str) -> TlsSettings {
         allows_tls13: true,
         cipher_suites: vec![],
         identifies_users: false,
+    }
+}
+
+fn destination(port: u16) -> Destination {
+    Destination {
+        address: Address::Tcp {
+            host: "localhost".into(),
+            port,
+        },
+        server_name: "localhost".into(),
+        local: None,
     }
 }
 
@@ -52,16 +64,8 @@ impl Harness {
     }
 
     fn dial(&self, port: u16) -> UnixStream {
-        let destination = Destination {
-            address: Address::Tcp {
-                host: "localhost".into(),
-                port,
-            },
-            server_name: "localhost".into(),
-            local: None,
-        };
         self.sockets
-            .dial(destination, self.dialing.clone())
+            .dial(destination(port), self.dialing.clone())
             .expect("a pair")
             .1
             .into()
@@ -165,4 +169,68 @@ fn reports_the_errno_for_a_closed_port() {
     let _plain = harness.dial(port);
     let failed = harness.events().failed.pop().expect("the dial failed");
     assert_eq!((failed.dial, failed.errno), (0, libc::ECONNREFUSED));
+}
+
+/// Returns the socket ID and data of the next record from `sockets`.
+fn next_record(sockets: &PeerSockets) -> (u32, Vec<u8>) {
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        let (fd, events, revents) = (sockets.poll_fd(), libc::POLLIN, 0);
+        let mut descriptor = libc::pollfd {
+            fd,
+            events,
+            revents,
+        };
+        // SAFETY: the pointer refers to one valid `pollfd`.
+        let ready = unsafe { libc::poll(&mut descriptor, 1, 60_000) };
+        assert_eq!(ready, 1);
+        if sockets.receive(&mut buffer) > 0 {
+            let word = |at: usize| u32::from_le_bytes(buffer[at..at + 4].try_into().unwrap());
+            return (word(0), buffer[8..8 + word(4) as usize].to_vec());
+        }
+    }
+}
+
+#[test]
+fn a_detached_connection_continues_without_the_relay() {
+    let harness = Harness::new("client", "client");
+    let sockets = PeerSockets::new().unwrap();
+    let (dialed, detached) = (sockets.open(), sockets.open());
+    dialed.write(b"request");
+    harness
+        .sockets
+        .dial_direct(destination(harness.port), harness.dialing.clone(), &dialed);
+    let accepted = harness.events().accepted.pop().expect("accepted");
+    let mut plain = UnixStream::from(accepted.plain);
+    plain.read_exact(&mut [0; 7]).expect("the request");
+    detached.write(b"response");
+    harness
+        .sockets
+        .detach(accepted.connection, detached.clone());
+    assert_eq!(next_record(&sockets), (dialed.id(), b"response".to_vec()));
+    assert_eq!(plain.read(&mut [0]).expect("EOF"), 0);
+    sockets.close(&detached);
+    assert_eq!(next_record(&sockets), (dialed.id(), Vec::new()));
+}
+
+#[test]
+fn a_connection_with_blocked_output_is_closed_instead_of_detached() {
+    let harness = Harness::new("client", "client");
+    let _not_reading = harness.dial(harness.port);
+    let accepted = harness.events().accepted.pop().expect("accepted");
+    let mut plain = UnixStream::from(accepted.plain);
+    // Write until every buffer on the way is full.
+    plain
+        .set_write_timeout(Some(Duration::from_secs(1)))
+        .unwrap();
+    plain
+        .write_all(&vec![0; 256 << 20])
+        .expect_err("the buffers are smaller");
+    let sockets = PeerSockets::new().unwrap();
+    let detached = sockets.open();
+    detached.write(b"response");
+    harness
+        .sockets
+        .detach(accepted.connection, detached.clone());
+    assert_eq!(next_record(&sockets), (detached.id(), Vec::new()));
 }

@@ -1,4 +1,4 @@
-//! Tests of segment rollover, recycling and release, group commit, inline appends, and failures.
+//! Tests of segment rollover, recycling and release, group commit, quiet appends, and failures.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,6 @@ use crate::wal::error::WalError;
 use crate::wal::log::Wal;
 use crate::wal::shared::{FLAG_FAILED, FLAG_SPACE_LOW, Options};
 use crate::wal::stats::STATS_NUMBERS;
-use crate::wal::writer::FAST_BATCHES_MIN;
 
 fn entry(index: u64, data: &[u8]) -> Vec<u8> {
     let mut records = Vec::new();
@@ -141,97 +140,44 @@ fn random_appends_read_back_over_many_segments() {
     assert_eq!(normalized(&read_log(&disk).unwrap()), normalized(&model));
 }
 
-/// Returns a WAL with 16 entries on a fast disk, with its first spare ready. It never rolls over, so only appends cause
-/// writes.
-fn fast_wal(disk: &MemDisk) -> TestWal {
-    let large = Options {
-        segment_bytes: 1 << 20,
-        ..options()
-    };
-    let log = create(disk, large).unwrap();
-    wait_for_segments(disk, 2);
-    for index in 1..=u64::from(FAST_BATCHES_MIN) {
-        log.wal.append(&entry(index, b"quick"), index);
-        log.tracker.wait_durable(index);
-    }
-    log
-}
-
-/// Appends from index `first` on until one append is written inline, and returns its index. The writer thread may still
-/// be busy just after it reports a batch.
-fn append_until_inline(log: &TestWal, records: impl Fn(u64) -> Vec<u8>, first: u64) -> u64 {
-    for index in first.. {
-        if log.wal.append_inline(&records(index), index) {
-            return index;
-        }
-        log.tracker.wait_durable(index);
-    }
-    unreachable!("the disk is fast")
-}
-
 #[test]
-fn writes_inline_when_idle_and_the_disk_is_fast() {
-    let disk = MemDisk::default();
-    let log = fast_wal(&disk);
-    let wakes = log.tracker.wakes();
-    let index = append_until_inline(&log, |index| entry(index, b"here"), 17);
-    assert_eq!(log.wal.poll().durable, index);
-    assert!(log.tracker.wakes() - wakes <= index - 17);
-    log.wal.close();
-    assert_eq!(read_log(&disk).unwrap().entries.len() as u64, index);
-}
-
-#[test]
-fn does_not_write_inline_until_the_disk_has_been_fast() {
+fn a_quiet_append_reaches_the_observer_and_wakes_the_caller_only_on_request() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
-    assert!(!log.wal.append_inline(&entry(1, b"too early"), 1));
-    log.tracker.wait_durable(1);
-    assert_eq!(read_log(&disk).unwrap().entries.len(), 1);
+    let (sender, observed) = std::sync::mpsc::channel();
+    let observed_disk = disk.clone();
+    log.wal.observe(Box::new(move |token| {
+        let _ = sender.send((token, observed_disk.counts().1));
+    }));
+    wait_for_segments(&disk, 2);
+    let (wakes, syncs) = (log.tracker.wakes(), disk.counts().1);
+    log.wal.set_quiet(true);
+    for token in 1..=2 {
+        log.wal.append(&entry(token, b"quiet"), token);
+        let (durable, syncs_so_far) = observed.recv().unwrap();
+        assert_eq!(durable, token);
+        assert!(syncs_so_far >= syncs + token, "observed before the sync");
+    }
+    assert_eq!(log.tracker.wakes(), wakes);
+    log.wal.set_quiet(false);
+    log.tracker.wait_durable(2);
 }
 
 #[test]
-fn queued_and_inline_appends_read_back_in_order() {
-    let mut random = Random::new(12);
+fn a_failed_sync_wakes_a_quiet_caller_and_is_not_observed() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
-    let mut model = Model::default();
-    let mut inline = 0;
-    for token in 1..=2000 {
-        let records = model.random_append(&mut random, 300);
-        if random.below(20) == 0 {
-            log.wal.append(&records, token);
-        } else if log.wal.append_inline(&records, token) {
-            inline += 1;
-            assert_eq!(log.wal.poll().durable, token);
-        } else {
-            log.tracker.wait_durable(token);
-        }
-    }
-    log.wal.close();
-    assert!(log.wal.failure().is_none());
-    assert!(inline > 100, "{inline} of 2000");
-    assert!(segments(&disk).len() > 5);
-    assert_eq!(normalized(&read_log(&disk).unwrap()), normalized(&model));
-}
-
-#[test]
-fn a_failed_inline_sync_is_final() {
-    let disk = MemDisk::default();
-    let log = fast_wal(&disk);
-    let last = append_until_inline(&log, |index| entry(index, b"here"), 17);
+    log.wal
+        .observe(Box::new(|token| panic!("{token} is not durable")));
+    wait_for_segments(&disk, 2);
+    log.wal.set_quiet(true);
     disk.set_faults(Faults {
         sync: Some(disk.counts().1),
         ..Faults::default()
     });
-    assert!(!log.wal.append_inline(&entry(last + 1, b"lost"), last + 1));
-    // If the disk was just slow, the writer thread handles the append instead.
+    log.wal.append(&entry(1, b"lost"), 1);
     log.tracker.wait(|_, flags| flags & FLAG_FAILED != 0);
-    let writes = disk.counts().0;
-    assert!(!log.wal.append_inline(&entry(last + 1, b"lost"), last + 2));
-    log.wal.append(&entry(last + 1, b"lost"), last + 3);
-    log.wal.close();
-    assert_eq!((log.wal.poll().durable, disk.counts().0), (last, writes));
+    assert_eq!(log.wal.poll().durable, 0);
 }
 
 #[test]

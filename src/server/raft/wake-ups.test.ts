@@ -1,0 +1,169 @@
+/** Tests which wake-ups of the main and apply threads a member skips, and that it skips none that a client waits for. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EntryBatch, EntryType } from "../../platform/base/index.js";
+import { RequestField } from "../../proto/index.js";
+import { message, MessageType, type Message } from "../../raft/index.js";
+import { MemberCore } from "../member/member-core.js";
+import { MemberHarness } from "../member/member-harness.test-support.js";
+import { anonymousCaller } from "../requests/callers.js";
+
+/** An empty request of the given kind, as an entry's data. */
+const requestOf = (field: number): Uint8Array => Uint8Array.of(field * 8 + 2, 0);
+
+/** Member 1 of a cluster whose WAL, like the real one, reports a completed write only if it is not quiet. */
+class Harness extends MemberHarness {
+  isWalQuiet = false;
+  hasStream = true;
+  readonly handedOver: { readonly index: number; readonly token: number; readonly canCommitWait: boolean }[] = [];
+  /** For each batch sent to the apply thread, whether the thread was left asleep. */
+  readonly delays: boolean[] = [];
+  applyWakes = 0;
+  readonly core: MemberCore;
+  #syncedToken = 0;
+
+  constructor(count = 3) {
+    super(count);
+    const { wal, apply, network } = this.dependencies;
+    Object.assign(wal, {
+      setQuiet: (isQuiet: boolean) => (this.isWalQuiet = isQuiet),
+      poll: () => this.core.onDurable(this.#syncedToken),
+    });
+    Object.assign(apply, {
+      entries: (...[, , , , canWait]: Parameters<typeof apply.entries>) => this.delays.push(canWait),
+      wake: () => this.applyWakes++,
+    });
+    network.acknowledgeWhenDurable = ({ index }, token, canCommitWait) =>
+      this.hasStream && this.handedOver.push({ index, token, canCommitWait }) > 0;
+    this.core = new MemberCore(this.dependencies, this.state);
+    this.core.start();
+  }
+
+  /** Completes all WAL writes. */
+  sync(): void {
+    this.#syncedToken = this.appends.at(-1)!.token;
+    if (!this.isWalQuiet) this.core.onDurable(this.#syncedToken);
+  }
+
+  receive(fields: Partial<Message> & { readonly type: MessageType }): void {
+    this.core.receiveAll([message({ to: 1n, from: 2n, term: 2, ...fields })]);
+  }
+
+  /** Receives one entry from the leader, with the commit index of the entries before it. */
+  receiveEntry(field: number = RequestField.Put): void {
+    const { lastIndex: index, node } = this.core.raft;
+    const entries = [EntryBatch.single({ term: 2, index: index + 1, type: EntryType.Normal, data: requestOf(field) })];
+    this.receive({ type: MessageType.App, index, logTerm: node.termOf(index), entries, commit: index });
+  }
+
+  receiveCommit(): void {
+    const { lastIndex: index } = this.core.raft;
+    this.receive({ type: MessageType.App, index, logTerm: 2, commit: index });
+  }
+
+  /** Replicates and commits one entry. Returns whether the commit index and the apply thread were allowed to wait. */
+  replicate(field?: number): [boolean, boolean] {
+    this.receiveEntry(field);
+    this.sync();
+    this.receiveCommit();
+    return [this.handedOver.at(-1)!.canCommitWait, this.delays.at(-1)!];
+  }
+
+  propose(): void {
+    this.core.requests.propose(RequestField.Put, Uint8Array.of(0x0a, 1, 107), 0, 3, 7, anonymousCaller);
+    this.core.requests.flush();
+  }
+
+  get acknowledgments(): number[] {
+    return this.sent.filter(({ type }) => type === MessageType.AppResp).map(({ index }) => index);
+  }
+}
+
+function startFollower(): Harness {
+  const harness = new Harness();
+  harness.receive({ type: MessageType.Heartbeat, commit: 3 });
+  assert.equal(harness.isWalQuiet, false, "a new term is awaited");
+  harness.sync();
+  return harness;
+}
+
+test("a follower leaves its acknowledgment to the WAL's thread, and notices the sync with the next message", () => {
+  const harness = startFollower();
+  harness.receiveEntry();
+  assert.deepEqual(harness.handedOver, [{ index: 4, token: harness.appends.at(-1)!.token, canCommitWait: true }]);
+  assert.equal(harness.isWalQuiet, true);
+  harness.sync();
+  harness.receiveCommit();
+  assert.equal(harness.delays.length, 1);
+  assert.deepEqual(harness.acknowledgments, [], "the commit index needs no second acknowledgment");
+  harness.receiveCommit();
+  assert.deepEqual(harness.acknowledgments, [4], "a probe does");
+});
+
+test("a follower waits for the sync if it has no stream, or the entry is already committed", () => {
+  const harness = startFollower();
+  harness.receiveEntry();
+  harness.receiveCommit();
+  assert.deepEqual([harness.isWalQuiet, harness.delays.length], [false, 0]);
+  harness.sync();
+  assert.equal(harness.delays.length, 1);
+  harness.hasStream = false;
+  harness.receiveEntry();
+  assert.deepEqual(harness.acknowledgments, []);
+  harness.sync();
+  assert.deepEqual(harness.acknowledgments, [5]);
+});
+
+test("a leader waits for its own sync only once a follower is ahead of it", () => {
+  const harness = new Harness();
+  harness.core.raft.node.campaign();
+  harness.core.raft.pump();
+  harness.receive({ type: MessageType.PreVoteResp });
+  harness.sync();
+  harness.receive({ type: MessageType.VoteResp });
+  assert.deepEqual([harness.core.isLeader, harness.isWalQuiet], [true, true]);
+  harness.receive({ type: MessageType.AppResp, index: 4 });
+  assert.deepEqual([harness.core.commitIndex, harness.isWalQuiet], [3, false]);
+  harness.sync();
+  assert.equal(harness.core.commitIndex, 4);
+  harness.propose();
+  harness.sync();
+  const { lastIndex } = harness.core.raft;
+  harness.receive({ type: MessageType.AppResp, index: lastIndex });
+  assert.equal(harness.core.commitIndex, lastIndex, "the acknowledgment finds the quiet write complete");
+});
+
+test("a tick finds a completed quiet write, and waits for one that is still in flight", () => {
+  const harness = startFollower();
+  harness.receiveEntry();
+  harness.sync();
+  harness.now += 5000;
+  harness.core.tick();
+  assert.equal(harness.core.raft.stalledMs(harness.now), 0);
+  harness.receiveEntry();
+  assert.equal(harness.isWalQuiet, true);
+  harness.core.tick();
+  assert.equal(harness.isWalQuiet, false);
+});
+
+test("only puts and transactions that no client waits for are applied late, and at most until the next tick", () => {
+  const harness = startFollower();
+  assert.deepEqual(harness.replicate(), [true, true]);
+  assert.deepEqual(harness.replicate(RequestField.Txn), [true, true]);
+  harness.core.raft.tick();
+  harness.core.raft.tick();
+  assert.equal(harness.applyWakes, 1);
+  assert.deepEqual(harness.replicate(RequestField.LeaseGrant), [false, false]);
+  const delays = Array.from({ length: 17 }, () => harness.replicate()[1]);
+  assert.equal(delays.indexOf(false), 16, "the backlog is bounded");
+
+  harness.progress.watchStreams = 1;
+  assert.deepEqual(harness.replicate(), [false, false]);
+  harness.progress.watchStreams = 0;
+  harness.core.requests.calls.send(0, new Uint8Array(0), 0);
+  assert.deepEqual(harness.replicate(), [false, false], "more reads are likely to follow a read");
+  for (let i = 0; i < 10; i++) harness.core.raft.tick();
+  assert.deepEqual(harness.replicate(), [true, true]);
+  harness.propose();
+  assert.equal(harness.replicate()[0], false, "a client of this member is waiting");
+});
