@@ -221,6 +221,10 @@ async function measure(
     case "autocannon":
       return runAutocannon(target, settings);
     case "none":
-      return measureIdle(target, settings);
+      // Unless the servers are new or already idle, wait until they have returned the memory that the warm-up used.
+      return measureIdle(
+        target,
+        options.cold || options.idleMs > 0 ? settings : { ...settings, warmupMs: 20 * warmupMs },
+      );
   }
 }

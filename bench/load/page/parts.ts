@@ -28,9 +28,11 @@ function comparison(name: string, selections: Selection[], conditions: Partial<B
 /** Returns a part with the scenarios that are measured under every condition, plus `more` for both cluster sizes. */
 function mainLoads(name: string, conditions: Partial<BenchOptions>, ...more: string[]): Part {
   const both = ["put-200", "put-100x10", ...more];
+  // After a warm-up, the idle scenario would have to wait as long as it does after an idle period.
+  const idle = conditions.cold === true || conditions.idleMs !== undefined ? ["idle"] : [];
   const selections = [
     server(...both),
-    cluster(...both, "idle", "put-1x1", "follower-1x1", "put-2k", "get-2k", "put-10k"),
+    cluster(...both, ...idle, "put-1x1", "follower-1x1", "put-2k", "get-2k", "put-10k"),
   ];
   return { ...comparison(name, selections, conditions), runsMax: Infinity };
 }
@@ -47,9 +49,10 @@ export const parts: readonly Part[] = [
     chart: { plot: "offered-load", file: "offered-load.svg", title: "Put latency by offered load" },
   },
   comparison("stages", [server("stages"), cluster("stages")]),
+  comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]),
   mainLoads("mutual-tls", { mutualTls: true }),
   mainLoads("cold", { cold: true }),
-  mainLoads("after-idle", { idleMs: 60_000 }),
+  mainLoads("after-idle", { idleMs: 45_000 }),
   comparison("more-loads", [
     server("put-1x1", "put-10k", "put-10x10", "get-linearizable"),
     cluster("follower-100x10", "get-linearizable"),

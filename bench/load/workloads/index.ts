@@ -19,6 +19,7 @@ import { sharedConnectionWorkload } from "./shared-connection-workload.js";
 import { steadyWorkload } from "./steady-workload.js";
 import { storeWorkloads } from "./store-workloads.js";
 import type { Readings, Workload } from "./workload.js";
+import { watchedPutsWorkload } from "./watched-puts-workload.js";
 import { watchWorkloads } from "./watch-workloads.js";
 
 export { WorkloadContext, type WorkloadContextOptions, type Readings, type Workload } from "./workload.js";
@@ -38,6 +39,7 @@ export const serverWorkloads: readonly Workload<Server>[] = [
 export const clusterWorkloads: readonly Workload<ServerCluster>[] = [
   clusterStagesWorkload,
   offeredLoadWorkload,
+  watchedPutsWorkload,
   ...failoverWorkloads,
   joinWorkload,
   steadyWorkload,
