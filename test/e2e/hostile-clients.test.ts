@@ -91,7 +91,7 @@ describe("hostile clients", { skip: process.platform !== "linux" }, () => {
     ({ member, stop } = await startMember());
     // Start the HTTP thread before counting sockets. It starts on the first request and has sockets of its own.
     const first = connect(member.port, "127.0.0.1").resume();
-    first.end("GET /health HTTP/1.0\r\n\r\n");
+    first.end("GET /version HTTP/1.0\r\n\r\n");
     await once(first, "close");
     other = new GrpcClient(member.port);
     await put(other);
