@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import {
   base64,
   callAt,
@@ -15,7 +15,11 @@ import {
   until,
 } from "../support/index.js";
 
-test("/health and /readyz fail while the backend cannot commit, and recover with it", async (t) => {
+/**
+ * Mounts a disk that can be frozen. `start` starts the test's member, which is killed after the disk is unmounted.
+ * Returns null, and skips the test, if no such disk is available.
+ */
+async function mountDisk(t: TestContext) {
   const directory = await temporaryDir();
   const mount = join(directory.path, "disk");
   await mkdir(mount);
@@ -26,9 +30,21 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
     await member?.kill();
     await directory.remove();
   });
-  if (typeof disk === "string") return t.skip(disk);
+  if (typeof disk === "string") {
+    t.skip(disk);
+    return null;
+  }
+  const start = async (dataDir: string, flags: string[]): Promise<Member> =>
+    (member = await Member.start(await optionsWithFixedIds(ourCommand(), dataDir, flags)));
+  return { disk, mount, directory, start };
+}
+
+test("/health and /readyz fail while the backend cannot commit, and recover with it", async (t) => {
+  const fixture = await mountDisk(t);
+  if (fixture === null) return;
+  const { disk, mount, directory, start } = fixture;
   const flags = [`--wal-dir=${join(directory.path, "wal")}`];
-  member = await Member.start(await optionsWithFixedIds(ourCommand(), join(mount, "data"), flags));
+  const member = await start(join(mount, "data"), flags);
   const client = new HttpClient(member.port);
   t.after(() => client.close());
   const get = async (path: string): Promise<string> => {
@@ -53,21 +69,12 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
 });
 
 test("a single member serves reads while its WAL's disk is frozen", async (t) => {
-  const directory = await temporaryDir();
-  const mount = join(directory.path, "disk");
-  await mkdir(mount);
-  const disk = FreezableDisk.mount(mount, `${mount}.image`, 400);
-  let member: Member | null = null;
-  t.after(async () => {
-    if (typeof disk !== "string") disk.unmount();
-    await member?.kill();
-    await directory.remove();
-  });
-  if (typeof disk === "string") return t.skip(disk);
+  const fixture = await mountDisk(t);
+  if (fixture === null) return;
+  const { disk, mount, directory, start } = fixture;
   // Without fsync, the disk appears fast until it freezes, however busy the machine is.
   const flags = [`--wal-dir=${join(mount, "wal")}`, "--unsafe-no-fsync"];
-  member = await Member.start(await optionsWithFixedIds(ourCommand(), join(directory.path, "data"), flags));
-  const { port } = member;
+  const { port } = await start(join(directory.path, "data"), flags);
   const key = base64("key");
   for (let i = 0; i < 50; i++) await callAt(port, "KV/Put", { key, value: base64("before") });
 

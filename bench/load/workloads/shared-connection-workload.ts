@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { connect, type ClientHttp2Session, type ClientHttp2Stream } from "node:http2";
 import { setTimeout as delay } from "node:timers/promises";
-import { encodeMessage, frame, hangMs, type JsonObject } from "../../../test/support/index.js";
+import { base64, encodeMessage, frame, hangMs, type JsonObject } from "../../../test/support/index.js";
 import { newHistogram, percentileMs, recordMs } from "../statistics.js";
 import { ratioToEtcd, type Workload } from "./workload.js";
 
@@ -16,8 +16,6 @@ const events = 200;
 const eventIntervalMs = 20;
 /** The size to which grpc-go grows its flow-control windows. */
 const windowBytes = 16 << 20;
-
-const base64 = (text: string): string => Buffer.from(text).toString("base64");
 
 function open(session: ClientHttp2Session, method: string): ClientHttp2Stream {
   const path = `/etcdserverpb.${method}`;

@@ -224,7 +224,7 @@ export class RaftLoop {
       for (let i = 0; i < ready.readStates.length; i++) this.#options.listener.readIndexConfirmed(ready.readStates[i]!);
     }
     this.#pumping = false;
-    if (this.#durableToken !== this.#token) this.#updateWalQuiet();
+    if (!this.allDurable) this.#updateWalQuiet();
   }
 
   #updateWalQuiet(): void {
@@ -236,7 +236,7 @@ export class RaftLoop {
 
   /** Processes the WAL writes that have completed without a wake-up. Must be called before messages are stepped. */
   pollWal(): void {
-    if (this.#isWalQuiet && this.#durableToken !== this.#token) this.#options.wal.poll();
+    if (this.#isWalQuiet && !this.allDurable) this.#options.wal.poll();
   }
 
   /** Must be called once per heartbeat interval, before Raft's own tick. Bounds the delay of every skipped wake-up. */
