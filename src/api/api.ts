@@ -15,7 +15,7 @@ import type { EtcdError } from "../proto/errors/index.js";
 import { addProcessMetrics, ProcessMetrics, registry } from "../platform/metrics/index.js";
 import { serverVersionText } from "../state/membership/index.js";
 import { auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../platform/native/index.js";
-import type { EtcdServer } from "../server/index.js";
+import { requestTimeoutMs, type EtcdServer } from "../server/index.js";
 import { AuditLog } from "./audit-log.js";
 import { auditRules } from "./audit-rules.js";
 import { debugVars } from "./debug-vars.js";
@@ -343,7 +343,7 @@ class ClientApi implements Api {
       corsOrigins: config.cors,
       hostWhitelist: config.hostWhitelist,
       serverVersion: serverVersionText,
-      requestTimeoutMs: 5000 + 2 * config.electionTimeout,
+      requestTimeoutMs: requestTimeoutMs(config),
       alarmBoard: this.alarmBoard,
     };
   }
