@@ -109,11 +109,11 @@ export class InterferenceBench {
   }
 
   /** Runs a scenario on each server, once per run, and prints one JSON line with all results. */
-  async run(scenario: (fixture: Fixture) => Promise<object>): Promise<void> {
+  async run(scenario: (fixture: Fixture) => Promise<object>, flags: readonly string[] = []): Promise<void> {
     const results: object[] = [];
     for (let n = 0; n < Number(this.values.turns); n++) {
       for (const implementation of await parseImplementations(this.values.servers)) {
-        const result = { server: implementation.name, ...(await this.#runOnce(implementation, scenario)) };
+        const result = { server: implementation.name, ...(await this.#runOnce(implementation, scenario, flags)) };
         process.stderr.write(`${JSON.stringify(result)}\n`);
         results.push(result);
       }
@@ -121,9 +121,13 @@ export class InterferenceBench {
     process.stdout.write(`${JSON.stringify({ ...this.values, results })}\n`);
   }
 
-  async #runOnce(implementation: Implementation, scenario: (fixture: Fixture) => Promise<object>): Promise<object> {
+  async #runOnce(
+    implementation: Implementation,
+    scenario: (fixture: Fixture) => Promise<object>,
+    flags: readonly string[],
+  ): Promise<object> {
     const dir = mkdtempSync(join(this.values.folder, "etcd-ts-load-"));
-    const server = await Server.start(implementation, this.values.folder, { flags: [largeQuotaFlag] });
+    const server = await Server.start(implementation, this.values.folder, { flags: [largeQuotaFlag, ...flags] });
     try {
       return await scenario({ server, dir });
     } finally {

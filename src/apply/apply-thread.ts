@@ -96,6 +96,7 @@ export class ApplyThread {
   readonly #compactor: Compactor;
   readonly #checkpointer: Checkpointer | null;
   readonly #store: MvccStore;
+  readonly #defragmenter: Defragmenter;
   readonly #calls: Calls;
   #failed = false;
 
@@ -174,6 +175,7 @@ export class ApplyThread {
       post,
       reportProgress,
     });
+    this.#defragmenter = defragmenter;
     const installer = newInstaller(init, dependencies, { ...shared, applier, compactor, watches, rebuilds });
     const calls = new Calls({
       ...shared,
@@ -243,6 +245,12 @@ export class ApplyThread {
     switch (message.type) {
       case "metrics":
         this.#dependencies.post({ type: "metrics", id: message.id, text: this.#dependencies.registry.text() });
+        return false;
+      case "sizes":
+        this.#dependencies.post({ type: "sizes", sizes: this.#backend.sizes() });
+        return false;
+      case "defragment":
+        this.#defragmenter.enqueue(0);
         return false;
       case "flush":
         this.#flush(message.id);

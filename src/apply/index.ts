@@ -37,6 +37,7 @@ export {
 } from "./messages/messages.js";
 export { InternalCallWriter, InternalOp, Permission } from "./leases/internal-calls.js";
 export { appliedBefore, leaseMessageBytesMax, readLeaseEvents } from "./leases/lease-events.js";
+export { defaultQuotaBytes } from "./messages/control.js";
 export type {
   ActiveAlarm,
   AuthState,

@@ -14,6 +14,7 @@
  *   await network.close();
  */
 export { listenToPeers, PeerListenError } from "./listen.js";
+export type { MaintenanceReport, StorageSize } from "./maintenance-report.js";
 export { NoNetwork } from "./no-network.js";
 export type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
 export type {

@@ -17,6 +17,7 @@ import {
   encodeLeaseKeepAliveResponse,
 } from "../proto/index.js";
 import type { CallerCheck } from "./caller-check.js";
+import { formatMaintenanceReport } from "./maintenance-report.js";
 import type { PeerHandler } from "./network.js";
 import { BodyTooLargeError, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
 import * as words from "./peer-error-texts.js";
@@ -87,6 +88,14 @@ async function version(member: PeerHandler): Promise<PeerResponse> {
   const response = jsonBody(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
   if (backsUp === undefined) return response;
   return { ...response, headers: { "X-Etcd-Ts-Backup": String(backsUp) } };
+}
+
+async function maintenance(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+  if (request.headers["x-etcd-cluster-id"] !== memberIdText(member.clusterId))
+    return errorResponse(412, words.clusterMismatch);
+  const result = await callHandler(member, { topic: "maintenance" });
+  if (result === null || "error" in result) return internalError;
+  return result.value === null ? pathNotFound : jsonBody(formatMaintenanceReport(result.value));
 }
 
 async function downgradeEnabled(member: PeerHandler): Promise<PeerResponse> {
@@ -186,11 +195,15 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/version": ["GET", version],
   "/downgrade/enabled": ["GET", downgradeEnabled],
   "/members/hashkv": ["GET", hashKv],
+  "/members/maintenance": ["GET", maintenance],
   "/members/promote/": ["POST", promote],
   "/members/replace": ["POST", replaceMember],
   "/leases": ["POST", renewLease],
   "/leases/internal": ["POST", leaseTimeToLive],
 };
+
+/** etcd has no such routes, so they exist only for callers that identify as etcd-ts. */
+const extensionPaths: ReadonlySet<string> = new Set(["/members/replace", "/members/maintenance"]);
 
 /** Routes and handles a peer RPC. Never rejects. */
 export async function handlePeerRpc(
@@ -200,8 +213,7 @@ export async function handlePeerRpc(
 ): Promise<PeerResponse> {
   const path = pathOf(request);
   const found = routes[path.startsWith("/members/promote/") ? "/members/promote/" : path];
-  // etcd has no such route, so it exists only for callers that identify as etcd-ts.
-  if (found === undefined || (path === "/members/replace" && !advertisesTenants(request.headers))) return pathNotFound;
+  if (found === undefined || (extensionPaths.has(path) && !advertisesTenants(request.headers))) return pathNotFound;
   const [method, route] = found;
   if (request.method !== method) return methodNotAllowed(method);
   try {

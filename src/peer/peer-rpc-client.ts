@@ -18,6 +18,7 @@ import {
   encodeLeaseKeepAliveRequest,
 } from "../proto/index.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
+import { parseMaintenanceReport } from "./maintenance-report.js";
 import { PeerUrls, advertisesTenants, wholeBody, type PeerRequest } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import {
@@ -148,6 +149,13 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     read: ({ status, text }) => {
       if (status === 412) return { error: errorOf(GrpcCode.Unavailable, text) };
       return status === 200 ? { value: BigInt(text) } : null;
+    },
+  },
+  maintenance: {
+    request: () => ({ method: "GET", path: "/members/maintenance" }),
+    read: ({ status, body }) => {
+      if (status === 404) return { value: null };
+      return status === 200 ? { value: parseMaintenanceReport(json(body)) } : null;
     },
   },
   downgradeEnabled: {

@@ -4,6 +4,7 @@
  */
 import type { EtcdError } from "../proto/errors/index.js";
 import type { Member } from "../state/membership/index.js";
+import type { MaintenanceReport } from "./maintenance-report.js";
 
 /** Response of GET /version. */
 interface MemberVersions {
@@ -87,6 +88,8 @@ interface Topics {
    * the ID of the learner that replaces it.
    */
   replaceMember: { readonly request: { readonly peerURLs: readonly string[] }; readonly response: bigint };
+  /** GET /members/maintenance, an etcd-ts extension. Returns null if the peer does not have this route (404). */
+  maintenance: { readonly request: object; readonly response: MaintenanceReport | null };
   /** GET /downgrade/enabled. The peer responds after a linearizable read. */
   downgradeEnabled: { readonly request: object; readonly response: boolean };
 }

@@ -89,6 +89,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "backend-batch-interval": ["commits after that time", "src/storage/backend/backend.test.ts", "batchIntervalMs: 10"],
   "backend-batch-limit": ["commits after this many changes", here],
   "backend-compression": ["has no such option", here],
+  "auto-maintenance": ["has no such option", "test/e2e/auto-maintenance.test.ts", "--auto-maintenance"],
   "max-txn-ops": ["rejects transactions with more operations", conformance, "--max-txn-ops"],
   "max-request-bytes": ["rejects larger requests", conformance, "--max-request-bytes"],
   "max-concurrent-streams": [

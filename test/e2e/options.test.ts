@@ -21,6 +21,7 @@ const etcd = cache.kind === "ready" ? cache.binaries.etcd : "";
 
 const extensionFlags: readonly string[] = [
   "backend-compression",
+  "auto-maintenance",
   "prefix-rates",
   "user-rates",
   "adopt-etcd-data-dir",

@@ -282,7 +282,8 @@ export class MemberProcess {
     const { world, checker } = { world: this.member.world, checker: this.member.world.checker };
     if (message.type === "fatal") return this.#applyFailed(message);
     const { type } = message;
-    if (type === "log" || type === "metrics" || type === "stopped" || type === "flushed" || type === "hashes") return;
+    if (type === "log" || type === "metrics" || type === "stopped") return;
+    if (type === "flushed" || type === "hashes" || type === "sizes") return;
     if (message.type === "confChange") checker.confChanged(this.member, message);
     const { now } = world.timeline;
     this.#lastPost = Math.max(this.#lastPost, now + world.threadRandom.around(0.05));

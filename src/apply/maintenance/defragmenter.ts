@@ -44,9 +44,9 @@ export class Defragmenter {
     this.#options = options;
   }
 
-  /** Queues a call. Returns false if too many are waiting. */
+  /** Queues a call. Returns false if too many are waiting. ID 0 is the member's own request, which is always queued. */
   enqueue(callId: number): boolean {
-    if (this.#waiting.length >= waitingMax) return false;
+    if (callId !== 0 && this.#waiting.length >= waitingMax) return false;
     this.#waiting.push(callId);
     if (!this.#running) void this.#run();
     return true;

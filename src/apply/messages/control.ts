@@ -5,6 +5,7 @@
 import type { DowngradeInfo, Member } from "../../state/membership/index.js";
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
+import type { BackendSizes } from "../../storage/backend/index.js";
 import type { KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
 import type { ProfileRequest } from "../../platform/base/index.js";
@@ -258,6 +259,7 @@ export type FromApply =
       readonly status: RevisionStatus;
       readonly hashes: readonly KeyValueHash[];
     }
+  | { readonly type: "sizes"; readonly sizes: BackendSizes }
   /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
   /**
@@ -298,5 +300,9 @@ export type ToApply =
   | { readonly type: "hashAt"; readonly id: number; readonly revision: number }
   /** Requests the hashes stored by compactions. The response is "hashes". */
   | { readonly type: "keptHashes"; readonly id: number }
+  /** Requests the current sizes of the database. The response is "sizes". */
+  | { readonly type: "sizes" }
+  /** Starts a defragmentation that no call waits for. Its "defragmented" event has the call ID 0. */
+  | { readonly type: "defragment" }
   /** Commits everything applied so far. The response is "flushed" with the same ID. */
   | { readonly type: "flush"; readonly id: number };

@@ -241,6 +241,11 @@ export const options = {
     default: false,
     help: "Compress newly written values in the database. (etcd-ts extension)",
   }),
+  "auto-maintenance": boolean({
+    section: "member",
+    default: false,
+    help: "Defragment the database when enough of it is free, and disarm NOSPACE once every member is safely below its quota. Never compacts. (etcd-ts extension)",
+  }),
   "max-txn-ops": integer({
     section: "member",
     default: 128,

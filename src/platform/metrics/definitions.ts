@@ -35,6 +35,19 @@ export const definitions = {
   },
   etcd_audit_lines_total: { kind: "counter", help: "Total number of lines written to the audit log." },
   // The backup metrics are etcd-ts extensions.
+  etcd_auto_maintenance_blocked: {
+    kind: "gauge",
+    help: "1 if automatic maintenance has something to do but cannot do it safely, 0 otherwise.",
+  },
+  etcd_auto_maintenance_defragmentations_total: {
+    kind: "counter",
+    help: "The total number of automatic defragmentations of this member, by result (success or failure).",
+    labels: ["result"],
+  },
+  etcd_auto_maintenance_disarms_total: {
+    kind: "counter",
+    help: "The total number of requests that automatic maintenance on this member has made to disarm a NOSPACE alarm.",
+  },
   etcd_backup_conflict: {
     kind: "gauge",
     help: "1 if this member is the leader and its backup location holds a conflicting cluster history, 0 otherwise.",

@@ -1,11 +1,11 @@
 /**
- * Notifies listeners of client-requested defragmentations and sends their responses. The main thread responds instead
- * of the apply thread, so that all listeners have seen the end of a defragmentation before the client does.
+ * Notifies listeners of defragmentations and responds to the clients that requested them. The main thread responds
+ * instead of the apply thread, so that all listeners have seen the end of a defragmentation before the client does.
  *
  * Thread: main.
  */
 import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
-import type { ApplyEvent } from "../requests/apply-client.js";
+import type { ApplyClient, ApplyEvent } from "../requests/apply-client.js";
 import type { Replies } from "../requests/replies.js";
 
 /** Defragmentation events from the apply thread. */
@@ -24,6 +24,7 @@ export interface DefragmentListener {
 export class Defragmentations {
   readonly #listeners: DefragmentListener[] = [];
   readonly #replies: ReplySink;
+  #internalDone: ((failure: string | null) => void) | null = null;
 
   constructor(replies: ReplySink) {
     this.#replies = replies;
@@ -33,10 +34,19 @@ export class Defragmentations {
     this.#listeners.push(listener);
   }
 
+  /** Defragments on the member's own behalf, one at a time. Resolves with the reason for a failure, or null. */
+  runInternal(apply: Pick<ApplyClient, "defragment">): Promise<string | null> {
+    return new Promise((resolve) => {
+      this.#internalDone = resolve;
+      apply.defragment();
+    });
+  }
+
   onEvent(event: DefragmentEvent): void {
     for (const listener of this.#listeners) listener.defragmenting(event.type === "defragmenting");
     if (event.type === "defragmenting") return;
     const { callId, failure } = event;
+    if (callId === 0) return this.#internalDone?.(failure);
     if (failure === null) this.#replies.respond(callId, emptyResponse);
     else this.#replies.error(callId, new EtcdError(GrpcCode.Unknown, failure));
     this.#replies.flush();

@@ -14,6 +14,7 @@ import type { PeerNetwork } from "../../peer/index.js";
 import { volumeSpaceAsync } from "../../storage/backend/index.js";
 import type { WalStats } from "../../storage/wal/index.js";
 import type { ApplyClient } from "../requests/apply-client.js";
+import { AutoMaintenance } from "../maintenance/auto-maintenance.js";
 import { Defragmentations } from "../maintenance/defragmentations.js";
 import { markLost } from "../disk/data-dir.js";
 import { Backups } from "../backup/backups.js";
@@ -47,6 +48,7 @@ interface ServerParts {
   readonly snapshots: SnapshotClient;
   readonly replies: Replies;
   readonly defragmentations: Defragmentations;
+  readonly maintenance: AutoMaintenance;
   readonly backups: Backups | undefined;
   readonly space: DiskSpace;
   readonly tokens: Tokens;
@@ -61,7 +63,7 @@ export class EtcdServer {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly replies: Replies;
-  /** Defragmentations requested by clients. */
+  /** Defragmentations requested by clients or by automatic maintenance. */
   readonly defragmentations: Defragmentations;
   /** Proposals, reads and Raft state. */
   readonly core: MemberCore;
@@ -76,6 +78,7 @@ export class EtcdServer {
   readonly #logger: Logger;
   readonly #jobs: JobPool;
   readonly #backups: Backups | undefined;
+  readonly #maintenance: AutoMaintenance;
   readonly #ticker: Ticker;
   readonly #checkTimer: NodeJS.Timeout;
   readonly #databaseLock: DatabaseLock | null;
@@ -148,9 +151,30 @@ export class EtcdServer {
     if (!storage.isNew && hasFeature(dependencies.config, "InitialCorruptCheck")) await core.corruption?.initial();
     const { apply: hashes, identity } = storage;
     const backsUp = backups !== undefined;
+    const maintenance = new AutoMaintenance({
+      config,
+      localId: identity.memberId,
+      core,
+      apply,
+      defragmentations,
+      disk: space,
+      network,
+      registry,
+      logger,
+    });
     const heartbeatReceived = (): void => server.#ticker.heartbeatReceived();
     network.attach(
-      new PeerService({ core, identity, snapshots: files, hashes, tokens, backsUp, removed, heartbeatReceived }),
+      new PeerService({
+        core,
+        identity,
+        snapshots: files,
+        hashes,
+        tokens,
+        maintenance,
+        backsUp,
+        removed,
+        heartbeatReceived,
+      }),
     );
     network.followWal(storage.wal.handle);
     core.start();
@@ -167,6 +191,7 @@ export class EtcdServer {
       snapshots,
       replies,
       defragmentations,
+      maintenance,
       backups,
       space,
       tokens,
@@ -185,6 +210,7 @@ export class EtcdServer {
     snapshots,
     replies,
     defragmentations,
+    maintenance,
     backups,
     space,
     tokens,
@@ -203,6 +229,7 @@ export class EtcdServer {
     this.#detach = detach;
     this.#jobs = jobs;
     this.#backups = backups;
+    this.#maintenance = maintenance;
     this.tokens = tokens;
     this.passwords = new Passwords(jobs, this.config.bcryptCost);
     this.snapshots = snapshots;
@@ -266,6 +293,7 @@ export class EtcdServer {
    * the data directory.
    */
   async stop(): Promise<void> {
+    this.#maintenance.stop();
     await this.#transferLeadership();
     await this.#backups?.stop();
     this.#ticker.stop();

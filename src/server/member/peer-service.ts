@@ -12,6 +12,7 @@ import { emptyConfState } from "../../proto/index.js";
 import { message as raftMessage, MessageType, type Message } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
+import type { AutoMaintenance } from "../maintenance/auto-maintenance.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import { anonymousCaller, invalidTokenCaller } from "../requests/callers.js";
@@ -28,6 +29,8 @@ interface PeerServiceOptions {
   readonly hashes?: Pick<MemberHashes, "hashAt">;
   /** Identifies callers that are not members. Without it, they are all anonymous. */
   readonly tokens?: Pick<Tokens, "find">;
+  /** If omitted, this member makes no maintenance reports. */
+  readonly maintenance?: Pick<AutoMaintenance, "report">;
   /** Whether --backup-to is set. */
   readonly backsUp?: boolean;
   /** Called after messages that end with a heartbeat have been processed. */
@@ -51,6 +54,7 @@ export class PeerService implements PeerHandler {
     renewLease: (request, done) => this.#options.core.peerLeases.renew(request, done),
     leaseTimeToLive: (request, done) => this.#options.core.peerLeases.timeToLive(request, done),
     replaceMember: ({ peerURLs }, done) => this.#replace(peerURLs, done),
+    maintenance: (_request, done) => this.#handleMaintenance(done),
     downgradeEnabled: (_request, done) => this.#handleDowngradeEnabled(done),
   };
 
@@ -178,6 +182,12 @@ export class PeerService implements PeerHandler {
     const { hashes } = this.#options;
     if (hashes === undefined) return respond(null);
     void hashes.hashAt(revision).then((hash) => respond(hash instanceof EtcdError ? { error: hash } : { value: hash }));
+  }
+
+  #handleMaintenance(respond: PeerRpcCallback<"maintenance">): void {
+    const { maintenance } = this.#options;
+    if (maintenance === undefined) return respond({ value: null });
+    void maintenance.report().then((value) => respond({ value }));
   }
 
   /** Responds with the downgrade state, read linearizably. */

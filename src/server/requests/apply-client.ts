@@ -26,7 +26,7 @@ import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/err
 import type { JobPool } from "../../jobs/index.js";
 import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
-import { StoreCorruptError } from "../../storage/backend/index.js";
+import { StoreCorruptError, type BackendSizes } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 
@@ -39,7 +39,7 @@ export type ApplyReady = Extract<FromApply, { type: "ready" }>;
 /** An event that the apply thread reports as it applies entries. */
 export type ApplyEvent = Exclude<
   FromApply,
-  { type: "ready" | "metrics" | "hashes" | "flushed" | "stopped" | "log" | "fatal" }
+  { type: "ready" | "metrics" | "hashes" | "sizes" | "flushed" | "stopped" | "log" | "fatal" }
 >;
 
 type HashesMessage = Extract<FromApply, { type: "hashes" }>;
@@ -73,6 +73,8 @@ export class ApplyClient implements MemberHashes {
   readonly #held: Uint8Array[] = [];
   readonly #pendingMetrics = new Map<number, (text: string) => void>();
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
+  /** Callers of `sizes`, in the order of their requests. */
+  readonly #pendingSizes: ((sizes: BackendSizes) => void)[] = [];
   readonly #flushes = new Map<number, () => void>();
   readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
   #metricsId = 0;
@@ -234,6 +236,19 @@ export class ApplyClient implements MemberHashes {
     });
   }
 
+  /** Returns the current sizes of the database. Those in `progress` may predate the last commit of an idle member. */
+  sizes(): Promise<BackendSizes> {
+    return new Promise((resolve) => {
+      this.#pendingSizes.push(resolve);
+      this.#worker.postMessage({ type: "sizes" });
+    });
+  }
+
+  /** Starts a defragmentation that no call waits for. See `Defragmentations.runInternal`. */
+  defragment(): void {
+    this.#worker.postMessage({ type: "defragment" });
+  }
+
   /** Lets the apply thread apply what it has received, flush and exit. */
   async stop(): Promise<void> {
     await new Promise<void>((resolve) => {
@@ -320,6 +335,9 @@ export class ApplyClient implements MemberHashes {
       case "hashes":
         this.#pendingHashes.get(message.id)?.(message);
         this.#pendingHashes.delete(message.id);
+        return;
+      case "sizes":
+        this.#pendingSizes.shift()?.(message.sizes);
         return;
       case "flushed":
         this.#flushes.get(message.id)?.();

@@ -1,0 +1,239 @@
+/**
+ * Automatic maintenance (--auto-maintenance): defragments this member's database and disarms NOSPACE, as
+ * `maintenance-policy.ts` decides. It never compacts. Peers are contacted only while there is something to do.
+ *
+ * A member without the flag takes no action, but still reports its state to its peers.
+ *
+ * Thread: main.
+ */
+import { defaultQuotaBytes } from "../../apply/index.js";
+import type { MaintenanceReport, PeerNetwork, PeerRpcResponse } from "../../peer/index.js";
+import { bytesText, durationText, type Logger } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
+import type { Registry } from "../../platform/metrics/index.js";
+import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
+import { freeBytesForRebuild, volumeSpaceAsync, type BackendSizes } from "../../storage/backend/index.js";
+import type { DiskSpace } from "../disk/disk-space.js";
+import type { MemberCore } from "../member/member-core.js";
+import type { ApplyClient } from "../requests/apply-client.js";
+import type { Defragmentations } from "./defragmentations.js";
+import {
+  decideDefragmentation,
+  decideDisarm,
+  isDefragmentationDue,
+  retryDelayMs,
+  type ClusterSurvey,
+  type Decision,
+  type MemberView,
+} from "./maintenance-policy.js";
+import { MaintenanceMetrics } from "./metrics.js";
+import { scrapeStorageSize } from "./scraped-size.js";
+
+/** Time between checks. Up to half as much again is added at random, so that members do not keep colliding. */
+const checkIntervalMs = 1000;
+/** Time between checks while an action is blocked. */
+const blockedIntervalMs = 5000;
+/** Minimum time between two attempts to disarm NOSPACE, in case the alarm keeps returning. */
+const disarmPauseMs = 30_000;
+
+interface AutoMaintenanceOptions {
+  readonly config: Config;
+  readonly localId: bigint;
+  readonly core: MemberCore;
+  readonly apply: Pick<ApplyClient, "progress" | "sizes" | "defragment">;
+  readonly defragmentations: Defragmentations;
+  readonly disk: Pick<DiskSpace, "onPoll">;
+  readonly network: Pick<PeerNetwork, "sendRequest" | "activeSince">;
+  readonly registry: Registry;
+  readonly logger: Logger;
+}
+
+export class AutoMaintenance {
+  readonly #options: AutoMaintenanceOptions;
+  /** Null without --auto-maintenance. */
+  readonly #metrics: MaintenanceMetrics | null;
+  #timer: NodeJS.Timeout | undefined;
+  #isStopped = false;
+  #isDiskLow = false;
+  #isDue = false;
+  /** Whether this member has announced a defragmentation to its peers. See `decideDefragmentation`. */
+  #hasClaim = false;
+  /** Whether any defragmentation is running, including one that a client requested. */
+  #isDefragmenting = false;
+  #previousInUseBytes = Infinity;
+  #attemptMs = -Infinity;
+  #failures = 0;
+  #disarmMs = -Infinity;
+  #blockedReason: string | null = null;
+
+  constructor(options: AutoMaintenanceOptions) {
+    this.#options = options;
+    options.disk.onPoll((isLow) => (this.#isDiskLow = isLow));
+    options.defragmentations.subscribe({ defragmenting: (isActive) => (this.#isDefragmenting = isActive) });
+    this.#metrics = options.config.autoMaintenance ? new MaintenanceMetrics(options.registry) : null;
+    if (options.config.autoMaintenance) void options.core.ready.then(() => this.#schedule());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    clearTimeout(this.#timer);
+  }
+
+  /** Returns this member's state, for its own decisions and those of its peers. */
+  async report(): Promise<MaintenanceReport> {
+    const { config, localId, core, apply } = this.#options;
+    const { total } = await apply.sizes();
+    return {
+      memberId: localId,
+      leaderId: core.leader,
+      appliedIndex: apply.progress.appliedIndex,
+      totalBytes: total,
+      quotaBytes: this.#quotaBytes,
+      isDiskLow: this.#isDiskLow,
+      isEnabled: config.autoMaintenance,
+      isDue: this.#isDue,
+      isActive: this.#hasClaim || this.#isDefragmenting,
+    };
+  }
+
+  get #quotaBytes(): number {
+    return this.#options.config.quotaBackendBytes || defaultQuotaBytes;
+  }
+
+  get #noSpaceMemberIds(): bigint[] {
+    const alarms = this.#options.core.alarms.filter(({ alarm }) => alarm === AlarmType.NOSPACE);
+    return alarms.map(({ memberId }) => memberId);
+  }
+
+  #schedule(): void {
+    if (this.#isStopped) return;
+    const intervalMs = this.#blockedReason === null ? checkIntervalMs : blockedIntervalMs;
+    const run = (): void => {
+      void this.#check()
+        .catch((error: unknown): Decision => ({ kind: "blocked", reason: String(error) }))
+        .then((decision) => {
+          this.#setBlocked(decision.kind === "blocked" ? decision.reason : null);
+          this.#schedule();
+        });
+    };
+    this.#timer = setTimeout(run, intervalMs * (1 + Math.random() / 2));
+  }
+
+  async #check(): Promise<Decision> {
+    const sizes = await this.#options.apply.sizes();
+    const hasNoSpaceAlarm = this.#noSpaceMemberIds.length > 0;
+    const isWanted = isDefragmentationDue({
+      totalBytes: sizes.total,
+      inUseBytes: sizes.inUse,
+      previousInUseBytes: this.#previousInUseBytes,
+      quotaBytes: this.#quotaBytes,
+      isDiskLow: this.#isDiskLow,
+      hasNoSpaceAlarm,
+      sinceAttemptMs: performance.now() - this.#attemptMs,
+      failures: this.#failures,
+    });
+    this.#previousInUseBytes = sizes.inUse;
+    // A member without room for the copy is not due, so that it does not hold up the members after it.
+    const shortage = isWanted ? await this.#diskShortage(sizes) : null;
+    this.#isDue = isWanted && shortage === null;
+    if (this.#isDefragmenting) return { kind: "wait" };
+    if (this.#isDue) return this.#tryToDefragment(sizes);
+    const mayDisarm = hasNoSpaceAlarm && performance.now() - this.#disarmMs >= disarmPauseMs;
+    const decision: Decision = mayDisarm ? await this.#tryToDisarm() : { kind: "wait" };
+    return shortage ?? decision;
+  }
+
+  async #diskShortage({ inUse }: BackendSizes): Promise<Decision | null> {
+    const { freeBytes, volumeBytes } = await volumeSpaceAsync(this.#options.config.dataDir);
+    if (freeBytes >= freeBytesForRebuild(inUse, volumeBytes)) return null;
+    return { kind: "blocked", reason: "there is not enough free disk space for a copy of the database" };
+  }
+
+  async #tryToDefragment(sizes: BackendSizes): Promise<Decision> {
+    // Ask once without a claim, because the claims of waiting members would obstruct the one whose turn it is.
+    const outlook = decideDefragmentation(await this.#survey());
+    if (outlook.kind !== "proceed") return outlook;
+    this.#hasClaim = true;
+    try {
+      const decision = decideDefragmentation(await this.#survey());
+      if (decision.kind === "proceed" && !this.#isStopped && !this.#isDefragmenting) await this.#defragment(sizes);
+      return decision;
+    } finally {
+      this.#hasClaim = false;
+    }
+  }
+
+  async #defragment(before: BackendSizes): Promise<void> {
+    const { apply, defragmentations, logger } = this.#options;
+    const startMs = performance.now();
+    this.#setBlocked(null);
+    logger.info("starting automatic defragmentation", sizeFields(before));
+    const failure = await defragmentations.runInternal(apply);
+    const after = await apply.sizes();
+    // Repeating a defragmentation that has no effect would only wear the disk.
+    const isIneffective = after.total - after.inUse > (before.total - before.inUse) / 2;
+    const error = failure ?? (isIneffective ? "less than half of the free space was reclaimed" : null);
+    this.#isDue = false;
+    this.#attemptMs = performance.now();
+    this.#failures = error === null ? 0 : this.#failures + 1;
+    this.#metrics?.defragmented(error === null);
+    const fields = { ...sizeFields(after), took: durationText(this.#attemptMs - startMs) };
+    if (error === null) return logger.info("finished automatic defragmentation", fields);
+    const delay = durationText(retryDelayMs(this.#failures));
+    logger.warn("automatic defragmentation failed", { ...fields, error, "retry-after": delay });
+  }
+
+  async #tryToDisarm(): Promise<Decision> {
+    const { config, core, logger } = this.#options;
+    const survey = await this.#survey((member) => scrapeStorageSize(member, config));
+    const decision = decideDisarm(survey);
+    if (decision.kind !== "proceed" || this.#isStopped) return decision;
+    this.#disarmMs = performance.now();
+    for (const memberID of this.#noSpaceMemberIds) {
+      logger.info("disarming NOSPACE alarm; every member is below its quota", { "member-id": memberIdText(memberID) });
+      const request = encodeAlarmRequest({ action: AlarmAction.DEACTIVATE, memberID, alarm: AlarmType.NOSPACE });
+      core.requests.proposeInternal(RequestField.Alarm, request);
+      this.#metrics?.disarmed();
+    }
+    return decision;
+  }
+
+  /** Asks all members for their reports. `sizeOf` determines the size of a member that makes none. */
+  async #survey(sizeOf?: (member: Member) => Promise<MemberView["size"]>): Promise<ClusterSurvey> {
+    const { core, localId } = this.#options;
+    const { leader: leaderId, commitIndex } = core;
+    // A learner that has never started has neither a vote nor a database.
+    const started = [...core.cluster.view.members.values()].filter(({ name, isLearner }) => name !== "" || !isLearner);
+    const members = await Promise.all(
+      started.map(async (member): Promise<MemberView> => {
+        const { id, name, isLearner } = member;
+        const report = id === localId ? await this.report() : await this.#reportOf(member);
+        const size = report === "unsupported" ? await sizeOf?.(member) : report === "unreachable" ? null : report;
+        return { id, name: name || memberIdText(id), isLearner, report, size: size ?? null };
+      }),
+    );
+    return { localId, leaderId, commitIndex, isCorrupt: core.space.isCorrupt, members };
+  }
+
+  async #reportOf(member: Member): Promise<MemberView["report"]> {
+    const { network } = this.#options;
+    const response = await new Promise<PeerRpcResponse<"maintenance">>((resolve) =>
+      network.sendRequest(member, { topic: "maintenance" }, resolve),
+    );
+    if (response === null || "error" in response) return "unreachable";
+    if (response.value === null) return network.activeSince(member.id) === null ? "unreachable" : "unsupported";
+    return response.value.memberId === member.id ? response.value : "unreachable";
+  }
+
+  #setBlocked(reason: string | null): void {
+    if (reason !== null && reason !== this.#blockedReason && !this.#isStopped)
+      this.#options.logger.warn("automatic maintenance is blocked", { reason });
+    this.#blockedReason = reason;
+    this.#metrics?.setBlocked(reason !== null);
+  }
+}
+
+function sizeFields({ total, inUse }: BackendSizes): Record<string, string> {
+  return { "current-db-size": bytesText(total), "current-db-size-in-use": bytesText(inUse) };
+}
