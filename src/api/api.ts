@@ -321,6 +321,7 @@ class ClientApi implements Api {
       mailboxHandle: this.#gateway.handle,
       served: this.methodPaths,
       enableGateway: config.enableGrpcGateway,
+      avoidsUws: config.nodeHttpServer,
       ...this.#probeSettings(),
       logsDebug: this.logsDebug,
       isAudited: this.#isAudited,

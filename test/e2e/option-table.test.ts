@@ -110,6 +110,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "docs/configuration.md",
     "SO_REUSEADDR is always set",
   ],
+  "node-http-server": ["has no such option", "test/e2e/release/image.test.ts", "ETCD_NODE_HTTP_SERVER"],
   "enable-grpc-gateway": ["serves JSON under /v3/", here],
   "raft-read-timeout": [
     "closes peer connections that receive nothing",

@@ -22,6 +22,7 @@ const etcd = cache.kind === "ready" ? cache.binaries.etcd : "";
 const extensionFlags: readonly string[] = [
   "backend-compression",
   "auto-maintenance",
+  "node-http-server",
   "prefix-rates",
   "user-rates",
   "adopt-etcd-data-dir",

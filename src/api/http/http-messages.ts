@@ -16,7 +16,7 @@ export interface HttpWorkerData {
    * set.
    */
   readonly metricsSocketPath: string | undefined;
-  /** Forces Node's HTTP server even if uWebSockets.js is available, so that tests can cover both. */
+  /** Forces Node's HTTP server even if uWebSockets.js is available (--node-http-server). */
   readonly avoidsUws?: boolean;
   readonly mailboxHandle: number;
   /** Paths of the served RPCs, by method index. */

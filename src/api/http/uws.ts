@@ -1,6 +1,7 @@
 /**
- * Loads uWebSockets.js and declares the part of its API that we use. Its authors do not publish it to npm, so we use
- * the first republished package that loads on this system. They all have the same API.
+ * Loads uWebSockets.js and declares the part of its API that we use. Its authors do not publish it to npm, so unless
+ * the user has installed their package from Git, we use the first republished package that loads on this system. They
+ * all have the same API.
  */
 import { createRequire } from "node:module";
 
@@ -84,8 +85,8 @@ export interface Uws {
   closeSocket?(socket: object): void;
 }
 
-/** Packages to try, newest first. The second works with an older glibc, but supports Node only up to version 20. */
-const packages = ["@btc-vision/uwebsockets.js", "@rjweb/uws"] as const;
+/** Packages to try, in order. The last works with an older glibc, but supports Node only up to version 20. */
+const packages = ["uWebSockets.js", "@btc-vision/uwebsockets.js", "@rjweb/uws"] as const;
 
 /** Returns the uWebSockets.js module, or a string that explains why no binary could be loaded. */
 export function loadUws(): Uws | string {

@@ -305,6 +305,11 @@ export const options = {
     default: true,
     help: "Enable the JSON gateway, which serves the v3 API over HTTP under /v3/.",
   }),
+  "node-http-server": boolean({
+    section: "member",
+    default: false,
+    help: "Serve HTTP/1.1 with the server of Node.js, and never load uWebSockets.js. (etcd-ts extension)",
+  }),
   "raft-read-timeout": duration({
     section: "member",
     yaml: [],
