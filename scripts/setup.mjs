@@ -390,23 +390,34 @@ const serverModules = `require("../bundle/bin/process.js");
 const isProxy = ["gateway", "grpc-proxy"].includes(process.argv[2]);
 require(\`../bundle/bin/\${isProxy ? "proxy" : "etcd"}.js\`);`;
 
-/**
- * Shell code that hides the environment variables read by Node.js and by packages. etcd ignores them, and they may be
- * set for another program. They are saved with a CALLERS_ prefix, so that etcdctl can restore them for the programs
- * that it runs. The Node.js inspector, which SIGUSR1 starts, is given an address that cannot be bound.
- */
-const isolateEnvironment = `set -f
+/** Returns the values of a keyword in node-settings.conf. */
+function nodeSettings(keyword) {
+  const lines = readFileSync(new URL("node-settings.conf", import.meta.url), "utf8").split("\n");
+  return lines.filter((line) => line.startsWith(`${keyword} `)).map((line) => line.slice(keyword.length + 1));
+}
+
+/** Returns shell code that applies the settings of every command. */
+const commonSettings = () => `set -f
 for word in $(export -p); do
   case \${word%%=*} in
     *[!A-Za-z0-9_]*) ;;
-    NODE_* | UV_* | OPENSSL_* | LMDB_* | npm_config_* | LIBC | PREBUILDS_ONLY | LOG_STREAM | LOG_TOKENS)
+    ${nodeSettings("hide").join(" | ")})
       eval "[ -z \\"\\\${\${word%%=*}+x}\\" ] || export CALLERS_\${word%%=*}=\\"\\$\${word%%=*}\\""
       unset "\${word%%=*}"
       ;;
   esac
 done
-debugger='--inspect-port=[::1%none]:1024'
+node_flags='${nodeSettings("flag").join(" ")}'
 `;
+
+/** Returns shell code that applies the server's settings, and defines the variables that etcd.sh reads. */
+function serverSettings() {
+  const defaults = nodeSettings("server-default").map((pair) => pair.replace(/^(\w+)=(.*)$/, '$1="$${$1-$2}"'));
+  return `export ${[...defaults, ...nodeSettings("server-variable")].join(" ")}
+member_flags='${nodeSettings("member-flag").join(" ")}'
+address_space_kib=${nodeSettings("server-address-space-kib")[0]}
+`;
+}
 
 /**
  * Returns the text of a command in dist/bin, which is valid both as a shell script and as JavaScript. The command must
@@ -417,13 +428,13 @@ export function commandText(name, node) {
   const isServer = name === "etcd";
   const isUsable = node !== undefined && !node.includes("'");
   const start = isServer
-    ? readFileSync(new URL("etcd.sh", import.meta.url), "utf8")
-    : `exec "$node" "$debugger" "$0" "$@"\n`;
+    ? serverSettings() + readFileSync(new URL("etcd.sh", import.meta.url), "utf8")
+    : `exec "$node" $node_flags "$0" "$@"\n`;
   const fallback = isUsable ? ` || { [ -x '${node}' ] && echo '${node}'; }` : "";
   return `#!/bin/sh
 ":" /*
 node=$(command -v node${fallback}) || { echo "${name}: Node.js is needed (https://nodejs.org)" >&2; exit 1; }
-${isolateEnvironment}${start}*/
+${commonSettings()}${start}*/
 ${isServer ? serverModules : `require("../bundle/bin/${name}.js");`}
 `;
 }

@@ -12,7 +12,7 @@ export function threadFile(path: string): URL {
 }
 
 /**
- * Heap limits for worker threads. They give a 2 MiB semi-space, which the launcher (scripts/etcd.sh) also sets for the
+ * Heap limits for worker threads. They give a 2 MiB semi-space, which scripts/node-settings.conf also sets for the
  * main thread.
  */
 export const heapLimits = { maxYoungGenerationSizeMb: 6 } as const;
