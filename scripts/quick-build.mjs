@@ -69,7 +69,7 @@ function reachableModules(files) {
  * - `release`: the full build, for tests that package or install the project.
  */
 export function buildLevelOf(files) {
-  const packagesProject = /^import \{[^}]*\b(addonFile|installWithoutOptional)\b|\("npm", \["pack"/m;
+  const packagesProject = /^import \{[^}]*\b(addonFile|installWithoutOptional|releaseArtifact)\b|\("npm", \["pack"/m;
   if (files.some((file) => packagesProject.test(readFileSync(file, "utf8")))) return "release";
   const texts = reachableModules(files);
   const imports = (name) => texts.some((text) => new RegExp(`^import \\{[^}]*\\b${name}\\b`, "m").test(text));

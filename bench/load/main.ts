@@ -2,6 +2,7 @@
 import { compare } from "./compare.js";
 import { readOptions, usage } from "./options.js";
 import { writePage } from "./page/index.js";
+import { buildPrograms } from "./programs.js";
 import { benchRunningCluster } from "./running/index.js";
 import { tune } from "./tune.js";
 
@@ -9,7 +10,7 @@ import { tune } from "./tune.js";
 async function main(args: readonly string[]): Promise<boolean> {
   const options = readOptions(args);
   if (options === undefined) console.log(usage);
-  else if (options.endpoints.length > 0) return await benchRunningCluster(options);
+  else if (options.endpoints.length > 0) return await benchRunningCluster(options, () => buildPrograms(["load"])[0]!);
   else if (options.page) return await writePage(options);
   else if (options.tune) await tune(options);
   else await compare(options);

@@ -28,6 +28,8 @@ function ignoreSignals(): void {
  */
 function rewriteCommandLine(): void {
   const line = readFileSync("/proc/self/cmdline");
+  // A single-file program starts Node within its own process, so the kernel has only the user's arguments.
+  if (!line.includes(process.execArgv.join("\0"))) return;
   let userArgsStart = 0;
   for (let skipped = 0; skipped <= process.execArgv.length; skipped++)
     userArgsStart = line.indexOf(0, userArgsStart) + 1;

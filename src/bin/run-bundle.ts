@@ -28,8 +28,8 @@ function readCache(file: string): Buffer | undefined {
 }
 
 /** Compiles a bundle. Bundles are ASCII, so they can be read as Latin-1. */
-function compile(file: string, cachedData?: Buffer): Script {
-  return new Script(readFileSync(file, "latin1"), { filename: file, ...(cachedData && { cachedData }) });
+function compile(file: string, cachedData?: Buffer, filename = file): Script {
+  return new Script(readFileSync(file, "latin1"), { filename, ...(cachedData && { cachedData }) });
 }
 
 /** Runs `x.code.js` as the module `x.js`, which passes in its own `module` and `require`. */
@@ -39,15 +39,18 @@ export function runBundle(module: NodeJS.Module, require: NodeJS.Require): void 
   run(module.exports, require, module, pathToFileURL(file).href);
 }
 
-/** Writes code caches with all functions of the bundles in `dir`. scripts/setup.mjs runs this in a separate process. */
-export function compileBundles(dir: string): void {
+/**
+ * Writes code caches with all functions of the bundles in `dir`. scripts/setup.mjs runs this in a separate process. A
+ * cache records its bundle's path for stack traces, so `runtimeDir` must be the directory from which they will run.
+ */
+export function compileBundles(dir: string, runtimeDir = dir): void {
   // Loaded lazily, because it pulls in Node's streams, which most commands do not need.
   const { setFlagsFromString } = process.getBuiltinModule("node:v8");
   for (const name of readdirSync(dir, { recursive: true, encoding: "utf8" })) {
     if (!name.endsWith(".code.js")) continue;
     const file = join(dir, name);
     setFlagsFromString("--no-lazy");
-    const script = compile(file);
+    const script = compile(file, undefined, join(runtimeDir, name));
     // The cache records the V8 flags in effect when it is written. They must match those at startup, which are the
     // defaults.
     setFlagsFromString("--lazy");

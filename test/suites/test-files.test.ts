@@ -167,7 +167,7 @@ test("this repository's tests get the build that they need", async () => {
     ["apply-worker", "addon"],
     ["test/tidy", "commands"],
     ["e2e/backup", "commands"],
-    ["suites/release", "release"],
+    ["release/npm-packages", "release"],
     ["e2e/install", "release"],
     ["e2e/gateway-streams-node", "release"],
   ])

@@ -50,6 +50,8 @@ export const extendedFiles: readonly string[] = [
     "python-aetcd",
     "secure-cluster",
   ]),
+  // The artifacts of a release, which need Debian's tools and downloads.
+  ...inDirectory("test/e2e/release", ["image"]),
   // Long runs under faults or load.
   ...inDirectory("test/e2e", [
     "bench-endpoints",

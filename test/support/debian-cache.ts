@@ -8,11 +8,9 @@ import { cached } from "./etcd-cache.js";
 
 const run = promisify(execFile);
 
-/** Returns the command that runs the package's program of the same name in /usr/sbin; null on a system without apt. */
-export async function debianDaemon(name: string): Promise<readonly string[] | null> {
+function unpack(name: string): Promise<string> {
   requireExtendedTier(name);
-  if (spawnSync("apt-get", ["--version"]).status !== 0) return null;
-  const root = await cached(`debian-${name}`, async (directory) => {
+  return cached(`debian-${name}`, async (directory) => {
     // Private package lists are always current and do not require root.
     const lists = join(directory, "lists");
     await mkdir(join(lists, "partial"), { recursive: true });
@@ -25,6 +23,25 @@ export async function debianDaemon(name: string): Promise<readonly string[] | nu
       if (file.endsWith(".deb")) await run("dpkg", ["--extract", file, "."], { cwd: directory });
     await rm(lists, { recursive: true });
   });
+}
+
+function libraryPath(root: string): string {
   const triplet = `${process.arch === "arm64" ? "aarch64" : "x86_64"}-linux-gnu`;
-  return ["env", `LD_LIBRARY_PATH=${root}/usr/lib/${triplet}:${root}/lib/${triplet}`, join(root, "usr", "sbin", name)];
+  return `${root}/usr/lib/${triplet}:${root}/lib/${triplet}`;
+}
+
+/** Returns the command that runs the package's program of the same name in /usr/sbin; null on a system without apt. */
+export async function debianDaemon(name: string): Promise<readonly string[] | null> {
+  requireExtendedTier(name);
+  if (spawnSync("apt-get", ["--version"]).status !== 0) return null;
+  const root = await unpack(name);
+  return ["env", `LD_LIBRARY_PATH=${libraryPath(root)}`, join(root, "usr", "sbin", name)];
+}
+
+/** Returns the variables with which the programs of the packages can be run by name. */
+export async function debianPrograms(...names: string[]): Promise<{ PATH: string; LD_LIBRARY_PATH: string }> {
+  const roots = await Promise.all(names.map(unpack));
+  const directories = roots.flatMap((root) => [join(root, "usr", "bin"), join(root, "usr", "sbin")]);
+  const PATH = [...directories, process.env["PATH"], "/usr/sbin", "/sbin"].join(":");
+  return { PATH, LD_LIBRARY_PATH: roots.map(libraryPath).join(":") };
 }

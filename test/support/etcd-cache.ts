@@ -105,7 +105,8 @@ const tryLock = async (lock: string): Promise<boolean> => {
   return true;
 };
 
-const withLock = async <T>(lock: string, body: () => Promise<T>): Promise<T> => {
+/** Runs `body` while holding the lock directory `lock`. */
+export const withLock = async <T>(lock: string, body: () => Promise<T>): Promise<T> => {
   for (let tries = 0; !(await tryLock(lock)); tries++) {
     if (tries === 0) progress(`waiting for another build, which holds ${lock}`);
     await breakStaleLock(lock);

@@ -82,4 +82,7 @@ export {
   previousRelease,
   previousServer,
 } from "./releases.js";
-export { debianDaemon } from "./debian-cache.js";
+export { debianDaemon, debianPrograms } from "./debian-cache.js";
+export { Container, containerUid, unpackImage, type ContainerOptions, type Image } from "./container.js";
+export { hostArchitecture, releaseArtifact, runRelease } from "./release-cache.js";
+export { Sandbox, sandboxSkip, type CommandResult } from "./sandbox.js";

@@ -7,7 +7,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { BenchOptions } from "../options.js";
-import { buildPrograms } from "../programs.js";
 import { clusterScenarios, measureChecked, type Scenario } from "../scenarios.js";
 import { confirmLoad } from "./consent.js";
 import { resolveEndpoints } from "./endpoint.js";
@@ -17,26 +16,33 @@ import { isNearlyFull, runMonitored } from "./monitor.js";
 import { memberTable, reportRun, type ScenarioMeasurement } from "./report.js";
 import { prefix, RunningCluster } from "./running-cluster.js";
 
-/** Loads the cluster and prints the results. Returns false if the user declined. */
-export async function benchRunningCluster(options: BenchOptions): Promise<boolean> {
+/**
+ * Loads the cluster and prints the results. Returns false if the user declined. `loadGenerator` returns the path of
+ * that program, and may have to build it.
+ */
+export async function benchRunningCluster(options: BenchOptions, loadGenerator: () => string): Promise<boolean> {
   const settings = await takeConnectionSettings(options.connectionFlags, process.env);
   const endpoints = await resolveEndpoints(options.endpoints, settings.tls !== undefined);
   const cluster = await RunningCluster.connect(endpoints, settings);
   try {
-    return await benchCluster(cluster, options);
+    return await benchCluster(cluster, options, loadGenerator);
   } finally {
     cluster.close();
   }
 }
 
-async function benchCluster(cluster: RunningCluster, options: BenchOptions): Promise<boolean> {
+async function benchCluster(
+  cluster: RunningCluster,
+  options: BenchOptions,
+  loadGenerator: () => string,
+): Promise<boolean> {
   console.log(`${memberTable(cluster.members)}\n`);
   const chosen = selectScenarios(cluster, options.only);
   await cluster.checkPermission();
   const otherKeys = await cluster.countOtherKeys();
   cluster.isOnlyWriter = otherKeys === 0;
   if (!(await confirmLoad(otherKeys, options.yes))) return false;
-  const [load] = buildPrograms(["load"]) as [string];
+  const load = loadGenerator();
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bench-"));
   const interruption = new Interruption(join(dir, "load"));
   try {

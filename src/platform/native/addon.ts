@@ -2,7 +2,7 @@
  * Loads the addon, from this source tree if it was built here, and otherwise from the npm package for this platform.
  *
  *   native/addon/etcd-ts-native.<platform>.node   written by scripts/setup.mjs
- *   etcd-ts-native-<platform>                     optional dependency with the same file, built by scripts/release.ts
+ *   etcd-ts-native-<platform>                     optional dependency with the same file, built by scripts/release/
  *
  * Thread: any. All threads share one instance of the addon, including its static variables.
  */

@@ -151,10 +151,8 @@ const forwardToEtcdutl = (name: string): Command =>
       const { spawnSync } = process.getBuiltinModule("node:child_process");
       const program = join(packageRoot(), "dist", "bin", "etcdutl");
       const stdio = [standardFiles.input, standardFiles.output, standardFiles.error];
-      const { status, error } = spawnSync(program, ["snapshot", name, ...withoutClientFlags(args, flagSet)], {
-        env: environment,
-        stdio,
-      });
+      const command = [program, "snapshot", name, ...withoutClientFlags(args, flagSet)];
+      const { status, error } = spawnSync(process.execPath, command, { env: environment, stdio });
       if (status !== 0) throw new CommandError(status ?? ExitCode.Error, error?.message);
     },
   });

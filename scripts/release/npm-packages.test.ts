@@ -1,27 +1,12 @@
 /** Installs the release packages as npm would, and checks their manifests and that the server finds its addon. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import {
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, dirname, join } from "node:path";
+import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import {
-  addonFile,
-  addonName,
-  addonPackage,
-  addonPlatform,
-  addonPlatforms,
-  packageRoot,
-} from "../../src/platform/base/index.js";
+import { writeNpmPackages } from "./npm-packages.js";
+import { addonFile, addonPackage, addonPlatform, addonPlatforms, packageRoot } from "../../src/platform/base/index.js";
 
 interface Manifest {
   readonly version: string;
@@ -34,14 +19,11 @@ interface Manifest {
 }
 
 const directory = mkdtempSync(join(tmpdir(), "etcd-ts-release-"));
-const addons = join(directory, "addons");
 const packages = join(directory, "node_modules");
 const hostPlatform = addonPlatform();
 
 const run = (program: string, args: readonly string[]): { status: number | null; stdout: string; stderr: string } =>
   spawnSync(program, args, { env: { PATH: process.env["PATH"] }, encoding: "utf8" });
-const release = (target: string): ReturnType<typeof run> =>
-  run(process.execPath, [join(packageRoot(), "dist", "scripts", "release.js"), addons, target]);
 const manifestOf = (name: string): Manifest =>
   JSON.parse(readFileSync(join(packages, name, "package.json"), "utf8")) as Manifest;
 const server = (): ReturnType<typeof run> => run(join(packages, "etcd-ts", "dist", "bin", "etcd"), ["--version"]);
@@ -62,11 +44,8 @@ const skip = addonPlatforms.includes(hostPlatform) ? false : `there is no releas
 
 describe("a release", { skip }, () => {
   before(() => {
-    mkdirSync(addons);
-    for (const platform of addonPlatforms) writeFileSync(join(addons, `${addonName}.${platform}.node`), "");
-    copyFileSync(addonFile(), join(addons, basename(addonFile())));
-    const { status, stderr } = release(packages);
-    assert.equal(status, 0, stderr);
+    const addons = new Map(addonPlatforms.map((platform) => [platform, Buffer.alloc(0)]));
+    writeNpmPackages(packages, addons.set(hostPlatform, readFileSync(addonFile())));
     addDependencies();
   });
   test("has a package for each platform, which npm installs only on that platform", () => {
@@ -91,9 +70,7 @@ describe("a release", { skip }, () => {
   });
 
   test("rejects an addon for an unsupported platform", () => {
-    writeFileSync(join(addons, `${addonName}.plan9-mips.node`), "");
-    const { status, stderr } = release(join(directory, "other"));
-    assert.equal(status, 1);
-    assert.match(stderr, /plan9-mips is not one of addonPlatforms/);
+    const addons = new Map([["plan9-mips", Buffer.alloc(0)]]);
+    assert.throws(() => writeNpmPackages(join(directory, "other"), addons), /plan9-mips is not one of addonPlatforms/);
   });
 });

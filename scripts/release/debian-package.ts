@@ -1,0 +1,47 @@
+/** Builds the Debian package from the programs and the files in debian/. */
+import { readFileSync, statSync } from "node:fs";
+import { join } from "node:path";
+import type { Architecture } from "./architectures.js";
+import { run, sourceDirectory, writeFile } from "./host.js";
+import { buildPrograms, writeLinkedPrograms, writeNotices } from "./programs.js";
+import type { Release } from "./release.js";
+
+/** The path and mode in the package of each file in debian/. */
+const layout = {
+  conffiles: ["DEBIAN/conffiles", 0o644],
+  postinst: ["DEBIAN/postinst", 0o755],
+  prerm: ["DEBIAN/prerm", 0o755],
+  postrm: ["DEBIAN/postrm", 0o755],
+  "etcd.default": ["etc/default/etcd", 0o644],
+  "etcd.service": ["usr/lib/systemd/system/etcd.service", 0o644],
+} as const;
+
+const template = (name: string): string => readFileSync(join(sourceDirectory, "debian", name), "utf8");
+
+async function buildPackage(release: Release, architecture: Architecture): Promise<void> {
+  const { parts, notices } = await buildPrograms(release, architecture);
+  const directory = release.stagingDirectory(`deb-${architecture.name}`);
+  writeLinkedPrograms(join(directory, "usr/bin"), parts);
+  writeNotices(join(directory, "usr/share/doc/etcd-ts"), notices);
+  for (const [name, [path, mode]] of Object.entries(layout)) writeFile(join(directory, path), template(name), mode);
+
+  // In Debian's ordering, a tilde makes a prerelease older than the release.
+  const version = release.version.replace("-", "~");
+  const installedBytes = statSync(join(directory, "usr/bin/etcd")).size;
+  const values: Readonly<Record<string, string | number>> = {
+    version,
+    etcdVersion: release.etcdVersion,
+    architecture: architecture.name,
+    installedKiB: Math.ceil(installedBytes / 1024),
+  };
+  const control = template("control").replace(/\$\{(\w+)\}/g, (_, name: string) => String(values[name]));
+  writeFile(join(directory, "DEBIAN/control"), control);
+
+  const output = join(release.output, `etcd-ts_${version}_${architecture.name}.deb`);
+  const env = { ...process.env, SOURCE_DATE_EPOCH: String(release.time.getTime() / 1000) };
+  await run("dpkg-deb", ["--root-owner-group", "-Zgzip", "-z6", "--build", directory, output], { env });
+}
+
+export async function buildDebianPackages(release: Release): Promise<void> {
+  for (const architecture of release.options.architectures) await buildPackage(release, architecture);
+}
