@@ -1,6 +1,6 @@
 /**
  * Schedules the calls that the apply thread serves without a Raft entry: ranges, read-only transactions, watches,
- * hashes, defragmentation and lease queries. Each call waits until its required index is applied.
+ * hashes, usage, defragmentation and lease queries. Each call waits until its required index is applied.
  *
  * A turn serves calls in order until it has done a fixed amount of work. A read that needs more than one slice is
  * deferred and then advanced by one slice per turn, so that entries and short calls run in between. At most
@@ -37,6 +37,7 @@ import { diskMsMin, Prefetcher, type PrefetcherOptions } from "./read/prefetcher
 import { LargeRangeReader } from "./read/large-range-reader.js";
 import { ReadCall, ReadMethod, type LongRead } from "./read/read-call.js";
 import { ReplyPressure, type ReplyPressureOptions } from "./read/reply-pressure.js";
+import { respondWithUsage } from "./read/usage.js";
 import type { HeaderWriter } from "./requests/response.js";
 import { encodeMemberList, encodeStatus, encodeTenantList, type StatusSources } from "./maintenance/status.js";
 import type { Watches } from "./watch/index.js";
@@ -78,6 +79,7 @@ type Handler =
   | "defragment"
   | "memberList"
   | "tenantList"
+  | "usage"
   | AuthQuery
   | "watch"
   | "unknown";
@@ -92,6 +94,7 @@ const handlers: Readonly<Record<string, Handler>> = {
   "/etcdserverpb.Maintenance/Defragment": "defragment",
   "/etcdserverpb.Cluster/MemberList": "memberList",
   "/tenantspb.Tenants/List": "tenantList",
+  "/usagepb.Usage/List": "usage",
   "/etcdserverpb.Auth/Authenticate": "authenticate",
   "/etcdserverpb.Auth/AuthStatus": "authStatus",
   "/etcdserverpb.Auth/UserGet": "userGet",
@@ -383,6 +386,15 @@ export class Calls {
       case "tenantList":
         replies.message(callId, ReplyKind.MessageAndEnd, encodeTenantList(this.#options, header));
         break;
+      case "usage":
+        respondWithUsage(
+          this.#options,
+          { callId, raftTerm: header.raftTerm },
+          bytes.subarray(messageStart, messageEnd),
+        );
+        // It may have taken as long as all other calls of an iteration together.
+        this.#turnCalls += turnCallsMax;
+        break;
       case "authenticate":
       case "authStatus":
       case "userGet":
@@ -426,7 +438,7 @@ export class Calls {
       case "tenantList":
         return authorizer.checkAdmin();
       default:
-        // Watches are authorized per request, and auth queries by the user or role that they name.
+        // Watches are authorized per request, usage per key range, and auth queries by the user or role that they name.
         return null;
     }
   }

@@ -127,8 +127,14 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   // native: TLS, and the fast path for commands that make a single call.
   client: { dirs: ["proto", "proto/errors", "platform/native"] },
   "tools/cli": { dirs: [] },
+  "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
+  // cli: keys in findings are escaped as in other output.
+  "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/usage"] },
   // config: member URL parsing, which is the only part of it that ends up in the command's bundle.
-  "tools/etcdctl": { dirs: ["proto", "proto/errors", "platform/config", "client", "tools/cli"], packages: ["diff"] },
+  "tools/etcdctl": {
+    dirs: ["proto", "proto/errors", "platform/config", "client", "tools/cli", "tools/usage", "tools/doctor"],
+    packages: ["diff"],
+  },
   "tools/proxy": {
     dirs: [
       "proto",

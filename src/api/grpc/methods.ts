@@ -63,6 +63,7 @@ const servedPaths = [
   "/etcdserverpb.Watch/Watch",
   "/tenantspb.Tenants/Change",
   "/tenantspb.Tenants/List",
+  "/usagepb.Usage/List",
   ...handedOverPaths,
   "/grpc.health.v1.Health/Check",
   "/grpc.health.v1.Health/List",

@@ -37,6 +37,7 @@ import {
   decodeAlarmRequest,
   decodeLeaseTimeToLiveRequest,
   decodeMemberListRequest,
+  decodeUsageRequest,
   DefragmentRequestDescriptor,
   HashKVRequestDescriptor,
   HashRequestDescriptor,
@@ -51,6 +52,7 @@ import {
   StatusRequestDescriptor,
   TenantChangeRequestDescriptor,
   TenantListRequestDescriptor,
+  UsageRequestDescriptor,
   validate,
 } from "../../proto/index.js";
 import { type EtcdServer, Permission } from "../../server/index.js";
@@ -182,6 +184,7 @@ export class Router {
       "/etcdserverpb.Watch/Watch": () => this.#watch(),
       "/tenantspb.Tenants/Change": () => this.#tenantChange(),
       "/tenantspb.Tenants/List": () => this.#linearizableCall(TenantListRequestDescriptor),
+      "/usagepb.Usage/List": () => this.#usage(),
       "/grpc.health.v1.Health/Check": () => this.#health.check(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/List": () => this.#health.list(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/Watch": () => this.#health.watch(...this.#call.idAndRequest()),
@@ -319,6 +322,12 @@ export class Router {
     const { bytes, messageStart, messageEnd } = this.#call.record;
     if (decodeMemberListRequest(bytes, messageStart, messageEnd).linearizable) this.#call.readLinearizable();
     else this.#call.serveLocally();
+  }
+
+  #usage(): void {
+    if (!this.#call.requireWellFormed(UsageRequestDescriptor)) return;
+    if (decodeUsageRequest(...this.#call.request()).serializable) this.#call.serveLocally();
+    else this.#call.readLinearizable();
   }
 
   #clusterCall(name: ClusterMethod): void {

@@ -7,7 +7,7 @@
  * the auth store and the leases.
  */
 import { copyOf, hashOfBytes } from "../../platform/base/index.js";
-import { Access, type AuthStore, compareBytes, type Rights } from "../../state/auth/index.js";
+import { Access, type AuthStore, compareBytes, type KeyRange, type Rights } from "../../state/auth/index.js";
 import {
   type EtcdErrorClass,
   ErrAuthOldRevision,
@@ -207,6 +207,16 @@ export class Authorizer {
   /** Checks read permission for a Range, a watch or a Compare. */
   checkRead(span: KeySpan): EtcdErrorClass | null {
     return this.#checkSpan(Access.Read, span);
+  }
+
+  /** Returns the parts of `range` that the caller may read, or an error if there are none. */
+  readableParts(range: KeyRange): { parts: readonly KeyRange[]; isWhole: boolean } | { rejection: EtcdErrorClass } {
+    if (!this.isEnabled) return { parts: [range], isWhole: true };
+    if (this.#rejection !== null) return { rejection: this.#rejection };
+    const parts = this.#rights!.readableParts(range);
+    if (parts.length === 0) return { rejection: ErrPermissionDenied };
+    // A bound that no permission narrows is returned as the same object.
+    return { parts, isWhole: parts[0]!.start === range.start && parts[0]!.end === range.end };
   }
 
   checkPut(checkPut: PutFields): EtcdErrorClass | null {

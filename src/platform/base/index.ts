@@ -34,7 +34,7 @@ export { parseGoInteger } from "./go-integer.js";
 export { goJsonString, quoteByte, quoteBytes, quoteText, runeLength } from "./go-text.js";
 export type { Environment } from "./environment.js";
 export { hashOfBytes, KeyBytes } from "./key-bytes.js";
-export { hasPrefix, prefixEnd, PrefixMap, type PrefixEntry } from "./key-prefix.js";
+export { hasPrefix, childPrefixLength, prefixEnd, PrefixMap, type PrefixEntry } from "./key-prefix.js";
 export { latin1Of } from "./latin1-of.js";
 export { LogSampler } from "./log-sampler.js";
 export { bytesText, clockText, durationText, nowMs, type Clock } from "./log-text.js";

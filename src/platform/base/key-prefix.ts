@@ -21,6 +21,21 @@ export function prefixEnd(prefix: Uint8Array): Buffer {
   return Buffer.of(0);
 }
 
+/**
+ * Returns the length of the group to which `key` belongs under a prefix of `prefixLength` bytes, or −1 if it belongs to
+ * none. A group ends with the first separator that does not directly follow the prefix, so that "/a/b" is in the group
+ * "/a/" of the empty prefix.
+ */
+export function childPrefixLength(key: Uint8Array, prefixLength: number, separator: Uint8Array): number {
+  if (separator.length === 0) return -1;
+  const from = prefixLength + 1;
+  const at =
+    separator.length === 1
+      ? key.indexOf(separator[0]!, from)
+      : Buffer.from(key.buffer, key.byteOffset, key.length).indexOf(separator, from);
+  return at === -1 ? -1 : at + separator.length;
+}
+
 export interface PrefixEntry<T> {
   readonly prefix: Uint8Array;
   readonly value: T;

@@ -113,6 +113,7 @@ import {
   TenantListRequestDescriptor,
   TenantListResponseDescriptor,
 } from "./tenants.js";
+import { UsageRequestDescriptor, UsageResponseDescriptor } from "./usage.js";
 
 /** Every method of every service. */
 export const methods: readonly MethodDescriptor[] = [
@@ -601,5 +602,14 @@ export const methods: readonly MethodDescriptor[] = [
     serverStreams: false,
     request: TenantListRequestDescriptor,
     response: TenantListResponseDescriptor,
+  },
+  {
+    path: "/usagepb.Usage/List",
+    service: "usagepb.Usage",
+    name: "List",
+    clientStreams: false,
+    serverStreams: false,
+    request: UsageRequestDescriptor,
+    response: UsageResponseDescriptor,
   },
 ];

@@ -10,8 +10,9 @@
  */
 export { AuthStore, type RoleExtensions } from "./auth-store.js";
 export { compareBytes } from "./compare-bytes.js";
-export { Access, type Rights } from "./rights.js";
+export { Access, isOpenEnd, type Rights } from "./rights.js";
 export { JwtTokens } from "./jwt-tokens.js";
 export { openTokens } from "./open-tokens.js";
 export { SimpleTokens } from "./simple-tokens.js";
 export type { TokenOwner, Tokens } from "./tokens.js";
+export type { KeyRange } from "./range-set.js";

@@ -38,6 +38,15 @@ export class RangeSet {
     return this.#floorRange(bytes, start, end)?.end === null;
   }
 
+  /** Returns the parts of `range` that the set contains, in order. */
+  intersect({ start, end }: KeyRange): KeyRange[] {
+    const clipped = this.#ranges.map((own) => ({
+      start: Buffer.compare(own.start, start) > 0 ? own.start : start,
+      end: own.end === null || (end !== null && Buffer.compare(end, own.end) <= 0) ? end : own.end,
+    }));
+    return clipped.filter((part) => part.end === null || Buffer.compare(part.start, part.end) < 0);
+  }
+
   /** Returns the last range that starts at or before the key. */
   #floorRange(bytes: Uint8Array, start: number, end: number): KeyRange | undefined {
     let lo = 0;

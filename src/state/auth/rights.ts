@@ -34,6 +34,10 @@ class GrantedRanges {
     this.#merged = new RangeSet(ranges);
   }
 
+  intersect(range: KeyRange): KeyRange[] {
+    return this.#merged.intersect(range);
+  }
+
   covers(bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
     if (endStart === endEnd) return this.#merged.hasKey(bytes, start, end);
     if (isOpenEnd(bytes, endStart, endEnd)) return this.#merged.hasAllFrom(bytes, start, end);
@@ -58,6 +62,11 @@ export class Rights {
     this.isRoot = isRoot;
     this.#read = new GrantedRanges(allowing(PermissionType.READ));
     this.#write = new GrantedRanges(allowing(PermissionType.WRITE));
+  }
+
+  /** Returns the parts of `range` that may be read, in order. */
+  readableParts(range: KeyRange): KeyRange[] {
+    return this.isRoot ? [range] : this.#read.intersect(range);
   }
 
   /**

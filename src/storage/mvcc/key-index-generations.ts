@@ -77,6 +77,19 @@ export class GenerationTable {
     return this.isClosed(id) ? 0 : this.keyLength(id) + this.valueBytes(id);
   }
 
+  /** Counts the stored revisions of a key in all its generations, and the tombstones among them. */
+  countRevisions(id: number): { revisions: number; tombstones: number } {
+    const counts = { revisions: 0, tombstones: 0 };
+    for (let record = id; record !== 0;) {
+      const words = this.#words[record >>> chunkShift]!;
+      const w = (record & chunkMask) * recordWords;
+      counts.revisions += 1 + words[w + historyCountAt]!;
+      if (words[w + modSubAt]! >= closedBit) counts.tombstones++;
+      record = words[w + olderAt]!;
+    }
+    return counts;
+  }
+
   keyRef(id: number): number {
     return this.#words[id >>> chunkShift]![(id & chunkMask) * recordWords + keyRefAt]!;
   }

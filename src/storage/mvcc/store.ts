@@ -3,6 +3,7 @@
  * usage.
  */
 import { assert, fail, prefixEnd } from "../../platform/base/index.js";
+import type { UsageRequest } from "../../proto/index.js";
 import { Bucket, metaKey, revisionKey, type Backend, type RecordView } from "../backend/index.js";
 import { Compaction, type ScheduledCompaction } from "./compaction.js";
 import { CompactionHashes } from "./compaction-hashes.js";
@@ -26,6 +27,7 @@ import { imageOf } from "./key-index-image.js";
 import { cursorItem, cursorMore, KeyIndex, KeyIndexCursor } from "./key-index.js";
 import { keyValueOverheadMax, writeKeyOnly, writeRevisions, writeValueAndLease } from "./key-value.js";
 import { RangeScan } from "./range-scan.js";
+import { listChildren, type ChildrenPage, type KeyInterval } from "./prefix-children.js";
 import { readRevisions, restoreFrom, restoreIndex } from "./restore.js";
 
 /** Maximum number of keys visited per cursor call during a delete. */
@@ -164,6 +166,11 @@ export class MvccStore implements Revisions {
     const bytes = Buffer.concat([prefix, prefixEnd(prefix)]);
     const range = [bytes, 0, prefix.length, prefix.length, bytes.length] as const;
     return { keys: this.#index.liveBetween(...range), bytes: this.#index.liveBytesBetween(...range) };
+  }
+
+  /** Returns some of the children of a prefix, with their sizes. See `listChildren`. */
+  childrenOf(request: UsageRequest, intervals: readonly KeyInterval[]): ChildrenPage {
+    return listChildren(this.#index, request, intervals);
   }
 
   /** Begins a write transaction; only one is open at a time. */

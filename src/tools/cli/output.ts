@@ -15,6 +15,8 @@ export const ExitCode = {
   BadFeature: 4,
   Interrupted: 5,
   Io: 6,
+  /** An extension command printed a result, but could not cover everything. */
+  Incomplete: 7,
   BadArgs: 128,
 } as const;
 

@@ -6,6 +6,8 @@ import { compactionCommand } from "./compaction.js";
 import { electCommand, lockCommand } from "./concurrency.js";
 import { delCommand } from "./del.js";
 import { diffCommand } from "./diff.js";
+import { doctorCommand } from "./doctor.js";
+import { duCommand } from "./du.js";
 import { editCommand } from "./edit.js";
 import { endpointCommand } from "./endpoint.js";
 import { exportCommand } from "./export.js";
@@ -93,6 +95,8 @@ export function etcdctl(): Command {
       editCommand,
       diffCommand,
       topCommand,
+      duCommand,
+      doctorCommand,
       quotaCommand,
       rateCommand,
     ],

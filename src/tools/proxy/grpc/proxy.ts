@@ -3,6 +3,10 @@ import type { Logger } from "../../../platform/base/index.js";
 import type { EtcdClient } from "../../../client/index.js";
 import {
   decodeLeaseTimeToLiveResponse,
+  decodeUsageRequest,
+  decodeUsageResponse,
+  encodeUsageRequest,
+  encodeUsageResponse,
   encodeLeaseTimeToLiveResponse,
   encodeMemberListResponse,
   methods,
@@ -54,6 +58,17 @@ export function servedMethods({
     const keys = response.keys.filter((key) => namespace.has(key)).map((key) => namespace.removePrefix(key));
     call.respond(encodeLeaseTimeToLiveResponse({ ...response, keys }));
   };
+  const usage = async (call: ClientCall): Promise<void> => {
+    const path = "/usagepb.Usage/List";
+    if (namespace === null) return upstream.forward(path, call);
+    const request = decodeUsageRequest(call.request);
+    const [prefix, start] = [request.prefix, request.start].map((key) => namespace.addPrefix({ key }).key);
+    const response = decodeUsageResponse(
+      await upstream.call(path, encodeUsageRequest({ ...request, prefix, start }), call),
+    );
+    for (const child of response.children) child.name = namespace.removePrefix(child.name);
+    call.respond(encodeUsageResponse({ ...response, next: namespace.removePrefix(response.next) }));
+  };
   const memberList = (call: ClientCall): void => {
     const { address, hostname } = registration;
     if (address === "") return upstream.forward("/etcdserverpb.Cluster/MemberList", call);
@@ -79,6 +94,7 @@ export function servedMethods({
     "/etcdserverpb.Lease/LeaseRevoke": asyncHandler(revoke),
     "/etcdserverpb.Lease/LeaseTimeToLive": asyncHandler(timeToLive),
     "/etcdserverpb.Cluster/MemberList": memberList,
+    "/usagepb.Usage/List": asyncHandler(usage),
   };
   return methods
     .filter(({ service }) => service !== "grpc.health.v1.Health")

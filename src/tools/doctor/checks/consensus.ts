@@ -1,0 +1,177 @@
+/** Checks of membership and replication. */
+import type { MemberState } from "../state.js";
+import { ageText, counted, metricOf, type Check } from "./check.js";
+
+const lagEntriesMax = 1000;
+const leaderChangesPerHourMax = 3;
+const hourMs = 3_600_000;
+
+const isUp = ({ status, metrics }: MemberState): boolean => status.value !== undefined || metrics.value !== undefined;
+
+const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
+  status.value === undefined ? metrics.value?.get("etcd_server_has_leader") === 0 : status.value.leader === 0n;
+
+const silenceOf = ({ name, endpoint, status }: MemberState): string =>
+  `${name}${endpoint === "" || endpoint === name ? "" : ` (${endpoint})`}: ${status.error}`;
+
+export const quorum: Check = ({ members, hasQuorum, foreignEndpoints }, notes) => {
+  const up = members.filter(isUp);
+  const silent = members.filter((member) => !isUp(member)).map(silenceOf);
+  const leaderless = up.filter(hasNoLeader).map(({ name }) => `${name} has no leader`);
+  notes.reportIfAny({
+    id: "different-clusters",
+    severity: "critical",
+    summary: "The endpoints belong to different clusters",
+    evidence: foreignEndpoints.map((endpoint) => `${endpoint} has another cluster ID`),
+    fix: "Correct --endpoints. If these members should be one cluster, compare their --initial-cluster flags.",
+  });
+  if (up.length === 0) {
+    const fix = "Check that the members are running, and check --endpoints, --cacert, --cert and --key.";
+    notes.report({
+      id: "cluster-unreachable",
+      severity: "critical",
+      summary: "No endpoint responds",
+      evidence: silent,
+      fix,
+    });
+  } else if (hasQuorum.value === false || (hasQuorum.value === undefined && leaderless.length === up.length)) {
+    notes.report({
+      id: "no-quorum",
+      severity: "critical",
+      summary: "The cluster has no quorum and cannot serve requests",
+      evidence: [...(hasQuorum.value === false ? ["a linearizable read timed out"] : []), ...leaderless, ...silent],
+      fix: "Restart or reconnect the missing members. If a majority is lost permanently, run `etcdutl snapshot restore`.",
+    });
+  } else {
+    if (hasQuorum.error !== undefined)
+      notes.skip(`cannot make a linearizable read: ${up[0]!.status.error ?? hasQuorum.error}`);
+    const fix = "Check the network between its peer URL and those of the other members.";
+    notes.reportIfAny({
+      id: "member-isolated",
+      severity: "warning",
+      summary: "A member is cut off from the leader",
+      evidence: leaderless,
+      fix,
+    });
+  }
+};
+
+export const failureTolerance: Check = ({ members, memberListError }, notes) => {
+  if (memberListError !== null) return notes.skip(`cannot list the members: ${memberListError}`);
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const healthy = voters.filter((member) => isUp(member) && !hasNoLeader(member));
+  const needed = Math.floor(voters.length / 2) + 1;
+  const tally = `${healthy.length} of ${counted(voters.length, "voter")} seen healthy; a quorum is ${needed}`;
+  const silent = members.filter((member) => !isUp(member));
+  for (const member of members) if (isUp(member) && member.status.error !== undefined) notes.skip(silenceOf(member));
+  if (silent.length > 0) {
+    const isAtLimit = healthy.length <= needed && silent.some(({ isLearner }) => !isLearner);
+    notes.report({
+      id: "member-unreachable",
+      severity: isAtLimit ? "critical" : "warning",
+      summary: `${counted(silent.length, "member")} did not respond${isAtLimit ? ", which leaves no voter to spare" : ""}`,
+      evidence: [...silent.map(silenceOf), tally],
+      fix: `If it is running, add an address that works from here to --endpoints. Otherwise restart it or, if it is lost, replace it: \`etcdctl member remove ${silent[0]!.id?.toString(16)}\`.`,
+    });
+  }
+  const fix =
+    "Use three or five voters: `etcdctl member add NAME --learner --peer-urls=URL`, then `etcdctl member promote ID`.";
+  if (voters.length < 3) {
+    const severity = voters.length === 1 ? "info" : "warning";
+    notes.report({
+      id: "no-redundancy",
+      severity,
+      summary: "The cluster stops if any voter fails",
+      evidence: [tally],
+      fix,
+    });
+  } else if (voters.length % 2 === 0) {
+    const summary = `${voters.length} voters tolerate no more failures than ${voters.length - 1}`;
+    notes.report({ id: "even-voters", severity: "info", summary, evidence: [tally], fix });
+  }
+};
+
+export const lag: Check = (state, notes) => {
+  const behind = notes.observed(state, (member) => member.lag).filter(([, entries]) => entries > lagEntriesMax);
+  notes.reportIfAny({
+    id: "member-lagging",
+    severity: "warning",
+    summary: "A member is behind and serves stale serializable reads",
+    evidence: behind.map(([{ name }, entries]) => `${name} has ${entries} committed entries left to apply`),
+    fix: "Check its disk, CPU and network, and follow its progress with `etcdctl top --cluster`.",
+  });
+};
+
+export const consistency: Check = (state, notes) => {
+  const fix =
+    "Replace the member that differs: `etcdctl member remove ID`, delete its data, and add it again. Then run `etcdctl alarm disarm`.";
+  const nameOf = (id: bigint): string => state.members.find((member) => member.id === id)?.name ?? id.toString(16);
+  const corrupt = state.alarms.filter(({ type }) => type === "CORRUPT");
+  const evidence = corrupt.map(
+    ({ memberId }) => `raised for ${memberId === 0n ? "the whole cluster" : nameOf(memberId)}`,
+  );
+  notes.reportIfAny({
+    id: "corrupt-alarm",
+    severity: "critical",
+    summary: "The CORRUPT alarm is active",
+    evidence,
+    fix,
+  });
+
+  const voters = state.members.filter(({ isLearner }) => !isLearner);
+  if (voters.length === 1 && state.memberListError === null) {
+    notes.inapplicable = "a single voter has no peer to compare with";
+    return;
+  }
+  const hashes = notes.observed(state, (member) => member.hash, voters);
+  // A hash covers the revisions since the last compaction, so only members that agree on that are comparable.
+  const differs = hashes.some(([, a]) =>
+    hashes.some(([, b]) => a.compactRevision === b.compactRevision && a.hash !== b.hash),
+  );
+  if (new Set(hashes.map(([, { compactRevision }]) => compactRevision)).size > 1)
+    notes.skip("the members are at different compactions; try again");
+  if (!differs) return;
+  notes.report({
+    id: "hash-mismatch",
+    severity: "critical",
+    summary: "The members hold different data",
+    evidence: hashes.map(([{ name }, { hash }]) => `${name} has hash ${hash} at revision ${state.hashRevision}`),
+    fix,
+  });
+};
+
+export const leaderChanges: Check = (state, notes, { electionMs }) => {
+  const evidence = notes
+    .observed(state, (member) => metricOf(member, "etcd_server_leader_changes_seen_total"))
+    .flatMap(([member, seen]) => {
+      const uptimeMs = Math.max(
+        0,
+        state.nowMs - 1000 * (metricOf(member, "process_start_time_seconds").value ?? Infinity),
+      );
+      // The first leader that a member sees is not a change.
+      const changes = seen - 1;
+      const isFrequent = changes / Math.max(1, uptimeMs / hourMs) > leaderChangesPerHourMax;
+      return isFrequent ? [`${member.name} has seen ${changes} changes in ${ageText(Math.max(60_000, uptimeMs))}`] : [];
+    });
+  const fix = `Look for slow disks, packet loss and CPU starvation, or set --election-timeout=${2 * electionMs} on every member.`;
+  notes.reportIfAny({
+    id: "frequent-leader-changes",
+    severity: "warning",
+    summary: "The leader changes often",
+    evidence,
+    fix,
+  });
+};
+
+export const versions: Check = (state, notes) => {
+  const found = notes.observed(state, (member) => member.status).map(([{ name }, { version }]) => ({ name, version }));
+  if (new Set(found.map(({ version }) => version)).size < 2) return;
+  const minors = new Set(found.map(({ version }) => version.split(".", 2).join(".")));
+  notes.report({
+    id: "version-skew",
+    severity: minors.size > 1 ? "warning" : "info",
+    summary: "The members run different versions",
+    evidence: found.map(({ name, version }) => `${name} runs ${version}`),
+    fix: "Finish the rolling upgrade, and confirm it with `etcdctl endpoint status --cluster`.",
+  });
+};

@@ -1,0 +1,50 @@
+/** The table of checks, and the rule that turns the notes of each into its result. */
+import { Notes, type Check, type Finding, type Settings } from "./checks/check.js";
+import { consistency, failureTolerance, lag, leaderChanges, quorum, versions } from "./checks/consensus.js";
+import { diskLatency, peerLatency, watchers } from "./checks/latency.js";
+import { certificates, ports } from "./checks/security.js";
+import { backups, compaction, freeSpace, prefixes, quota } from "./checks/storage.js";
+import type { ClusterState } from "./state.js";
+
+const checks: Readonly<Record<string, Check>> = {
+  quorum,
+  "failure-tolerance": failureTolerance,
+  lag,
+  consistency,
+  "leader-changes": leaderChanges,
+  "disk-latency": diskLatency,
+  "peer-latency": peerLatency,
+  quota,
+  fragmentation: freeSpace,
+  compaction,
+  prefixes,
+  watchers,
+  certificates,
+  backups,
+  versions,
+  ports,
+};
+
+export const checkNames: readonly string[] = Object.keys(checks);
+
+export interface CheckResult {
+  readonly name: string;
+  /** "skipped" means that there are no findings, but that the check could not examine everything. */
+  readonly status: "passed" | "findings" | "skipped" | "not-applicable";
+  readonly findings: readonly Finding[];
+  /** What could not be examined, or why the check does not apply. */
+  readonly reasons: readonly string[];
+}
+
+/** Runs all checks. */
+export function diagnose(state: ClusterState, settings: Settings): CheckResult[] {
+  return Object.entries(checks).map(([name, check]): CheckResult => {
+    const notes = new Notes();
+    check(state, notes, settings);
+    const { findings, gaps, inapplicable } = notes;
+    if (findings.length > 0) return { name, status: "findings", findings, reasons: gaps };
+    if (gaps.length > 0) return { name, status: "skipped", findings, reasons: gaps };
+    if (inapplicable !== null) return { name, status: "not-applicable", findings, reasons: [inapplicable] };
+    return { name, status: "passed", findings, reasons: [] };
+  });
+}

@@ -1,0 +1,19 @@
+/**
+ * Diagnoses a cluster of etcd-ts or etcd members, for `etcdctl doctor` and the console. `collectState` does all the
+ * I/O and returns plain data. `diagnose` is a pure function of that data.
+ *
+ * Thread: the caller's.
+ *
+ * Invariants: no key, alarm or setting is changed. Only the given endpoints and the URLs in the member list are
+ * contacted. Every step has a time limit. A check that lacks data for a member is never reported as passed.
+ *
+ *   const state = await collectState({ client: { endpoints, tls, user }, timeoutMs: 5000 });
+ *   const results = diagnose(state, { heartbeatMs: 100, electionMs: 1000 });
+ *
+ *   // For frequent refreshes, omit the steps that read the whole database.
+ *   await collectState({ client, timeoutMs: 2000, hashes: false, prefixes: false });
+ */
+export { collectState } from "./collect.js";
+export { checkNames, diagnose, type CheckResult } from "./diagnose.js";
+export type { Finding, Severity } from "./checks/check.js";
+export type { ClusterState } from "./state.js";

@@ -1,0 +1,104 @@
+/** Doctor's read-only requests to one endpoint. None of them throws, and each has a time limit. */
+import { clientText, EtcdClient, fetchText, type EtcdClientOptions } from "../../client/index.js";
+import { ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import {
+  decodeHashKVResponse,
+  decodeMemberListResponse,
+  decodeStatusResponse,
+  encodeHashKVRequest,
+  encodeRangeRequest,
+  type HashKVResponse,
+  type MemberListResponse,
+  type StatusResponse,
+} from "../../proto/index.js";
+import { Metrics } from "./metrics.js";
+import type { Observed } from "./state.js";
+
+const emptyRequest = new Uint8Array(0);
+/** The key that `etcdctl endpoint health` reads. */
+const healthKey = Buffer.from("health");
+
+/** Converts a failure to its description. */
+export function observe<T>(promise: Promise<T>): Promise<Observed<T>> {
+  const describe = (error: unknown): string =>
+    error instanceof EtcdError
+      ? error.message.replace(/^latest balancer error: .*Error while dialing: (.*)"$/, "$1")
+      : clientText(error);
+  return promise.then(
+    (value) => ({ value }),
+    (error: unknown) => ({ error: describe(error) }),
+  );
+}
+
+/** Returns the URL of an endpoint, which may lack a scheme. */
+export function urlOf(endpoint: string, { tls }: Pick<EtcdClientOptions, "tls">): string {
+  if (/^(?:https?:\/\/|unixs?:)/.test(endpoint)) return endpoint.replace(/\/$/, "");
+  return `${tls === undefined ? "http" : "https"}://${endpoint}`;
+}
+
+export class MemberProbe {
+  readonly url: string;
+  readonly client: EtcdClient;
+  readonly #options: EtcdClientOptions;
+  readonly #timeoutMs: number;
+
+  constructor(url: string, options: EtcdClientOptions, timeoutMs: number) {
+    this.url = url;
+    this.client = new EtcdClient({ ...options, endpoints: [url] });
+    this.#options = options;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  close(): void {
+    this.client.close();
+  }
+
+  status(): Promise<Observed<StatusResponse>> {
+    return observe(this.#call("Maintenance/Status", emptyRequest).then(decodeStatusResponse));
+  }
+
+  /** Reads the member's own copy of the list, which needs no quorum. */
+  memberList(): Promise<Observed<MemberListResponse>> {
+    return observe(this.#call("Cluster/MemberList", emptyRequest).then(decodeMemberListResponse));
+  }
+
+  hash(revision: number): Promise<Observed<HashKVResponse>> {
+    return observe(this.#call("Maintenance/HashKV", encodeHashKVRequest({ revision })).then(decodeHashKVResponse));
+  }
+
+  /** Returns whether a linearizable read completes. Permissions are checked after a quorum has confirmed the read. */
+  hasQuorum(): Promise<Observed<boolean>> {
+    const read = this.#call("KV/Range", encodeRangeRequest({ key: healthKey, countOnly: true }));
+    const timeouts: readonly number[] = [GrpcCode.DeadlineExceeded, GrpcCode.Unavailable];
+    return observe(
+      read.then(
+        () => true,
+        (error: unknown) => {
+          if (error instanceof EtcdError && timeouts.includes(error.code)) return false;
+          if (error instanceof ErrPermissionDenied) return true;
+          throw error;
+        },
+      ),
+    );
+  }
+
+  async metrics(): Promise<Observed<Metrics>> {
+    if (this.url.startsWith("unix")) return { error: "/metrics is not read from a Unix socket" };
+    let timer: NodeJS.Timeout | undefined;
+    const timeout = new Promise<never>((_, reject) => {
+      timer = setTimeout(() => reject(new Error("timed out")), Math.min(this.#timeoutMs, 2 ** 31 - 1));
+    });
+    const text = await observe(Promise.race([fetchText(`${this.url}/metrics`, this.#options.tls), timeout]));
+    clearTimeout(timer);
+    if (text.error !== undefined) return { error: `cannot read /metrics: ${text.error}` };
+    const metrics = new Metrics(text.value);
+    // A proxy has metrics too, but not those of a member.
+    const isMember = metrics.series("etcd_server_id").length > 0;
+    return isMember ? { value: metrics } : { error: `${this.url} does not serve a member's /metrics` };
+  }
+
+  /** The client authenticates when a call requires it, so that calls that need no user work without a quorum. */
+  #call(method: string, request: Uint8Array): Promise<Uint8Array> {
+    return this.client.call(`/etcdserverpb.${method}`, request, { deadline: performance.now() + this.#timeoutMs });
+  }
+}

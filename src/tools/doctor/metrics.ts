@@ -1,0 +1,53 @@
+/** A parsed response of /metrics, in the Prometheus text format. */
+
+interface Sample {
+  readonly labels: Readonly<Record<string, string>>;
+  readonly value: number;
+}
+
+const samplePattern = /^([a-zA-Z_:][\w:]*)(?:\{(.*)\})? (\S+)/;
+const labelPattern = /(\w+)="((?:[^"\\]|\\.)*)"/g;
+
+const parseNumber = (text: string): number => Number(text.replace("Inf", "Infinity"));
+
+export class Metrics {
+  readonly #samples = new Map<string, Sample[]>();
+
+  constructor(text: string) {
+    for (const line of text.split("\n")) {
+      const [, name, labelText = "", value = ""] = samplePattern.exec(line) ?? [];
+      if (name === undefined) continue;
+      const labels: Record<string, string> = {};
+      for (const [, label = "", escaped = ""] of labelText.matchAll(labelPattern))
+        labels[label] = escaped.replace(/\\(.)/g, (_, char: string) => (char === "n" ? "\n" : char));
+      if (!this.#samples.has(name)) this.#samples.set(name, []);
+      this.#samples.get(name)!.push({ labels, value: parseNumber(value) });
+    }
+  }
+
+  /** Returns all series of a metric. */
+  series(name: string): readonly Sample[] {
+    return this.#samples.get(name) ?? [];
+  }
+
+  /** Returns the sum of all series of a metric, or undefined if it has none. */
+  get(name: string): number | undefined {
+    return this.#samples.get(name)?.reduce((sum, { value }) => sum + value, 0);
+  }
+
+  /**
+   * Returns how many observations of a histogram are certain to exceed `seconds`, and how many there are in all. Only
+   * series with the given labels count.
+   */
+  countAbove(name: string, seconds: number, labels: Sample["labels"] = {}): { above: number; total: number } {
+    const cumulative = new Map<number, number>();
+    for (const sample of this.series(`${name}_bucket`)) {
+      if (Object.entries(labels).some(([label, value]) => sample.labels[label] !== value)) continue;
+      const bound = parseNumber(sample.labels["le"] ?? "");
+      cumulative.set(bound, (cumulative.get(bound) ?? 0) + sample.value);
+    }
+    const total = cumulative.get(Infinity) ?? 0;
+    const bound = Math.min(...[...cumulative.keys()].filter((each) => each >= seconds));
+    return { above: total - (cumulative.get(bound) ?? 0), total };
+  }
+}

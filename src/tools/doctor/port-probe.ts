@@ -1,0 +1,103 @@
+/** Finds out which certificate a port presents, and whether it serves a client that has no credentials. */
+import { isIPv4 } from "node:net";
+import { connect, type ConnectionOptions } from "node:tls";
+import { EtcdClient, type TlsOptions } from "../../client/index.js";
+import { ErrPermissionDenied, ErrUserEmpty } from "../../proto/errors/index.js";
+import { encodeRangeRequest } from "../../proto/index.js";
+import { observe } from "./member-probe.js";
+import type { Certificate, Observed, PortState } from "./state.js";
+
+/** The outcome of one TLS connection. */
+interface Handshake {
+  readonly certificate: Certificate | null;
+  /** Whether the server responded to a request, or ended the connection instead. */
+  readonly isAccepted: Observed<boolean>;
+}
+
+const hostOf = (url: URL): string => url.hostname.replace(/^\[|\]$/g, "");
+
+export async function probePort(
+  url: string,
+  kind: PortState["kind"],
+  tls: TlsOptions | undefined,
+  timeoutMs: number,
+): Promise<PortState> {
+  const isTls = url.startsWith("https:");
+  if (!/^https?:/.test(url) || !URL.canParse(url)) {
+    const isOpen = { error: `${url} is not a TCP address` };
+    return { url, kind, isTls, isLocal: url.startsWith("unix"), isOpen, certificate: null };
+  }
+  const host = hostOf(new URL(url));
+  const isLocal = host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
+  const anonymous = isTls ? await handshake(url, {}, timeoutMs) : null;
+  let isOpen = anonymous?.isAccepted ?? { value: true };
+  if (isLocal) isOpen = { error: "not tested on a loopback address" };
+  else if (kind === "client" && isOpen.value === true) isOpen = await servesAnonymousReads(url, timeoutMs);
+  let certificate = anonymous?.certificate ?? null;
+  // With TLS 1.2, a server that requires a certificate ends the handshake before its own is available.
+  if (certificate === null && anonymous?.isAccepted.value === false && tls?.cert !== undefined && tls.key !== undefined)
+    ({ certificate } = await handshake(url, { cert: Buffer.from(tls.cert), key: Buffer.from(tls.key) }, timeoutMs));
+  const missing = { error: anonymous?.isAccepted.error ?? "the TLS handshake failed" };
+  return {
+    url,
+    kind,
+    isTls,
+    isLocal,
+    isOpen,
+    certificate: !isTls ? null : certificate === null ? missing : { value: certificate },
+  };
+}
+
+/** Connects and requests /version. The server is not verified, because an expired certificate must be readable. */
+function handshake(
+  url: string,
+  identity: Pick<ConnectionOptions, "cert" | "key">,
+  timeoutMs: number,
+): Promise<Handshake> {
+  const target = new URL(url);
+  const host = hostOf(target);
+  const isName = !isIPv4(host) && !host.includes(":");
+  return new Promise((resolve) => {
+    const address = { host, port: Number(target.port || 443), ...(isName ? { servername: host } : {}) };
+    const socket = connect({ ...address, ...identity, rejectUnauthorized: false, ALPNProtocols: ["http/1.1"] });
+    let certificate: Certificate | null = null;
+    const finish = (isAccepted: Observed<boolean>): void => {
+      clearTimeout(timer);
+      socket.destroy();
+      resolve({ certificate, isAccepted });
+    };
+    const timer = setTimeout(() => finish({ error: "timed out" }), Math.min(timeoutMs, 2 ** 31 - 1));
+    socket.once("secureConnect", () => {
+      const expiresMs = Date.parse(socket.getPeerCertificate().valid_to);
+      if (!Number.isNaN(expiresMs)) certificate = { source: url, expiresMs };
+      socket.write(`GET /version HTTP/1.1\r\nHost: ${target.host}\r\nConnection: close\r\n\r\n`);
+    });
+    socket.once("data", () => finish({ value: true }));
+    const ended = ({ code = "", message }: { code?: string | undefined; message: string }): void => {
+      const isRejected =
+        certificate !== null || /ALERT_(?:HANDSHAKE_FAILURE|BAD_CERTIFICATE|CERTIFICATE_REQUIRED)/.test(code);
+      finish(isRejected ? { value: false } : { error: message.trim() });
+    };
+    socket.on("error", ended);
+    socket.once("close", () => ended({ message: "the connection was closed" }));
+  });
+}
+
+/** Counts all keys below "\x01" without credentials. The range is nearly empty, but only a broad permission covers it. */
+async function servesAnonymousReads(url: string, timeoutMs: number): Promise<Observed<boolean>> {
+  const client = new EtcdClient({ endpoints: [url], tls: url.startsWith("https:") ? { skipVerify: true } : undefined });
+  const request = encodeRangeRequest({
+    key: Uint8Array.of(0),
+    rangeEnd: Uint8Array.of(1),
+    countOnly: true,
+    serializable: true,
+  });
+  const read = client.call("/etcdserverpb.KV/Range", request, { deadline: performance.now() + timeoutMs }).then(
+    () => true,
+    (error: unknown) => {
+      if ([ErrUserEmpty, ErrPermissionDenied].some((kind) => error instanceof kind)) return false;
+      throw error;
+    },
+  );
+  return observe(read).finally(() => client.close());
+}

@@ -1,0 +1,102 @@
+/** Runs the checks of `etcdctl doctor`, prints their results and chooses the exit code. */
+import { tlsOptionsError } from "../../client/index.js";
+import { CommandError, ExitCode, print, printable, type Paint } from "../cli/index.js";
+import {
+  checkNames,
+  collectState,
+  diagnose,
+  type CheckResult,
+  type ClusterState,
+  type Finding,
+  type Severity,
+} from "../doctor/index.js";
+import type { Session } from "./session.js";
+
+interface DoctorOptions {
+  readonly heartbeatMs: number;
+  readonly electionMs: number;
+  readonly ignore: readonly string[];
+}
+
+const exitCodes = {
+  healthy: 0,
+  unreachable: ExitCode.BadConnection,
+  incomplete: ExitCode.Incomplete,
+  warning: 8,
+  critical: 9,
+};
+type Verdict = keyof typeof exitCodes;
+
+const severities: readonly Severity[] = ["critical", "warning", "info"];
+const colors = {
+  critical: "red",
+  warning: "yellow",
+  info: "blue",
+  passed: "green",
+  skipped: "yellow",
+  "not-applicable": "gray",
+} as const;
+
+export async function runDoctor(session: Session, { ignore, ...settings }: DoctorOptions, paint: Paint): Promise<void> {
+  const { endpoints, security, display, flags } = session;
+  if (display.format !== "simple" && display.format !== "json")
+    throw new CommandError(ExitCode.BadFeature, `${display.format} not supported as output format`);
+  const unknown = ignore.find((name) => !checkNames.includes(name));
+  if (unknown !== undefined)
+    throw new CommandError(ExitCode.BadArgs, `unknown check "${unknown}"; the checks are ${checkNames.join(", ")}`);
+  const problem = endpoints.length === 0 ? "--endpoints is empty" : await tlsOptionsError(security.tls);
+  if (problem !== undefined) throw new CommandError(ExitCode.BadArgs, problem);
+  const state = await collectState({
+    client: { endpoints, ...security },
+    timeoutMs: flags["command-timeout"],
+    hashes: !ignore.includes("consistency"),
+    prefixes: !ignore.includes("prefixes") || !ignore.includes("compaction"),
+  });
+  const all = diagnose(state, settings);
+  const results = all.filter(({ name }) => !ignore.includes(name));
+  const isUnreachable = findingsOf(all).some(({ id }) => id === "cluster-unreachable");
+  const verdict = isUnreachable ? "unreachable" : verdictOf(results);
+  print(display.format === "json" ? jsonOf(state, results, verdict) : textOf(results, verdict, paint));
+  if (verdict !== "healthy") throw new CommandError(exitCodes[verdict], "");
+}
+
+/** Returns all findings, the most severe first. */
+function findingsOf(results: readonly CheckResult[]): Finding[] {
+  const findings = results.flatMap((result) => result.findings);
+  return severities.flatMap((severity) => findings.filter((finding) => finding.severity === severity));
+}
+
+function verdictOf(results: readonly CheckResult[]): Verdict {
+  const worst = findingsOf(results)[0]?.severity;
+  if (worst === "critical" || worst === "warning") return worst;
+  return results.some(({ status, reasons }) => status !== "not-applicable" && reasons.length > 0)
+    ? "incomplete"
+    : "healthy";
+}
+
+function jsonOf(state: ClusterState, checks: readonly CheckResult[], verdict: Verdict): string {
+  const members = state.members.map(({ id, name, endpoint, isLearner, status }) => {
+    return { id: id?.toString(16), name, endpoint, isLearner, version: status.value?.version, error: status.error };
+  });
+  return `${JSON.stringify({ verdict, members, checks })}\n`;
+}
+
+/** Member names and error messages come from the cluster, so they are escaped. */
+function textOf(results: readonly CheckResult[], verdict: Verdict, paint: Paint): string {
+  const nameWidth = Math.max(...checkNames.map((name) => name.length));
+  const lines = results.map((result) => {
+    const { name, status, reasons } = result;
+    const label = status === "findings" ? findingsOf([result])[0]!.severity : status;
+    const more = reasons.length > 1 ? ` (and ${reasons.length - 1} more)` : "";
+    const note =
+      reasons.length === 0
+        ? ""
+        : `: ${status === "findings" ? "did not examine " : ""}${printable(reasons[0]!)}${more}`;
+    return `${name.padEnd(nameWidth)}  ${paint(colors[label], label.replace("-", " "))}${note}`;
+  });
+  for (const { severity, summary, evidence, fix } of findingsOf(results)) {
+    lines.push("", `${paint(colors[severity], severity.toUpperCase())}: ${paint("bold", summary)}`);
+    lines.push(...evidence.map((line) => `  - ${printable(line)}`), `  Fix: ${fix}`);
+  }
+  return `${lines.join("\n")}\n\nResult: ${verdict}\n`;
+}

@@ -1,0 +1,32 @@
+/** Reads sizes with the Usage.List RPC of etcd-ts. */
+import type { EtcdClient } from "../../client/index.js";
+import { decodeUsageResponse, encodeUsageRequest } from "../../proto/index.js";
+import { noUsage, type Batch, type Query, type Source } from "./source.js";
+
+export class IndexSource implements Source {
+  readonly name = "index";
+  readonly isExhausted = false;
+  readonly #client: EtcdClient;
+  readonly #query: Query;
+
+  constructor(client: EtcdClient, query: Query) {
+    this.#client = client;
+    this.#query = query;
+  }
+
+  async read(start: Uint8Array | null): Promise<Batch> {
+    const { deadline, signal, ...fields } = this.#query;
+    const request = encodeUsageRequest({ ...fields, start: start ?? undefined });
+    const bytes = await this.#client.call("/usagepb.Usage/List", request, { deadline, signal, isRepeatable: true });
+    const { header, children, ungrouped = noUsage, total = noUsage, next, isRestricted } = decodeUsageResponse(bytes);
+    return {
+      children: children.map(({ name, isGroup, usage = noUsage }) => ({ name, isGroup, isEstimate: false, ...usage })),
+      ungrouped,
+      totalKeys: total.keys,
+      totalBytes: total.bytes,
+      revision: header?.revision ?? 0,
+      isRestricted,
+      next: next.length === 0 ? null : next,
+    };
+  }
+}

@@ -1,0 +1,151 @@
+/** `etcdctl doctor` on healthy clusters, and on clusters with faults of membership, replication and latency. */
+import assert from "node:assert/strict";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import {
+  base64,
+  etcdRelease,
+  etcdTest,
+  extendedTest,
+  FaultyNetwork,
+  hasStrace,
+  ourCommand,
+  previousEtcdVersion,
+  stableLeaderFlags,
+  temporaryDir,
+  test,
+  testWithBoth,
+  type ClusterMember,
+} from "../../support/index.js";
+import { runOwnEtcdctl } from "../own-etcdctl.js";
+import { runProgram } from "../pair.js";
+import {
+  doctorUntil,
+  endpointsOf,
+  expectFinding,
+  lenientTiming,
+  startCluster,
+  statusOf,
+  waitForRoundTrips,
+} from "./doctor-harness.js";
+import { programPath } from "./harness.js";
+
+type Three = [ClusterMember, ClusterMember, ClusterMember];
+
+testWithBoth("a healthy cluster has no findings, until its members hang one by one", async (t, { etcd }) => {
+  const cluster = await startCluster(t, [[etcd], [etcd], [etcd]]);
+  const leader = await cluster.leader();
+  const [second, third] = cluster.members.filter((member) => member !== leader) as [ClusterMember, ClusterMember];
+  const args = [endpointsOf(leader), ...lenientTiming];
+  await leader.callWithRetry("KV/Put", { key: base64("a") });
+  await leader.callWithRetry("KV/Compact", { revision: "2" });
+  await waitForRoundTrips(leader, 1);
+  const healthy = await doctorUntil(args, ({ code }) => code === 0);
+  assert.deepEqual(healthy.findings, []);
+  const others = healthy.checks
+    .filter(({ status }) => status !== "passed")
+    .map(({ name, status }) => `${name} ${status}`);
+  assert.deepEqual(others, ["certificates not-applicable", "backups not-applicable"]);
+  const before = await leader.status();
+  assert.match((await runOwnEtcdctl(["doctor", ...args])).stdout, /^quorum +passed\n.*\nResult: healthy\n$/s);
+  const after = await leader.status();
+  if (after["raftTerm"] === before["raftTerm"])
+    assert.equal(after["raftIndex"], before["raftIndex"], "nothing is proposed");
+
+  third.member!.signal("SIGSTOP");
+  const degraded = await expectFinding([endpointsOf(third, leader)], "member-unreachable", /2 of 3 voters/);
+  assert.deepEqual([degraded.code, degraded.severity], [9, "critical"]);
+  for (const name of ["consistency", "quota", "watchers", "backups", "versions"])
+    assert.equal(statusOf(degraded, name), "skipped", name);
+
+  second.member!.signal("SIGSTOP");
+  await expectFinding(args, "no-quorum", /has no leader/);
+  await leader.member!.kill();
+  const dead = await expectFinding(args, "cluster-unreachable", /connection refused/);
+  assert.deepEqual([dead.code, dead.checks.filter(({ status }) => status === "passed")], [2, []]);
+});
+
+testWithBoth("frequent leader changes, an isolated member and its lag", async (t, { etcd }) => {
+  const network = new FaultyNetwork();
+  const cluster = await startCluster(t, [[etcd], [etcd], [etcd]], ["--unsafe-no-fsync"], { network });
+  const [first, second, isolated] = cluster.members as Three;
+  for (const next of [first, second, first, second, first]) await cluster.moveLeader(next);
+  await expectFinding([endpointsOf(first)], "frequent-leader-changes", /has seen \d+ changes/);
+
+  for (const { peerUrl } of [first, second]) {
+    network.cut(peerUrl, isolated.peerUrl);
+    network.cut(isolated.peerUrl, peerUrl);
+  }
+  for (let round = 0; round < 22; round++)
+    await Promise.all(Array.from({ length: 50 }, () => first.callWithRetry("KV/Put", { key: base64("a") })));
+  await expectFinding([endpointsOf(first)], "member-lagging", new RegExp(`^${isolated.name} has 1\\d{3} `));
+  await expectFinding([endpointsOf(first)], "member-isolated", new RegExp(`^${isolated.name} has no leader$`));
+});
+
+test("a slow network, an even number of voters, and endpoints of two clusters", async (t) => {
+  const network = new FaultyNetwork();
+  network.delayMs = 120;
+  const cluster = await startCluster(t, [0, 1, 2, 3].map(ourCommand), stableLeaderFlags, { network });
+  const [first, second] = cluster.members as Three;
+  await waitForRoundTrips(first, 2);
+  await expectFinding([endpointsOf(first)], "slow-network", new RegExp(`from ${first.name} to ${second.name}`));
+  await expectFinding([endpointsOf(first)], "even-voters", /4 of 4/);
+  const [stranger] = (await startCluster(t, [ourCommand()])).members as Three;
+  await expectFinding([endpointsOf(first, stranger)], "different-clusters", /another cluster ID/);
+  const alone = await doctorUntil([endpointsOf(stranger), ...lenientTiming], ({ code }) => code === 0);
+  assert.deepEqual(
+    alone.findings.map(({ id, severity }) => [id, severity]),
+    [["no-redundancy", "info"]],
+  );
+});
+
+test("members that were restored from different data, and a CORRUPT alarm", async (t) => {
+  const directory = await temporaryDir();
+  t.after(() => directory.remove());
+  const cluster = await startCluster(t, [ourCommand(), ourCommand()]);
+  const initialCluster = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+  for (const { member } of cluster.members) await member!.kill();
+  for (const { name, dataDir, peerUrl } of cluster.members) {
+    const [source] = (await startCluster(t, [ourCommand()])).members as Three;
+    await source.call("KV/Put", { key: base64("a"), value: base64(name) });
+    const file = join(directory.path, name);
+    assert.equal((await runOwnEtcdctl([endpointsOf(source), "snapshot", "save", file])).code, 0);
+    await rm(dataDir, { recursive: true });
+    const flags = [
+      `--name=${name}`,
+      `--data-dir=${dataDir}`,
+      `--initial-cluster=${initialCluster}`,
+      `--initial-advertise-peer-urls=${peerUrl}`,
+    ];
+    assert.equal((await runProgram(programPath("etcdutl"), ["snapshot", "restore", file, ...flags])).code, 0);
+  }
+  await Promise.all(cluster.members.map((member) => member.relaunch().ready()));
+  const [first] = cluster.members as Three;
+  await expectFinding([endpointsOf(first)], "hash-mismatch", /has hash \d+ at revision 2/);
+  await first.callWithRetry("Maintenance/Alarm", { action: 1, alarm: 2, memberID: await first.id() });
+  await expectFinding([endpointsOf(first)], "corrupt-alarm", new RegExp(first.name));
+});
+
+extendedTest("a disk with slow fsyncs", async (t) => {
+  if (!hasStrace) return t.skip("strace is not available");
+  // With -D the member itself is the child process, so that killing it also ends strace.
+  const slowDisk =
+    "strace -D -f --seccomp-bpf -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=150000".split(" ");
+  const [member] = (await startCluster(t, [[...slowDisk, ...ourCommand()]])).members as Three;
+  for (let i = 0; i < 6; i++) await member.callWithRetry("KV/Put", { key: base64("a") });
+  await expectFinding([endpointsOf(member)], "slow-disk", /WAL fsyncs of \w+ took longer/);
+  const strict = await expectFinding(
+    [endpointsOf(member), "--election-timeout=200ms"],
+    "slow-disk",
+    /half the election/,
+  );
+  assert.equal(strict.severity, "critical");
+});
+
+etcdTest("members of different minor versions", async (t) => {
+  const previous = await etcdRelease(previousEtcdVersion);
+  if (previous.kind !== "ready") return t.skip(previous.reason);
+  const [first] = (await startCluster(t, [ourCommand(), [previous.binaries.etcd]])).members as Three;
+  const { severity } = await expectFinding([endpointsOf(first)], "version-skew", /runs 3\.6\./);
+  assert.equal(severity, "warning");
+});
