@@ -4,10 +4,12 @@
  */
 import { resolve } from "node:path";
 import {
-  type Environment,
   AlarmBoard,
-  type Logger,
+  bufferBytes,
+  memoryBudget,
   profileThread,
+  type Environment,
+  type Logger,
   type ProfileRequest,
 } from "../platform/base/index.js";
 import { addressText, hasFeature, type Config, type EtcdUrl } from "../platform/config/index.js";
@@ -42,7 +44,7 @@ import { CallTracer, exporterSettings, SpanExporter } from "./tracing/index.js";
 /** Allowance for gRPC's overhead on top of --max-request-bytes (etcd's grpcOverheadBytes). */
 const grpcOverheadBytes = 512 << 10;
 /** Capacity of the mailbox that carries replies to the HTTP thread. */
-const gatewayMailboxBytes = 64 << 20;
+const gatewayMailboxBytes = bufferBytes(64 << 20);
 /**
  * Hard limit on the message size, regardless of --max-request-bytes: a message must fit in one buffer with 32-bit
  * offsets.
@@ -155,6 +157,7 @@ class ClientApi implements Api {
         receiveBytesMax: this.#messageBytesMax,
         maxConcurrentStreams: config.maxConcurrentStreams,
         descriptorsMax: clientDescriptorsMax(),
+        bufferShare: memoryBudget().bufferShare,
         longPollHttpPaths: endlessGatewayPaths,
         probes: { socketPath: this.#sockets.probes.path, httpPaths: probePaths },
         reusePort: config.socketReusePort,

@@ -295,6 +295,7 @@ export class ApplyLoop {
     progress.dbSize = sizes.total;
     progress.dbSizeInUse = sizes.inUse;
     progress.watchStreams = watches.streams;
+    progress.keyIndexBytes = store.indexUsedBytes;
     writeProgress(this.#progressView, progress);
     // If the main thread's mailbox is full, the next loop iteration retries.
     this.#progressDue = !toMain.send(this.#progressBytes, progressMessageBytes);

@@ -12,7 +12,7 @@
  * Memory is therefore bounded by (longReadsMax + 1) × that size, and in practice by the largest range that clients
  * request.
  */
-import { type Clock, copyOf, type Logger } from "../platform/base/index.js";
+import { bufferBytes, copyOf, memoryBudget, type Clock, type Logger } from "../platform/base/index.js";
 import { ErrAuthOldRevision, ErrTooManyRequests, type EtcdErrorClass } from "../proto/errors/index.js";
 import type { AuthStore } from "../state/auth/index.js";
 import type { LeaseTable } from "../state/lease/index.js";
@@ -45,11 +45,11 @@ import { loggedRequest, RangeFields } from "../proto/index.js";
 
 /** Maximum number and total bytes of waiting calls. Further calls are rejected. */
 const waitingCallsMax = 100_000;
-const waitingBytesMax = 64 << 20;
+const waitingBytesMax = bufferBytes(64 << 20);
 /** Maximum size of a single-key Range request that may be deferred while its record is prefetched from disk. */
 const prefetchRequestBytesMax = 4096;
 /** Maximum number of long reads (those that need several time slices) in progress at once. */
-const longReadsMax = 2;
+const longReadsMax = Math.min(2, memoryBudget().largeResponsesMax);
 /** Work that a read may do in one time slice, before it yields to other work: about 1–2 ms. */
 const slice: SliceLimits = { keys: 512, bytes: 256 << 10 };
 /** Maximum number of calls, and bytes of responses, in one iteration of the apply loop. */

@@ -15,6 +15,8 @@ import {
   isLogLevel,
   limitHeapGrowth,
   LogOutputError,
+  memoryBudget,
+  memoryLimitBytesMin,
   sampleHeap,
   sourceStack,
   type LogLevel,
@@ -47,7 +49,7 @@ import { registry } from "../platform/metrics/index.js";
 import { listenToPeers, PeerListenError } from "../peer/index.js";
 import { addServerMetrics, BootstrapError, DataDirError, EtcdServer } from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
-import { exitBySignal } from "./exit-by-signal.js";
+import { exitBySignal, exitOnFatalSignalsAsInit } from "./exit-by-signal.js";
 import { productVersion } from "./version.js";
 
 /** Time limit for a graceful shutdown, excluding the leadership transfer. After it, the process exits anyway. */
@@ -148,12 +150,14 @@ class Member {
   #server: EtcdServer | null = null;
   #api: Api | null = null;
   #stopping = false;
+  #isReady = false;
 
   constructor(logger: RootLogger) {
     this.#logger = logger;
   }
 
   async start(config: Config): Promise<void> {
+    this.#checkMemoryLimit();
     const fatal = (message: string, fields: Readonly<Record<string, unknown>>): never => this.fail(message, fields);
     const dependencies = { logger: this.#logger, expiry: new CertificateExpiry(registry) };
     const peerTls = openPeerTls(config, dependencies);
@@ -192,7 +196,7 @@ class Member {
       removed: () => void this.#handleRemoval(),
     });
     // The apply thread has started, so V8 flags may differ from the defaults again (see process.ts).
-    limitHeapGrowth(60);
+    limitHeapGrowth(memoryBudget().heapGrowthPercent);
     this.#server = server;
     server.logLevel = this.#logger.level;
     addServerMetrics(server);
@@ -200,8 +204,25 @@ class Member {
       "local-member-id": memberIdText(server.memberId),
       "cluster-id": memberIdText(server.clusterId),
     });
+    void server.core.ready.then(() => (this.#isReady = true));
     await api.serve(server);
     this.#notifyReady();
+  }
+
+  /** Logs how the memory limit, if there is one, is divided. Exits if it is too low. */
+  #checkMemoryLimit(): void {
+    const { limitBytes, keyIndexBytesMax, responseBytesMax } = memoryBudget();
+    if (limitBytes === Infinity) return;
+    const limit = { "memory-limit-bytes": limitBytes };
+    if (limitBytes < memoryLimitBytesMin) {
+      const error = `the cgroup allows ${Math.floor(limitBytes / 2 ** 20)} MiB, but a member needs at least ${memoryLimitBytesMin / 2 ** 20} MiB`;
+      this.fail("memory limit is too low", { ...limit, error });
+    }
+    this.#logger.info("sized buffers for the memory limit", {
+      ...limit,
+      "max-key-index-bytes": keyIndexBytesMax,
+      "max-response-bytes": responseBytesMax,
+    });
   }
 
   /**
@@ -239,9 +260,10 @@ class Member {
     this.#logger.info("received signal; shutting down", { signal: signal === "SIGINT" ? "interrupt" : "terminated" });
     this.#logger.info("closing etcd server");
     const leaveMsMax = this.#server?.core.cluster.transfer.shutdownTransferMsMax ?? 0;
+    const wasReady = this.#isReady;
     const exit = (): void => {
       this.#logger.flush();
-      exitBySignal(signal);
+      exitBySignal(signal, wasReady);
     };
     const storeGiB = (this.#server?.applied.dbSizeInUse ?? 0) / 2 ** 30;
     const deadlineTimer = setTimeout(exit, stopMsMax + leaveMsMax + storeGiB * stopMsMaxPerGiB);
@@ -283,6 +305,7 @@ async function main(): Promise<void> {
   );
   installCrashHandler();
   for (const signal of ["SIGTERM", "SIGINT"] as const) process.on(signal, () => void member.stop(signal));
+  exitOnFatalSignalsAsInit();
   const { level: levelAtStart } = logger;
   process.on("SIGUSR1", () => member.setLogLevel("debug"));
   process.on("SIGUSR2", () => member.setLogLevel(levelAtStart));

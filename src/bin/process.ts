@@ -8,7 +8,7 @@
  */
 import { closeSync, createWriteStream, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";
-import { prestartThread } from "../platform/base/index.js";
+import { cgroupMemoryLimit, prestartThread, setMemoryLimit } from "../platform/base/index.js";
 
 /**
  * Signals that a Go program ignores by default, but on which Node would exit or open its debugger port. A member uses
@@ -20,6 +20,14 @@ function ignoreSignals(): void {
   const noop = (): void => {};
   for (const signal of ignoredSignals) process.on(signal, noop);
   if (process.env["NOHUP"] !== undefined) process.on("SIGHUP", noop);
+}
+
+/**
+ * The kernel discards a signal for which PID 1 has no handler. With these listeners, a request to stop that arrives while
+ * the modules load stays queued in the event loop, where the program's own listeners receive it.
+ */
+function holdStopSignals(): void {
+  if (process.pid === 1) for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => {});
 }
 
 /**
@@ -81,6 +89,7 @@ const nonServerArgument = /^(--?(h|help|version)|gateway|grpc-proxy)$/;
 resetV8();
 keepStdioBlocking();
 ignoreSignals();
+holdStopSignals();
 try {
   // Set the process name, for `pgrep -x` and `ps -C`. Threads created later inherit it until they set their own.
   writeFileSync("/proc/self/comm", "etcd");
@@ -88,6 +97,8 @@ try {
 } catch {
   // This is not Linux, or /proc is inaccessible. The process keeps Node's name.
 }
-// Start loading the apply thread now. It is the longest part of startup that can run concurrently with the rest.
-if (!process.argv.slice(2).some((argument) => nonServerArgument.test(argument)))
+if (!process.argv.slice(2).some((argument) => nonServerArgument.test(argument))) {
+  setMemoryLimit(cgroupMemoryLimit());
+  // Start loading the apply thread now. It is the longest part of startup that can run concurrently with the rest.
   prestartThread("apply/apply.worker.js", "apply");
+}

@@ -75,7 +75,7 @@ export class JobPool {
   rebuild(init: RebuildInit, port: MessagePort): void {
     const workerData: RebuildTask = { init, port };
     const run = async (): Promise<unknown> => {
-      const options = { workerData, transferList: [port], resourceLimits: heapLimits };
+      const options = { workerData, transferList: [port], resourceLimits: heapLimits() };
       const { exited } = await withCodeCache(async () => {
         const worker = new Worker(threadFile("jobs/rebuild.worker.js"), options);
         const exited = once(worker, "exit");
@@ -171,7 +171,7 @@ export class JobPool {
       // Atomics.wait.
       atomics: "disabled",
       recordTiming: false,
-      resourceLimits: heapLimits,
+      resourceLimits: heapLimits(),
     });
     pool.on("error", (error: Error) =>
       this.#options.logger.warn("an idle job thread failed", { error: error.message }),

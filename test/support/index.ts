@@ -22,6 +22,7 @@ export {
 export { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
+export { canMockLimits, MemoryCgroup, withMockLimits } from "./cgroup.js";
 export { Cluster, ClusterMember, stableLeaderFlags } from "./cluster.js";
 export { condaPackage } from "./conda-cache.js";
 export { runWithOwnDns, serveDns } from "./dns-server.js";

@@ -81,6 +81,8 @@ pub struct EdgeSettings {
     pub audit: Option<EdgeAudit>,
     /// Maximum number of file descriptors for client connections. May be `Infinity`.
     pub descriptors_max: f64,
+    /// Fraction of their full size that the buffers for requests and responses get.
+    pub buffer_share: f64,
     /// Microseconds since the process started.
     pub clock_offset: f64,
 }
@@ -257,6 +259,7 @@ pub fn edge_counter_counts() -> Vec<u32> {
 
 fn options(settings: EdgeSettings) -> Result<edge::Options> {
     let mut limits = Limits::new(settings.receive_bytes_max as usize);
+    limits.scale_buffers(settings.buffer_share);
     limits.concurrent_streams_max = settings.max_concurrent_streams;
     // The cast saturates, so `Infinity` becomes `usize::MAX`.
     limits.descriptors_max = settings.descriptors_max as usize;

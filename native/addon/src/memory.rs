@@ -23,14 +23,18 @@ pub fn collect_garbage() {
 }
 
 /// The task behind `release_memory`. It runs on libuv's thread pool because it takes a few milliseconds.
-pub struct ReleaseMemory;
+pub struct ReleaseMemory {
+    includes_program: bool,
+}
 
 impl Task for ReleaseMemory {
     type Output = ();
     type JsValue = ();
 
     fn compute(&mut self) -> Result<()> {
-        etcd_core::sys::memory::release_program();
+        if self.includes_program {
+            etcd_core::sys::memory::release_program();
+        }
         etcd_core::sys::memory::release_heap();
         Ok(())
     }
@@ -40,9 +44,9 @@ impl Task for ReleaseMemory {
     }
 }
 
-/// Returns unused memory to the operating system: resident pages of the executable, and memory that `malloc` holds
-/// free.
+/// Returns unused memory to the operating system: memory that `malloc` holds free and, optionally, resident pages of
+/// the executable.
 #[napi]
-pub fn release_memory() -> AsyncTask<ReleaseMemory> {
-    AsyncTask::new(ReleaseMemory)
+pub fn release_memory(includes_program: bool) -> AsyncTask<ReleaseMemory> {
+    AsyncTask::new(ReleaseMemory { includes_program })
 }

@@ -22,9 +22,12 @@ pub struct RecordFile {
 #[napi]
 impl RecordFile {
     #[napi(factory)]
-    pub fn open(path: String) -> Result<RecordFile> {
+    pub fn open(path: String, reads_ahead: bool) -> Result<RecordFile> {
         match lmdb::RecordFile::open(Path::new(&path)) {
-            Ok(file) => Ok(RecordFile { file: Some(file) }),
+            Ok(mut file) => {
+                file.reads_ahead = reads_ahead;
+                Ok(RecordFile { file: Some(file) })
+            }
             Err(error) => Err(Error::from_reason(format!("open {path}: {error}"))),
         }
     }
@@ -246,14 +249,14 @@ pub struct LargeRangeResponse {
 #[napi]
 impl LargeRangeResponse {
     #[napi(constructor)]
-    pub fn new(call_id: u32, order: Option<ListOrder>) -> LargeRangeResponse {
+    pub fn new(call_id: u32, order: Option<ListOrder>, bytes_max: u32) -> LargeRangeResponse {
         let order = order.map(|order| SortOrder {
             field: order.field.into(),
             is_descending: order.is_descending,
             limit: order.limit as usize,
         });
         LargeRangeResponse {
-            response: Arc::new(RangeResponse::new(call_id, order)),
+            response: Arc::new(RangeResponse::new(call_id, order, bytes_max as usize)),
             slices: 0,
         }
     }

@@ -33,6 +33,7 @@ class Harness {
     },
     leases: { subscribe: () => {} },
     space: { isOutOfSpace: () => false },
+    keyIndex: { rejects: () => false },
     requests: {
       blocked: false,
       callers: { isAuthOn: false },

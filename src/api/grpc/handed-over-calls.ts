@@ -4,7 +4,7 @@
  * Invariant: their total memory is bounded. Beyond the limit, calls are rejected as by an overloaded etcd.
  * Thread: main.
  */
-import { copyOf } from "../../platform/base/index.js";
+import { bufferBytes, copyOf } from "../../platform/base/index.js";
 import { ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
 import { CallFlag, MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
 import { validate } from "../../proto/index.js";
@@ -12,7 +12,7 @@ import type { ConcurrencyCall, ConcurrencyMessage } from "../http/index.js";
 import { servedMethods, unmarshalError } from "./methods.js";
 
 /** Limit on the estimated memory of all calls. It allows about 65,000 calls with short names. */
-const bytesMax = 256 << 20;
+const bytesMax = bufferBytes(256 << 20);
 /** Estimated fixed cost of a waiting call: its promises and its watch, on the HTTP and apply threads. */
 const callBytes = 4 << 10;
 /**

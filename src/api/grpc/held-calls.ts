@@ -3,12 +3,12 @@
  * queued after its first, so that they stay in order. A canceled call is dropped.
  * Thread: main.
  */
-import { copyOf } from "../../platform/base/index.js";
+import { bufferBytes, copyOf } from "../../platform/base/index.js";
 import { CallKind, type CallBatchReader } from "../../platform/native/index.js";
 import { Fifo } from "./fifo.js";
 
 /** Limit on the total size of held records. */
-const bytesMax = 64 << 20;
+const bytesMax = bufferBytes(64 << 20);
 
 /** A call that is held, or was held and has since been released or dropped. */
 export interface HeldCall {

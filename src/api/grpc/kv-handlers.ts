@@ -4,7 +4,7 @@
  *
  * Thread: main. These are the hot path: requests are read in place and never decoded into objects.
  */
-import { type EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { GrpcCode, keyIndexFullError, type EtcdError } from "../../proto/errors/index.js";
 import { type DeleteRangeFields, type PutFields, type RangeFields, RequestField } from "../../proto/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { CallContext } from "./call-context.js";
@@ -59,15 +59,16 @@ export class KvHandlers {
   }
 
   /**
-   * Returns true if the write fits in the space quota and passed validation, whose result is `error`. Otherwise fails
-   * the call. As in etcd, a quota error takes precedence over every validation error except a parse error.
+   * Returns true if the write fits in the space quota and the key index, and passed validation, whose result is `error`.
+   * Otherwise fails the call. As in etcd, a quota error takes precedence over every validation error except a parse error.
    */
   requireValidWrite(field: number, error: EtcdError | undefined): boolean {
     const { callId, bytes, messageStart, messageEnd } = this.#call.record;
-    const { space } = this.#server.core;
+    const { space, keyIndex } = this.#server.core;
     const isParsed = error === undefined || error.code !== GrpcCode.Internal;
     if (isParsed && space.isOutOfSpace(field, bytes, messageStart, messageEnd)) space.rejectWithNoSpace(callId);
     else if (error !== undefined) this.#call.fail(error);
+    else if (keyIndex.rejects(field, bytes, messageStart, messageEnd)) this.#call.fail(keyIndexFullError());
     else return true;
     return false;
   }

@@ -62,7 +62,7 @@ export class HttpThread {
     this.listening = withCodeCache(() => listening);
     this.#worker = new Worker(threadFile("api/http/http.worker.js"), {
       workerData: options.data,
-      resourceLimits: { ...heapLimits, stackSizeMb },
+      resourceLimits: { ...heapLimits(), stackSizeMb },
     });
     this.#closed = new Promise((resolve) => this.#worker.once("exit", () => resolve()));
     this.#worker.on("message", (message: FromHttpWorker) => this.#receive(message));

@@ -3,6 +3,7 @@
  * large response is buffered. Above half of the limit, clients that read too slowly are disconnected, much as the edge
  * does for gRPC.
  */
+import { bufferBytes } from "../../platform/base/index.js";
 
 /** A response that is still being sent. */
 export interface PendingResponse {
@@ -20,7 +21,11 @@ interface UnsentBytesOptions {
 }
 
 /** The same limits as the edge uses. */
-export const unsentBytesDefaults: UnsentBytesOptions = { bytesMax: 256 << 20, stallBytesMin: 1 << 20, stallMs: 30_000 };
+export const unsentBytesDefaults: UnsentBytesOptions = {
+  bytesMax: bufferBytes(256 << 20),
+  stallBytesMin: 1 << 20,
+  stallMs: 30_000,
+};
 
 export class UnsentBytes {
   readonly #options: UnsentBytesOptions;

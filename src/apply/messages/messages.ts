@@ -14,7 +14,7 @@
  *     u32 kind = 6, u32 number, f64 auth revision, u32 nameLength, u32 0, the user's name
  *   PROGRESS apply → main: only the newest matters, so older ones may be lost
  *     u32 kind = 3, u32 0, then f64 each: appliedIndex, flushedIndex, revision, compactRevision,
- *     dbSize, dbSizeInUse, watchStreams
+ *     dbSize, dbSizeInUse, watchStreams, keyIndexBytes
  *   LEASES   apply → main: see `lease-events.ts`
  *
  * Thread: encoders run on the sending thread. Each reuses its own buffer and allocates no object per record.
@@ -31,7 +31,7 @@ const entriesHeaderBytes = 40;
 const callsHeaderBytes = 48;
 const installBytes = 24;
 const callerHeaderBytes = 24;
-export const progressMessageBytes = 64;
+export const progressMessageBytes = 72;
 const bufferBytesMin = 1 << 16;
 /** A writer's buffer that has grown beyond this size is released once its message is sent. */
 const bufferBytesKept = 1 << 20;
@@ -287,6 +287,8 @@ export interface ApplyProgress {
   dbSizeInUse: number;
   /** Number of open watch streams. A change from or to zero is reported immediately. */
   watchStreams: number;
+  /** Memory that the key index uses. */
+  keyIndexBytes: number;
 }
 
 /** Returns the initial progress, before anything is applied. */
@@ -299,6 +301,7 @@ export function emptyProgress(): ApplyProgress {
     dbSize: 0,
     dbSizeInUse: 0,
     watchStreams: 0,
+    keyIndexBytes: 0,
   };
 }
 
@@ -313,6 +316,7 @@ export function writeProgress(into: DataView, progress: ApplyProgress): number {
   into.setFloat64(40, progress.dbSize, true);
   into.setFloat64(48, progress.dbSizeInUse, true);
   into.setFloat64(56, progress.watchStreams, true);
+  into.setFloat64(64, progress.keyIndexBytes, true);
   return progressMessageBytes;
 }
 
@@ -327,4 +331,5 @@ export function readProgress(from: DataView, start: number, into: ApplyProgress)
   into.dbSize = from.getFloat64(start + 40, true);
   into.dbSizeInUse = from.getFloat64(start + 48, true);
   into.watchStreams = from.getFloat64(start + 56, true);
+  into.keyIndexBytes = from.getFloat64(start + 64, true);
 }

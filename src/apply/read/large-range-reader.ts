@@ -7,6 +7,7 @@
  * Limits: per response, at most `slicesMax` slices are dispatched and not yet read. At most `activeRangesMax` responses
  * are in progress, because the network front end buffers each until it is complete.
  */
+import { memoryBudget } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../proto/errors/index.js";
 import {
@@ -24,7 +25,7 @@ import { hasMore, readLimit, revisionBounds } from "./range-reader.js";
 import type { LongRead } from "./read-call.js";
 import type { ReplyPressure } from "./reply-pressure.js";
 
-const activeRangesMax = 4;
+const activeRangesMax = Math.min(4, memoryBudget().largeResponsesMax);
 const slicesMax = 4;
 
 interface LargeRangeReaderOptions extends SliceRefsOptions {
@@ -140,7 +141,7 @@ export class LargeRangeReader {
   /** Creates the native response. As a side effect, decodes the request into `#fields`. */
   #newResponse({ callId, request }: LongRead): LargeRangeResponse {
     this.#fields.read(request, 0, request.length);
-    return newLargeRangeResponse(callId, orderOf(this.#fields));
+    return newLargeRangeResponse(callId, orderOf(this.#fields), responseBytesMax);
   }
 
   #advance(range: LargeRange): void {

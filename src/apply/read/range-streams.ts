@@ -10,7 +10,7 @@
  * As in etcd, a sort target without a sort order sorts each message separately. If the keys do not fit in one message,
  * some may be repeated and others skipped. etcd rejects every other order.
  */
-import { type Clock, copyOf } from "../../platform/base/index.js";
+import { bufferBytes, copyOf, type Clock } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
@@ -45,7 +45,7 @@ const countTag = 0x20;
 const frontBytesMax = 6 + headerBytesMax;
 const keysCountedPerRead = 32;
 const streamsMax = 10_000;
-const requestBytesMax = 64 << 20;
+const requestBytesMax = bufferBytes(64 << 20);
 
 interface RangeStreamsOptions extends FramedSlicesOptions {
   readonly auth: AuthStore;

@@ -6,9 +6,10 @@
  * During that time, the edge closes connections that read almost nothing, so that other clients can proceed. It also
  * stops serving a connection that has several unread responses.
  */
+import { bufferBytes } from "../../platform/base/index.js";
 import type { LongRead } from "./read-call.js";
 
-const pendingBytesMax = 256 << 20;
+const pendingBytesMax = bufferBytes(256 << 20);
 /**
  * Above this many bytes of unread replies, paginated ranges wait too: a client may have requested a thousand pages
  * before it leaves one unread.

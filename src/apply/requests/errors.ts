@@ -1,4 +1,5 @@
 /** Errors for reads of unavailable revisions and for responses that are too large to send. */
+import { memoryBudget } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, GrpcCode, type EtcdErrorClass } from "../../proto/errors/index.js";
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
@@ -20,10 +21,10 @@ export function checkTxnRangeRevision(revision: number, store: MvccStore): EtcdE
 }
 
 /**
- * Maximum size of a response. This is gRPC's limit as etcd configures it, and it keeps the length of a record in a
- * reply batch within 32 bits.
+ * Maximum size of a response. Without a memory limit, this is gRPC's limit as etcd configures it, which keeps the length
+ * of a record in a reply batch within 32 bits.
  */
-export const responseBytesMax = 2 ** 31 - 1;
+export const { responseBytesMax } = memoryBudget();
 
 /** Returns gRPC's error for an oversized message of `size` bytes. */
 export function tooLargeError(size: number): { readonly code: GrpcCode; readonly message: string } {

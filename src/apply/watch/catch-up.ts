@@ -13,6 +13,7 @@
  * Invariants: each watcher has been offered every record from its `minRevision` up to, but excluding, `#position`.
  * Records of an open transaction are above the current revision and are not visible.
  */
+import { bufferBytes } from "../../platform/base/index.js";
 import type { Backend, RecordVisitor, ScanPosition } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { EventBatch } from "./event-batch.js";
@@ -40,7 +41,7 @@ const responseBytesMax = 256 << 10;
  */
 const fewEvents = 8;
 const fewEventsBytesMax = 4 << 20;
-const unreadBytesMax = 32 << 20;
+const unreadBytesMax = bufferBytes(32 << 20);
 /** The event batch is sent once it holds this many bytes, or this many deliveries (one event for one watcher). */
 const batchBytesMax = 4 << 20;
 const deliveriesMax = 100_000;

@@ -7,6 +7,7 @@
  * `totalBytesMax` unread. A stalled client therefore costs that many bytes plus one response, and does not delay other
  * clients.
  */
+import { bufferBytes } from "../../platform/base/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
@@ -21,9 +22,9 @@ const writableThresholdMin = 4 << 10;
  * Maximum total of unread bytes on streams that have not yet asked the network front end to report when their send
  * buffer has nearly drained (a Writable record).
  */
-const untrackedBytesMax = 256 << 20;
+const untrackedBytesMax = bufferBytes(256 << 20);
 const streamBytesMax = 128 << 10;
-const totalBytesMax = 128 << 20;
+const totalBytesMax = bufferBytes(128 << 20);
 /** Maximum size of a response's fields, excluding its header, cancel reason and events. */
 const fieldsBytesMax = 11 + 2 + 2 + 11 + 2;
 /** Maximum size of a response before its events. */

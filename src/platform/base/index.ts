@@ -26,6 +26,8 @@ export {
 export { AlarmBoard } from "./alarm-board.js";
 export { assert, AssertionError, fail } from "./assert.js";
 export { ByteSlab } from "./byte-slab.js";
+export { cgroupMemoryLimit } from "./cgroup-memory.js";
+export { bufferBytes, memoryBudget, memoryLimitBytesMin, setMemoryLimit } from "./memory-budget.js";
 export { copyOf } from "./copy-of.js";
 export { EntryBatch, EntryType, normalEntryTypes } from "./entry-batch.js";
 export { parseGoDuration } from "./go-duration.js";

@@ -1,6 +1,7 @@
 /** Worker thread helpers: entry point paths, early startup, and thread names for `top -H` and profilers. */
 import { writeFileSync } from "node:fs";
-import { MessageChannel, type MessagePort, Worker, workerData } from "node:worker_threads";
+import { MessageChannel, type MessagePort, type ResourceLimits, Worker, workerData } from "node:worker_threads";
+import { memoryBudget } from "./memory-budget.js";
 
 /**
  * Resolves a worker's entry point, such as "apply/apply.worker.js": under dist/src/ when this module runs unbundled, and
@@ -12,10 +13,14 @@ export function threadFile(path: string): URL {
 }
 
 /**
- * Heap limits for worker threads. They give a 2 MiB semi-space, which scripts/node-settings.conf also sets for the
- * main thread.
+ * Returns the heap limits for a worker thread. They give a 2 MiB semi-space, which scripts/node-settings.conf also sets
+ * for the main thread.
  */
-export const heapLimits = { maxYoungGenerationSizeMb: 6 } as const;
+export function heapLimits(): ResourceLimits {
+  const { heapBytesMax } = memoryBudget();
+  const oldGeneration = heapBytesMax === Infinity ? {} : { maxOldGenerationSizeMb: Math.floor(heapBytesMax / 2 ** 20) };
+  return { maxYoungGenerationSizeMb: 6, ...oldGeneration };
+}
 
 /** A worker thread that loads its modules and then waits for its task. */
 interface WaitingThread {
@@ -26,7 +31,7 @@ interface WaitingThread {
 
 function newThread(path: string, name: string): WaitingThread {
   const { port1, port2 } = new MessageChannel();
-  const options = { name, workerData: port2, transferList: [port2], resourceLimits: heapLimits };
+  const options = { name, workerData: port2, transferList: [port2], resourceLimits: heapLimits() };
   return { worker: new Worker(threadFile(path), options), start: (task) => port1.postMessage(task) };
 }
 

@@ -102,6 +102,8 @@ export interface EdgeOptions {
    * connections are not accepted until others close. Default: unlimited.
    */
   readonly descriptorsMax?: number;
+  /** Fraction of their full size that the buffers for requests and responses get. Default: 1. */
+  readonly bufferShare?: number;
   /** Keepalive settings. The defaults are etcd's. */
   readonly keepalive?: {
     /** Minimum interval between a client's pings. A client that pings more often gets a GOAWAY. Default: 5,000. */
@@ -166,6 +168,7 @@ interface EdgeSettings {
   tracedPerMillion: number;
   audit: EdgeAudit | null;
   descriptorsMax: number;
+  bufferShare: number;
   keepalive: { minTime: number; permitWithoutStream: boolean; interval: number; timeout: number };
   clockOffset: number;
 }
@@ -324,6 +327,7 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
     tracedPerMillion: options.tracedPerMillion ?? -1,
     audit: options.audit ?? null,
     descriptorsMax: options.descriptorsMax ?? Infinity,
+    bufferShare: options.bufferShare ?? 1,
     keepalive: {
       minTime: keepalive.minTimeMs ?? 5_000,
       permitWithoutStream: keepalive.permitWithoutStream ?? false,

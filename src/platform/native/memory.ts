@@ -6,7 +6,7 @@
 import { addon } from "./addon.js";
 
 // The cast is safe because the addon is built from this tree or published with this version.
-const native = addon as { collectGarbage(): void; releaseMemory(): Promise<void> };
+const native = addon as { collectGarbage(): void; releaseMemory(includesProgram: boolean): Promise<void> };
 
 /**
  * Makes every thread that has loaded the addon run an incremental garbage collection, starting in its next event loop
@@ -18,4 +18,7 @@ export const collectGarbage: () => void = native.collectGarbage;
  * Releases malloc's free memory, and the pages of the Node executable that have not been used recently. Pages that are
  * needed again return through minor page faults. Runs on libuv's thread pool.
  */
-export const releaseMemory: () => Promise<void> = native.releaseMemory;
+export const releaseMemory = (): Promise<void> => native.releaseMemory(true);
+
+/** Like `releaseMemory`, but keeps the pages of the executable, which a busy member needs. */
+export const releaseHeap = (): Promise<void> => native.releaseMemory(false);

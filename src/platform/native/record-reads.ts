@@ -4,7 +4,7 @@
  * calling thread.
  *
  *   const state = file.newest();                      // while an LMDB read transaction pins that state
- *   const response = newLargeRangeResponse(callId, order);
+ *   const response = newLargeRangeResponse(callId, order, bytesMax);
  *   list.addRef(main, sub); list.addRecord(bytes, …); // RecordList: one slice of the response, in order
  *   reads.slice(response, state, list, isLast, onRead); // RecordReads: reads the slice and sends it to the edge
  *
@@ -120,18 +120,22 @@ export interface FramedRecords {
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
-  RecordFile: { open(path: string): RecordFile };
+  RecordFile: { open(path: string, readsAhead: boolean): RecordFile };
   RecordSnapshot: new () => RecordSnapshot;
   KeptRevisions: new () => KeptRevisions;
-  LargeRangeResponse: new (callId: number, order: ListOrder | null) => LargeRangeResponse;
+  LargeRangeResponse: new (callId: number, order: ListOrder | null, bytesMax: number) => LargeRangeResponse;
   FramedRecords: new () => FramedRecords;
   majorPageFaults(): number;
 };
 
-export const openRecordFile = (path: string): RecordFile => native.RecordFile.open(path);
-/** Creates a range response. If `order` is null, records are sent in the order in which they are listed. */
-export const newLargeRangeResponse = (callId: number, order: ListOrder | null): LargeRangeResponse =>
-  new native.LargeRangeResponse(callId, order);
+/** With `readsAhead`, a page fault also loads the neighboring pages. */
+export const openRecordFile = (path: string, readsAhead = true): RecordFile => native.RecordFile.open(path, readsAhead);
+/**
+ * Creates a range response of at most `bytesMax` bytes. If `order` is null, records are sent in the order in which they
+ * are listed.
+ */
+export const newLargeRangeResponse = (callId: number, order: ListOrder | null, bytesMax: number): LargeRangeResponse =>
+  new native.LargeRangeResponse(callId, order, bytesMax);
 export const newFramedRecords = (): FramedRecords => new native.FramedRecords();
 /** Returns the number of major page faults on this thread. */
 export const majorPageFaults = (): number => native.majorPageFaults();

@@ -376,6 +376,12 @@ export function prefixQuotaExceeded(prefix: string, limit: string): EtcdErrorCla
   return errorClass("ErrPrefixQuotaExceeded", GrpcCode.ResourceExhausted, text);
 }
 
+/** Returns the error for a write that a member rejects because its key index has used up its share of the memory limit. */
+export function keyIndexFullError(): EtcdError {
+  const text = `${ErrNoSpace.message}: the key index is too large for the member's memory limit`;
+  return new EtcdError(GrpcCode.ResourceExhausted, text);
+}
+
 /** Returns the error for an unparsable request of a unary call. `text` is the parser's message. */
 export function unmarshalRequestError(text: string): EtcdError {
   return new EtcdError(GrpcCode.Internal, `grpc: error unmarshalling request: ${text}`);

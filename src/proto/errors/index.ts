@@ -99,6 +99,7 @@ export {
   ErrWrongDowngradeVersionFormat,
   tenantsUnsupportedError,
   messageTooLargeError,
+  keyIndexFullError,
   prefixQuotaExceeded,
   unknownMethodError,
   unmarshalMessageError,

@@ -9,7 +9,7 @@ import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
 import { BackupError, revisionOf, type StateBuilder } from "../../backup/index.js";
-import { silentLogger, type EntryBatch } from "../../platform/base/index.js";
+import { bufferBytes, silentLogger, type EntryBatch } from "../../platform/base/index.js";
 import { BoltFile } from "../../storage/bolt/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { crc32c, Mailbox } from "../../platform/native/index.js";
@@ -17,7 +17,7 @@ import { copyFile, digestBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-data-dir.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
 
-const mailboxBytes = 64 << 20;
+const mailboxBytes = bufferBytes(64 << 20);
 /** Maximum number of bytes sent to the apply loop before waiting for it to catch up. */
 const sentBytesMax = 8 << 20;
 

@@ -6,10 +6,10 @@
  * Thread: main. Invariant: spans are consecutive.
  */
 import type { ApplyProgress } from "../../apply/index.js";
-import type { EntryBatch } from "../../platform/base/index.js";
+import { bufferBytes, type EntryBatch } from "../../platform/base/index.js";
 import { encodeBatches, type EntriesPart, type Point, type TimedBatch } from "../../backup/index.js";
 
-const bytesMax = 64 << 20;
+const bytesMax = bufferBytes(64 << 20);
 /** Entries older than `keptMs` are dropped while the buffer holds more than `keptBytes`. */
 const keptMs = 60_000;
 const keptBytes = 1 << 20;

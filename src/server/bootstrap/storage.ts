@@ -10,7 +10,7 @@ import { hasFeature } from "../../platform/config/index.js";
 import type { JobPool } from "../../jobs/index.js";
 import { minimumTtl } from "../../state/lease/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import { beginCheck, StoreCorruptError } from "../../storage/backend/index.js";
+import { beginCheck, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
@@ -235,7 +235,7 @@ function startApply(
   return ApplyClient.start(
     {
       backendPath: paths.dbPath,
-      overlayBytesMax: shares.overlayBytesMax,
+      overlayBytesMax: Math.min(shares.overlayBytesMax, lmdbBackendDefaults.overlayBytesMax),
       memberId,
       clusterId,
       methods,

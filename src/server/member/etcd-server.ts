@@ -23,6 +23,7 @@ import { destinationOptionsOf } from "../backup/store-options.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { LowDiskMark } from "../disk/low-disk-mark.js";
+import { GrowthCollector, growthPollMs } from "./growth-collector.js";
 import { IdleMemory } from "./idle-memory.js";
 import { CommitMonitor } from "./commit-monitor.js";
 import { MemberCore } from "./member-core.js";
@@ -54,6 +55,7 @@ interface ServerParts {
   readonly tokens: Tokens;
   /** Locks the database's pages in memory. Null without --memory-mlock. */
   readonly databaseLock: DatabaseLock | null;
+  readonly garbage: GrowthCollector | undefined;
   /** Stops delivering WAL and apply thread events to the core. */
   readonly detach: () => void;
 }
@@ -80,6 +82,7 @@ export class EtcdServer {
   readonly #backups: Backups | undefined;
   readonly #maintenance: AutoMaintenance;
   readonly #ticker: Ticker;
+  readonly #growthTimer: NodeJS.Timeout | undefined;
   readonly #checkTimer: NodeJS.Timeout;
   readonly #databaseLock: DatabaseLock | null;
   readonly #cancelTickAdvance: () => void;
@@ -145,7 +148,8 @@ export class EtcdServer {
         storage,
       );
     }
-    core = makeCore(dependencies, storage, { network, snapshots: files, replies, disk: space, backups });
+    const garbage = GrowthCollector.forProcess();
+    core = makeCore(dependencies, storage, { network, snapshots: files, replies, disk: space, backups, garbage });
     void files.dropUpTo(storage.ready.consistentIndex);
     // A new member has no data to check yet.
     if (!storage.isNew && hasFeature(dependencies.config, "InitialCorruptCheck")) await core.corruption?.initial();
@@ -196,6 +200,7 @@ export class EtcdServer {
       space,
       tokens,
       databaseLock,
+      garbage,
       detach,
     });
     return server;
@@ -215,6 +220,7 @@ export class EtcdServer {
     space,
     tokens,
     databaseLock,
+    garbage,
     detach,
   }: ServerParts) {
     this.config = dependencies.config;
@@ -251,6 +257,12 @@ export class EtcdServer {
       void space.poll();
       memory.tick();
     }, checkIntervalMs);
+    this.#growthTimer =
+      garbage &&
+      setInterval(() => {
+        garbage.poll();
+        core.requests.checkUnblocked();
+      }, growthPollMs);
     void space.poll();
     this.#databaseLock = databaseLock;
     const { memberId, config } = this;
@@ -298,6 +310,7 @@ export class EtcdServer {
     await this.#backups?.stop();
     this.#ticker.stop();
     clearInterval(this.#checkTimer);
+    clearInterval(this.#growthTimer);
     this.#cancelTickAdvance();
     this.#databaseLock?.release();
     await this.#network.close();
@@ -332,7 +345,7 @@ function cpuMs(): number {
 function makeCore(
   dependencies: ServerDependencies,
   storage: OpenedStorage,
-  parts: Pick<MemberDependencies, "network" | "snapshots" | "replies" | "disk" | "backups">,
+  parts: Pick<MemberDependencies, "network" | "snapshots" | "replies" | "disk" | "backups" | "garbage">,
 ): MemberCore {
   const { config, logger, fatal, unblocked, stateChanged, removed, leaseCheckpointMs, alarmBoard } = dependencies;
   const { identity, wal, apply, log, ready, joined, logBytesMax } = storage;

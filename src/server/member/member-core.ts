@@ -5,14 +5,24 @@
  *
  * Thread: main. Has no I/O, timers or clock of its own.
  */
+import { bufferBytes, memoryBudget } from "../../platform/base/index.js";
 import type { ActiveAlarm } from "../../apply/index.js";
 import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
 import { compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
-import { none, Role, type Message, type ReadState, type SoftState, type StepResult } from "../../raft/index.js";
+import {
+  MessageType,
+  none,
+  Role,
+  type Message,
+  type ReadState,
+  type SoftState,
+  type StepResult,
+} from "../../raft/index.js";
 import { Cluster } from "../cluster/cluster.js";
 import { CorruptionChecks } from "../cluster/corruption-checks.js";
 import { TenantSettings } from "../cluster/tenant-settings.js";
 import { Publisher } from "../cluster/publisher.js";
+import { KeyIndexGuard } from "./key-index-guard.js";
 import { SpaceGuard } from "../disk/space-guard.js";
 import { LeaseKeeper } from "../leases/lease-keeper.js";
 import { PeerLeases } from "../leases/peer-leases.js";
@@ -32,7 +42,7 @@ import type { MemberCounters, MemberState, MemberDependencies } from "./member-d
 const leaseCheckpointMs = 5 * 60 * 1000;
 
 /** Maximum bytes of forwarded proposals held during a leadership transfer. Further ones are dropped and time out. */
-const heldBytesMax = 64 << 20;
+const heldBytesMax = bufferBytes(64 << 20);
 
 /** Notified of auth changes and logins after the core has processed them. */
 export interface AuthListener {
@@ -55,6 +65,7 @@ export class MemberCore implements RaftListener {
   readonly peerLeases: PeerLeases;
   /** Quota, disk and the NOSPACE alarm. */
   readonly space: SpaceGuard;
+  readonly keyIndex: KeyIndexGuard;
   /** Corruption checks. Null if no hash source was provided. */
   readonly corruption: CorruptionChecks | null;
   readonly #publisher: Publisher;
@@ -91,6 +102,11 @@ export class MemberCore implements RaftListener {
     this.peerLeases = new PeerLeases({ leases: this.leases, raft, requests });
     this.#publisher = new Publisher(parts, ready.clusterVersion);
     this.space = new SpaceGuard(dependencies, this.#publisher, parts.timeoutMs, ready.alarms);
+    this.keyIndex = new KeyIndexGuard({
+      progress: dependencies.apply.progress,
+      bytesMax: memoryBudget().keyIndexBytesMax,
+      logger: dependencies.logger,
+    });
     const rule = autoCompactionRule(config);
     this.#autoCompaction = rule === null ? null : new AutoCompaction({ ...parts, rule });
     const { hashes } = dependencies;
@@ -157,7 +173,12 @@ export class MemberCore implements RaftListener {
   /** Handles Raft messages from peers. They share one WAL write and one write to each peer. */
   receiveAll(messages: readonly Message[]): void {
     this.raft.pollWal();
-    for (let i = 0; i < messages.length; i++) this.step(messages[i]!);
+    // A follower that is short of memory drops entries, as a network may. The leader then sends them again.
+    const dropsEntries = this.raft.isBacklogged || this.#dependencies.garbage?.isPaused === true;
+    for (let i = 0; i < messages.length; i++) {
+      const message = messages[i]!;
+      if (!dropsEntries || message.type !== MessageType.App || message.entries.length === 0) this.step(message);
+    }
     this.raft.pump();
     this.#dependencies.replies.flush();
   }

@@ -55,6 +55,8 @@ export interface MemberDependencies {
   readonly shortage?: LowDiskMark;
   /** If omitted, backups are disabled. */
   readonly backups?: Backups | undefined;
+  /** Pauses the member while garbage is collected. Present only under a small memory limit. */
+  readonly garbage?: { readonly isPaused: boolean } | undefined;
   readonly prng: Prng;
   /** Defaults to etcd's limits. The simulation uses small ones so that they are reached. */
   readonly limits?: RaftLimits;

@@ -11,7 +11,7 @@
  *
  * Invariant: storage work completes, and its responses are delivered, in the order in which Raft issued it.
  */
-import { type EntryBatch, EntryType, fail, type Logger } from "../../platform/base/index.js";
+import { bufferBytes, EntryType, fail, memoryBudget, type EntryBatch, type Logger } from "../../platform/base/index.js";
 import { printDuration } from "../../platform/config/index.js";
 import {
   MessageType,
@@ -40,7 +40,9 @@ import { PendingWork } from "./pending-work.js";
 import type { SnapshotSender } from "./snapshot-sender.js";
 
 /** Maximum bytes of a leader's entries not yet passed to the apply thread. Above it, no more calls are accepted. */
-const pendingBytesMax = 64 << 20;
+const pendingBytesMax = bufferBytes(64 << 20);
+/** The same for a follower's entries, which come from the backlogs of all members. */
+const backlogBytesMax = 4 * memoryBudget().backlogBytesMax;
 
 /** One WAL append. */
 interface LogWork {
@@ -186,6 +188,10 @@ export class RaftLoop {
    */
   get full(): boolean {
     return (this.isLeader && this.#unapplied.bytes > pendingBytesMax) || this.#options.apply.blocked;
+  }
+  /** Whether more entries would exceed the memory limit, because the apply thread is still busy with earlier ones. */
+  get isBacklogged(): boolean {
+    return this.#unapplied.bytes > backlogBytesMax && this.commitIndex > this.#options.apply.progress.appliedIndex;
   }
   /** Returns whether the snapshot at `index` has been accepted but is not yet durable in the store. */
   needsSnapshot(index: number): boolean {

@@ -1,6 +1,6 @@
 /** Sets up Raft for a member, with etcd's settings and the state recovered from disk. */
 import { totalmem } from "node:os";
-import { fail } from "../../platform/base/index.js";
+import { bufferBytes, fail, memoryBudget } from "../../platform/base/index.js";
 import { ConfChangeTransition, none, RawNode, type ConfChangeV2, type Snapshot } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { LogTruncation } from "../disk/log-truncation.js";
@@ -13,21 +13,26 @@ import { SnapshotSender } from "./snapshot-sender.js";
  * etcd's limits, except for `maxApplyingSize`: a round trip to the apply thread takes milliseconds, so etcd's value
  * would limit throughput.
  */
-const raftLimits: RaftLimits = { maxSizePerMessage: 1 << 20, maxInflightMessages: 512, maxApplyingSize: 64 << 20 };
+const raftLimits: RaftLimits = {
+  maxSizePerMessage: 1 << 20,
+  maxInflightMessages: 512,
+  maxApplyingSize: bufferBytes(64 << 20),
+};
 
 /** Default size of the Raft log, in bytes, at which it is truncated early. */
-const defaultLogBytesMax = 256 << 20;
+const defaultLogBytesMax = bufferBytes(256 << 20);
 /**
  * Memory available to the process. Up to a quarter of it may hold Raft entries that followers will need after the
  * snapshot that they are receiving, while writes continue.
  */
-const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+const memoryBytes = Math.min(totalmem(), memoryBudget().limitBytes);
 const receiversBytesMax = Math.max(defaultLogBytesMax, Math.min(2 ** 31, memoryBytes / 4));
 /**
  * Maximum bytes of unapplied entries on a leader; further proposals are dropped. etcd has no such limit. Without it,
- * proposals forwarded to a leader whose apply thread has stalled would exhaust its memory.
+ * proposals forwarded to a leader whose apply thread has stalled would exhaust its memory. The lower bound has room
+ * for the backlogs of seven members with the smallest memory limit.
  */
-const maxUncommittedSize = 256 << 20;
+const maxUncommittedSize = Math.max(48 << 20, bufferBytes(256 << 20));
 
 /** Creates the Ready loop together with its RawNode, log truncation and snapshot sender. */
 export function makeRaftLoop(
@@ -37,7 +42,8 @@ export function makeRaftLoop(
 ): RaftLoop {
   const { config, identity, logger, apply, limits } = dependencies;
   const { snapshotCount, snapshotCatchupEntries: catchupEntries } = config;
-  const { log, ready, logBytesMax = defaultLogBytesMax } = state;
+  const { log, ready } = state;
+  const logBytesMax = Math.min(state.logBytesMax ?? Infinity, defaultLogBytesMax);
   const truncation = new LogTruncation(
     { snapshotCount, catchupEntries, logBytesMax, receiversBytesMax: limits?.receiversBytesMax ?? receiversBytesMax },
     log.mark,
@@ -76,6 +82,7 @@ function makeRawNode(
     omitRepeatedAcknowledgments: true,
     ...limits,
     maxUncommittedSize,
+    maxInflightBytes: memoryBudget().backlogBytesMax,
     asyncStorageWrites: true,
     prng,
     logger: logger.named("raft"),

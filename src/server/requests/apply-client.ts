@@ -21,7 +21,14 @@ import {
   type RebuildRequest,
   type ToApplyWorker,
 } from "../../apply/index.js";
-import { copyOf, type EntryBatch, type Logger, type ProfileRequest, acquireThread } from "../../platform/base/index.js";
+import {
+  acquireThread,
+  bufferBytes,
+  copyOf,
+  type EntryBatch,
+  type Logger,
+  type ProfileRequest,
+} from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import type { JobPool } from "../../jobs/index.js";
 import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/index.js";
@@ -31,7 +38,7 @@ import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 
 /** Capacity of the mailbox to the apply thread. When it is full, the main thread applies backpressure. */
-const toApplyBytesMax = 64 << 20;
+const toApplyBytesMax = bufferBytes(64 << 20);
 const toMainBytesMax = 1 << 20;
 
 /** The state that the apply thread reports once it is ready. */

@@ -4,6 +4,7 @@
  *
  * Thread: main. The caller must reject further proposals while `isFull` is true.
  */
+import { bufferBytes } from "../../platform/base/index.js";
 import { noWaiterCallId } from "../../apply/index.js";
 import {
   ErrContextDeadlineExceeded,
@@ -18,7 +19,7 @@ import type { ErrorSink } from "./replies.js";
 import type { Waiters } from "./waiters.js";
 
 /** Maximum bytes of proposals held while there is no leader. */
-const leaderlessBytesMax = 64 << 20;
+const leaderlessBytesMax = bufferBytes(64 << 20);
 
 interface ProposalsOptions {
   readonly node: Pick<RawNode, "lead" | "term" | "propose">;
@@ -115,7 +116,13 @@ export class Proposals {
   #propose({ proposals, startMs }: PendingBatch): void {
     const { node, waiters, timeoutMs } = this.#options;
     this.#term = node.term;
-    waiters.registerGroup(proposals.firstSequence, proposals.callIds, startMs, startMs + timeoutMs);
+    waiters.registerGroup(
+      proposals.firstSequence,
+      proposals.callIds,
+      startMs,
+      startMs + timeoutMs,
+      proposals.batch.bytes.length,
+    );
     const result = node.propose(proposals.batch);
     if (result === "ok") return;
     for (let i = 0; i < proposals.callIds.length; i++) {

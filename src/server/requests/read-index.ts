@@ -6,6 +6,7 @@
  *
  * Thread: main. Reads are rejected while more than `waitingBytesMax` bytes are waiting.
  */
+import { bufferBytes } from "../../platform/base/index.js";
 import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { CallBatchReader, RecordBuffer } from "../../platform/native/index.js";
 import type { RawNode } from "../../raft/index.js";
@@ -16,7 +17,7 @@ import type { ErrorSink } from "./replies.js";
 const retryMs = 500;
 
 /** Maximum total size of waiting reads. */
-const waitingBytesMax = 64 << 20;
+const waitingBytesMax = bufferBytes(64 << 20);
 
 /** Receives true if a quorum confirmed the ReadIndex, or false on timeout. */
 export type ConfirmationDone = (isConfirmed: boolean) => void;

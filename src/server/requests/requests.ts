@@ -10,6 +10,7 @@
  *
  * Thread: main. Backpressure: no more calls may be accepted while `blocked` is true.
  */
+import { memoryBudget } from "../../platform/base/index.js";
 import type { ApplyProgress, AuthState } from "../../apply/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
 import {
@@ -41,6 +42,12 @@ const applyGapMax = 5000;
  */
 const priorityGapMax = 2 * applyGapMax;
 
+/**
+ * Size of this member's pending proposals above which no more calls are accepted. It keeps followers from forwarding
+ * more than a leader with a memory limit can hold.
+ */
+const pendingBytesMax = memoryBudget().backlogBytesMax;
+
 interface RequestsOptions {
   readonly config: Config;
   readonly raft: RaftLoop;
@@ -50,6 +57,8 @@ interface RequestsOptions {
   readonly replies: ErrorSink;
   readonly ids: RequestIdGenerator;
   readonly waiters: Waiters;
+  /** Pauses the member while garbage is collected. Present only under a small memory limit. */
+  readonly garbage?: { readonly isPaused: boolean } | undefined;
   /** Initial ReadIndex request context, which must differ each time the member starts. See `ReadIndexQueueOptions`. */
   readonly firstContext: number;
   readonly nowMs: () => number;
@@ -161,7 +170,8 @@ export class Requests {
 
   /** If true, no more calls should be accepted until `unblocked` is called. */
   get blocked(): boolean {
-    this.#wasBlocked = this.#options.raft.full;
+    const { raft, waiters, garbage } = this.#options;
+    this.#wasBlocked = raft.full || waiters.bytes > pendingBytesMax || garbage?.isPaused === true;
     return this.#wasBlocked;
   }
 

@@ -15,6 +15,8 @@ interface WaiterGroup {
   readonly callIds: Uint32Array;
   readonly startMs: number;
   readonly deadlineMs: number;
+  /** Total size of the proposals. */
+  readonly bytes: number;
   open: number;
 }
 
@@ -23,6 +25,7 @@ export class Waiters {
   /** Index in `#groups` of the first batch of proposals that still has a pending one. */
   #first = 0;
   #open = 0;
+  #bytes = 0;
   /** Start time of the most recently resolved proposal. */
   startMs = 0;
 
@@ -31,16 +34,22 @@ export class Waiters {
     return this.#open;
   }
 
+  /** Total size of the batches that have a pending proposal. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /**
    * Registers the calls that wait for one batch of proposals, numbered consecutively from `firstSequence`. That must be
    * above all earlier request sequence numbers.
    */
-  registerGroup(firstSequence: number, callIds: Uint32Array, startMs: number, deadlineMs: number): void {
+  registerGroup(firstSequence: number, callIds: Uint32Array, startMs: number, deadlineMs: number, bytes = 0): void {
     const last = this.#groups[this.#groups.length - 1];
     if (last !== undefined && firstSequence < last.firstSequence + last.callIds.length) {
       fail("waiters out of order", { firstSequence, last: last.firstSequence, lastCount: last.callIds.length });
     }
-    this.#groups.push({ firstSequence, callIds, startMs, deadlineMs, open: callIds.length });
+    this.#groups.push({ firstSequence, callIds, startMs, deadlineMs, bytes, open: callIds.length });
+    this.#bytes += bytes;
     this.#open += callIds.length;
   }
 
@@ -108,7 +117,9 @@ export class Waiters {
   #close(group: WaiterGroup): void {
     group.open--;
     this.#open--;
-    if (group.open === 0) this.#dropResolved();
+    if (group.open > 0) return;
+    this.#bytes -= group.bytes;
+    this.#dropResolved();
   }
 
   #dropResolved(): void {

@@ -3,7 +3,7 @@
  * file by `RecordLoader` beforehand. Everything added since the last `flush` forms one write transaction, which runs on
  * libuv's thread pool. After a failure the file is unusable, and the caller must remove it.
  */
-import { latin1Of } from "../../platform/base/index.js";
+import { bufferBytes, latin1Of } from "../../platform/base/index.js";
 import type { LoadedRecords } from "../../platform/native/index.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
@@ -19,7 +19,7 @@ import { decodeUint64 } from "./uint64.js";
 const consistentIndexText = latin1Of(metaKey.consistentIndex);
 const termText = latin1Of(metaKey.term);
 /** Maximum bytes of unused blocks kept for the next transaction. */
-const poolBytesMax = 64 << 20;
+const poolBytesMax = bufferBytes(64 << 20);
 
 /** Describes an environment to create. Its map gets the same size as that of a backend with this quota. */
 export interface NewEnvironment {

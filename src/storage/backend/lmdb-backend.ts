@@ -7,7 +7,7 @@
  * After `onFatal`, the process must exit without running exit handlers, by sending itself SIGKILL. lmdb's exit handler
  * flushes again, and after a failed flush that would mark lost pages as durable.
  */
-import { assert, copyOf, fail } from "../../platform/base/index.js";
+import { assert, bufferBytes, copyOf, fail } from "../../platform/base/index.js";
 import { RecordReads } from "../../platform/native/index.js";
 import type {
   Backend,
@@ -37,7 +37,7 @@ import { Waiters } from "./waiters.js";
 /** LMDB's maximum key size with 4 KiB pages. */
 const keyBytesMax = 1978;
 /** Maximum bytes of unused blocks kept for later segments. */
-const poolBytesMax = 16 << 20;
+const poolBytesMax = bufferBytes(16 << 20);
 
 function checkSmallKey(bucket: SmallBucket, { length }: Uint8Array): void {
   if (length === 0 || length > keyBytesMax) {

@@ -1,4 +1,5 @@
 /** Options and defaults of the LMDB backend. */
+import { bufferBytes } from "../../platform/base/index.js";
 import type { StartRebuild } from "./rebuild.js";
 
 /** Statistics of one commit, passed to `onCommit` once it is flushed. */
@@ -47,8 +48,8 @@ export const lmdbBackendDefaults = {
   batchIntervalMs: 100,
   batchChangesMax: 10_000,
   transactionChangesMax: 1_000,
-  transactionBytesMax: 8 << 20,
-  overlayBytesMax: 64 << 20,
+  transactionBytesMax: Math.min(8 << 20, bufferBytes(32 << 20)),
+  overlayBytesMax: bufferBytes(64 << 20),
   compresses: false,
   quotaBytes: 2 * 1024 ** 3,
   sizesAgeMsMax: 100,

@@ -11,7 +11,7 @@
  */
 import { resolve } from "node:path";
 import { open, type Database, type RootDatabase } from "lmdb";
-import { assert } from "../../platform/base/index.js";
+import { assert, memoryBudget } from "../../platform/base/index.js";
 import { entryChecksum, openRecordFile, type RecordFile } from "../../platform/native/index.js";
 import { checkAddressSpace } from "./address-space.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
@@ -213,7 +213,7 @@ export class LmdbStores {
     for (const bucket of buckets) if (bucket !== "key") this.#small.set(bucket, this.#openSmall(bucket));
     this.#checks = this.#openSmall(checksDatabase);
     this.dictionary = loadDictionaries(this.#checks);
-    this.records = openRecordFile(dbPath);
+    this.records = openRecordFile(dbPath, memoryBudget().allowsReadAhead);
   }
 
   /** Writes the layout version into a new environment and closes it. */

@@ -58,14 +58,20 @@ export class KeyArena {
   /** Capacity, in 4-byte units, of the chunk from which new blocks are allocated. */
   #bumpCapacity = 0;
   #memoryBytes = 0;
+  #usedBytes = 0;
 
   get memoryBytes(): number {
     return this.#memoryBytes;
+  }
+  /** Bytes in the blocks of stored keys. */
+  get usedBytes(): number {
+    return this.#usedBytes;
   }
 
   /** Copies `bytes[start, end)` and returns its reference. */
   store(bytes: Uint8Array, start: number, end: number): number {
     const length = end - start;
+    this.#usedBytes += blockWords(length) * 4;
     if (length > chunkBytes) return this.#storeOversized(bytes, start, end);
     const ref = this.#allocate(classOf(Math.max(1, (length + 3) >>> 2)));
     const chunk = this.chunks[ref >>> arenaChunkShift]!;
@@ -80,12 +86,14 @@ export class KeyArena {
    * first. Together they must fit in one arena chunk.
    */
   storeBlocks(blocks: Uint8Array): number {
+    this.#usedBytes += blocks.length;
     const ref = this.#bumpAllocate(blocks.length >>> 2);
     this.chunks[ref >>> arenaChunkShift]!.set(blocks, (ref & arenaUnitMask) << 2);
     return ref;
   }
 
   release(ref: number, length: number): void {
+    this.#usedBytes -= blockWords(length) * 4;
     const chunkIndex = ref >>> arenaChunkShift;
     if (length > chunkBytes) {
       this.#memoryBytes -= this.chunks[chunkIndex]!.length;

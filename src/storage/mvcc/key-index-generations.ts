@@ -49,6 +49,7 @@ export class GenerationTable {
   /** Total capacity of all chunks, in records. */
   #capacity = 0;
   #freeHead = 0;
+  #freeRecords = 0;
   /** First record of each linked list of key generations that compaction dropped, waiting to be freed by `sweep`. */
   readonly #dropped: number[] = [];
 
@@ -62,6 +63,9 @@ export class GenerationTable {
 
   get memoryBytes(): number {
     return this.#capacity * (recordWords + 1) * 4 + this.#history.memoryBytes;
+  }
+  get usedBytes(): number {
+    return (this.#used - 1 - this.#freeRecords) * (recordWords + 1) * 4 + this.#history.usedBytes;
   }
 
   valueBytes(id: number): number {
@@ -281,6 +285,7 @@ export class GenerationTable {
       this.#history.release(words[w + historyAt]!, words[w + historyCountAt]!);
       words[w + olderAt] = this.#freeHead;
       this.#freeHead = record;
+      this.#freeRecords++;
       if (older !== 0) this.#dropped.push(older);
       swept++;
     }
@@ -377,6 +382,7 @@ export class GenerationTable {
   #allocate(): number {
     const free = this.#freeHead;
     if (free !== 0) {
+      this.#freeRecords--;
       this.#freeHead = this.#words[free >>> chunkShift]![(free & chunkMask) * recordWords + olderAt]!;
       return free;
     }

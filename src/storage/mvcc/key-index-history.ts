@@ -45,6 +45,9 @@ export class RevisionHistory {
   get memoryBytes(): number {
     return this.#slab.memoryBytes;
   }
+  get usedBytes(): number {
+    return this.#slab.usedBytes;
+  }
 
   /**
    * Appends a revision to the history at `ref`, which holds `count` revisions, and returns the history's new reference.

@@ -50,6 +50,9 @@ export class KeyNodes {
   get memoryBytes(): number {
     return this.#slab.memoryBytes;
   }
+  get usedBytes(): number {
+    return this.#slab.usedBytes;
+  }
 
   create(kind: NodeKind): number {
     const node = this.#slab.allocate(kind === leafKind ? leafClass : innerClass);

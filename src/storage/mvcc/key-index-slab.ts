@@ -20,6 +20,7 @@ export class WordSlab {
   /** The next unused word of the last chunk, and the chunk's size. */
   #used = 0;
   #capacity = 0;
+  #usedWords = 0;
 
   /** `classWords[i]` is the size of the blocks of class i. */
   constructor(classWords: readonly number[]) {
@@ -31,14 +32,20 @@ export class WordSlab {
     return (Math.max(0, this.chunks.length - 1) * slabChunkWords + this.#capacity) * 4;
   }
 
+  /** Bytes in allocated blocks. Unlike `memoryBytes`, it decreases when a block is released. */
+  get usedBytes(): number {
+    return this.#usedWords * 4;
+  }
+
   /** Allocates a block of class `cls`. It is not zeroed. */
   allocate(cls: number): number {
+    const words = this.#classWords[cls]!;
+    this.#usedWords += words;
     const free = this.#freeHeads[cls]!;
     if (free !== 0) {
       this.#freeHeads[cls] = this.chunks[free >>> slabChunkShift]![free & slabChunkMask]!;
       return free;
     }
-    const words = this.#classWords[cls]!;
     if (this.#used + words > this.#capacity) this.#grow();
     const offset = this.#used;
     this.#used += words;
@@ -46,6 +53,7 @@ export class WordSlab {
   }
 
   release(ref: number, cls: number): void {
+    this.#usedWords -= this.#classWords[cls]!;
     this.chunks[ref >>> slabChunkShift]![ref & slabChunkMask] = this.#freeHeads[cls]!;
     this.#freeHeads[cls] = ref;
   }

@@ -582,3 +582,16 @@ test("counts without visiting keys at current and recent revisions, but visits t
   assert.deepEqual(visited(keys + 2 + 100), [keys - 51, 450]);
   assert.deepEqual(visited(11), [10, keys + 1]);
 });
+
+test("the used bytes follow puts and compaction", () => {
+  const index = new KeyIndex();
+  const keys = Array.from({ length: 5000 }, (_, i) => `key-${i}`.padEnd(100, "x"));
+  let revision = 1;
+  for (const key of [...keys, ...keys]) put(index, key, ++revision);
+  const { usedBytes, memoryBytes } = index;
+  assert.ok(usedBytes > keys.length * 100 && usedBytes <= memoryBytes, `${usedBytes} of ${memoryBytes}`);
+  for (const key of keys) tombstone(index, key, ++revision);
+  put(index, "last", ++revision);
+  for (const compaction = index.compaction(revision); compaction.step(Infinity););
+  assert.ok(index.usedBytes > 0 && index.usedBytes < usedBytes / 100, `${index.usedBytes} after ${usedBytes}`);
+});

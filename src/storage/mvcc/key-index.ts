@@ -100,6 +100,11 @@ export class KeyIndex {
     return this.arena.memoryBytes + this.records.memoryBytes + this.tree.nodes.memoryBytes;
   }
 
+  /** The part of `memoryBytes` that is in use. Compaction frees memory for reuse, but does not return it. */
+  get usedBytes(): number {
+    return this.arena.usedBytes + this.records.usedBytes + this.tree.nodes.usedBytes;
+  }
+
   /** Returns the length of the key's current value, or −1 if the key does not exist. */
   valueBytes(bytes: Uint8Array, start: number, end: number): number {
     const record = this.tree.find(bytes, start, end);

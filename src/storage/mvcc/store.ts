@@ -393,6 +393,11 @@ export class MvccStore implements Revisions {
     return this.#index.memoryBytes;
   }
 
+  /** The part of `indexBytes` that is in use. It decreases with compaction. */
+  get indexUsedBytes(): number {
+    return this.#index.usedBytes;
+  }
+
   /** Returns whether another store, built in a different way, has the same keys and the same readable revisions. */
   hasSameKeys(other: MvccStore): boolean {
     for (const store of [this, other]) {

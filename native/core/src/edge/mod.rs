@@ -80,6 +80,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 const HANDSHAKE_THREADS_MAX: usize = 4;
+/// Smallest receive window. A client may send HTTP/2's default of 65,535 bytes before it has seen our settings.
+const WINDOW_MIN: u32 = 64 << 10;
 /// Protocols offered through ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
@@ -173,6 +175,25 @@ impl Limits {
             traced_per_million: None,
             descriptors_max: usize::MAX,
         }
+    }
+
+    /// Reduces the limits on buffered requests and responses to `share` of their size, for a member with little memory.
+    pub fn scale_buffers(&mut self, share: f64) {
+        let scaled = |bytes: usize| (bytes as f64 * share) as usize;
+        self.stream_window = WINDOW_MIN.max(scaled(self.stream_window as usize) as u32);
+        self.connection_window = WINDOW_MIN.max(scaled(self.connection_window as usize) as u32);
+        for limit in [
+            &mut self.granted_bytes_max,
+            &mut self.deferred_bytes_max,
+            &mut self.overhead_bytes_max,
+            &mut self.reading_pending_bytes_max,
+            &mut self.pending_bytes_total_max,
+        ] {
+            *limit = scaled(*limit);
+        }
+        self.assembly_bytes_max = self.in_flight_max * self.stream_window as usize
+            + self.granted_bytes_max
+            + self.receive_bytes_max;
     }
 }
 

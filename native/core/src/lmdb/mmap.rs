@@ -66,6 +66,12 @@ impl Mmap {
         Some(unsafe { slice::from_raw_parts(first, length) })
     }
 
+    /// Makes a page fault load only its own page.
+    pub fn disable_read_ahead(&self) {
+        // SAFETY: the range is the mapping, and the call is only a hint.
+        unsafe { libc::madvise(self.start.as_ptr().cast(), self.length, libc::MADV_RANDOM) };
+    }
+
     /// Starts asynchronous read-ahead of the `length` bytes after `bytes`, which must be part of this mapping.
     pub fn prefetch_after(&self, bytes: &[u8], length: usize) {
         let end = bytes.as_ptr_range().end as usize - self.start.as_ptr() as usize;

@@ -37,6 +37,8 @@ type RecordVisit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), LmdbError> + 'v;
 pub struct RecordFile {
     file: Arc<File>,
     map: Mutex<Option<Arc<Mmap>>>,
+    /// Whether a page fault also loads the neighboring pages, as it does by default.
+    pub reads_ahead: bool,
 }
 
 /// A view of all records as of one transaction.
@@ -69,6 +71,7 @@ impl RecordFile {
         Ok(Self {
             file: Arc::new(File::open(path)?),
             map: Mutex::default(),
+            reads_ahead: true,
         })
     }
 
@@ -113,6 +116,9 @@ impl RecordFile {
             return Ok(map.clone());
         }
         let map = Arc::new(Mmap::new(&self.file, (2 * length).max(MAP_BYTES_MIN))?);
+        if !self.reads_ahead {
+            map.disable_read_ahead();
+        }
         *cached = Some(map.clone());
         Ok(map)
     }

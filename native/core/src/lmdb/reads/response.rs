@@ -12,12 +12,14 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 const PART_BYTES: usize = 256 << 10;
 /// Maximum number of bytes that a slice buffers while earlier slices are still being read.
 const BUFFERED_BYTES_MAX: usize = 2 << 20;
-/// Maximum size of a response: the gRPC limit that etcd sets.
-pub const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
+/// A slice of a sorted response holds at most this fraction (1/n) of the response's size limit.
+const SORT_STEPS: usize = 16;
 
 /// State shared by all slices of one range response.
 pub struct RangeResponse {
     call: u32,
+    /// Maximum size of the response.
+    bytes_max: usize,
     /// Number of the slice that may send its parts now.
     turn: Mutex<u32>,
     turn_changed: Condvar,
@@ -31,9 +33,10 @@ pub struct RangeResponse {
 impl RangeResponse {
     /// Creates the response for `call`. Without an `order`, records are sent in the order of the slices.
     #[must_use]
-    pub fn new(call: u32, order: Option<SortOrder>) -> Self {
+    pub fn new(call: u32, order: Option<SortOrder>, bytes_max: usize) -> Self {
         Self {
             call,
+            bytes_max,
             turn: Mutex::new(0),
             turn_changed: Condvar::new(),
             sort_buffer: order.map(|order| Mutex::new(SortBuffer::new(order))),
@@ -111,16 +114,20 @@ impl Slice {
         before: &Mutex<SortBuffer>,
         parts: &mut PartWriter,
     ) -> Result<(), CorruptRecord> {
-        let mut own = lock(before).empty_like();
-        let read = self.write_all(&mut own);
-        own.sort();
-        self.response.wait_for_turn_of(self.number);
-        let mut sort_buffer = lock(before);
-        sort_buffer.append(own);
-        if sort_buffer.length() > RESPONSE_BYTES_MAX {
+        let own = lock(before).empty_like();
+        let mut collector = SortCollector {
+            slice: self,
+            own,
+            before,
+            is_too_large: false,
+        };
+        let read = self.write_all(&mut collector);
+        collector.merge();
+        if collector.is_too_large {
             parts.fail_too_large();
-        } else if self.is_last && read.is_ok() {
-            sort_buffer.write_to(parts);
+        } else if self.is_last && read.is_ok() && !self.response.is_canceled.load(Ordering::Relaxed)
+        {
+            lock(before).write_to(parts);
         }
         read
     }
@@ -129,6 +136,47 @@ impl Slice {
         let is_canceled = &self.response.is_canceled;
         self.refs
             .write_to(sink, |_| !is_canceled.load(Ordering::Relaxed))
+    }
+}
+
+/// Collects a slice's records for sorting. A slice of large records is merged in steps, so that an oversized response
+/// fails before all of it is in memory.
+struct SortCollector<'s> {
+    slice: &'s Slice,
+    own: SortBuffer,
+    before: &'s Mutex<SortBuffer>,
+    is_too_large: bool,
+}
+
+impl SortCollector<'_> {
+    /// Waits for the slice's turn, and moves the records collected so far to those of the earlier slices.
+    fn merge(&mut self) {
+        let response = &self.slice.response;
+        self.own.sort();
+        response.wait_for_turn_of(self.slice.number);
+        let mut before = lock(self.before);
+        let own = std::mem::replace(&mut self.own, before.empty_like());
+        before.append(own, response.bytes_max);
+        if before.length() > response.bytes_max {
+            self.is_too_large = true;
+            response.cancel();
+        }
+    }
+}
+
+impl Sink for SortCollector<'_> {
+    fn record(&mut self, record: &[u8]) {
+        if self.is_too_large {
+            return;
+        }
+        self.own.record(record);
+        if self.own.length() > self.slice.response.bytes_max / SORT_STEPS {
+            self.merge();
+        }
+    }
+
+    fn fields(&mut self, bytes: &[u8]) {
+        self.own.fields(bytes);
     }
 }
 
@@ -167,10 +215,13 @@ impl<'s> PartWriter<'s> {
 
     fn send(&mut self, kind: u8) {
         let RangeResponse {
-            call, sent_bytes, ..
+            call,
+            bytes_max,
+            sent_bytes,
+            ..
         } = &*self.slice.response;
         let length = self.buffer.len() - REPLY_HEADER_BYTES;
-        if sent_bytes.fetch_add(length, Ordering::Relaxed) + length > RESPONSE_BYTES_MAX {
+        if sent_bytes.fetch_add(length, Ordering::Relaxed) + length > *bytes_max {
             return self.fail_too_large();
         }
         self.result += length as f64;
@@ -258,7 +309,7 @@ mod tests {
     fn sends_slices_in_order_although_they_are_read_concurrently() {
         let (gateway, done) = (Mailbox::open(1 << 20), Mailbox::open(1 << 20));
         set_gateway_mailbox(Some(gateway.clone()));
-        let response = Arc::new(RangeResponse::new(CALL, None));
+        let response = Arc::new(RangeResponse::new(CALL, None, usize::MAX));
         let mut expected = Vec::new();
         for number in 0..50 {
             let record = vec![number as u8; 100];

@@ -1,7 +1,6 @@
 //! Sorts a range response by something other than key order. Records are buffered until all have been read.
 
 use super::record_refs::Sink;
-use super::response::RESPONSE_BYTES_MAX;
 use crate::protobuf::varint;
 use std::mem;
 use std::ops::Range;
@@ -51,8 +50,8 @@ impl SortBuffer {
         self.bytes.len()
     }
 
-    /// Appends the records of the next slice.
-    pub fn append(&mut self, next: Self) {
+    /// Appends the records of the next slice. Above `bytes_max`, drops those beyond the limit immediately.
+    pub fn append(&mut self, next: Self, bytes_max: usize) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&next.bytes);
         self.records
@@ -61,7 +60,7 @@ impl SortBuffer {
                 ..record
             }));
         self.fields.extend(next.fields);
-        if self.records.len() / 2 > self.order.limit || self.bytes.len() > RESPONSE_BYTES_MAX {
+        if self.records.len() / 2 > self.order.limit || self.bytes.len() > bytes_max {
             self.sort();
         }
     }

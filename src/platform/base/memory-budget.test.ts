@@ -1,0 +1,49 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { bufferBytes, memoryBudget, MemoryBudget, memoryLimitBytesMin } from "./memory-budget.js";
+
+const mib = 2 ** 20;
+
+test("without a limit, every size has its full value", () => {
+  assert.deepEqual(Object.fromEntries(Object.entries(memoryBudget())), {
+    limitBytes: Infinity,
+    bufferShare: 1,
+    backlogBytesMax: Infinity,
+    keyIndexBytesMax: Infinity,
+    responseBytesMax: 2 ** 31 - 1,
+    largeResponsesMax: Infinity,
+    heapBytesMax: Infinity,
+    heapGrowthPercent: 60,
+    garbageBytesMax: Infinity,
+    allowsReadAhead: true,
+  });
+  assert.equal(bufferBytes(64 * mib), 64 * mib);
+});
+
+test("limits are divided as docs/tuning.md says", () => {
+  const row = (limitMib: number): number[] => {
+    const { bufferShare, responseBytesMax, keyIndexBytesMax, largeResponsesMax } = new MemoryBudget(limitMib * mib);
+    return [bufferShare, responseBytesMax / mib, keyIndexBytesMax / mib, largeResponsesMax];
+  };
+  assert.deepEqual([256, 512, 1024, 4096].map(row), [
+    [1 / 16, 32, 32, 1],
+    [1 / 8, 96, 96, 1],
+    [1 / 4, 224, 224, 2],
+    [1, 992, 992, 2],
+  ]);
+});
+
+test("the key index and concurrent responses fit every limit, and no share shrinks as the limit grows", () => {
+  let previous = new MemoryBudget(memoryLimitBytesMin);
+  for (let limit = memoryLimitBytesMin; limit < 2 ** 40; limit = Math.floor(limit * 1.1)) {
+    const budget = new MemoryBudget(limit);
+    assert.ok(budget.keyIndexBytesMax + budget.largeResponsesMax * budget.responseBytesMax <= 0.75 * limit, `${limit}`);
+    for (const share of ["bufferShare", "keyIndexBytesMax", "responseBytesMax", "largeResponsesMax"] as const)
+      assert.ok(budget[share] >= previous[share], `${share} at ${limit}`);
+    previous = budget;
+  }
+});
+
+test("a limit below the minimum gives valid sizes, so that the member can load and report it", () => {
+  assert.equal(new MemoryBudget(0).responseBytesMax, 32 * mib);
+});

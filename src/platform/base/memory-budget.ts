@@ -1,0 +1,83 @@
+/**
+ * Divides a member's memory limit among its heaps, buffers, responses and key index (docs/tuning.md#memory-limits).
+ *
+ * A queue or buffer declares the size that suits a large machine, and passes it through `bufferBytes`:
+ *
+ *   const waitingBytesMax = bufferBytes(64 << 20);
+ *
+ * Thread: any. Only a member has a limit. In tools, unit tests and the simulation, every size keeps its full value.
+ */
+import { getEnvironmentData, setEnvironmentData } from "node:worker_threads";
+
+const mib = 2 ** 20;
+/** The lowest limit under which a member starts. */
+export const memoryLimitBytesMin = 256 * mib;
+/** Memory that does not depend on the limit: the runtime, its threads, and the pages of the program. */
+const fixedBytes = 128 * mib;
+/** Buffers have their full size from this limit on. Together they come to about three quarters of it. */
+const fullBuffersLimitBytes = 4096 * mib;
+/** Below this limit, time is traded for memory: large reads run one at a time, and heaps are collected more often. */
+const smallLimitBytes = 1024 * mib;
+/** gRPC's limit on a message, as etcd configures it. */
+const grpcMessageBytesMax = 2 ** 31 - 1;
+
+export class MemoryBudget {
+  /** Infinity if there is no limit. */
+  readonly limitBytes: number;
+  /** The fraction of their full size that queues and buffers get. */
+  readonly bufferShare: number;
+  /**
+   * Size of the Raft entries that a member may have proposed, or sent to one follower, without a result. Infinity once
+   * buffers have their full size.
+   */
+  readonly backlogBytesMax: number;
+  /** Size of the key index at which writes that add to it are rejected. */
+  readonly keyIndexBytesMax: number;
+  /** Maximum size of one response, which must be complete in memory before it is sent. */
+  readonly responseBytesMax: number;
+  /** Number of large responses that may be built concurrently. */
+  readonly largeResponsesMax: number;
+  /** Maximum size of a worker thread's JavaScript heap. Infinity leaves it to V8. */
+  readonly heapBytesMax: number;
+  /** Percentage by which a JavaScript heap may grow between collections. */
+  readonly heapGrowthPercent: number;
+  /** Growth of the process after which all heaps are collected. Infinity leaves it to V8. */
+  readonly garbageBytesMax: number;
+  /** Whether ranges may use the kernel's read-ahead. In a small page cache, it evicts more than it loads usefully. */
+  readonly allowsReadAhead: boolean;
+
+  constructor(limitBytes: number) {
+    const usableBytes = Math.max(limitBytes, memoryLimitBytesMin);
+    const spareBytes = usableBytes - fixedBytes;
+    const isSmall = usableBytes < smallLimitBytes;
+    this.limitBytes = limitBytes;
+    this.bufferShare = Math.min(1, usableBytes / fullBuffersLimitBytes);
+    this.backlogBytesMax = this.bufferShare < 1 ? Math.floor(usableBytes / 64) : Infinity;
+    this.keyIndexBytesMax = Math.floor(spareBytes / 4);
+    this.responseBytesMax = Math.min(grpcMessageBytesMax, Math.floor(spareBytes / 4));
+    this.largeResponsesMax = isSmall ? 1 : Math.floor(spareBytes / 2 / this.responseBytesMax);
+    this.heapBytesMax = this.bufferShare < 1 ? usableBytes / 2 : Infinity;
+    this.heapGrowthPercent = isSmall ? 30 : 60;
+    this.garbageBytesMax = isSmall ? usableBytes / 16 : Infinity;
+    this.allowsReadAhead = !isSmall;
+  }
+}
+
+/** Key of the limit in the environment data, which all bundles share and worker threads inherit. */
+const limitKey = "etcd-ts.memory-limit";
+
+/** Sets the limit for this process. Must be called before the server's modules are loaded and any thread starts. */
+export function setMemoryLimit(bytes: number): void {
+  setEnvironmentData(limitKey, bytes);
+}
+
+/** Returns the budget of this process. */
+export function memoryBudget(): MemoryBudget {
+  const limitBytes = getEnvironmentData(limitKey);
+  return new MemoryBudget(typeof limitBytes === "number" ? limitBytes : Infinity);
+}
+
+/** Returns the size, in this process, of a queue or buffer that has `fullBytes` without a limit. */
+export function bufferBytes(fullBytes: number): number {
+  return Math.floor(fullBytes * memoryBudget().bufferShare);
+}
