@@ -1,6 +1,6 @@
 /** Automatic maintenance on clusters of real processes. The thresholds are tested in maintenance-policy.test.ts. */
 import assert from "node:assert/strict";
-import { mkdir } from "node:fs/promises";
+import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import {
   base64,
@@ -49,10 +49,11 @@ async function loggedAt({ member }: ClusterMember, text: string): Promise<number
   return Date.parse((JSON.parse(await member!.waitForLog(text)) as { ts: string }).ts);
 }
 
-test("a full cluster with authentication recovers, one member at a time, after a compaction", async (t) => {
+test("a full cluster with a learner and authentication recovers, one member at a time", async (t) => {
   const cluster = await Cluster.start([ourCommand(), ourCommand(), ourCommand()], [...flags, "--auto-maintenance"]);
   t.after(() => cluster.stop());
   const first = cluster.members[0]!;
+  await cluster.addLearner(ourCommand());
   await ctl(first, "user", "add", "root:secret");
   await ctl(first, "user", "grant-role", "root", "root");
   await fillToQuota(first);
@@ -113,6 +114,29 @@ test("a single member reports a failed defragmentation, backs off and keeps the 
   await loggedAt(member, '"retry-after":"1m0s"');
   assert.ok((await readMetric(member.clientPort, failures)) >= 1);
   assert.notDeepEqual(await alarmsOf(member), []);
+});
+
+test("a member without room for the copy waits, and recovers when there is room", async (t) => {
+  const cluster = await Cluster.start([ourCommand()], [...flags, "--auto-maintenance"], { hasSmallDisk: true });
+  t.after(() => cluster.stop());
+  const member = cluster.members[0]!;
+  if (member.disk === null) return t.skip("cannot mount a file system");
+  await fillToQuota(member);
+  const filler = join(member.dataDir, "filler");
+  await writeFile(filler, Buffer.alloc(100 << 20));
+  // The copy needs 3% of the volume in addition to the data.
+  member.disk.setFreeSpace(3);
+  await deleteAndCompact(member);
+  await loggedAt(member, "not enough free disk space for a copy");
+  assert.deepEqual(
+    [await readMetric(member.clientPort, successes), await readMetric(member.clientPort, failures)],
+    [0, 0],
+  );
+
+  await rm(filler);
+  await metricBecomes(member.clientPort, successes, 1);
+  await until(async () => (await alarmsOf(member)).length === 0, "the alarm is disarmed");
+  await member.callWithRetry("KV/Put", { key: base64("a") });
 });
 
 etcdTest("an etcd member is never defragmented, and NOSPACE stays until it is below its quota", async (t, { etcd }) => {
