@@ -33,6 +33,8 @@ await bench.run(
     const revision = await bench.fill(fixture);
     // The first scrape starts the HTTP thread.
     await readMetric(server.port, "etcd_auto_maintenance_blocked");
+    // The kernel is still writing back the filled database, which would inflate the baseline.
+    await bench.puts(fixture, 8000);
     const undisturbed = await bench.puts(fixture, 10_000);
     await server.call("KV/Compact", { revision: String(await server.revision()), physical: true });
     const [disturbed, defragMs] = await bench.putsWhile(fixture, () => defragmented(server));
