@@ -15,6 +15,7 @@ import { builtinModules, SourceMap } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
 import { lineTable, packageRoot, type SourceLocation } from "../src/platform/base/index.js";
+import { buildLibrary } from "./library/build.js";
 
 /** Packages that are inlined into the bundles. The others are rarely needed and stay external. */
 const inlined = ["lmdb", "pino", "prom-client"];
@@ -89,7 +90,8 @@ function entryPoints(): string[] {
   const { bin } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { bin: Record<string, string> };
   const commands = [...Object.keys(bin), "process", "proxy"].map((name) => join(compiled, "bin", `${name}.js`));
   const files = readdirSync(compiled, { recursive: true, encoding: "utf8" });
-  return [...commands, ...files.filter((name) => name.endsWith(".worker.js")).map((name) => join(compiled, name))];
+  const workers = files.filter((name) => name.endsWith(".worker.js") && !name.startsWith("testing/"));
+  return [...commands, ...workers.map((name) => join(compiled, name))];
 }
 
 /** Returns the source location of each line of a bundle, according to its source map. */
@@ -171,4 +173,4 @@ async function main(): Promise<void> {
   renameSync(stagingDir, target);
 }
 
-await main();
+await Promise.all([main(), buildLibrary()]);

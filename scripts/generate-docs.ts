@@ -1,5 +1,6 @@
 /**
- * Generates the parts of docs/ that come from tables in the code: options, RPCs and metrics.
+ * Generates the parts of docs/ that come from tables in the code: options, RPCs and metrics. It also generates the
+ * reference and the API reports of the client library from its types.
  *
  *   node dist/scripts/generate-docs.js              updates docs/
  *   node dist/scripts/generate-docs.js --check      exits with 1 if docs/ is out of date
@@ -10,6 +11,8 @@ import { servedMethods } from "../src/api/grpc/methods.js";
 import { packageRoot } from "../src/platform/base/index.js";
 import { options, type OptionName } from "../src/platform/config/index.js";
 import { definitions, type MetricName } from "../src/platform/metrics/index.js";
+import { readDeclarations } from "./library/declarations.js";
+import { apiReport, referenceSections } from "./library/reference.js";
 
 const sectionTitles = {
   member: "Member",
@@ -113,13 +116,20 @@ function generate(page: string, mark: string, part: string): string {
   return page.replace(marks, (_, open: string, close: string) => `${open}\n${part}\n${close}`);
 }
 
-for (const [name, mark, make] of parts) {
-  const path = join(packageRoot(), "docs", `${name}.md`);
-  const page = readFileSync(path, "utf8");
-  const wanted = generate(page, mark, make());
-  if (!process.argv.includes("--check")) writeFileSync(path, wanted);
-  else if (wanted !== page) {
-    process.stderr.write(`docs/${name}.md is out of date; run: npm run generate\n`);
+/** Writes a file, or with --check reports it if it differs. `path` is relative to the repository. */
+function update(path: string, make: (current: string) => string): void {
+  const file = join(packageRoot(), path);
+  const current = readFileSync(file, "utf8");
+  const wanted = make(current);
+  if (!process.argv.includes("--check")) writeFileSync(file, wanted);
+  else if (wanted !== current) {
+    process.stderr.write(`${path} is out of date; run: npm run generate\n`);
     process.exitCode = 1;
   }
+}
+
+for (const [name, mark, make] of parts) update(`docs/${name}.md`, (page) => generate(page, mark, make()));
+for (const [{ name, directory }, declarations] of readDeclarations()) {
+  update("docs/client-reference.md", (page) => generate(page, name, referenceSections(declarations)));
+  update(`${directory}/api-report.txt`, () => apiReport(declarations));
 }

@@ -1,10 +1,9 @@
 /**
- * Makes a unary call synchronously in native code, for commands that make only one call. Loading Node's HTTP/2 module
- * would take longer than the rest of such a command.
+ * Makes a unary call synchronously in native code, for commands that make only one call. That saves loading Node's
+ * socket modules, a large part of such a command's run time.
  */
-import type { OutgoingHttpHeaders } from "node:http2";
 import { clientCall } from "../platform/native/index.js";
-import { messageLength, onlyMessage, tooLong } from "./grpc-frames.js";
+import { MessageReader, noResponse, readingFailed, statusError } from "./core/index.js";
 
 interface Limits {
   /** Time to wait for the response, or null to wait indefinitely. */
@@ -13,22 +12,26 @@ interface Limits {
 }
 
 /**
- * Connection timeout. After it, the caller falls back to Node's HTTP/2 client, which also tries the other endpoints.
+ * Connection timeout. After it, the caller connects asynchronously, and also tries the other endpoints.
  */
 const connectMs = 200;
 
 /** Returns the response message, or null if connecting failed and nothing was sent. Throws EtcdError. */
 export function callBlocking(
   address: string,
-  headers: OutgoingHttpHeaders,
+  headers: Readonly<Record<string, string>>,
   request: Uint8Array,
   { waitMs, responseBytesMax }: Limits,
 ): Uint8Array | null {
-  const allHeaders = { ":scheme": "http", ":authority": address, ...headers };
-  const response = clientCall(address, Object.entries(allHeaders).flat().map(String), request, connectMs, waitMs);
+  const response = clientCall(address, Object.entries(headers).flat(), request, connectMs, waitMs);
   if (response === null) return null;
-  const { status, statusText, messages } = response;
-  const length = messageLength([messages]);
-  if (length > responseBytesMax) throw tooLong(length, responseBytesMax);
-  return onlyMessage(status ?? undefined, statusText, messages);
+  let message: Uint8Array | undefined;
+  const reader = new MessageReader(responseBytesMax);
+  const error =
+    reader.read(response.messages, { message: (bytes) => (message = bytes) }) ??
+    statusError(response.status ?? undefined, response.statusText);
+  if (error !== null) throw error;
+  if (reader.isInsideMessage) throw readingFailed("unexpected EOF");
+  if (message === undefined) throw noResponse();
+  return message;
 }

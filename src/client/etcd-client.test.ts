@@ -4,7 +4,7 @@ import { createServer as createHttp2Server } from "node:http2";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { test, type TestContext } from "node:test";
 import { EtcdClient } from "./etcd-client.js";
-import { framed } from "./grpc-frames.js";
+import { framed } from "./core/index.js";
 
 /** A generous timeout that only stops hung tests. */
 const hangTimeout = { timeout: 600_000 };

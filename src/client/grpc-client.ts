@@ -1,38 +1,31 @@
 /** Makes gRPC calls to one endpoint over a single HTTP/2 connection, which the first call opens. */
-import { connect, type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from "node:http2";
 import { errorOf, GrpcCode } from "../proto/errors/index.js";
-import { framed, messagesOf, statusText } from "./grpc-frames.js";
-import type { TlsDialer } from "./tls-dialer.js";
+import { addressOf, Connection, dial, encodeHeaders, grpcHeaders, GrpcStream, type Address } from "./core/index.js";
+import { secureDialer } from "./load-tls-dialer.js";
 import type { TlsOptions } from "./tls-options.js";
-import { loadTlsDialer } from "./load-tls-dialer.js";
 
 interface RequestOptions {
   readonly headers?: Readonly<Record<string, string>>;
   readonly isGzipped?: boolean;
 }
 
-function gzipFramed(message: Uint8Array): Buffer {
-  const frame = framed(process.getBuiltinModule("node:zlib").gzipSync(message));
-  // Set gRPC's Compressed-Flag.
-  frame[0] = 1;
-  return frame;
-}
+/** Larger than any message that etcd sends. */
+const responseBytesMax = 512 << 20;
 
 export class GrpcClient {
-  readonly #endpoint: string;
+  readonly #address: Address;
   readonly #timeoutMs: number;
-  readonly #tls: TlsOptions;
-  #tlsDialer: TlsDialer | undefined;
-  #session: ClientHttp2Session | null = null;
+  readonly #dialSecure: ReturnType<typeof secureDialer>;
+  #connection: Connection | null = null;
 
   /**
    * `endpoint` is an http or https URL, or host:port. `timeoutMs` is the maximum time that a call may be idle. `tls`
    * applies only to https.
    */
   constructor(endpoint: string, timeoutMs: number, tls: TlsOptions = {}) {
-    this.#tls = tls;
-    this.#endpoint = endpoint.includes("://") ? endpoint : `http://${endpoint}`;
+    this.#address = addressOf(endpoint, false);
     this.#timeoutMs = timeoutMs;
+    this.#dialSecure = secureDialer(tls);
   }
 
   /** Makes a unary call and returns its response message. Throws EtcdError. */
@@ -47,45 +40,46 @@ export class GrpcClient {
   async *stream(
     path: string,
     request: Uint8Array,
-    { headers: metadata, isGzipped = false }: RequestOptions = {},
+    { headers, isGzipped = false }: RequestOptions = {},
   ): AsyncGenerator<Uint8Array, void, undefined> {
-    if (this.#endpoint.startsWith("https:")) this.#tlsDialer ??= await loadTlsDialer(this.#tls);
-    const call = this.#call(path, { ...metadata, ...(isGzipped && { "grpc-encoding": "gzip" }) });
-    let lastHeaders: IncomingHttpHeaders = {};
-    const onHeaders = (headers: IncomingHttpHeaders): void => void (lastHeaders = headers);
-    call.on("response", onHeaders);
-    call.on("trailers", onHeaders);
-    call.setTimeout(this.#timeoutMs, () => call.destroy(new Error("timed out waiting for a response")));
-    call.end(isGzipped ? gzipFramed(request) : framed(request));
+    const { url } = this.#address;
+    const connection = await this.#connect();
+    const encoding = isGzipped && { "grpc-encoding": "gzip" };
+    const lowercase = Object.fromEntries(
+      Object.entries(headers ?? {}).map(([name, text]) => [name.toLowerCase(), text]),
+    );
+    const block = encodeHeaders({ ...grpcHeaders(this.#address, path), ...lowercase, ...encoding });
+    const stream = new GrpcStream(url, (listener) => connection.call(block, listener, responseBytesMax));
+    const giveUp = (): void => {
+      stream.cancel(errorOf(GrpcCode.Unavailable, `${url}: timed out waiting for a response`));
+      connection.drain();
+    };
+    const idleTimer = this.#timeoutMs > 0 ? setTimeout(giveUp, Math.min(this.#timeoutMs, 2 ** 31 - 1)) : undefined;
+    stream.send(isGzipped ? process.getBuiltinModule("node:zlib").gzipSync(request) : request, isGzipped);
+    stream.end();
     try {
-      yield* messagesOf(call);
-    } catch (error) {
-      throw errorOf(GrpcCode.Unavailable, `${this.#endpoint}: ${(error as Error).message}`);
+      for await (const message of stream.messages()) {
+        idleTimer?.refresh();
+        yield message;
+      }
     } finally {
-      call.destroy();
+      clearTimeout(idleTimer);
     }
-    const status = Number(lastHeaders["grpc-status"] ?? GrpcCode.Unknown);
-    if (status !== GrpcCode.OK) throw errorOf(status as GrpcCode, statusText(lastHeaders["grpc-message"]));
   }
 
   close(): void {
-    this.#session?.destroy();
-    this.#session = null;
+    this.#connection?.destroy(new Error("the client is closed"));
+    this.#connection = null;
   }
 
-  #call(path: string, metadata: Readonly<Record<string, string>>): ClientHttp2Stream {
-    if (this.#session === null || this.#session.destroyed || this.#session.closed) {
-      const dialer = this.#tlsDialer;
-      this.#session = connect(this.#endpoint, dialer && { createConnection: () => dialer.connect(this.#endpoint) });
-      // Each call receives the error through its own stream.
-      this.#session.on("error", () => {});
-    }
-    return this.#session.request({
-      ...metadata,
-      ":method": "POST",
-      ":path": path,
-      "content-type": "application/grpc",
-      te: "trailers",
-    });
+  /** Calls may start before the server has responded. If it never does, they fail with the connection's error. */
+  async #connect(): Promise<Connection> {
+    const previous = this.#connection;
+    if (previous?.isUsable === true) return previous;
+    const opened = new Connection(await dial(this.#address, this.#dialSecure));
+    // A concurrent call may have connected in the meantime.
+    if (this.#connection?.isUsable !== true) return (this.#connection = opened);
+    opened.destroy(new Error("not needed"));
+    return this.#connection;
   }
 }

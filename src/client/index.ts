@@ -1,6 +1,7 @@
 /**
- * Clients for etcd's gRPC API, used to call other servers. `GrpcClient` talks to one endpoint and fails at once if it
- * is unreachable. `EtcdClient` behaves like clientv3: it waits for a connection and fails over between endpoints.
+ * The gRPC clients of the tools and the server. `GrpcClient` talks to one endpoint and fails at once if it is
+ * unreachable. `EtcdClient` behaves like clientv3: it waits for a connection and fails over between endpoints. They are
+ * thin layers over core/, as is the public client library in library/.
  *
  * Thread: the caller's.
  *
@@ -13,15 +14,8 @@
  *   const response = await cluster.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
  */
 export { copyDatabase } from "./database-copy.js";
-export {
-  clientText,
-  EtcdClient,
-  isStaleToken,
-  rpcText,
-  type EtcdClientOptions,
-  type Failure,
-  type GrpcStream,
-} from "./etcd-client.js";
+export { isStaleToken, type Failure, type GrpcStream } from "./core/index.js";
+export { clientText, EtcdClient, rpcText, type EtcdClientOptions } from "./etcd-client.js";
 export { fetchText } from "./fetch-text.js";
 export { GrpcClient } from "./grpc-client.js";
 export { LeaseSession, renewals } from "./lease-session.js";

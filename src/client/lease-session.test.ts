@@ -27,6 +27,7 @@ function silentCluster(TTL: number) {
       };
     },
     failOver: () => {},
+    closed: new AbortController().signal,
   };
   return { client: client as unknown as EtcdClient, open: () => open };
 }
@@ -50,10 +51,7 @@ test("supports a TTL longer than the maximum delay of Node's timers", async () =
 
 test("a single renewal waits indefinitely instead of reporting the lease as expired", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const abortController = new AbortController();
-  const response = renewals(silentCluster(1).client, 7n, { isOnce: true, abortController }).next();
+  const response = renewals(silentCluster(1).client, 7n, { isOnce: true }).next();
   t.mock.timers.tick(60_000);
   assert.equal(await Promise.race([response, delay(20, "waits")]), "waits");
-  abortController.abort();
-  await response;
 });

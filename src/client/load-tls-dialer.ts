@@ -1,4 +1,6 @@
 /** Loads the TLS dialer on first use, so that a plaintext client does not pay for it at startup. */
+import type { Socket } from "node:net";
+import type { Address } from "./core/index.js";
 import type { TlsDialer } from "./tls-dialer.js";
 import type { TlsOptions } from "./tls-options.js";
 
@@ -6,6 +8,12 @@ import type { TlsOptions } from "./tls-options.js";
 export async function loadTlsDialer(options: TlsOptions = {}, protocol: "h2" | "http/1.1" = "h2"): Promise<TlsDialer> {
   const { TlsDialer } = await import("./tls-dialer.js");
   return new TlsDialer(options, protocol);
+}
+
+/** Returns a function that opens TLS connections for gRPC. */
+export function secureDialer(options: TlsOptions | undefined): (address: Address) => Promise<Socket> {
+  let dialer: Promise<TlsDialer> | undefined;
+  return async ({ url, path }) => (await (dialer ??= loadTlsDialer(options))).connect(url, path);
 }
 
 /** Returns why the options are unusable, if they are. Commands call this to fail at once rather than at a timeout. */

@@ -8,6 +8,8 @@ const wholeModule = /(?:\bimport\(|^import (?:type )?\* as \w+ from )"([^"]+)"/g
 
 /** Generated code is exported whole, and piscina looks up a worker's export by name. */
 const exempt = /\/gen\/|\.worker\.ts$/;
+/** The package's entry points, which applications import. */
+const publicModules = ["src/client/library/index.ts", "src/testing/index.ts"];
 
 /** Parses `a, type B, c as d` into pairs of the name in the source module and the local name. */
 function namesOf(list: string): (readonly [source: string, local: string])[] {
@@ -18,7 +20,7 @@ export function unusedExportFindings(tree: Tree): string[] {
   /** Every export as "path: name", with the export that it forwards, if any. */
   const exports = new Map<string, string | undefined>();
   const imported: string[] = [];
-  const importedWhole = new Set<string | undefined>();
+  const importedWhole = new Set<string | undefined>(publicModules);
   for (const [path, text] of tree) {
     if (!path.endsWith(".ts")) continue;
     for (const [, name] of text.matchAll(declaration)) exports.set(`${path}: ${name}`, undefined);

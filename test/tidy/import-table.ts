@@ -125,7 +125,12 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
     packages: ["@btc-vision/uwebsockets.js", "@rjweb/uws", "ws"],
   },
   // native: TLS, and the fast path for commands that make a single call.
-  client: { dirs: ["proto", "proto/errors", "platform/native"] },
+  client: { dirs: ["proto", "proto/errors", "platform/native", "client/core"] },
+  // These two are published without the addon, and without dependencies.
+  "client/core": { dirs: ["proto", "proto/errors"] },
+  "client/library": { dirs: ["proto", "proto/errors", "client/core"] },
+  // tls: generating certificates.
+  testing: { dirs: ["client/library", "platform/tls"] },
   "tools/cli": { dirs: [] },
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.

@@ -98,11 +98,14 @@ export function assertionFindings(tree: Tree): string[] {
   );
 }
 
-/** Only src/bin/ may read the environment and the command-line arguments. */
+/** The test server runs inside an application's process, and passes its environment on. */
+const environmentReaders = ["src/bin/", "src/testing/"];
+
+/** Only entry points may read the environment and the command-line arguments. */
 export function environmentFindings(tree: Tree): string[] {
   return findInFiles(
     tree,
-    (path) => isSource(path) && !isTest(path) && !path.startsWith("src/bin/"),
+    (path) => isSource(path) && !isTest(path) && !environmentReaders.some((dir) => path.startsWith(dir)),
     (_, text) => (/\bprocess\.(?:env|argv)\b/.test(codeOnly(text)) ? ["reads process.env or process.argv"] : []),
   );
 }

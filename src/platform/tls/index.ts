@@ -21,6 +21,7 @@ export { anonymousDialConfig, peerDialConfig, listenConfig } from "./native-conf
 export type { TlsSettings } from "./settings.js";
 export { TlsError } from "./tls-error.js";
 export { CertificateExpiry, TlsFiles } from "./tls-files.js";
+export { makeCertificate } from "./x509.js";
 
 interface TlsDependencies {
   readonly logger: Logger;

@@ -12,7 +12,11 @@ import { httpServer, listenForEdge } from "./http.js";
 
 /** Returns a client whose reads and watches fail with the given errors. */
 function failingClient(read: EtcdError, watch: EtcdError): EtcdClient {
-  const client = { call: () => Promise.reject(read), open: () => Promise.reject(watch) };
+  const client = {
+    call: () => Promise.reject(read),
+    open: () => Promise.reject(watch),
+    closed: new AbortController().signal,
+  };
   // A real client would need a cluster with authentication enabled.
   return client as unknown as EtcdClient;
 }

@@ -66,6 +66,7 @@ test("stops renewing a lease when the rest of the session setup fails", async (t
 test("revokes its lease when the watch for release requests is canceled", async (t) => {
   const cluster = new FakeCluster();
   const cancelReason = "etcdserver: mvcc: required revision has been compacted";
+  cluster.watched.push(encodeWatchResponse({ created: true }));
   cluster.watched.push(encodeWatchResponse({ canceled: true, compactRevision: 7, cancelReason }));
   cluster.serve(t, async () => newRangeResponse());
   while (cluster.granted < 2n) await delay(10);

@@ -19,9 +19,10 @@ test("skips an endpoint that accepts connections but stays silent, and closes it
   // An HTTP/2 server is a node:net server.
   const serving = createHttp2Server() as unknown as Server;
   const endpoints = [await listening(t, silent), await listening(t, closing), await listening(t, serving)];
-  const { endpoint, session } = await new Connector(endpoints, undefined).connect();
+  const connector = new Connector({ endpoints, hasTls: false, dialSecure: () => assert.fail("not a TLS endpoint") });
+  const { endpoint, connection } = (await connector.connect(new AbortController().signal))!;
   assert.equal(endpoint, endpoints[2]);
-  session.destroy();
+  connection.destroy(new Error("done"));
   const [socket] = await accepted;
   socket.on("error", () => {}).resume();
   await once(socket, "close");

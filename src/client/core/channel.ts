@@ -1,0 +1,259 @@
+/**
+ * Sends calls to a cluster, as etcd's clientv3 does. A call waits for a connection until its deadline, and fails over to
+ * another endpoint when one is lost. It is retried only if it is repeatable or cannot have been executed.
+ */
+import {
+  ErrAuthNotEnabled,
+  ErrInvalidAuthToken,
+  ErrUserEmpty,
+  errorOf,
+  EtcdError,
+  GrpcCode,
+} from "../../proto/errors/index.js";
+import { decodeAuthenticateResponse, encodeAuthenticateRequest } from "../../proto/index.js";
+import { LinkedAbortController, sleep, type WaitOptions } from "./abort.js";
+import { Connector, type ConnectorOptions } from "./connector.js";
+import { canceled, clientClosed, DeadlineError, markUnsent } from "./failures.js";
+import { isMisdirected, isStaleToken, isUnavailable, wasUnsent } from "./failures.js";
+import type { GrpcStream } from "./grpc-stream.js";
+import type { KeepAliveOptions } from "./keep-alive.js";
+import { Link, metadataOf } from "./link.js";
+import { SharedTask } from "./shared-task.js";
+
+export interface ChannelOptions extends ConnectorOptions {
+  readonly user?: { readonly name: string; readonly password: string } | undefined;
+  readonly token?: string | undefined;
+  readonly keepAlive: KeepAliveOptions;
+  readonly requestBytesMax: number;
+  readonly responseBytesMax: number;
+  readonly retry: {
+    readonly attemptsMax: number;
+    /** The pause between attempts starts at 25 ms and grows to this. */
+    readonly pauseMsMax: number;
+    /** Whether to send an invalid token again if there is no user to replace it, as clientv3 does. */
+    readonly repeatsInvalidToken: boolean;
+  };
+  /** Called for each failed attempt, whether or not it is retried. */
+  readonly onFailure?: ((failure: Failure) => void) | undefined;
+  /** Called with the endpoint of each new connection. */
+  readonly onConnect?: ((endpoint: string) => void) | undefined;
+}
+
+export interface Failure {
+  readonly method: string;
+  readonly endpoint: string;
+  readonly attempt: number;
+  readonly error: EtcdError;
+}
+
+export interface CallOptions extends WaitOptions {
+  /** Whether the call is safe to retry even if the server may have executed it. */
+  readonly isRepeatable?: boolean;
+  /** Whether a member without a leader rejects the call at once. The call is then sent to another member. */
+  readonly needsLeader?: boolean;
+  /** Auth token to use instead of that of this channel's own user. */
+  readonly token?: string | undefined;
+}
+
+interface OpenOptions extends WaitOptions {
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Skips authentication. For callers that open another stream if the token turns out to have expired. */
+  readonly reusesToken?: boolean;
+}
+
+const pauseMsMin = 25;
+
+export class Channel {
+  readonly #options: ChannelOptions;
+  readonly #connector: Connector;
+  readonly #closed = new AbortController();
+  /** All open connections: the current one, and earlier ones that still have calls in flight. */
+  readonly #links = new Set<Link>();
+  readonly #connecting: SharedTask<Link>;
+  readonly #authenticating: SharedTask<void>;
+  #current: Link | null = null;
+  #token: string | undefined;
+
+  constructor(options: ChannelOptions) {
+    this.#options = options;
+    this.#connector = new Connector(options);
+    this.#token = options.token;
+    const deadlineError = (): EtcdError => new DeadlineError(this.#connector.lastError);
+    this.#connecting = new SharedTask((signal) => this.#connect(signal), deadlineError);
+    this.#authenticating = new SharedTask(
+      (signal) => this.#requestToken({ signal, isRepeatable: true, needsLeader: true }),
+      deadlineError,
+    );
+  }
+
+  get endpoints(): readonly string[] {
+    return this.#connector.endpoints;
+  }
+
+  /** Sets the endpoints for future connections. The current connection stays open. */
+  set endpoints(endpoints: readonly string[]) {
+    this.#connector.endpoints = endpoints;
+  }
+
+  /** Whether the channel can replace an expired token. */
+  get hasUser(): boolean {
+    const { user } = this.#options;
+    return user !== undefined && user.name !== "" && user.password !== "";
+  }
+
+  get token(): string | undefined {
+    return this.#token;
+  }
+
+  /** Aborted by `close`. */
+  get closed(): AbortSignal {
+    return this.#closed.signal;
+  }
+
+  /** Obtains an auth token for the configured user. Throws EtcdError. */
+  async authenticate(deadline: number, options: CallOptions = {}): Promise<void> {
+    if (this.hasUser) await this.#requestToken({ ...options, deadline });
+  }
+
+  /** Waits until there is a connection. Throws EtcdError. */
+  async connect(wait: WaitOptions): Promise<void> {
+    await this.#link(wait);
+  }
+
+  /** Makes a unary call. Throws EtcdError. */
+  async call(method: string, request: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
+    this.checkSize(request);
+    for (let attempt = 0; ; attempt++) {
+      let link: Link | undefined;
+      let token: string | undefined;
+      try {
+        link = this.#usableLink(options) ?? (await this.#link(options));
+        token = options.token ?? this.#token;
+        return await link.unary(method, request, metadataOf(options, token, options.needsLeader), options);
+      } catch (error) {
+        if (!(error instanceof EtcdError)) throw error;
+        await this.handleFailure({ method, endpoint: link?.endpoint ?? "", attempt, error }, options, token, link);
+      }
+    }
+  }
+
+  /**
+   * Opens a stream. Like clientv3, it authenticates first, because a stream cannot be retried transparently if the token
+   * has expired. Throws EtcdError.
+   */
+  async open(method: string, options: OpenOptions = {}): Promise<GrpcStream> {
+    if (this.hasUser && options.reusesToken !== true) await this.#authenticating.join(options);
+    const link = await this.#link(options);
+    return link.stream(method, metadataOf(options, this.#token), options.headers);
+  }
+
+  /** Makes the next call use an endpoint other than `endpoint`, if there is one. Defaults to the current endpoint. */
+  failOver(endpoint = this.#current?.endpoint): void {
+    if (this.#current === null || this.#current.endpoint !== endpoint) return;
+    this.#connector.avoid(endpoint);
+    this.#current.connection.drain();
+    this.#current = null;
+  }
+
+  /** Fails all calls and streams, and closes all connections. */
+  close(): void {
+    this.#closed.abort();
+    for (const { connection } of this.#links) connection.destroy(new Error("closed"), clientClosed);
+    this.#current = null;
+  }
+
+  /** The endpoint that the next call will connect to, or null if there is a connection. */
+  protected get nextEndpoint(): string | null {
+    return this.#current === null ? this.#connector.next : null;
+  }
+
+  protected checkSize({ length }: Uint8Array): void {
+    const bytesMax = this.#options.requestBytesMax;
+    if (length <= bytesMax) return;
+    throw errorOf(GrpcCode.ResourceExhausted, `trying to send message larger than max (${length} vs. ${bytesMax})`);
+  }
+
+  /** Returns when the call should be attempted again, and otherwise throws. `token` is the one that was sent. */
+  protected async handleFailure(failure: Failure, options: CallOptions, token?: string, link?: Link): Promise<void> {
+    const { deadline = Infinity, signal } = options;
+    const { attempt, endpoint } = failure;
+    const { attemptsMax, pauseMsMax, repeatsInvalidToken } = this.#options.retry;
+    const error = withOwnDeadline(failure.error, deadline);
+    this.#options.onFailure?.({ ...failure, error });
+    if (error instanceof DeadlineError || performance.now() >= deadline || signal?.aborted === true) throw error;
+    if (attempt + 1 >= attemptsMax || this.closed.aborted) throw error;
+    if (options.token === undefined && (isStaleToken(error) || (this.hasUser && error instanceof ErrUserEmpty))) {
+      if (error instanceof ErrInvalidAuthToken && !this.hasUser && !repeatsInvalidToken) throw error;
+      // Another call may have replaced the token already.
+      if (this.hasUser && token === this.#token) await this.#authenticating.join(options);
+    } else {
+      if (!isRetriable(error, options)) throw error;
+      if (link === undefined) this.#connector.avoid(endpoint);
+      else if (link === this.#current) this.failOver();
+    }
+    // Pause after each quorum of endpoints.
+    if ((attempt + 1) % (Math.floor(this.endpoints.length / 2) + 1) !== 0) return;
+    const pauseMs = Math.min(pauseMsMin * 1.5 ** attempt, pauseMsMax);
+    // An attempt just before the deadline would only replace this error with a less informative one.
+    if (options.needsLeader === true && performance.now() + 2 * pauseMs >= deadline) throw error;
+    const interrupted = new LinkedAbortController(signal, this.closed);
+    await sleep(pauseMs, interrupted.signal);
+    interrupted.detach();
+  }
+
+  async #requestToken(options: CallOptions): Promise<void> {
+    try {
+      const request = encodeAuthenticateRequest(this.#options.user!);
+      // Some versions of etcd reject even this call if it carries an expired token.
+      const response = await this.call("/etcdserverpb.Auth/Authenticate", request, { ...options, token: "" });
+      this.#token = decodeAuthenticateResponse(response).token;
+    } catch (error) {
+      if (!(error instanceof ErrAuthNotEnabled)) throw error instanceof EtcdError ? markUnsent(error) : error;
+      this.#token = undefined;
+    }
+  }
+
+  #usableLink({ signal }: WaitOptions): Link | undefined {
+    if (signal?.aborted === true) throw markUnsent(canceled());
+    return this.#current?.connection.isUsable === true ? this.#current : undefined;
+  }
+
+  async #link(wait: WaitOptions): Promise<Link> {
+    for (;;) {
+      if (this.closed.aborted) throw markUnsent(clientClosed());
+      const link = this.#usableLink(wait);
+      if (link !== undefined) return link;
+      await this.#connecting.join(wait);
+    }
+  }
+
+  async #connect(signal: AbortSignal): Promise<Link> {
+    if (this.#current !== null) this.failOver();
+    const interrupted = new LinkedAbortController(signal, this.closed);
+    const connected = await this.#connector.connect(interrupted.signal);
+    interrupted.detach();
+    if (connected === null || interrupted.signal.aborted) {
+      connected?.connection.destroy(new Error("abandoned"));
+      throw markUnsent(this.closed.aborted ? clientClosed() : canceled());
+    }
+    const link = (this.#current = new Link(connected, this.#options.keepAlive, this.#options.responseBytesMax));
+    this.#links.add(link);
+    void link.connection.closed.then(() => this.#links.delete(link));
+    this.#options.onConnect?.(link.endpoint);
+    return link;
+  }
+}
+
+function isRetriable(error: EtcdError, { isRepeatable = false, needsLeader = false }: CallOptions): boolean {
+  if (needsLeader && isMisdirected(error)) return true;
+  return isUnavailable(error) && (isRepeatable || wasUnsent(error));
+}
+
+/**
+ * Converts a DeadlineExceeded from the server to a `DeadlineError`. The server tracks the deadline too, and may report
+ * its expiry first.
+ */
+function withOwnDeadline(error: EtcdError, deadline: number): EtcdError {
+  const isFromServer = error.code === GrpcCode.DeadlineExceeded && !(error instanceof DeadlineError);
+  return isFromServer && deadline !== Infinity ? new DeadlineError() : error;
+}

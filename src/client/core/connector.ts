@@ -1,0 +1,118 @@
+/**
+ * Connects to the first endpoint that responds. Attempts are staggered across all endpoints and retried with backoff.
+ */
+import { LinkedAbortController, sleep } from "./abort.js";
+import { addressOf, dial, type Address, type SecureDialer } from "./address.js";
+import { Connection } from "./http2/connection.js";
+
+export interface Connected {
+  readonly endpoint: string;
+  readonly address: Address;
+  readonly connection: Connection;
+}
+
+export interface ConnectorOptions {
+  readonly endpoints: readonly string[];
+  /** Whether endpoints without a scheme use TLS. */
+  readonly hasTls: boolean;
+  readonly dialSecure: SecureDialer;
+}
+
+/** Time to wait for an endpoint before the next one is tried concurrently. */
+const headStartMs = 200;
+/** Time after which silent endpoints are given up, so that those that refused the connection are tried again. */
+const attemptMsMin = 2000;
+const attemptMsMax = 20_000;
+const pauseMsMin = 50;
+const pauseMsMax = 1000;
+
+export class Connector {
+  /** The candidate endpoints for the next connection. */
+  endpoints: readonly string[];
+  readonly #options: ConnectorOptions;
+  #first = 0;
+  #lastError = "";
+
+  constructor(options: ConnectorOptions) {
+    this.endpoints = options.endpoints;
+    this.#options = options;
+  }
+
+  /** The error message of the last failed connection attempt. */
+  get lastError(): string {
+    return this.#lastError;
+  }
+
+  /** The endpoint that the next connection tries first. */
+  get next(): string {
+    return this.endpoints[this.#first % this.endpoints.length]!;
+  }
+
+  /** Makes the next connection start with the endpoint after this one. */
+  avoid(endpoint: string): void {
+    this.#first = (this.endpoints.indexOf(endpoint) + 1) % this.endpoints.length;
+  }
+
+  /** Retries until an endpoint responds. Returns null if `signal` is aborted first. */
+  async connect(signal: AbortSignal): Promise<Connected | null> {
+    for (let round = 0; !signal.aborted; round++) {
+      const connected = await this.#tryAll(Math.min(attemptMsMax, attemptMsMin * 1.5 ** round), signal);
+      if (connected !== null) return connected;
+      await sleep(Math.min(pauseMsMax, pauseMsMin * 2 ** round), signal);
+    }
+    return null;
+  }
+
+  async #tryAll(timeoutMs: number, signal: AbortSignal): Promise<Connected | null> {
+    const order = this.endpoints.map((_, i) => this.endpoints[(this.#first + i) % this.endpoints.length]!);
+    const round: Round = { winner: null, opened: [], ended: new LinkedAbortController(signal) };
+    const attempts: Promise<void>[] = [];
+    for (const endpoint of order) {
+      if (round.ended.signal.aborted) break;
+      const attempt = this.#try(endpoint, round);
+      attempts.push(attempt);
+      await Promise.race([attempt, sleep(headStartMs, round.ended.signal)]);
+    }
+    await Promise.race([Promise.all(attempts), sleep(timeoutMs, round.ended.signal)]);
+    round.ended.abort();
+    for (const connection of round.opened)
+      if (connection !== round.winner?.connection) connection.destroy(new Error("abandoned"));
+    return round.winner;
+  }
+
+  async #try(endpoint: string, round: Round): Promise<void> {
+    try {
+      const address = addressOf(endpoint, this.#options.hasTls);
+      const connection = new Connection(await dial(address, this.#options.dialSecure));
+      if (round.ended.signal.aborted) return connection.destroy(new Error("abandoned"));
+      round.opened.push(connection);
+      if (!(await connection.ready)) throw await connection.closed;
+      round.winner ??= { endpoint, address, connection };
+      this.#lastError = "";
+      round.ended.abort();
+    } catch (error) {
+      if (!round.ended.signal.aborted) this.#lastError = dialText(error as Error);
+    }
+  }
+}
+
+/** One pass over the endpoints. */
+interface Round {
+  winner: Connected | null;
+  readonly opened: Connection[];
+  readonly ended: AbortController;
+}
+
+/** Formats a connection error in Go's wording, which is what operators search for. */
+function dialText(error: Error): string {
+  // Node tries each address of a name, and reports all failures.
+  if (error instanceof AggregateError) return dialText(error.errors.at(-1) as Error);
+  const { code, syscall, address, port } = error as NodeJS.ErrnoException & { address?: string; port?: number };
+  if (error.message.startsWith("tls: ")) return `authentication handshake failed: ${error.message}`;
+  if (/^(EOF$|http2: )/.test(error.message)) return `error reading server preface: ${error.message}`;
+  if (syscall !== "connect" || address === undefined) return error.message;
+  const goMessages = { ECONNREFUSED: "connection refused", EHOSTUNREACH: "no route to host", ETIMEDOUT: "i/o timeout" };
+  const target =
+    port === undefined ? `unix ${address}` : `tcp ${address.includes(":") ? `[${address}]` : address}:${port}`;
+  return `dial ${target}: connect: ${goMessages[code as keyof typeof goMessages] ?? error.message}`;
+}

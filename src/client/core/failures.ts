@@ -1,0 +1,72 @@
+/** Classifies failed calls: whether the server may have executed the request, and whether a retry can help. */
+import {
+  ErrAuthOldRevision,
+  ErrInvalidAuthToken,
+  ErrNoLeader,
+  ErrNotSupportedForLearner,
+  ErrProposalDropped,
+  ErrTooManyRequests,
+  ErrUnhealthy,
+  errorOf,
+  EtcdError,
+  GrpcCode,
+} from "../../proto/errors/index.js";
+
+/** The call's deadline expired, while waiting either for a connection or for the response. */
+export class DeadlineError extends EtcdError {
+  /** `dialError` is the reason why no connection was available, if that is the case. */
+  constructor(dialError = "") {
+    const reason = `latest balancer error: connection error: desc = "transport: Error while dialing: ${dialError}"`;
+    super(GrpcCode.DeadlineExceeded, dialError === "" ? "context deadline exceeded" : reason);
+  }
+}
+
+export const canceled = (): EtcdError => errorOf(GrpcCode.Canceled, "context canceled");
+export const clientClosed = (): EtcdError => errorOf(GrpcCode.Canceled, "the client is closed");
+
+const unsent = new WeakSet<EtcdError>();
+
+/** Records that the request that failed with `error` never reached the server's application. */
+export function markUnsent(error: EtcdError): EtcdError {
+  unsent.add(error);
+  return error;
+}
+
+/** Returns whether the server rejected a token that has expired or predates a change of permissions. */
+export function isStaleToken(error: unknown): boolean {
+  return error instanceof ErrInvalidAuthToken || error instanceof ErrAuthOldRevision;
+}
+
+export function isUnavailable(error: unknown): boolean {
+  return error instanceof EtcdError && error.code === GrpcCode.Unavailable;
+}
+
+/** Returns whether the member rejected the request without executing it, and another member may accept it. */
+export function isMisdirected(error: EtcdError): boolean {
+  return [ErrNoLeader, ErrNotSupportedForLearner, ErrProposalDropped].some((known) => error instanceof known);
+}
+
+/** Returns whether a stream that failed with `error` may work if it is opened again, possibly on another member. */
+export function isTransient(error: EtcdError): boolean {
+  return inconclusiveCodes.includes(error.code) || isMisdirected(error);
+}
+
+export function wasUnsent(error: EtcdError): boolean {
+  return unsent.has(error);
+}
+
+/** Codes that do not say what became of the request. The others report the server's decision about it. */
+const inconclusiveCodes: readonly GrpcCode[] = [
+  GrpcCode.Canceled,
+  GrpcCode.Unknown,
+  GrpcCode.DeadlineExceeded,
+  GrpcCode.Internal,
+  GrpcCode.Unavailable,
+];
+
+/** Returns whether a write that failed with `error` may have been applied, or may still be. */
+export function isOutcomeUnknown(error: EtcdError): boolean {
+  if (unsent.has(error) || isMisdirected(error)) return false;
+  if ([ErrTooManyRequests, ErrUnhealthy].some((known) => error instanceof known)) return false;
+  return inconclusiveCodes.includes(error.code);
+}

@@ -1,0 +1,211 @@
+/**
+ * A client's HTTP/2 connection, reduced to what gRPC needs. It replaces node:http2, whose stream objects cost several
+ * times as much CPU as the rest of a call, and whose behavior differs between Node.js, Bun and Deno.
+ */
+import type { Socket } from "node:net";
+import { errorOf, GrpcCode, type EtcdError } from "../../../proto/errors/index.js";
+import { markUnsent } from "../failures.js";
+import { readingFailed } from "../grpc-messages.js";
+import { Call, receiveWindowBytes, type CallListener, type CallOwner } from "./call.js";
+import { FrameReader, type FrameHandler } from "./frame-reader.js";
+import { connectionPreface, defaultWindowBytes, Flag, FrameType, FrameWriter, ResetCode, Setting } from "./frames.js";
+import type { ResponseStatus } from "./hpack.js";
+
+/** The connection's window is replenished on receipt, so that a paused call does not hold up the others. */
+const connectionWindowBytes = 16 << 20;
+const streamIdMax = 2 ** 31 - 1;
+const settingBytes = 6;
+const pingBytes = 8;
+
+function settingsPayload(settings: readonly (readonly [id: number, value: number])[]): Buffer {
+  const payload = Buffer.alloc(settings.length * settingBytes);
+  settings.forEach(([id, value], i) => payload.writeUInt32BE(value, payload.writeUInt16BE(id, i * settingBytes)));
+  return payload;
+}
+
+const draining = (): EtcdError => markUnsent(errorOf(GrpcCode.Unavailable, "the connection is draining"));
+
+export class Connection implements CallOwner, FrameHandler {
+  readonly writer: FrameWriter;
+  sendWindow = defaultWindowBytes;
+  readonly blocked = new Set<Call>();
+  /**
+   * Resolves to true when the server's SETTINGS frame arrives, or to false if the connection closes first. A TCP
+   * connection alone proves nothing: the kernel accepts connections for a hung process, and a load balancer accepts
+   * them for a dead one.
+   */
+  readonly ready: Promise<boolean>;
+  /** Resolves to the reason when the connection has closed. */
+  readonly closed: Promise<Error>;
+  /** Total bytes received. */
+  bytesRead = 0;
+  readonly #socket: Socket;
+  readonly #calls = new Map<number, Call>();
+  /** Calls that wait for the server's limit on concurrent streams. */
+  readonly #queued = new Set<Call>();
+  #state: "connecting" | "open" | "draining" | "closed" = "connecting";
+  #nextStreamId = 1;
+  #streamsMax = Infinity;
+  #streamWindowBytes = defaultWindowBytes;
+  #unacknowledgedBytes = 0;
+  #resolveReady!: (isReady: boolean) => void;
+  #resolveClosed!: (reason: Error) => void;
+
+  /** The socket may still be connecting. */
+  constructor(socket: Socket) {
+    this.#socket = socket;
+    this.writer = new FrameWriter(socket);
+    this.ready = new Promise((resolve) => (this.#resolveReady = resolve));
+    this.closed = new Promise((resolve) => (this.#resolveClosed = resolve));
+    const reader = new FrameReader(this);
+    socket.on("data", (chunk: Buffer) => {
+      this.bytesRead += chunk.length;
+      try {
+        reader.read(chunk);
+      } catch (error) {
+        this.destroy(error as Error);
+      }
+    });
+    socket.on("error", (error) => this.destroy(error));
+    for (const event of ["end", "close"]) socket.on(event, () => this.destroy(new Error("EOF")));
+    socket.write(connectionPreface, "latin1");
+    const settings = settingsPayload([
+      [Setting.EnablePush, 0],
+      [Setting.InitialWindowSize, receiveWindowBytes],
+    ]);
+    this.writer.frame(FrameType.Settings, 0, 0, settings);
+    this.writer.numberFrame(FrameType.WindowUpdate, 0, connectionWindowBytes - defaultWindowBytes);
+  }
+
+  /** Whether new calls may be started. */
+  get isUsable(): boolean {
+    return this.#state === "open" || this.#state === "connecting";
+  }
+
+  get hasCalls(): boolean {
+    return this.#calls.size > 0;
+  }
+
+  /** Starts a call with an encoded header block. The connection must be usable. */
+  call(headers: Uint8Array, listener: CallListener, responseBytesMax: number): Call {
+    const call = new Call(this, headers, listener, responseBytesMax);
+    if (this.#calls.size < this.#streamsMax) this.#start(call);
+    else this.#queued.add(call);
+    return call;
+  }
+
+  /** Sends a ping. Its acknowledgment increases `bytesRead`. */
+  ping(): void {
+    this.writer.frame(FrameType.Ping, 0, 0, new Uint8Array(pingBytes));
+  }
+
+  /** Accepts no more calls, and closes once those in flight have ended. */
+  drain(): void {
+    if (!this.isUsable) return;
+    this.#state = "draining";
+    for (const call of this.#queued) call.fail(draining());
+    this.#closeIfDrained();
+  }
+
+  /** Closes at once. Calls in flight fail with the result of `callError`. */
+  destroy(reason: Error, callError = (): EtcdError => readingFailed(reason.message)): void {
+    if (this.#state === "closed") return;
+    this.#state = "closed";
+    this.writer.flush();
+    this.#socket.destroy();
+    this.#resolveReady(false);
+    this.#resolveClosed(reason);
+    for (const call of [...this.#queued, ...this.#calls.values()]) call.fail(callError());
+  }
+
+  remove(call: Call): void {
+    if (call.id === 0) return void this.#queued.delete(call);
+    this.#calls.delete(call.id);
+    if (this.blocked.size > 0) this.blocked.delete(call);
+    if (this.#queued.size > 0) this.#startQueued();
+    if (this.#calls.size > 0) return;
+    // An idle connection does not keep the process alive.
+    this.#socket.unref();
+    this.#closeIfDrained();
+  }
+
+  handleData(streamId: number, data: Buffer, windowBytes: number, isLast: boolean): void {
+    this.#unacknowledgedBytes += windowBytes;
+    if (this.#unacknowledgedBytes >= connectionWindowBytes / 4) {
+      this.writer.numberFrame(FrameType.WindowUpdate, 0, this.#unacknowledgedBytes);
+      this.#unacknowledgedBytes = 0;
+    }
+    this.#calls.get(streamId)?.handleData(data, windowBytes, isLast);
+  }
+
+  handleHeaders(streamId: number, status: ResponseStatus, isLast: boolean): void {
+    this.#calls.get(streamId)?.handleHeaders(status, isLast);
+  }
+
+  handleControl(type: number, flags: number, streamId: number, payload: Buffer): void {
+    const isAck = (flags & Flag.Ack) !== 0;
+    if (type === FrameType.Settings && !isAck) this.#handleSettings(payload);
+    else if (type === FrameType.Ping && !isAck) this.writer.frame(FrameType.Ping, Flag.Ack, 0, payload);
+    else if (type === FrameType.WindowUpdate) this.#handleWindowUpdate(streamId, payload.readUInt32BE() & 0x7fffffff);
+    else if (type === FrameType.Reset) this.#handleReset(streamId, payload.readUInt32BE());
+    else if (type === FrameType.GoAway) this.#handleGoAway(payload.readUInt32BE() & 0x7fffffff);
+    else if (type === FrameType.PushPromise) throw new Error("http2: unexpected PUSH_PROMISE");
+  }
+
+  #handleSettings(payload: Buffer): void {
+    this.writer.begin(FrameType.Settings, Flag.Ack, 0, 0);
+    for (let at = 0; at < payload.length; at += settingBytes) {
+      const [id, value] = [payload.readUInt16BE(at), payload.readUInt32BE(at + 2)];
+      if (id === Setting.MaxConcurrentStreams) this.#streamsMax = value;
+      if (id !== Setting.InitialWindowSize) continue;
+      for (const call of this.#calls.values()) call.growSendWindow(value - this.#streamWindowBytes);
+      this.#streamWindowBytes = value;
+    }
+    this.#startQueued();
+    if (this.#state !== "connecting") return;
+    this.#state = "open";
+    if (!this.hasCalls) this.#socket.unref();
+    this.#resolveReady(true);
+  }
+
+  #handleWindowUpdate(streamId: number, bytes: number): void {
+    if (streamId !== 0) return this.#calls.get(streamId)?.growSendWindow(bytes);
+    this.sendWindow += bytes;
+    for (const call of this.blocked) {
+      if (this.sendWindow <= 0) break;
+      call.flush();
+    }
+  }
+
+  #handleReset(streamId: number, code: number): void {
+    const error = readingFailed(`stream terminated by RST_STREAM with error code: ${code}`);
+    this.#calls.get(streamId)?.fail(code === ResetCode.RefusedStream ? markUnsent(error) : error);
+  }
+
+  /** The server has not processed the streams after `lastStreamId`, and never will. */
+  #handleGoAway(lastStreamId: number): void {
+    this.drain();
+    for (const call of this.#calls.values()) if (call.id > lastStreamId) call.fail(draining());
+  }
+
+  #start(call: Call): void {
+    const id = this.#nextStreamId;
+    this.#nextStreamId += 2;
+    if (this.#calls.size === 0) this.#socket.ref();
+    this.#calls.set(id, call);
+    call.start(id, this.#streamWindowBytes);
+    if (this.#nextStreamId > streamIdMax) this.drain();
+  }
+
+  #startQueued(): void {
+    for (const call of this.#queued) {
+      if (this.#state !== "open" || this.#calls.size >= this.#streamsMax) return;
+      this.#queued.delete(call);
+      this.#start(call);
+    }
+  }
+
+  #closeIfDrained(): void {
+    if (this.#state === "draining" && this.#calls.size === 0) this.destroy(new Error("the connection is drained"));
+  }
+}

@@ -1,0 +1,86 @@
+/** Runs any number of watches on one stream, which is open while there are any, and replaced when it fails. */
+import { decodeWatchResponse, type ResponseHeader } from "../../proto/index.js";
+import type { Channel } from "./channel.js";
+import type { GrpcStream } from "./grpc-stream.js";
+import { superviseStream, type StreamPolicy } from "./supervise-stream.js";
+import { tokenErrorOf, WatchStream, type WatchReceiver } from "./watch-stream.js";
+
+export interface MultiplexedWatch extends WatchReceiver {
+  readonly key: Uint8Array | undefined;
+  /** Ends the watch. It must remove itself from the multiplexer. */
+  fail(error: unknown): void;
+}
+
+interface WatchPolicy extends StreamPolicy {
+  /** Interval of progress requests. They advance idle watches, which could otherwise not resume after a compaction. */
+  readonly progressEveryMs?: number;
+  /** Called before watches are created on a stream, with a key that one of them covers. */
+  beforeCreate?(key: Uint8Array | undefined, isReplacement: boolean, signal: AbortSignal): Promise<void>;
+  /** Called for each response as it arrives. */
+  onHeader?(header: ResponseHeader | undefined): void;
+}
+
+export class WatchMultiplexer {
+  readonly #channel: Channel;
+  readonly #policy: WatchPolicy;
+  readonly #watches = new Set<MultiplexedWatch>();
+  /** Null while there are no watches. */
+  #running: AbortController | null = null;
+  #stream: WatchStream | null = null;
+
+  constructor(channel: Channel, policy: WatchPolicy) {
+    this.#channel = channel;
+    this.#policy = policy;
+  }
+
+  add(watch: MultiplexedWatch): void {
+    this.#watches.add(watch);
+    this.#stream?.add(watch);
+    if (this.#running !== null) return;
+    const { signal } = (this.#running = new AbortController());
+    const serve = (stream: GrpcStream, isReplacement: boolean): Promise<void> =>
+      this.#serve(stream, isReplacement, signal);
+    superviseStream(this.#channel, "/etcdserverpb.Watch/Watch", this.#policy, signal, serve).catch((error: unknown) => {
+      if (!signal.aborted) for (const each of Array.from(this.#watches)) each.fail(error);
+    });
+  }
+
+  remove(watch: MultiplexedWatch): void {
+    if (!this.#watches.delete(watch)) return;
+    if (this.#watches.size > 0) return this.#stream?.remove(watch);
+    this.#running?.abort();
+    this.#running = this.#stream = null;
+  }
+
+  requestProgress(): void {
+    this.#stream?.requestProgress();
+  }
+
+  async #serve(grpcStream: GrpcStream, isReplacement: boolean, signal: AbortSignal): Promise<void> {
+    const { progressEveryMs } = this.#policy;
+    await this.#policy.beforeCreate?.(this.#watches.values().next().value?.key, isReplacement, signal);
+    if (signal.aborted) return;
+    const stream = (this.#stream = new WatchStream(grpcStream));
+    const requestProgress = (): void => {
+      // etcd's gRPC proxy logs an error for each progress request.
+      if (stream.acceptsIds) stream.requestProgress();
+    };
+    const timer = progressEveryMs === undefined ? undefined : setInterval(requestProgress, progressEveryMs).unref();
+    try {
+      for (const watch of this.#watches) stream.add(watch);
+      for await (const message of grpcStream.messages()) {
+        if (signal.aborted) return;
+        // Copy the message, or a buffered event would keep the socket's whole chunk in memory.
+        const response = decodeWatchResponse(new Uint8Array(message));
+        // The server checks the stream's token for each new watch. Only a new stream can carry a new token.
+        const tokenError = response.canceled && this.#channel.hasUser ? tokenErrorOf(response) : undefined;
+        if (tokenError !== undefined) throw tokenError;
+        this.#policy.onHeader?.(response.header);
+        stream.handle(response);
+      }
+    } finally {
+      clearInterval(timer);
+      if (this.#stream === stream) this.#stream = null;
+    }
+  }
+}

@@ -1,0 +1,160 @@
+/** The Maintenance service, and compaction. */
+import { Buffer } from "node:buffer";
+import * as proto from "../../../proto/index.js";
+import { Channel, onAbort, type ChannelOptions } from "../../core/index.js";
+import type { Alarm, HistoryHash, Maintenance, MemberStatus } from "../api/admin.js";
+import type { Abortable, CallOptions } from "../api/common.js";
+import { checkId, checkInteger } from "../arguments.js";
+import { checkEndpoint } from "../channel-options.js";
+import { ClosedError, EtcdError } from "../errors.js";
+import { HistoryMonitor } from "../history-monitor.js";
+import { method, revisionOf, Rpc } from "../rpc.js";
+
+const status = method("Maintenance/Status", proto.encodeStatusRequest, proto.decodeStatusResponse);
+const defragment = method("Maintenance/Defragment", proto.encodeDefragmentRequest, proto.decodeDefragmentResponse);
+const hashKv = method("Maintenance/HashKV", proto.encodeHashKVRequest, proto.decodeHashKVResponse);
+const alarm = method("Maintenance/Alarm", proto.encodeAlarmRequest, proto.decodeAlarmResponse);
+const moveLeader = method("Maintenance/MoveLeader", proto.encodeMoveLeaderRequest, proto.decodeMoveLeaderResponse);
+const downgrade = method("Maintenance/Downgrade", proto.encodeDowngradeRequest, proto.decodeDowngradeResponse);
+const compact = method("KV/Compact", proto.encodeCompactionRequest, proto.decodeCompactionResponse);
+
+const { VALIDATE, ENABLE, CANCEL } = proto.DowngradeAction;
+const downgradeActions = { validate: VALIDATE, enable: ENABLE, cancel: CANCEL };
+const digestBytes = 32;
+
+export class MaintenanceCalls implements Maintenance {
+  readonly #rpc: Rpc;
+  readonly #settings: ChannelOptions;
+
+  constructor(rpc: Rpc, settings: ChannelOptions) {
+    this.#rpc = rpc;
+    this.#settings = settings;
+  }
+
+  async status(endpoint: string, options: CallOptions = {}): Promise<MemberStatus> {
+    const response = await this.#at(endpoint, options, (rpc) => rpc.call(status, {}, "local", options));
+    const { header, leader, isLearner, version, raftTerm, raftIndex, raftAppliedIndex, errors } = response;
+    return {
+      clusterId: header?.clusterId ?? 0n,
+      memberId: header?.memberId ?? 0n,
+      leaderId: leader === 0n ? undefined : leader,
+      isLearner,
+      version,
+      revision: revisionOf(response),
+      raftTerm,
+      raftIndex,
+      raftAppliedIndex,
+      dbBytes: response.dbSize,
+      dbBytesInUse: response.dbSizeInUse,
+      dbBytesQuota: response.dbSizeQuota === 0 ? undefined : response.dbSizeQuota,
+      errors,
+    };
+  }
+
+  async compact(
+    revision: number,
+    options: CallOptions & { readonly physical?: boolean | undefined } = {},
+  ): Promise<void> {
+    const request = { revision: checkInteger("revision", revision ?? 0, 1), physical: options.physical };
+    await this.#rpc.call(compact, request, "write", options);
+  }
+
+  async defragment(endpoint: string, options: CallOptions = {}): Promise<void> {
+    const patient = { signal: options.signal, timeoutMs: options.timeoutMs ?? Infinity };
+    await this.#at(endpoint, options, (rpc) => rpc.call(defragment, {}, "localWrite", patient));
+  }
+
+  async hash(
+    endpoint: string,
+    options: CallOptions & { readonly revision?: number | undefined } = {},
+  ): Promise<HistoryHash> {
+    const request = { revision: checkInteger("revision", options.revision, 1) };
+    const response = await this.#at(endpoint, options, (rpc) => rpc.call(hashKv, request, "local", options));
+    const revision = response.hashRevision || (options.revision ?? revisionOf(response));
+    return { hash: response.hash, revision, compactRevision: Math.max(0, response.compactRevision) };
+  }
+
+  async alarms(options?: CallOptions): Promise<Alarm[]> {
+    const { alarms } = await this.#rpc.call(alarm, { action: proto.AlarmAction.GET }, "repeatable", options);
+    return alarms.map((each) => ({
+      memberId: each.memberID,
+      type: each.alarm === proto.AlarmType.NOSPACE ? "NOSPACE" : "CORRUPT",
+    }));
+  }
+
+  async disarm({ memberId, type }: Alarm, options?: CallOptions): Promise<void> {
+    if (type !== "NOSPACE" && type !== "CORRUPT") throw new TypeError(`unknown alarm type ${JSON.stringify(type)}`);
+    const memberID = checkId("the member ID", memberId);
+    await this.#rpc.call(
+      alarm,
+      { action: proto.AlarmAction.DEACTIVATE, memberID, alarm: proto.AlarmType[type] },
+      "write",
+      options,
+    );
+  }
+
+  async moveLeader(endpoint: string, to: bigint, options: CallOptions = {}): Promise<void> {
+    const request = { targetID: checkId("the member ID", to) };
+    await this.#at(endpoint, options, (rpc) => rpc.call(moveLeader, request, "write", options));
+  }
+
+  async downgrade(action: "validate" | "enable" | "cancel", version: string, options?: CallOptions): Promise<void> {
+    if (!Object.hasOwn(downgradeActions, action)) throw new TypeError(`unknown action ${JSON.stringify(action)}`);
+    await this.#rpc.call(downgrade, { action: downgradeActions[action], version }, "write", options);
+  }
+
+  async *snapshot({ signal }: Abortable = {}): AsyncGenerator<Uint8Array> {
+    const hash = (await import("node:crypto")).createHash("sha256");
+    // The digest is the last 32 bytes of the stream, and may span messages.
+    let tail = Buffer.alloc(0);
+    for await (const message of this.#stream("/etcdserverpb.Maintenance/Snapshot", signal)) {
+      const { blob } = proto.decodeSnapshotResponse(message);
+      tail = Buffer.concat([tail, blob]);
+      const contentBytes = Math.max(0, tail.length - digestBytes);
+      hash.update(tail.subarray(0, contentBytes));
+      tail = tail.subarray(contentBytes);
+      yield blob;
+    }
+    if (!tail.equals(hash.digest())) throw new EtcdError("DataLoss", "the snapshot does not match its SHA-256 digest");
+  }
+
+  /** Yields the responses of a server-streaming method whose request is empty. */
+  async *#stream(path: string, signal: AbortSignal | undefined): AsyncGenerator<Uint8Array> {
+    const { channel } = this.#rpc;
+    let detach: (() => void) | undefined;
+    try {
+      await channel.connect({ deadline: this.#rpc.deadline({}), signal });
+      const stream = await channel.open(path, { signal });
+      detach = onAbort(signal, () => stream.cancel());
+      stream.send(new Uint8Array());
+      stream.end();
+      yield* stream.messages();
+    } catch (error) {
+      throw this.#rpc.publicError(error, signal);
+    } finally {
+      detach?.();
+    }
+  }
+
+  /** Runs `use` with a connection to one member. It has the client's token, which is valid on every member. */
+  async #at<R>(endpoint: string, options: CallOptions, use: (rpc: Rpc) => Promise<R>): Promise<R> {
+    const { closed, token } = this.#rpc.channel;
+    if (closed.aborted) throw new ClosedError("client");
+    const channel = new Channel({
+      ...this.#settings,
+      token,
+      endpoints: [checkEndpoint(endpoint, this.#settings.hasTls)],
+    });
+    const rpc = new Rpc(channel, new HistoryMonitor(() => {}), this.#rpc.timeoutMs);
+    const detach = onAbort(closed, () => channel.close());
+    try {
+      await channel.connect({ deadline: rpc.deadline(options), signal: options.signal });
+      return await use(rpc);
+    } catch (error) {
+      throw rpc.publicError(error, options.signal);
+    } finally {
+      detach();
+      channel.close();
+    }
+  }
+}

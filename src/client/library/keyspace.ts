@@ -1,0 +1,147 @@
+/** The operations on the keys under a prefix. */
+import type { Abortable, CallOptions, Codec, KeyRange } from "./api/common.js";
+import type { Barrier, Leader, Queue, ServiceEndpoint, Session, SessionOptions } from "./api/coordination.js";
+import type * as api from "./api/keyspace.js";
+import { checkInteger, checkNames } from "./arguments.js";
+import { text } from "./codecs.js";
+import type { Context } from "./context.js";
+import { PagedListing } from "./listing.js";
+import { MapView } from "./live-view.js";
+import { transact } from "./optimistic-transaction.js";
+import { KeyBarrier } from "./recipes/barriers.js";
+import { observeLeader, readLeader } from "./recipes/election.js";
+import { WorkQueue } from "./recipes/queue.js";
+import { endpointCodec } from "./recipes/services.js";
+import { SessionLease } from "./recipes/session-lease.js";
+import { LeasedSession } from "./recipes/session.js";
+import { kv, revisionOf } from "./rpc.js";
+import { rangeNames, type Scope } from "./scope.js";
+import { Draft, TransactionBuilder } from "./transaction.js";
+import { listUsage } from "./usage.js";
+import { RevisionWatcher } from "./watcher.js";
+
+const callNames = ["signal", "timeoutMs"];
+const readNames = [...callNames, "revision", "serializable"];
+const putNames = [...callNames, "lease"];
+const listNames = [...readNames, ...rangeNames, "limit", "pageSize"];
+const watchNames = ["signal", "key", ...rangeNames, "from", "previous", "bufferBytes"];
+
+export class PrefixKeyspace<T> implements api.Keyspace<T> {
+  readonly #context: Context;
+  readonly #scope: Scope<T>;
+
+  constructor(context: Context, scope: Scope<T>) {
+    this.#context = context;
+    this.#scope = scope;
+  }
+
+  prefix(prefix: string): api.Keyspace<T>;
+  prefix<U>(prefix: string, codec: Codec<U>): api.Keyspace<U>;
+  prefix(prefix: string, codec: Codec<unknown> = this.#scope.codec): api.Keyspace<unknown> {
+    return new PrefixKeyspace(this.#context, this.#scope.nested(prefix, codec));
+  }
+
+  async get(key: string, options: api.ReadOptions = {}): Promise<api.Entry<T> | undefined> {
+    checkNames("get", options, readNames);
+    const revision = checkInteger("revision", options.revision, 1);
+    const request = { key: this.#scope.key(key), revision, serializable: options.serializable };
+    const [found] = (await this.#context.rpc.range(request, options)).kvs;
+    return found && this.#scope.entry(found);
+  }
+
+  async put(key: string, value: T, options: CallOptions & api.PutOptions = {}): Promise<number> {
+    checkNames("put", options, putNames);
+    return revisionOf(
+      await this.#context.rpc.call(kv.put, this.#scope.putRequest(key, value, options), "write", options),
+    );
+  }
+
+  async delete(key: string, options: CallOptions = {}): Promise<boolean> {
+    checkNames("delete", options, callNames);
+    return (await this.#context.rpc.call(kv.deleteRange, { key: this.#scope.key(key) }, "write", options)).deleted > 0;
+  }
+
+  async deleteAll(range: KeyRange, options?: CallOptions): Promise<number> {
+    return (await this.#context.rpc.call(kv.deleteRange, this.#scope.explicitRange(range), "write", options)).deleted;
+  }
+
+  async count(options: KeyRange & api.ReadOptions = {}): Promise<number> {
+    checkNames("count", options, [...readNames, ...rangeNames]);
+    const revision = checkInteger("revision", options.revision, 1);
+    const request = { ...this.#scope.range(options), revision, serializable: options.serializable, countOnly: true };
+    return (await this.#context.rpc.range(request, options)).count;
+  }
+
+  list(options: api.ListOptions = {}): api.Listing<api.Entry<T>> {
+    checkNames("list", options, listNames);
+    return new PagedListing(this.#context.rpc, this.#scope.range(options), options, (found) =>
+      this.#scope.entry(found),
+    );
+  }
+
+  keys(options: api.ListOptions = {}): api.Listing<api.KeyInfo> {
+    checkNames("keys", options, listNames);
+    const request = { ...this.#scope.range(options), keysOnly: true };
+    return new PagedListing(this.#context.rpc, request, options, (found) => this.#scope.keyInfo(found));
+  }
+
+  usage(options: api.UsageOptions = {}): AsyncIterable<api.PrefixUsage> {
+    checkNames("usage", options, [...callNames, "prefix", "separator"]);
+    return listUsage(this.#context.rpc, this.#scope, options);
+  }
+
+  atomic(): api.Transaction<T> {
+    const scopeOf = <U>(keyspace: api.Keyspace<U>): Scope<U> => {
+      if (keyspace instanceof PrefixKeyspace && keyspace.#context === this.#context) return keyspace.#scope as Scope<U>;
+      throw new TypeError("a transaction can span only keyspaces of the same client");
+    };
+    return new TransactionBuilder<T, never>(new Draft(this.#context.rpc, scopeOf), this.#scope);
+  }
+
+  transact<R>(body: (transaction: api.OptimisticTransaction<T>) => R | Promise<R>, options?: CallOptions): Promise<R> {
+    return transact(this.#context.rpc, this.#scope, body, options);
+  }
+
+  watch(options: api.WatchOptions = {}): api.Watcher<T> {
+    checkNames("watch", options, watchNames);
+    checkInteger("bufferBytes", options.bufferBytes, 1);
+    const startRevision = checkInteger("from", options.from, 1);
+    const span = options.key === undefined ? this.#scope.range(options) : this.#scope.keyOrRange(options);
+    return new RevisionWatcher(
+      this.#context,
+      this.#scope,
+      { ...span, startRevision, prevKv: options.previous },
+      options,
+    );
+  }
+
+  async live(options: KeyRange & Abortable = {}): Promise<api.LiveView<T>> {
+    checkNames("live", options, ["signal", ...rangeNames]);
+    return MapView.open<T>(this.#context, this.#scope, this.#scope.range(options), options.signal);
+  }
+
+  async session(options: SessionOptions = {}): Promise<Session> {
+    return new LeasedSession(this.#context, this.#scope, await SessionLease.grant(this.#context, options));
+  }
+
+  async leader(election: string, options?: CallOptions): Promise<Leader | undefined> {
+    return readLeader(this.#context, this.#scope.named(election, text), options);
+  }
+
+  observeLeader(election: string, { signal }: Abortable = {}): AsyncIterable<Leader | undefined> {
+    return observeLeader(this.#context, this.#scope.named(election, text), signal);
+  }
+
+  async discover(service: string, { signal }: Abortable = {}): Promise<api.LiveView<ServiceEndpoint>> {
+    const instances = this.#scope.named(service, endpointCodec);
+    return MapView.open(this.#context, instances, instances.range(), signal);
+  }
+
+  barrier(name: string): Barrier {
+    return new KeyBarrier(this.#context, this.#scope.key(name));
+  }
+
+  queue(name: string): Queue<T> {
+    return new WorkQueue(this.#context, this.#scope.named(name, this.#scope.codec));
+  }
+}

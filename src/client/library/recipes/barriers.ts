@@ -1,0 +1,66 @@
+/**
+ * Barriers. A single barrier is one key, as in clientv3's recipe. A double barrier counts the keys under
+ * "name/waiters/" at every revision since a participant's own write, so a slow participant does not miss its turn.
+ */
+import { LinkedAbortController } from "../../core/index.js";
+import type { Abortable, CallOptions } from "../api/common.js";
+import type { Barrier, BarrierParticipant, Session } from "../api/coordination.js";
+import { checkInteger } from "../arguments.js";
+import type { Context } from "../context.js";
+import { untilCount } from "../follow.js";
+import { kv } from "../rpc.js";
+import type { Scope } from "../scope.js";
+import { createdAt, putOp } from "../txn-parts.js";
+import { SessionKey } from "./session-key.js";
+import type { SessionLease } from "./session-lease.js";
+
+export class KeyBarrier implements Barrier {
+  readonly #context: Context;
+  readonly #key: Uint8Array;
+
+  constructor(context: Context, key: Uint8Array) {
+    this.#context = context;
+    this.#key = key;
+  }
+
+  async hold(options: CallOptions & { readonly lease?: Session | undefined } = {}): Promise<boolean> {
+    const key = this.#key;
+    const request = { compare: [createdAt(key, 0)], success: [putOp({ key, lease: options.lease?.id })] };
+    return (await this.#context.rpc.call(kv.txn, request, "write", options)).succeeded;
+  }
+
+  async release(options?: CallOptions): Promise<void> {
+    await this.#context.rpc.call(kv.deleteRange, { key: this.#key }, "write", options);
+  }
+
+  wait({ signal }: Abortable = {}): Promise<void> {
+    return untilCount(this.#context, { key: this.#key }, (count) => count === 0, { signal });
+  }
+}
+
+export async function enterBarrier(
+  context: Context,
+  lease: SessionLease,
+  waiters: Scope<unknown>,
+  count: number,
+  options: Abortable,
+): Promise<BarrierParticipant> {
+  checkInteger("count", count ?? 0, 1);
+  const span = waiters.range();
+  const own = new SessionKey(context, lease, waiters.prefix);
+  await own.createAndWait(new Uint8Array(), options.signal, (signal) =>
+    untilCount(context, span, (entered) => entered >= count, { signal, revision: own.revision }),
+  );
+  const close = async (): Promise<void> => void (await own.close());
+  const leave = async ({ signal }: Abortable = {}): Promise<void> => {
+    const revision = await own.close();
+    const interrupted = new LinkedAbortController(signal, lease.signal);
+    try {
+      interrupted.signal.throwIfAborted();
+      await untilCount(context, span, (remaining) => remaining === 0, { signal: interrupted.signal, revision });
+    } finally {
+      interrupted.detach();
+    }
+  };
+  return { leave, close, [Symbol.asyncDispose]: close };
+}

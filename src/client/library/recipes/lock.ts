@@ -1,0 +1,110 @@
+/**
+ * Locks and leadership, compatible with clientv3's concurrency package. Each contender creates a key under "name/", and
+ * waits until no conflicting key with a lower create revision is left. It watches only the last of those, so a release
+ * wakes one waiter.
+ */
+import { SortOrder, SortTarget, type KeyValue } from "../../../proto/index.js";
+import type { CallOptions } from "../api/common.js";
+import type { Leadership } from "../api/coordination.js";
+import { text } from "../codecs.js";
+import type { Context } from "../context.js";
+import { SessionLostError } from "../errors.js";
+import { untilDeleted } from "../follow.js";
+import { persistently } from "../persistently.js";
+import { kv, revisionOf } from "../rpc.js";
+import type { Scope, Span } from "../scope.js";
+import { createdAt, putOp, rangeOp, rangesOf } from "../txn-parts.js";
+import { SessionKey } from "./session-key.js";
+import type { SessionLease } from "./session-lease.js";
+
+export interface LockRequest {
+  /** The scope of the keys under "name/". */
+  readonly queue: Scope<unknown>;
+  readonly mode: "exclusive" | "shared" | "try";
+  readonly value: string;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** As in clientv3's RWMutex recipe. "0" is the character after "/". */
+const readerPrefix = "read/";
+const afterReaders = "read0";
+
+export class HeldLock implements Leadership {
+  readonly key: string;
+  readonly #context: Context;
+  readonly #own: SessionKey;
+
+  private constructor(context: Context, own: SessionKey) {
+    this.key = own.key;
+    this.#context = context;
+    this.#own = own;
+  }
+
+  /** Returns undefined only in the mode "try". */
+  static async acquire(context: Context, lease: SessionLease, request: LockRequest): Promise<HeldLock | undefined> {
+    const { queue, mode, value } = request;
+    const isShared = mode === "shared";
+    const conflicts = isShared
+      ? [queue.range({ end: readerPrefix }), queue.range({ start: afterReaders })]
+      : [queue.range()];
+    const encoded = text.encode(value);
+    const lock = new HeldLock(context, new SessionKey(context, lease, queue.prefix + (isShared ? readerPrefix : "")));
+    const isAcquired = await lock.#own.createAndWait(encoded, request.signal, async (signal) => {
+      for (;;) {
+        const { last, revision } = await persistently(signal, () => lock.#findPredecessor(conflicts, signal));
+        if (last === undefined || mode === "try") return last === undefined;
+        await untilDeleted(context, last.key, revision, signal);
+      }
+    });
+    if (isAcquired) return lock;
+    await lock.close();
+    return undefined;
+  }
+
+  get fence(): number {
+    return this.#own.revision;
+  }
+
+  get signal(): AbortSignal {
+    return this.#own.signal;
+  }
+
+  async proclaim(value: string, options?: CallOptions): Promise<void> {
+    this.signal.throwIfAborted();
+    const key = this.#own.bytes;
+    const success = [putOp({ key, value: text.encode(value), ignoreLease: true })];
+    const response = await this.#context.rpc.call(
+      kv.txn,
+      { compare: [createdAt(key, this.fence)], success },
+      "write",
+      options,
+    );
+    if (!response.succeeded) throw this.#lost();
+  }
+
+  async close(): Promise<void> {
+    await this.#own.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** Finds the last conflicting key ahead of this one, at a revision at which this one still exists. */
+  async #findPredecessor(
+    conflicts: readonly Span[],
+    signal: AbortSignal,
+  ): Promise<{ last: KeyValue | undefined; revision: number }> {
+    const order = { sortTarget: SortTarget.CREATE, sortOrder: SortOrder.DESCEND, limit: 1, keysOnly: true };
+    const success = conflicts.map((span) => rangeOp({ ...span, ...order, maxCreateRevision: this.fence - 1 }));
+    const compare = [createdAt(this.#own.bytes, this.fence)];
+    const response = await this.#context.rpc.call(kv.txn, { compare, success }, "repeatable", { signal });
+    if (!response.succeeded) throw this.#lost();
+    const found = rangesOf(response).flatMap(({ kvs }) => kvs);
+    return { last: found.sort((a, b) => b.createRevision - a.createRevision)[0], revision: revisionOf(response) };
+  }
+
+  #lost(): SessionLostError {
+    return new SessionLostError(`the key ${JSON.stringify(this.key)} was deleted`);
+  }
+}

@@ -1,0 +1,103 @@
+/** A session: a renewed lease, and the entry point of the recipes that depend on one. */
+import { LinkedAbortController } from "../../core/index.js";
+import type { Abortable, CallOptions, Closable } from "../api/common.js";
+import type { BarrierParticipant, Leadership, Lock, ServiceEndpoint, Session } from "../api/coordination.js";
+import { checkNames } from "../arguments.js";
+import { bytes } from "../codecs.js";
+import type { Context } from "../context.js";
+import type { Scope } from "../scope.js";
+import { enterBarrier } from "./barriers.js";
+import { HeldLock, type LockRequest } from "./lock.js";
+import { endpointCodec, register } from "./services.js";
+import type { SessionLease } from "./session-lease.js";
+
+export class LeasedSession implements Session {
+  readonly id: bigint;
+  readonly ttl: number;
+  readonly #context: Context;
+  readonly #scope: Scope<unknown>;
+  readonly #lease: SessionLease;
+
+  constructor(context: Context, scope: Scope<unknown>, lease: SessionLease) {
+    this.id = lease.id;
+    this.ttl = lease.ttl;
+    this.#context = context;
+    this.#scope = scope;
+    this.#lease = lease;
+    context.resources.add(this);
+    lease.signal.addEventListener("abort", () => void this.close().then(() => context.resources.delete(this)));
+  }
+
+  get signal(): AbortSignal {
+    return this.#lease.signal;
+  }
+
+  async lock(name: string, options?: Abortable): Promise<Lock> {
+    return (await this.#acquire(name, "exclusive", "", options))!;
+  }
+
+  async tryLock(name: string, options?: Abortable): Promise<Lock | undefined> {
+    return this.#acquire(name, "try", "", options);
+  }
+
+  async readLock(name: string, options?: Abortable): Promise<Lock> {
+    return (await this.#acquire(name, "shared", "", options))!;
+  }
+
+  async campaign(name: string, value: string, options?: Abortable): Promise<Leadership> {
+    return (await this.#acquire(name, "exclusive", value, options))!;
+  }
+
+  async lead<R>(
+    name: string,
+    task: (signal: AbortSignal, leadership: Leadership) => Promise<R>,
+    { signal, value = "" }: Abortable & { readonly value?: string | undefined } = {},
+  ): Promise<R> {
+    const leadership = await this.campaign(name, value, { signal });
+    const interrupted = new LinkedAbortController(signal, leadership.signal);
+    const throwIfInterrupted = (): void => {
+      leadership.signal.throwIfAborted();
+      signal?.throwIfAborted();
+    };
+    try {
+      const result = await task(interrupted.signal, leadership);
+      throwIfInterrupted();
+      return result;
+    } catch (error) {
+      // Node's APIs wrap the signal's reason.
+      if ((error as Error | undefined)?.name === "AbortError") throwIfInterrupted();
+      throw error;
+    } finally {
+      await leadership.close();
+      interrupted.detach();
+    }
+  }
+
+  async register(service: string, endpoint: ServiceEndpoint, options?: CallOptions): Promise<Closable> {
+    return register(this.#context, this.#lease, this.#scope.named(service, endpointCodec), endpoint, options);
+  }
+
+  async enterBarrier(name: string, count: number, options: Abortable = {}): Promise<BarrierParticipant> {
+    const waiters = this.#scope.named(name, bytes).named("waiters", bytes);
+    return enterBarrier(this.#context, this.#lease, waiters, count, options);
+  }
+
+  close(): Promise<void> {
+    return this.#lease.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #acquire(
+    name: string,
+    mode: LockRequest["mode"],
+    value: string,
+    options: Abortable = {},
+  ): Promise<HeldLock | undefined> {
+    checkNames("lock", options, ["signal"]);
+    const request = { queue: this.#scope.named(name, bytes), mode, value, signal: options.signal };
+    return HeldLock.acquire(this.#context, this.#lease, request);
+  }
+}

@@ -1,0 +1,142 @@
+/** Builds and commits a transaction. */
+import { CompareResult, type CompareInit, type KeyValue, type RequestOpInit } from "../../proto/index.js";
+import type { CallOptions, KeyRange } from "./api/common.js";
+import type { Fence } from "./api/coordination.js";
+import type { CommitResult, Condition, Entry, Keyspace, PutOptions, Transaction } from "./api/keyspace.js";
+import { checkId, checkInteger, checkNames } from "./arguments.js";
+import { keyToBytes } from "./keys.js";
+import { kv, revisionOf, type Rpc } from "./rpc.js";
+import { StoredEntry, type Scope } from "./scope.js";
+import { compare, createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf, type Operand } from "./txn-parts.js";
+
+interface Branch {
+  readonly operations: RequestOpInit[];
+  /** The decoder of each range operation. */
+  readonly decoders: ((kv: KeyValue) => Entry<unknown>)[];
+}
+
+/** What the builders of one transaction have collected. There is a builder for each keyspace that it spans. */
+export class Draft {
+  readonly rpc: Rpc;
+  /** Returns the scope of a keyspace. Throws if it belongs to another client. */
+  readonly scopeOf: <U>(keyspace: Keyspace<U>) => Scope<U>;
+  readonly compares: CompareInit[] = [];
+  readonly success: Branch = { operations: [], decoders: [] };
+  readonly failure: Branch = { operations: [], decoders: [] };
+  branch = this.success;
+
+  constructor(rpc: Rpc, scopeOf: Draft["scopeOf"]) {
+    this.rpc = rpc;
+    this.scopeOf = scopeOf;
+  }
+}
+
+const results = {
+  "=": CompareResult.EQUAL,
+  "!=": CompareResult.NOT_EQUAL,
+  "<": CompareResult.LESS,
+  ">": CompareResult.GREATER,
+} as const;
+const numericNames = ["createRevision", "modRevision", "version"] as const;
+const conditionNames = ["key", "compare", "exists", "value", "lease", ...numericNames];
+
+export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
+  readonly #draft: Draft;
+  readonly #scope: Scope<T>;
+
+  constructor(draft: Draft, scope: Scope<T>) {
+    this.#draft = draft;
+    this.#scope = scope;
+  }
+
+  check(...conditions: readonly (Entry<unknown> | Fence | Condition<T>)[]): this {
+    for (const condition of conditions) this.#draft.compares.push(...this.#comparesOf(condition));
+    return this;
+  }
+
+  put(key: string, value: T, options: PutOptions = {}): this {
+    checkNames("put", options, ["lease"]);
+    return this.#add(putOp(this.#scope.putRequest(key, value, options)));
+  }
+
+  delete(key: string): this {
+    return this.#add(deleteOp({ key: this.#scope.key(key) }));
+  }
+
+  deleteAll(range: KeyRange): this {
+    return this.#add(deleteOp(this.#scope.explicitRange(range)));
+  }
+
+  get(key: string): Transaction<T, Read | T> {
+    this.#add(rangeOp({ key: this.#scope.key(key) }));
+    this.#draft.branch.decoders.push((found) => this.#scope.entry(found));
+    return new TransactionBuilder(this.#draft, this.#scope);
+  }
+
+  otherwise(): this {
+    this.#draft.branch = this.#draft.failure;
+    return this;
+  }
+
+  in<U>(keyspace: Keyspace<U>): Transaction<U, Read> {
+    return new TransactionBuilder(this.#draft, this.#draft.scopeOf(keyspace));
+  }
+
+  async commit(options?: CallOptions): Promise<CommitResult<Read>> {
+    const { rpc, compares, success, failure } = this.#draft;
+    const operations = [...success.operations, ...failure.operations];
+    const request = { compare: compares, success: success.operations, failure: failure.operations };
+    if (operations.length === 0) {
+      if (compares.length === 0) throw new TypeError("the transaction has no conditions and no operations");
+      // etcd evaluates a transaction without operations on the member's own state, which may be stale.
+      request.success = [rangeOp({ key: compares[0]!.key, countOnly: true })];
+    }
+    const isWrite = operations.some((operation) => operation.request?.case !== "requestRange");
+    const response = await rpc.call(kv.txn, request, isWrite ? "write" : "repeatable", options);
+    const ranges = rangesOf(response);
+    const { decoders } = response.succeeded ? success : failure;
+    let entries: (Entry<unknown> | undefined)[] | undefined;
+    return {
+      ok: response.succeeded,
+      revision: revisionOf(response),
+      // Decoded on demand, so that a DecodeError cannot hide that the transaction was applied.
+      get entries() {
+        entries ??= decoders.map((decode, i) => ranges[i]?.kvs.map(decode)[0]);
+        // `get` has added the type of each decoder to `Read`.
+        return entries as (Entry<Read> | undefined)[];
+      },
+    };
+  }
+
+  #add(operation: RequestOpInit): this {
+    this.#draft.branch.operations.push(operation);
+    return this;
+  }
+
+  #comparesOf(condition: Entry<unknown> | Fence | Condition<T>): CompareInit[] {
+    if (typeof condition !== "object" || condition === null)
+      throw new TypeError("a condition must be an object; to require that a key is absent, use { key, exists: false }");
+    if (condition instanceof StoredEntry) return [modifiedAt(StoredEntry.storedKey(condition), condition.modRevision)];
+    if ("fence" in condition)
+      return [createdAt(keyToBytes(condition.key), checkInteger("fence", condition.fence ?? 0, 1))];
+    // A copy of an entry is an ordinary condition.
+    return this.#propertyCompares(condition as Condition<T>);
+  }
+
+  #propertyCompares(condition: Condition<T>): CompareInit[] {
+    checkNames("condition", condition, conditionNames);
+    const { exists, value, lease, compare: operator = "=" } = condition;
+    if (!Object.hasOwn(results, operator)) throw new TypeError(`unknown comparison ${JSON.stringify(operator)}`);
+    const key = this.#scope.key(condition.key);
+    const operands = numericNames.flatMap((name): Operand[] => {
+      const given = checkInteger(name, condition[name], 0);
+      return given === undefined ? [] : [{ case: name, value: given }];
+    });
+    if (value !== undefined) operands.push({ case: "value", value: this.#scope.codec.encode(value) });
+    if (lease !== undefined) operands.push({ case: "lease", value: checkId("the lease", lease) });
+    const compares = operands.map((operand) => compare(key, operand, results[operator]));
+    if (exists !== undefined) compares.push({ ...createdAt(key, 0), result: results[exists ? "!=" : "="] });
+    if (compares.length === 0) throw new TypeError(`the condition on ${JSON.stringify(condition.key)} checks nothing`);
+    return compares;
+  }
+}

@@ -1,0 +1,97 @@
+/** One member of a test cluster, across restarts. */
+import { readFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import type { TestMember } from "./api.js";
+import { GuardedProcess } from "./guarded-process.js";
+import type { PortBlock } from "./port-block.js";
+
+const pollMs = 4;
+const quotedLogLines = 10;
+
+export class MemberProcess implements TestMember {
+  readonly name: string;
+  readonly endpoint: string;
+  readonly dataDir: string;
+  readonly ports: PortBlock;
+  /** The URL that peers dial. */
+  readonly peerUrl: string;
+  isPaused = false;
+  isIsolated = false;
+  readonly #logFile: string;
+  #process: GuardedProcess | undefined;
+
+  constructor(
+    name: string,
+    dir: string,
+    ports: PortBlock,
+    { hasTls, hasPeers }: { hasTls: boolean; hasPeers: boolean },
+  ) {
+    this.name = name;
+    this.endpoint = `${hasTls ? "https" : "http"}://127.0.0.1:${ports.client}`;
+    this.dataDir = join(dir, name);
+    this.ports = ports;
+    this.peerUrl = `http://127.0.0.1:${hasPeers ? ports.peerProxy : ports.peer}`;
+    this.#logFile = join(dir, `${name}.log`);
+  }
+
+  get pid(): number | undefined {
+    return this.#process?.pid;
+  }
+
+  logs(): string {
+    return readFileSync(this.#logFile, "utf8");
+  }
+
+  /** `flags` come last, so they take precedence. */
+  launch(program: string, flags: readonly string[]): void {
+    const own = [
+      `--name=${this.name}`,
+      `--data-dir=${this.dataDir}`,
+      `--listen-client-urls=${this.endpoint}`,
+      `--advertise-client-urls=${this.endpoint}`,
+      `--listen-peer-urls=http://127.0.0.1:${this.ports.peer}`,
+      `--initial-advertise-peer-urls=${this.peerUrl}`,
+    ];
+    this.#process = new GuardedProcess([program, ...own, ...flags], this.#logFile);
+  }
+
+  /** Waits until the client port accepts connections. Rejects if the process exits or the deadline passes. */
+  async listening(deadline: number): Promise<void> {
+    while (!(await this.#accepts())) {
+      if (this.pid === undefined || performance.now() > deadline) throw this.startError();
+      await delay(pollMs);
+    }
+  }
+
+  startError(cause?: unknown): Error {
+    const tail = this.logs().trimEnd().split("\n").slice(-quotedLogLines).join("\n");
+    const what = this.pid === undefined ? "exited" : "did not become ready";
+    return new Error(
+      `the etcd member ${this.name} ${what}. Its log ends with:\n${tail}`,
+      cause === undefined ? {} : { cause },
+    );
+  }
+
+  setPaused(isPaused: boolean): void {
+    this.isPaused = isPaused && this.pid !== undefined;
+    this.#process?.signal(isPaused ? "SIGSTOP" : "SIGCONT");
+  }
+
+  async kill(): Promise<void> {
+    this.isPaused = false;
+    await this.#process?.kill();
+  }
+
+  #accepts(): Promise<boolean> {
+    return new Promise((resolve) => {
+      const socket = connect(this.ports.client, "127.0.0.1");
+      socket.once("error", () => resolve(false));
+      socket.once("connect", () => {
+        socket.destroy();
+        resolve(true);
+      });
+    });
+  }
+}
