@@ -141,7 +141,7 @@ describe("the option table", () => {
   });
 
   test("has etcd's flags, and its extensions", () => {
-    assert.equal(Object.keys(options).length, 128);
+    assert.equal(Object.keys(options).length, 129);
     for (const [name, { help }] of Object.entries(options))
       assert.match(help, /^\S.*\.( \(etcd-ts extension\))?$/, name);
   });
