@@ -10,9 +10,12 @@ import { StoreService } from "./store-service.js";
 /** LMDB opens the database without O_CLOEXEC. An inherited descriptor would keep its locks and its disk space. */
 function closeInheritedFiles(): void {
   if (!existsSync("/proc/self/fd")) return;
+  // A single-file program reads its code from its own file and from memory files.
+  const program = readlinkSync("/proc/self/exe");
+  const isInherited = (path: string): boolean => /^\/(?!dev\/null$|memfd:)/.test(path) && path !== program;
   for (const fd of readdirSync("/proc/self/fd").map(Number)) {
     try {
-      if (fd > 2 && /^\/(?!dev\/null$)/.test(readlinkSync(`/proc/self/fd/${fd}`))) closeSync(fd);
+      if (fd > 2 && isInherited(readlinkSync(`/proc/self/fd/${fd}`))) closeSync(fd);
     } catch {
       // The descriptor of the listing itself is already closed.
     }
