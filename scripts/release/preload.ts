@@ -1,11 +1,15 @@
 /**
- * Makes the files inside a single-file program visible to Node.js, as a read-only directory tree. It runs first in
- * every thread. The launcher (native/launcher) prepends the definition of `payload`.
+ * The entry point of every thread of a single-file program. It makes the embedded files visible to Node.js as a
+ * read-only directory tree, and then runs the script that its first argument names. The launcher (native/launcher)
+ * prepends the definition of `payload`.
+ *
+ * `node --require` would be simpler, but it fails if the working directory has an unreadable or invalid package.json.
  *
  * Only what etcd-ts and its packages need is supported: `require`, and the four functions of node:fs that are replaced
  * below. A package is a directory of node_modules/ with an index.js (see javascript.ts).
  */
 import type * as Fs from "node:fs";
+import type { WorkerOptions } from "node:worker_threads";
 
 declare const payload: {
   readonly root: string;
@@ -31,6 +35,7 @@ interface CommonJsLoader {
 const fs = process.getBuiltinModule("node:fs");
 const { dirname, resolve } = process.getBuiltinModule("node:path");
 const modules = process.getBuiltinModule("node:module");
+const threads = process.getBuiltinModule("node:worker_threads");
 const loader = modules as unknown as CommonJsLoader;
 
 const copyChunkBytes = 256 * 1024;
@@ -130,3 +135,15 @@ interceptLoading(".node", (module, filename) => {
 
 // Child processes run this same program, even if its file has been replaced, and the launcher gives them their flags.
 process.execPath = `${processDirectory}/exe`;
+
+const [thisScript = ""] = process.argv.splice(1, 1);
+
+/** Starts each thread at this script. */
+class Worker extends threads.Worker {
+  constructor(file: string | URL, options: WorkerOptions = {}) {
+    super(thisScript, { ...options, argv: [file instanceof URL ? file.pathname : file] });
+  }
+}
+Object.assign(threads, { Worker });
+
+modules.runMain(process.argv[1]);

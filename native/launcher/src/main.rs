@@ -54,10 +54,10 @@ fn launch(
         script = Some(format!("{ROOT}/dist/bin/{command}"));
     }
 
-    let preload = format!("--require={}", payload.write_preload()?);
-    // Without --preserve-symlinks, Node.js resolves the preload script's path to the name of a deleted file. Nothing
-    // after "--" is an option of Node.js.
-    let fixed = ["--preserve-symlinks", &preload, "--"];
+    let preload = payload.write_preload()?;
+    // By default, Node.js would resolve the script's path to the name of a deleted file. Nothing after "--" is an option
+    // of Node.js.
+    let fixed = ["--preserve-symlinks-main", "--", &preload];
     let mut argv = vec![invoked_as.as_bytes()];
     argv.extend((settings.flags.iter().copied().chain(fixed)).map(str::as_bytes));
     argv.extend(script.iter().map(String::as_bytes));
