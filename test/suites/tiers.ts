@@ -51,7 +51,15 @@ export const extendedFiles: readonly string[] = [
     "secure-cluster",
   ]),
   // The artifacts of a release, which need Debian's tools and downloads.
-  ...inDirectory("test/e2e/release", ["image"]),
+  ...inDirectory("test/e2e/release", [
+    "archive",
+    "arm64",
+    "containers-page",
+    "debian-package",
+    "image",
+    "kubeadm",
+    "reproducible",
+  ]),
   // Long runs under faults or load.
   ...inDirectory("test/e2e", [
     "bench-endpoints",

@@ -14,8 +14,11 @@ type CondaResult =
   | { readonly kind: "ready"; readonly bin: string }
   | { readonly kind: "skipped"; readonly reason: string };
 
-/** The environment is renamed into place, so the package must be relocatable, as Go programs are. */
-export async function condaPackage(name: string, version: string): Promise<CondaResult> {
+/**
+ * The environment is renamed into place, so the package must be relocatable, as Go programs are. `companions` are
+ * further packages of the same version.
+ */
+export async function condaPackage(name: string, version: string, ...companions: string[]): Promise<CondaResult> {
   requireExtendedTier(name);
   const target = join(cacheRoot(), `${name}-${version}`);
   const ready = { kind: "ready", bin: join(target, "bin") } as const;
@@ -28,7 +31,8 @@ export async function condaPackage(name: string, version: string): Promise<Conda
   try {
     const prefix = join(work, "environment");
     const args = ["create", "--yes", "--prefix", prefix, "--override-channels", "--channel", "conda-forge"];
-    await promisify(execFile)(installer, [...args, `${name}=${version}`], { timeout: installMsMax });
+    const packages = [name, ...companions].map((each) => `${each}=${version}`);
+    await promisify(execFile)(installer, [...args, ...packages], { timeout: installMsMax });
     // A concurrent run may have installed it first.
     await rename(prefix, target).catch((error: unknown) => {
       if (!existsSync(target)) throw error;

@@ -9,6 +9,7 @@
 export {
   alertsProgram,
   apiserverTests,
+  cached,
   etcdBinaries,
   etcdctlGuide,
   etcdTestFixtures,

@@ -55,8 +55,8 @@ export class SandboxProcess {
 }
 
 export class Sandbox {
-  /** Variables of every command. Tests may add to them. */
-  readonly env: Record<string, string> = { PATH: `${process.env["PATH"]}:/usr/sbin:/sbin` };
+  /** Variables of every command. Tests may add to them. Without SHLVL, Bash reads ~/.bashrc if its input is a socket. */
+  readonly env: Record<string, string> = { PATH: `${process.env["PATH"]}:/usr/sbin:/sbin`, SHLVL: "1" };
   readonly #holder: ChildProcess;
   readonly #closed: Promise<unknown>;
 

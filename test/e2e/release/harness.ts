@@ -1,0 +1,41 @@
+/** Helpers that the tests of the release share. */
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { debianPrograms, hostArchitecture, Sandbox, sandboxSkip, temporaryDir } from "../../support/index.js";
+import { blocksOf } from "../cluster/operator.js";
+
+/** The reason to skip a test that only LONG=1 runs, or false. */
+export const longSkip = (): string | false => (process.env["LONG"] === "1" ? sandboxSkip() : "LONG=1 runs it");
+
+/** Returns the shell blocks of a page, for the host's architecture. Checking `count` catches a block that no test runs. */
+export async function commandsOf(page: string, count: number): Promise<string[]> {
+  const blocks = await blocksOf(page, "sh");
+  assert.equal(blocks.length, count, `shell blocks in ${page}`);
+  return blocks.map((block) => block.replaceAll("amd64", hostArchitecture));
+}
+
+/** Opens a sandbox and creates a directory, both for the duration of the test. */
+export async function openSandbox(t: TestContext): Promise<{ sandbox: Sandbox; dir: string }> {
+  const [sandbox, dir] = [await Sandbox.open(), await temporaryDir()];
+  t.after(async () => {
+    await sandbox.close();
+    await dir.remove();
+  });
+  return { sandbox, dir: dir.path };
+}
+
+/** Writes a script that runs runc in rootless mode, in which it accepts that it cannot create a cgroup. */
+export async function writeRootlessRunc(dir: string): Promise<string> {
+  const { PATH } = await debianPrograms("runc");
+  const path = join(dir, "rootless-runc");
+  // Podman passes --cgroup-manager=disabled, which only crun knows.
+  const script = `#!/bin/bash
+args=()
+while (($#)); do if [ "$1" = --cgroup-manager ]; then shift 2; else args+=("$1"); shift; fi; done
+PATH='${PATH}' exec runc --rootless=true "\${args[@]}"
+`;
+  writeFileSync(path, script, { mode: 0o755 });
+  return path;
+}
