@@ -173,4 +173,5 @@ async function main(): Promise<void> {
   renameSync(stagingDir, target);
 }
 
-await Promise.all([main(), buildLibrary()]);
+await main();
+await buildLibrary();

@@ -7,7 +7,7 @@ import { checkDuration } from "./arguments.js";
 import type { HistoryMonitor } from "./history-monitor.js";
 import { publicError } from "./public-error.js";
 
-interface Method<Request, Response> {
+export interface Method<Request, Response> {
   readonly path: string;
   readonly encode: (request: Request) => Uint8Array;
   readonly decode: (bytes: Uint8Array) => Response;

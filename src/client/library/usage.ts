@@ -1,12 +1,21 @@
 /** Lists key counts and sizes by prefix, through an etcd-ts extension RPC. */
-import { decodeUsageResponse, encodeUsageRequest } from "../../proto/index.js";
+import {
+  decodeUsageResponse,
+  encodeUsageRequest,
+  type UsageRequestInit,
+  type UsageResponse,
+} from "../../proto/index.js";
 import type { PrefixUsage, UsageOptions } from "./api/keyspace.js";
 import { checkString } from "./arguments.js";
 import { keyToBytes } from "./keys.js";
-import type { Rpc } from "./rpc.js";
+import type { Method, Rpc } from "./rpc.js";
 import type { Scope } from "./scope.js";
 
-const list = { path: "/usagepb.Usage/List", encode: encodeUsageRequest, decode: decodeUsageResponse };
+const list: Method<UsageRequestInit, UsageResponse> = {
+  path: "/usagepb.Usage/List",
+  encode: encodeUsageRequest,
+  decode: decodeUsageResponse,
+};
 
 export async function* listUsage(rpc: Rpc, scope: Scope<unknown>, options: UsageOptions): AsyncGenerator<PrefixUsage> {
   const prefix = scope.key(options.prefix ?? "");
