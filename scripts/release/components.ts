@@ -1,7 +1,7 @@
 /** The third-party software in a release, and the two documents that list it: the SBOM and the license texts. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { jsonText, readJson } from "./host.js";
+import { jsonText, readJson, ReleaseError, root, sourceDirectory } from "./host.js";
 import type { Release } from "./release.js";
 
 export interface Component {
@@ -65,11 +65,19 @@ function sbomText(release: Release, components: readonly Component[]): string {
   });
 }
 
+/** Returns the standard text of the declared license, for a package that has no license file. */
+function standardText({ name, license = "" }: Component): string {
+  if (license.includes("Apache-2.0")) return readFileSync(join(root, "LICENSE"), "utf8");
+  if (license === "MIT") return readFileSync(join(sourceDirectory, "mit-license.txt"), "utf8");
+  throw new ReleaseError(`${name} has no license file, and the text of its license "${license}" is unknown`);
+}
+
 /** Returns the license texts. Components with identical texts share a section. */
 function licensesText(components: readonly Component[]): string {
   const sections = new Map<string, string[]>();
-  for (const { name, version, license, licenseTexts } of sortedUnique(components)) {
-    const text = licenseTexts.join("\n\n").trim() || `No license file is included. The declared license is ${license}.`;
+  for (const component of sortedUnique(components)) {
+    const { name, version, license, licenseTexts } = component;
+    const text = (licenseTexts.join("\n\n") || standardText(component)).trim();
     const title = license === undefined ? `${name} ${version}` : `${name} ${version} (${license})`;
     sections.set(text, [...(sections.get(text) ?? []), title]);
   }

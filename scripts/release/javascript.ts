@@ -2,7 +2,7 @@
  * Collects the JavaScript of a single-file program: the bundles of dist/bundle with their code caches, the npm packages
  * that those load on demand, the load bench and the preload script.
  */
-import { cpSync, readdirSync, readFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
@@ -50,7 +50,10 @@ export async function bundles(release: Release, architecture: Architecture, node
   const sources = filesBelow(bundleDirectory, /\.map$/).flatMap((map) =>
     readJson<{ sources: string[] }>(map).sources.map((source) => relative(root, resolve(dirname(map), source))),
   );
-  const files = filesBelow(directory, /\.(js|lines|cache)$/).map((file) => copyOf(file, staging));
+  const isNeeded = (file: string): boolean => !file.endsWith(".map") && statSync(file).isFile();
+  const files = filesBelow(directory, /\./)
+    .filter(isNeeded)
+    .map((file) => copyOf(file, staging));
   return { files, components: packagesOf(sources) };
 }
 
