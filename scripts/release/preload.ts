@@ -136,7 +136,8 @@ interceptLoading(".node", (module, filename) => {
 // Child processes run this same program, even if its file has been replaced, and the launcher gives them their flags.
 process.execPath = `${processDirectory}/exe`;
 
-const [thisScript = ""] = process.argv.splice(1, 1);
+// The command sees the name under which the user ran it, in place of the two scripts.
+const [thisScript = "", script] = process.argv.splice(1, 2, process.argv0);
 
 /** Starts each thread at this script. */
 class Worker extends threads.Worker {
@@ -146,4 +147,4 @@ class Worker extends threads.Worker {
 }
 Object.assign(threads, { Worker });
 
-modules.runMain(process.argv[1]);
+modules.runMain(script);

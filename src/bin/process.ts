@@ -2,9 +2,9 @@
  * Makes the process look and behave like etcd to operators: its name, its command line and its signal handling.
  *
  * `dist/bin/etcd` loads this module first. Until then Node's defaults apply, under which SIGUSR2 terminates the
- * process. The launcher (scripts/etcd.sh) does what must happen before Node starts: it unsets environment variables
- * that would affect Node, blocks the debugger port, and sets NOHUP if SIGHUP was ignored, because Node resets ignored
- * signals.
+ * process. The launcher (scripts/etcd.sh, or native/launcher in a release) does what must happen before Node starts: it
+ * unsets environment variables that would affect Node, blocks the debugger port, and sets NOHUP if SIGHUP was ignored,
+ * because Node resets ignored signals.
  */
 import { closeSync, createWriteStream, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";

@@ -111,6 +111,7 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
     const pid = await serve("exec etcd --name 'a b' --max-txn-ops=7");
     assert.equal(await shell("pgrep -f ^etcd"), `${pid}\n`);
     assert.equal(await shell(`cat /proc/${pid}/cmdline`), "etcd\0--name\0a b\0--max-txn-ops=7\0");
+    assert.match(await shell("curl -s localhost:2379/debug/vars"), /"cmdline": \["etcd","--name","a b",/);
     const code = (await shell(`cat /proc/${pid}/maps`)).matchAll(/^(\w+)-(\w+) r-xp .* \/usr\/local\/bin\/etcd$/gm);
     const sizes = Array.from(code, ([, start, end]) => Number.parseInt(end!, 16) - Number.parseInt(start!, 16));
     assert.ok(Math.max(...sizes) > 20_000_000, sizes.join());

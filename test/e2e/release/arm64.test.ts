@@ -16,7 +16,7 @@ import {
   temporaryDir,
   until,
 } from "../../support/index.js";
-import { longSkip } from "./harness.js";
+import { bootstrapDebian, longSkip } from "./harness.js";
 
 const run = promisify(execFile);
 const skip = hostArchitecture === "amd64" ? longSkip() : "the host is not amd64";
@@ -26,6 +26,12 @@ async function crossToolchain(): Promise<NodeJS.ProcessEnv> {
   if (process.env["RELEASE"] !== undefined) return {};
   const rust = await condaPackage("rust", "1.94.0", "rust-std-aarch64-unknown-linux-gnu");
   return rust.kind === "ready" ? { PATH: `${rust.bin}:${process.env["PATH"]}` } : {};
+}
+
+/** Returns Debian 13's QEMU. That of Debian 12 cannot map a file that is larger than the host's memory, as LMDB does. */
+async function emulator(): Promise<string> {
+  const root = await bootstrapDebian("qemu", "trixie", ["--variant=extract", "--include=qemu-user"]);
+  return join(root, "usr", "bin", "qemu-aarch64");
 }
 
 async function unpack(archive: string, directory: string): Promise<string> {
@@ -41,7 +47,8 @@ test("an arm64 member shares a cluster with an amd64 member, and survives SIGKIL
     await releaseArtifact("archive", "arm64", await crossToolchain()),
     join(dir.path, "arm64"),
   );
-  const emulated = (name: string): string[] => ["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu", join(arm64, name)];
+  const qemu = await emulator();
+  const emulated = (name: string): string[] => [qemu, "-L", "/usr/aarch64-linux-gnu", join(arm64, name)];
   const runEmulated = (name: string, ...args: string[]) => run("env", [...emulated(name), ...args]);
   assert.match((await runEmulated("etcd", "--version")).stdout, /^Go OS\/Arch: linux\/arm64$/m);
 

@@ -4,12 +4,10 @@
  * sandboxing.
  */
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { basename, join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
-import { promisify } from "node:util";
-import { cached, releaseArtifact, type Sandbox } from "../../support/index.js";
-import { commandsOf, longSkip, openSandbox } from "./harness.js";
+import { releaseArtifact, type Sandbox } from "../../support/index.js";
+import { bootstrapDebian, commandsOf, longSkip, openSandbox } from "./harness.js";
 
 const skip = longSkip();
 const [install, prepareDisk, checkDisk, start, testCluster, upgrade, replace, fromDebian13, fromDebian12] =
@@ -18,15 +16,12 @@ const [install, prepareDisk, checkDisk, start, testCluster, upgrade, replace, fr
 /** Returns a cached system with package lists, and with Debian's etcd packages downloaded but not installed. */
 function debianSystem(suite: string): Promise<string> {
   const args = [
-    "--mode=root",
     "--variant=apt",
     "--include=adduser,ca-certificates,e2fsprogs,mount,procps,systemctl",
     "--skip=cleanup/apt",
     '--customize-hook=chroot "$1" apt-get install --yes --download-only etcd-server etcd-client',
   ];
-  return cached(`debian-system-${suite}`, (directory) =>
-    promisify(execFile)("unshare", ["--mount", "mmdebstrap", ...args, suite, directory]),
-  );
+  return bootstrapDebian("system", suite, args);
 }
 
 const mountSystem = `

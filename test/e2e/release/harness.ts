@@ -1,9 +1,11 @@
 /** Helpers that the tests of the release share. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { debianPrograms, hostArchitecture, Sandbox, sandboxSkip, temporaryDir } from "../../support/index.js";
+import { promisify } from "node:util";
+import { cached, debianPrograms, hostArchitecture, Sandbox, sandboxSkip, temporaryDir } from "../../support/index.js";
 import { blocksOf } from "../cluster/operator.js";
 
 /** The reason to skip a test that only LONG=1 runs, or false. */
@@ -38,4 +40,12 @@ PATH='${PATH}' exec runc --rootless=true "\${args[@]}"
 `;
   writeFileSync(path, script, { mode: 0o755 });
   return path;
+}
+
+/** Creates a Debian system with mmdebstrap's options `args`, once, and returns its directory in the cache. */
+export function bootstrapDebian(name: string, suite: string, args: readonly string[]): Promise<string> {
+  return cached(`debian-${name}-${suite}`, async (directory) => {
+    const env = { ...process.env, ...(await debianPrograms("mmdebstrap")) };
+    await promisify(execFile)("unshare", ["--mount", "mmdebstrap", "--mode=root", ...args, suite, directory], { env });
+  });
 }
