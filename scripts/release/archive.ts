@@ -2,18 +2,17 @@
  * Builds the release archive. It has the name and layout of etcd's, because installers derive both from etcd's version.
  * The Dockerfile, which builds an image from it, is copied next to it.
  */
-import { readdirSync, readFileSync, symlinkSync } from "node:fs";
+import { readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import { root, sourceDirectory, writeFile } from "./host.js";
+import { root, run, sourceDirectory, writeFile } from "./host.js";
 import { programFile } from "./program-file.js";
 import { buildPrograms, writeNotices } from "./programs.js";
 import type { Release } from "./release.js";
 import { gzipFile, writeTar } from "./tar.js";
 
-function copyDocumentation(directory: string): void {
-  const pages = readdirSync(join(root, "docs")).map((name) => join("docs", name));
-  for (const path of ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", ...pages])
-    writeFile(join(directory, path), readFileSync(join(root, path)));
+async function copyDocumentation(directory: string): Promise<void> {
+  const paths = await run("git", ["ls-files", "-z", "docs", ":(glob)*.md"]);
+  for (const path of paths.split("\0").slice(0, -1)) writeFile(join(directory, path), readFileSync(join(root, path)));
 }
 
 export async function buildArchives(release: Release): Promise<void> {
@@ -27,7 +26,7 @@ export async function buildArchives(release: Release): Promise<void> {
       writeFile(join(directory, command), programFile(parts, command), 0o755);
     symlinkSync("etcdctl", join(directory, "etcd-bench"));
     writeNotices(directory, notices);
-    copyDocumentation(directory);
+    await copyDocumentation(directory);
     await writeTar(staging, `${staging}.tar`, release.time);
     await gzipFile(`${staging}.tar`, join(release.output, `${name}.tar.gz`));
   }

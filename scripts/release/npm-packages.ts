@@ -93,6 +93,8 @@ export async function buildNpmPackages(release: Release): Promise<void> {
     addons.set(`linux-${architecture.nodeName}-gnu`, await buildAddon(release, architecture));
   const staging = release.stagingDirectory("npm");
   writeNpmPackages(staging, addons);
+  // npm records the modes, which were copied from the checkout.
+  await run("chmod", ["-R", "u=rwX,go=rX", staging]);
   for (const name of readdirSync(staging))
     await run("npm", ["pack", "--silent", "--pack-destination", release.output], { cwd: join(staging, name) });
 }

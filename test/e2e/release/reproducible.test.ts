@@ -1,25 +1,30 @@
-/** Builds the current commit in two fresh clones with different paths, times and umasks, and compares the artifacts. */
+/** Builds the release in this checkout and in a fresh clone, with another path and umask, and compares the artifacts. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { hostArchitecture, npmEnvironment, packageRoot, temporaryDir } from "../../support/index.js";
+import { hostArchitecture, npmEnvironment, packageRoot, runRelease, temporaryDir } from "../../support/index.js";
 import { longSkip } from "./harness.js";
 
-const build = 'umask "$3"; git clone --quiet "$1" "$2"; cd "$2"; npm run release -- --arch "$4"';
+const run = promisify(execFile);
+const buildInClone = 'umask 077; git clone --quiet "$1" clone; cd clone; shift; npm run release -- "$@"';
 
 test("two builds of one commit are identical", { skip: longSkip() }, async (t) => {
+  const { stdout: changes } = await run("git", ["status", "--porcelain"], { cwd: packageRoot });
+  if (changes !== "") return t.skip("the checkout has uncommitted changes");
   const dir = await temporaryDir();
   t.after(() => dir.remove());
-  const checksumsOf = async (name: string, umask: string): Promise<string> => {
-    const args = ["-ec", build, "sh", packageRoot, join(dir.path, name), umask, hostArchitecture];
-    await promisify(execFile)("sh", args, { env: npmEnvironment() });
-    return readFileSync(join(dir.path, name, ".build", "release", "SHA256SUMS"), "utf8");
-  };
-  const first = await checksumsOf("first", "022");
+  const argsFor = (output: string): string[] => ["--arch", hostArchitecture, "--output", join(dir.path, output)];
+  await Promise.all([
+    runRelease(argsFor("first")),
+    run("sh", ["-ec", buildInClone, "sh", packageRoot, ...argsFor("second")], { cwd: dir.path, env: npmEnvironment() }),
+  ]);
+  const [first = "", second] = ["first", "second"].map((name) =>
+    readFileSync(join(dir.path, name, "SHA256SUMS"), "utf8"),
+  );
   for (const suffix of [".tar.gz", ".oci.tar", ".deb", ".tgz", ".cdx.json"])
     assert.ok(first.includes(`${suffix}\n`), suffix);
-  assert.equal(await checksumsOf("second-clone", "077"), first);
+  assert.equal(second, first);
 });
