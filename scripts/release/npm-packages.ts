@@ -5,6 +5,7 @@
 import { chmodSync, cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { addonName, addonPackage, addonPlatforms } from "../../src/platform/base/index.js";
+import { clientPackageName, writeClientPackage } from "./client-package.js";
 import { jsonText, readJson, ReleaseError, root, run, writeFile } from "./host.js";
 import { buildAddon } from "./native.js";
 import type { Release } from "./release.js";
@@ -85,6 +86,7 @@ function stripLocalNodePath(path: string): void {
 export function writeNpmPackages(target: string, addons: ReadonlyMap<string, Uint8Array>): void {
   const platformPackages = [...addons].map(([platform, addon]) => packPlatform(target, platform, addon));
   packServer(target, platformPackages);
+  writeClientPackage(join(target, clientPackageName));
 }
 
 export async function buildNpmPackages(release: Release): Promise<void> {

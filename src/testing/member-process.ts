@@ -8,7 +8,7 @@ import { GuardedProcess } from "./guarded-process.js";
 import type { PortBlock } from "./port-block.js";
 
 const pollMs = 4;
-const quotedLogLines = 10;
+const quotedLogLines = 6;
 
 export class MemberProcess implements TestMember {
   readonly name: string;
@@ -66,10 +66,12 @@ export class MemberProcess implements TestMember {
   }
 
   startError(cause?: unknown): Error {
-    const tail = this.logs().trimEnd().split("\n").slice(-quotedLogLines).join("\n");
+    const lines = this.logs().trimEnd().split("\n");
+    // A usage error comes first, before a long help text. Other errors come last.
+    if (lines.length > 2 * quotedLogLines) lines.splice(quotedLogLines, lines.length - 2 * quotedLogLines, "…");
     const what = this.pid === undefined ? "exited" : "did not become ready";
     return new Error(
-      `the etcd member ${this.name} ${what}. Its log ends with:\n${tail}`,
+      `the etcd member ${this.name} ${what}. Its log:\n${lines.join("\n")}`,
       cause === undefined ? {} : { cause },
     );
   }

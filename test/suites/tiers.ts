@@ -50,6 +50,7 @@ export const extendedFiles: readonly string[] = [
     "python-aetcd",
     "secure-cluster",
   ]),
+  "test/e2e/library/package",
   // The artifacts of a release, which need Debian's tools and downloads.
   ...inDirectory("test/e2e/release", [
     "archive",
@@ -74,7 +75,7 @@ export const extendedFiles: readonly string[] = [
 
 /** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */
 export function isMixed(file: string): boolean {
-  return /^import \{[^}]*\b(extendedTest|etcdTest|testWithBoth)\b/m.test(readFileSync(file, "utf8"));
+  return /^import \{[^}]*\b(extendedTest|etcdTest|testWithBoth|libraryTest)\b/m.test(readFileSync(file, "utf8"));
 }
 
 /** Returns whether the compiled test file has tests of `tier`. */

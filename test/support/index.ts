@@ -57,6 +57,7 @@ export {
 } from "./raw-http2.js";
 export { installWithoutOptional } from "./plain-install.js";
 export { nodeBinDir, nodeVersions } from "./node-cache.js";
+export { npmTools } from "./npm-cache.js";
 export { npmEnvironment } from "./npm-environment.js";
 export { anonymousMemoryBytes, sleepCount, socketCount } from "./process-stats.js";
 export { pythonWith } from "./python-cache.js";

@@ -21,6 +21,7 @@ var scenarios = map[string]func(context.Context, *clientv3.Client){
 	"concurrency": concurrencyScenario,
 	"wrappers":    wrappersScenario,
 	"restarts":    restartsScenario,
+	"naming":      namingScenario,
 }
 
 // The test kills a program that runs longer than five minutes and then loses its output, so time out before that.

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { History, type Change, type HistoryEvent, type KeyState } from "../history.js";
 import { checkCalls } from "./check-calls.js";
-import type { CallResponse, Call } from "./load.js";
+import type { CallResponse, Call } from "./call.js";
 
 const put = (key: string, value: string): Change => ({ kind: "put", key, value });
 const idle = { changes: [], guard: null, reads: null, isSerializable: false, port: 1 };

@@ -7,7 +7,7 @@
  */
 import assert from "node:assert/strict";
 import { History, type HistoryEvent } from "../history.js";
-import type { CallResponse, Call } from "./load.js";
+import type { CallResponse, Call } from "./call.js";
 
 interface CheckResult {
   readonly history: History;

@@ -4,9 +4,10 @@
  * event exactly once and in order, and HashKV on all members must match the model.
  */
 import assert from "node:assert/strict";
-import { Prng, type Cluster, type ClusterMember } from "../../support/index.js";
-import { CrashWatcher, type WatchOptions } from "../crash-watch.js";
+import { Prng, until, type Cluster, type ClusterMember } from "../../support/index.js";
+import { checkEvents, CrashWatcher, type WatchOptions } from "../crash-watch.js";
 import { checkCalls } from "./check-calls.js";
+import type { LibraryCalls } from "./library-calls.js";
 import { ClusterLoad, type LoadOptions } from "./load.js";
 
 const watched: readonly WatchOptions[] = [
@@ -23,6 +24,7 @@ type CheckerOptions = Omit<LoadOptions, "ports">;
 export class ConsistencyChecker {
   readonly load: ClusterLoad;
   readonly #cluster: Cluster;
+  readonly #library: LibraryCalls | undefined;
   readonly #watchers = watched.map((options) => new CrashWatcher(options));
   readonly #watching: Promise<unknown>;
   /** HashKV values, by revision, on which all members agreed during the load. */
@@ -30,6 +32,7 @@ export class ConsistencyChecker {
 
   constructor(cluster: Cluster, options: CheckerOptions) {
     this.#cluster = cluster;
+    this.#library = options.library;
     // While no member is running, the clients keep trying all of them.
     const ports = (): number[] => {
       const running = this.#runningMembers;
@@ -42,6 +45,7 @@ export class ConsistencyChecker {
     this.#watching.catch(() => {});
     cluster.onStop(() => {
       this.load.stop().catch(() => {});
+      this.#library?.close().catch(() => {});
       for (const watcher of this.#watchers) watcher.unfollow();
     });
   }
@@ -72,6 +76,8 @@ export class ConsistencyChecker {
     for (const watcher of this.#watchers) watcher.unfollow();
     await this.#watching;
     const revision = await this.compareHashes();
+    const library = this.#library;
+    await until(() => library === undefined || library.watchedRevision >= revision, "the library's watch is current");
     for (const [i, watcher] of this.#watchers.entries()) {
       watcher.open(this.#runningMembers[i % this.#runningMembers.length]!.clientPort);
       await watcher.settle(revision);
@@ -80,6 +86,10 @@ export class ConsistencyChecker {
     const { history, hashes, stats } = checkCalls(this.load.calls, this.#watchers[0]!.received);
     for (const [at, hash] of this.#agreedHashes) assert.equal(hash, hashes[at], `HashKV at ${at} matches the model`);
     const events = this.#watchers.reduce((sum, watcher) => sum + watcher.check(history), 0);
+    if (library !== undefined) {
+      const received = library.events.filter((event) => event.revision <= history.revision);
+      checkEvents(received, history.events, "the client library's watch");
+    }
     return { ...stats, events };
   }
 

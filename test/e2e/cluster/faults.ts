@@ -15,6 +15,7 @@ import {
   type Member,
 } from "../../support/index.js";
 import { ConsistencyChecker } from "./consistency-checker.js";
+import { LibraryCalls } from "./library-calls.js";
 
 interface FaultsOptions {
   readonly seed: number;
@@ -222,7 +223,8 @@ export async function runFaults(options: FaultsOptions): Promise<Readonly<Record
   const network = new FaultyNetwork();
   const cluster = await Cluster.start(options.commands, flags, { network, hasSmallDisk: true });
   try {
-    const checker = new ConsistencyChecker(cluster, { seed: options.seed, workers: 8, pauseMsMax: 30 });
+    const library = new LibraryCalls(cluster.members.map(({ clientPort }) => clientPort));
+    const checker = new ConsistencyChecker(cluster, { seed: options.seed, workers: 12, pauseMsMax: 30, library });
     const injector = new FaultInjector(cluster, network, options);
     for (let round = 0; round < options.rounds; round++) {
       const what = await injector.next();

@@ -6,39 +6,16 @@ import { setTimeout as delay } from "node:timers/promises";
 import { base64, decodeMessage, encodeMessage, frame, GrpcClient, hangMs, Prng } from "../../support/index.js";
 import type { Json, JsonObject } from "../../support/index.js";
 import type { Change, KeyState } from "../history.js";
-
-export interface CallResponse {
-  /** The store revision in the response header. */
-  readonly revision: number;
-  /** Whether this call created that revision. */
-  readonly hasChanged: boolean;
-  /** The keys found for the call's `reads`, or null if it did not read. */
-  readonly found: readonly KeyState[] | null;
-}
-
-/** One recorded call. All times come from the same clock. */
-export interface Call {
-  readonly id: string;
-  /** Changes to apply if the guard holds. Empty for a read-only call. */
-  readonly changes: readonly Change[];
-  /** Holds if the key's mod revision equals `revision`. 0 means that the key does not exist. */
-  readonly guard: { readonly key: string; readonly revision: number } | null;
-  /** The key or prefix to read when there are no changes or the guard fails. */
-  readonly reads: { readonly key: string; readonly isPrefix: boolean } | null;
-  /** Whether the call may be served from stale state. */
-  readonly isSerializable: boolean;
-  readonly port: number;
-  readonly begin: number;
-  end: number;
-  /** Null if there was no response or an error. In both cases it is unknown whether the call took effect. */
-  response: CallResponse | null;
-}
+import type { Call, CallResponse } from "./call.js";
+import type { LibraryCalls } from "./library-calls.js";
 
 export interface LoadOptions {
   /** Returns the client ports of the members that can currently be called. */
   readonly ports: () => readonly number[];
   readonly seed: number;
   readonly workers: number;
+  /** If set, every other worker uses the client library. */
+  readonly library?: LibraryCalls | undefined;
   /** Maximum pause between two calls of one worker. 0 means no pause. */
   readonly pauseMsMax?: number;
   /** Maximum size of the occasional large values. */
@@ -147,12 +124,13 @@ export class ClusterLoad {
 
   async #work(worker: number): Promise<void> {
     const { seed, ports, pauseMsMax = 0 } = this.#options;
+    const library = worker % 2 === 1 ? this.#options.library : undefined;
     const prng = new Prng((seed ^ Math.imul(worker + 1, 0x9e3779b9)) >>> 0);
     for (let n = 0; !this.#isStopped; n++) {
-      const port = prng.pick(ports());
+      const port = library === undefined ? prng.pick(ports()) : 0;
       const call: Call = { ...this.#choose(prng, `${worker}-${n}`), port, begin: performance.now() };
       this.calls.push(call);
-      await this.#send(call);
+      await (library === undefined ? this.#send(call) : this.#sendThrough(library, call));
       // Back off after a failure: if the member is down, the next call would fail immediately too.
       await delay(call.response === null ? 20 : prng.below(pauseMsMax + 1));
     }
@@ -198,6 +176,16 @@ export class ClusterLoad {
     call.end = performance.now();
     call.response = responseOf(method, decodeMessage(`etcdserverpb.${method}Response`, message).plain);
     this.#noteResponse(call, call.response);
+  }
+
+  async #sendThrough(library: LibraryCalls, call: Call): Promise<void> {
+    const outcome = await library.send(call);
+    // If a forgotten call was executed after all, the checker finds a revision that no call requested.
+    if (outcome === "not executed") this.calls.splice(this.calls.indexOf(call), 1);
+    if (typeof outcome === "string") return;
+    call.end = performance.now();
+    call.response = outcome;
+    this.#noteResponse(call, outcome);
   }
 
   #noteResponse({ changes, reads }: Call, { revision, hasChanged, found }: CallResponse): void {

@@ -1,9 +1,12 @@
 /** The client library's sessions, locks and other recipes. */
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
+import { join } from "node:path";
+import { promisify } from "node:util";
 import { ClosedError, json, SessionLostError } from "../../../src/client/library/index.js";
-import { until } from "../../support/index.js";
+import { startEtcd } from "../../../src/testing/index.js";
+import { etcdTest, goProgram, packageRoot, until } from "../../support/index.js";
 import { abortOf, libraryTest, longTtl, range, reader, track, type Fixture } from "./harness.js";
 
 function blockEventLoop(ms: number): void {
@@ -294,3 +297,12 @@ libraryTest(
     assert.equal(view.size, 0);
   },
 );
+
+etcdTest("registrations are shared with clientv3's endpoints package", async () => {
+  const probe = await goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
+  await using server = await startEtcd();
+  await (await server.client.session(longTtl)).register("svc", { addr: "js:1", metadata: { zone: "z" } });
+  const { stdout } = await promisify(execFile)(probe!, ["naming", server.endpoints[0]!]);
+  assert.equal(stdout, "map[svc/js:1:{js:1 map[zone:z]}] <nil>\n<nil>\n");
+  assert.deepEqual((await server.client.discover("svc")).get("go:1"), { addr: "go:1" });
+});
