@@ -3,8 +3,11 @@
 /** Maximum timeout. gRPC timeouts have at most eight digits, and Node's timers are limited to 24 days. */
 const waitMsMax = 99_999_999;
 
-/** Each signal has one event listener however many calls share it, because Node warns about more than ten. */
-const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
+/**
+ * Each signal has one event listener however many calls share it, because Node warns about more than ten. The last call
+ * removes it, because Node never frees a result of `AbortSignal.any` that has a listener.
+ */
+const registrations = new WeakMap<AbortSignal, { readonly callbacks: Set<() => void>; listener(): void }>();
 const doNothing = (): void => {};
 
 /**
@@ -12,14 +15,20 @@ const doNothing = (): void => {};
  */
 export function onAbort(signal: AbortSignal | undefined, callback: () => void): () => void {
   if (signal === undefined) return doNothing;
-  let registered = callbacks.get(signal);
-  if (registered === undefined) {
-    const created = (registered = new Set<() => void>());
-    callbacks.set(signal, created);
-    signal.addEventListener("abort", () => created.forEach((each) => each()), { once: true });
+  let registration = registrations.get(signal);
+  if (registration === undefined) {
+    const callbacks = new Set<() => void>();
+    registration = { callbacks, listener: () => callbacks.forEach((each) => each()) };
+    registrations.set(signal, registration);
+    signal.addEventListener("abort", registration.listener);
   }
-  registered.add(callback);
-  return () => void registered.delete(callback);
+  const { callbacks, listener } = registration;
+  callbacks.add(callback);
+  return () => {
+    if (!callbacks.delete(callback) || callbacks.size > 0) return;
+    registrations.delete(signal);
+    signal.removeEventListener("abort", listener);
+  };
 }
 
 /** An AbortController that also follows other signals. Unlike `AbortSignal.any`, it can be detached from them. */

@@ -14,7 +14,7 @@ import { decodeAuthenticateResponse, encodeAuthenticateRequest } from "../../pro
 import { LinkedAbortController, sleep, type WaitOptions } from "./abort.js";
 import { Connector, type ConnectorOptions } from "./connector.js";
 import { canceled, clientClosed, DeadlineError, markUnsent } from "./failures.js";
-import { isMisdirected, isStaleToken, isUnavailable, wasUnsent } from "./failures.js";
+import { isMisdirected, isOverloaded, isStaleToken, isUnavailable, wasUnsent } from "./failures.js";
 import type { GrpcStream } from "./grpc-stream.js";
 import type { KeepAliveOptions } from "./keep-alive.js";
 import { Link, metadataOf } from "./link.js";
@@ -49,7 +49,7 @@ export interface Failure {
 export interface CallOptions extends WaitOptions {
   /** Whether the call is safe to retry even if the server may have executed it. */
   readonly isRepeatable?: boolean;
-  /** Whether a member without a leader rejects the call at once. The call is then sent to another member. */
+  /** Whether a member without a leader rejects the call at once. It is then retried, like one rejected for overload. */
   readonly needsLeader?: boolean;
   /** Auth token to use instead of that of this channel's own user. */
   readonly token?: string | undefined;
@@ -62,6 +62,8 @@ interface OpenOptions extends WaitOptions {
 }
 
 const pauseMsMin = 25;
+/** A member that lets this many consecutive calls time out is left, even if it responds to pings. */
+const timeoutsMax = 3;
 
 export class Channel {
   readonly #options: ChannelOptions;
@@ -73,6 +75,12 @@ export class Channel {
   readonly #authenticating: SharedTask<void>;
   #current: Link | null = null;
   #token: string | undefined;
+  /**
+   * Set by a reconnection, which may lead to a restored cluster. etcd's simple tokens contain a Raft index, and etcd
+   * holds a request back, rather than rejecting it, until it has reached that index.
+   */
+  #isTokenSuspect = false;
+  #hasConnected = false;
 
   constructor(options: ChannelOptions) {
     this.#options = options;
@@ -117,7 +125,7 @@ export class Channel {
 
   /** Waits until there is a connection. Throws EtcdError. */
   async connect(wait: WaitOptions): Promise<void> {
-    await this.#link(wait);
+    await this.#link(wait, false);
   }
 
   /** Makes a unary call. Throws EtcdError. */
@@ -127,7 +135,8 @@ export class Channel {
       let link: Link | undefined;
       let token: string | undefined;
       try {
-        link = this.#usableLink(options) ?? (await this.#link(options));
+        const checksToken = options.needsLeader === true && options.token === undefined;
+        link = this.#usableLink(options, checksToken) ?? (await this.#link(options, checksToken));
         token = options.token ?? this.#token;
         return await link.unary(method, request, metadataOf(options, token, options.needsLeader), options);
       } catch (error) {
@@ -143,7 +152,7 @@ export class Channel {
    */
   async open(method: string, options: OpenOptions = {}): Promise<GrpcStream> {
     if (this.hasUser && options.reusesToken !== true) await this.#authenticating.join(options);
-    const link = await this.#link(options);
+    const link = await this.#link(options, true);
     return link.stream(method, metadataOf(options, this.#token), options.headers);
   }
 
@@ -180,6 +189,7 @@ export class Channel {
     const { attemptsMax, pauseMsMax, repeatsInvalidToken } = this.#options.retry;
     const error = withOwnDeadline(failure.error, deadline);
     this.#options.onFailure?.({ ...failure, error });
+    if (link !== undefined && link === this.#current && this.#shouldLeave(link, error, options)) this.failOver();
     if (error instanceof DeadlineError || performance.now() >= deadline || signal?.aborted === true) throw error;
     if (attempt + 1 >= attemptsMax || this.closed.aborted) throw error;
     if (options.token === undefined && (isStaleToken(error) || (this.hasUser && error instanceof ErrUserEmpty))) {
@@ -189,7 +199,6 @@ export class Channel {
     } else {
       if (!isRetriable(error, options)) throw error;
       if (link === undefined) this.#connector.avoid(endpoint);
-      else if (link === this.#current) this.failOver();
     }
     // Pause after each quorum of endpoints.
     if ((attempt + 1) % (Math.floor(this.endpoints.length / 2) + 1) !== 0) return;
@@ -199,6 +208,12 @@ export class Channel {
     const interrupted = new LinkedAbortController(signal, this.closed);
     await sleep(pauseMs, interrupted.signal);
     interrupted.detach();
+  }
+
+  /** Returns whether later calls should go to another member after this failure. */
+  #shouldLeave(link: Link, error: EtcdError, { needsLeader = false }: CallOptions): boolean {
+    if (error instanceof DeadlineError) return ++link.timeouts >= timeoutsMax && this.endpoints.length > 1;
+    return isUnavailable(error) || (needsLeader && isMisdirected(error));
   }
 
   async #requestToken(options: CallOptions): Promise<void> {
@@ -211,19 +226,23 @@ export class Channel {
       if (!(error instanceof ErrAuthNotEnabled)) throw error instanceof EtcdError ? markUnsent(error) : error;
       this.#token = undefined;
     }
+    this.#isTokenSuspect = false;
   }
 
-  #usableLink({ signal }: WaitOptions): Link | undefined {
+  #usableLink({ signal }: WaitOptions, checksToken: boolean): Link | undefined {
     if (signal?.aborted === true) throw markUnsent(canceled());
-    return this.#current?.connection.isUsable === true ? this.#current : undefined;
+    return this.#current?.connection.isUsable === true && !(checksToken && this.#isTokenSuspect)
+      ? this.#current
+      : undefined;
   }
 
-  async #link(wait: WaitOptions): Promise<Link> {
+  /** With `checksToken`, also replaces a suspect token. That needs a quorum, which other calls may not. */
+  async #link(wait: WaitOptions, checksToken: boolean): Promise<Link> {
     for (;;) {
       if (this.closed.aborted) throw markUnsent(clientClosed());
-      const link = this.#usableLink(wait);
+      const link = this.#usableLink(wait, checksToken);
       if (link !== undefined) return link;
-      await this.#connecting.join(wait);
+      await (this.#current?.connection.isUsable === true ? this.#authenticating : this.#connecting).join(wait);
     }
   }
 
@@ -236,6 +255,8 @@ export class Channel {
       connected?.connection.destroy(new Error("abandoned"));
       throw markUnsent(this.closed.aborted ? clientClosed() : canceled());
     }
+    this.#isTokenSuspect = this.#hasConnected && this.hasUser;
+    this.#hasConnected = true;
     const link = (this.#current = new Link(connected, this.#options.keepAlive, this.#options.responseBytesMax));
     this.#links.add(link);
     void link.connection.closed.then(() => this.#links.delete(link));
@@ -245,7 +266,7 @@ export class Channel {
 }
 
 function isRetriable(error: EtcdError, { isRepeatable = false, needsLeader = false }: CallOptions): boolean {
-  if (needsLeader && isMisdirected(error)) return true;
+  if (needsLeader && (isMisdirected(error) || isOverloaded(error))) return true;
   return isUnavailable(error) && (isRepeatable || wasUnsent(error));
 }
 

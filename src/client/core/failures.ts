@@ -51,6 +51,10 @@ export function isTransient(error: EtcdError): boolean {
   return inconclusiveCodes.includes(error.code) || isMisdirected(error);
 }
 
+export function isOverloaded(error: EtcdError): boolean {
+  return error instanceof ErrTooManyRequests;
+}
+
 export function wasUnsent(error: EtcdError): boolean {
   return unsent.has(error);
 }

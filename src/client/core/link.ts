@@ -42,6 +42,8 @@ export function requestHeaders(address: Address, method: string, metadata: Metad
 export class Link {
   readonly endpoint: string;
   readonly connection: Connection;
+  /** The number of calls that have timed out since the last success. */
+  timeouts = 0;
   readonly #address: Address;
   readonly #keepAlive: KeepAlive;
   readonly #responseBytesMax: number;
@@ -64,8 +66,9 @@ export class Link {
         message: (bytes: Uint8Array) => void (response = bytes),
         end: (error: EtcdError | null) => {
           stopWaiting();
-          if (error === null && response !== undefined) resolve(response);
-          else reject(error ?? noResponse());
+          if (error !== null || response === undefined) return reject(error ?? noResponse());
+          this.timeouts = 0;
+          resolve(response);
         },
       };
       const stopWaiting = onInterrupt(wait, (cause) => {

@@ -3,10 +3,15 @@ import type { EtcdError } from "../../proto/errors/index.js";
 import { onInterrupt, type WaitOptions } from "./abort.js";
 import { canceled, markUnsent } from "./failures.js";
 
+interface Waiter<T> {
+  resolve(result: T): void;
+  reject(error: unknown): void;
+}
+
 interface Run<T> {
-  readonly result: Promise<T>;
   readonly aborter: AbortController;
-  waiters: number;
+  /** Not reactions of one promise, which could not be removed and would pile up during an outage. */
+  readonly waiters: Set<Waiter<T>>;
   linger?: NodeJS.Timeout;
 }
 
@@ -28,25 +33,30 @@ export class SharedTask<T> {
   async join(wait: WaitOptions): Promise<T> {
     if (wait.signal?.aborted === true) throw markUnsent(canceled());
     const run = (this.#run ??= this.#start());
-    let stopWaiting: (() => void) | undefined;
-    run.waiters++;
+    let waiter!: Waiter<T>;
+    const result = new Promise<T>((resolve, reject) => (waiter = { resolve, reject }));
+    const stopWaiting = onInterrupt(wait, (cause) =>
+      waiter.reject(markUnsent(cause === "deadline" ? this.#deadlineError() : canceled())),
+    );
+    run.waiters.add(waiter);
     clearTimeout(run.linger);
     try {
-      return await new Promise<T>((resolve, reject) => {
-        run.result.then(resolve, reject);
-        stopWaiting = onInterrupt(wait, (cause) =>
-          reject(markUnsent(cause === "deadline" ? this.#deadlineError() : canceled())),
-        );
-      });
+      return await result;
     } finally {
-      stopWaiting?.();
-      if (--run.waiters === 0 && this.#run === run) run.linger = setTimeout(() => this.#end(run), lingerMs).unref();
+      stopWaiting();
+      run.waiters.delete(waiter);
+      if (run.waiters.size === 0 && this.#run === run) run.linger = setTimeout(() => this.#end(run), lingerMs).unref();
     }
   }
 
   #start(): Run<T> {
-    const aborter = new AbortController();
-    const run: Run<T> = { result: this.#task(aborter.signal).finally(() => this.#end(run)), aborter, waiters: 0 };
+    const run: Run<T> = { aborter: new AbortController(), waiters: new Set() };
+    this.#task(run.aborter.signal)
+      .finally(() => this.#end(run))
+      .then(
+        (result) => run.waiters.forEach((waiter) => waiter.resolve(result)),
+        (error: unknown) => run.waiters.forEach((waiter) => waiter.reject(error)),
+      );
     return run;
   }
 

@@ -31,6 +31,13 @@ export function checkNames(what: string, options: object, known: readonly string
     if (!known.includes(name)) throw new TypeError(`unknown ${what} option "${name}"; expected ${known.join(", ")}`);
 }
 
+export const callNames = ["signal", "timeoutMs"];
+
+/** Checks the options of an operation that has none of its own. */
+export function checkCallOptions(options: object = {}): void {
+  checkNames("call", options, callNames);
+}
+
 function describe(value: unknown): string {
   return typeof value === "string" ? JSON.stringify(value) : String(value);
 }

@@ -34,9 +34,9 @@ export class Context {
    * it. A linearizable read reveals the restore first.
    */
   async #verifyHistory(key: Uint8Array | undefined, isReplacement: boolean, signal: AbortSignal): Promise<void> {
-    if (!isReplacement && !this.isHistoryUnverified) return;
+    if (key === undefined || (!isReplacement && !this.isHistoryUnverified)) return;
     try {
-      await persistently(signal, () => this.rpc.range({ key, countOnly: true }, { signal }));
+      await persistently(signal, () => this.rpc.verifyHistory(key, { signal }));
       this.isHistoryUnverified = false;
     } catch (error) {
       // The watch on this key will be rejected too, but the others must continue.

@@ -17,8 +17,8 @@ interface FollowOptions {
   readonly signal: AbortSignal | undefined;
   /** The revision of the first snapshot, if it has not been compacted. Default: the latest. */
   readonly revision?: number | undefined;
-  /** Whether the first snapshot fails, rather than waits, if the cluster is unavailable. */
-  readonly failsFast?: boolean;
+  /** If set, the first snapshot fails, rather than waits, if the cluster is unavailable. */
+  readonly failFast?: { readonly timeoutMs: number | undefined };
 }
 
 export const wholeKeyspace = new Scope("", bytes);
@@ -28,14 +28,14 @@ export async function* follow<T>(
   context: Context,
   scope: Scope<T>,
   span: Span,
-  { signal, revision, failsFast = false }: FollowOptions,
+  { signal, revision, failFast }: FollowOptions,
 ): AsyncGenerator<Update<T>, never> {
   for (let isFirst = true; ; isFirst = false) {
     try {
-      const options = { signal, revision: isFirst ? revision : undefined };
+      const options = isFirst ? { signal, revision, ...failFast } : { signal };
       const listing = new PagedListing(context.rpc, span, options, (kv) => scope.entry(kv));
       const list = (): Promise<Entry<T>[]> => listing.toArray();
-      const snapshot = await (isFirst && failsFast ? list() : persistently(signal, list));
+      const snapshot = await (isFirst && failFast !== undefined ? list() : persistently(signal, list));
       const watcher = new RevisionWatcher(context, scope, { ...span, startRevision: listing.revision + 1 }, { signal });
       try {
         yield { revision: listing.revision, snapshot };

@@ -13,7 +13,7 @@
  */
 export { connect } from "./connect.js";
 export type { Client, ClientEvent, ConnectOptions, TlsOptions } from "./api/client.js";
-export type { Abortable, CallOptions, Closable, Codec, KeyRange } from "./api/common.js";
+export type { Abortable, CallOptions, Closable, Codec, KeyRange, Subscription } from "./api/common.js";
 export { bytes, json, text } from "./codecs.js";
 export type {
   Change,

@@ -1,8 +1,8 @@
 /** The operations on the keys under a prefix. */
-import type { Abortable, CallOptions, Codec, KeyRange } from "./api/common.js";
+import type { Abortable, CallOptions, Codec, KeyRange, Subscription } from "./api/common.js";
 import type { Barrier, Leader, Queue, ServiceEndpoint, Session, SessionOptions } from "./api/coordination.js";
 import type * as api from "./api/keyspace.js";
-import { checkInteger, checkNames } from "./arguments.js";
+import { callNames, checkCallOptions, checkInteger, checkNames } from "./arguments.js";
 import { text } from "./codecs.js";
 import type { Context } from "./context.js";
 import { PagedListing } from "./listing.js";
@@ -16,11 +16,11 @@ import { SessionLease } from "./recipes/session-lease.js";
 import { LeasedSession } from "./recipes/session.js";
 import { kv, revisionOf } from "./rpc.js";
 import { rangeNames, type Scope } from "./scope.js";
+import { subscribe } from "./subscription.js";
 import { Draft, TransactionBuilder } from "./transaction.js";
 import { listUsage } from "./usage.js";
 import { RevisionWatcher } from "./watcher.js";
 
-const callNames = ["signal", "timeoutMs"];
 const readNames = [...callNames, "revision", "serializable"];
 const putNames = [...callNames, "lease"];
 const listNames = [...readNames, ...rangeNames, "limit", "pageSize"];
@@ -62,6 +62,7 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
   }
 
   async deleteAll(range: KeyRange, options?: CallOptions): Promise<number> {
+    checkCallOptions(options);
     return (await this.#context.rpc.call(kv.deleteRange, this.#scope.explicitRange(range), "write", options)).deleted;
   }
 
@@ -115,9 +116,9 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
     );
   }
 
-  async live(options: KeyRange & Abortable = {}): Promise<api.LiveView<T>> {
-    checkNames("live", options, ["signal", ...rangeNames]);
-    return MapView.open<T>(this.#context, this.#scope, this.#scope.range(options), options.signal);
+  async live(options: KeyRange & CallOptions = {}): Promise<api.LiveView<T>> {
+    checkNames("live", options, [...callNames, ...rangeNames]);
+    return MapView.open<T>(this.#context, this.#scope, this.#scope.range(options), options);
   }
 
   async session(options: SessionOptions = {}): Promise<Session> {
@@ -128,17 +129,19 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
     return readLeader(this.#context, this.#scope.named(election, text), options);
   }
 
-  observeLeader(election: string, { signal }: Abortable = {}): AsyncIterable<Leader | undefined> {
-    return observeLeader(this.#context, this.#scope.named(election, text), signal);
+  observeLeader(election: string, { signal }: Abortable = {}): Subscription<Leader | undefined> {
+    const contenders = this.#scope.named(election, text);
+    return subscribe([signal], (ended) => observeLeader(this.#context, contenders, ended));
   }
 
-  async discover(service: string, { signal }: Abortable = {}): Promise<api.LiveView<ServiceEndpoint>> {
+  async discover(service: string, options: CallOptions = {}): Promise<api.LiveView<ServiceEndpoint>> {
+    checkCallOptions(options);
     const instances = this.#scope.named(service, endpointCodec);
-    return MapView.open(this.#context, instances, instances.range(), signal);
+    return MapView.open(this.#context, instances, instances.range(), options);
   }
 
   barrier(name: string): Barrier {
-    return new KeyBarrier(this.#context, this.#scope.key(name));
+    return new KeyBarrier(this.#context, this.#scope.nonEmptyKey(name));
   }
 
   queue(name: string): Queue<T> {

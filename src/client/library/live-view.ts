@@ -1,12 +1,13 @@
 /** Keeps a copy of a range in memory. */
 import { isDeepStrictEqual } from "node:util";
 import { LinkedAbortController, onAbort } from "../core/index.js";
-import type { Abortable } from "./api/common.js";
+import type { Abortable, CallOptions, Subscription } from "./api/common.js";
 import type { Change, Entry, LiveView } from "./api/keyspace.js";
 import type { Context } from "./context.js";
 import { ClosedError } from "./errors.js";
 import { follow, type Update } from "./follow.js";
 import type { Scope, Span } from "./scope.js";
+import { subscribe } from "./subscription.js";
 
 /** The changes that one `changes()` iterator has not yielded yet. */
 interface Subscriber<T> {
@@ -32,12 +33,13 @@ export class MapView<T> implements LiveView<T> {
     context: Context,
     scope: Scope<T | undefined>,
     span: Span,
-    signal?: AbortSignal,
+    { signal, timeoutMs }: CallOptions,
   ): Promise<MapView<T>> {
     const view = new MapView<T>(context, signal);
-    const updates = follow(context, scope, span, { signal: view.#ended.signal, failsFast: true });
+    const updates = follow(context, scope, span, { signal: view.#ended.signal, failFast: { timeoutMs } });
     context.resources.add(view);
     await new Promise<void>((resolve) => void view.#run(updates, resolve));
+    view.#ended.detach();
     view.#ended.signal.throwIfAborted();
     return view;
   }
@@ -70,11 +72,17 @@ export class MapView<T> implements LiveView<T> {
     for (const { key, value } of this.#current.values()) yield [key, value];
   }
 
-  changes({ signal }: Abortable = {}): AsyncIterable<readonly Change<T>[]> {
-    // Subscribe now: the body of a generator would not run until the first iteration.
-    const subscriber: Subscriber<T> = { unread: new Map() };
-    this.#subscribers.add(subscriber);
-    return this.#deliver(subscriber, new LinkedAbortController(signal, this.#ended.signal));
+  changes({ signal }: Abortable = {}): Subscription<readonly Change<T>[]> {
+    return subscribe([signal, this.#ended.signal], (ended) => {
+      // Subscribe now: the body of a generator would not run until the first iteration.
+      const subscriber: Subscriber<T> = { unread: new Map() };
+      if (!ended.aborted) this.#subscribers.add(subscriber);
+      onAbort(ended, () => {
+        this.#subscribers.delete(subscriber);
+        subscriber.wake?.();
+      });
+      return deliver(subscriber, ended);
+    });
   }
 
   async close(): Promise<void> {
@@ -125,21 +133,14 @@ export class MapView<T> implements LiveView<T> {
       else unread.set(key, { key, entry, previous });
     }
   }
+}
 
-  async *#deliver(subscriber: Subscriber<T>, ended: LinkedAbortController): AsyncGenerator<readonly Change<T>[]> {
-    const { signal } = ended;
-    onAbort(signal, () => subscriber.wake?.());
-    try {
-      while (!signal.aborted) {
-        const changes = [...subscriber.unread.values()];
-        subscriber.unread.clear();
-        if (changes.length > 0) yield changes;
-        else await new Promise<void>((resolve) => (subscriber.wake = resolve));
-      }
-      if (!(signal.reason instanceof ClosedError)) throw signal.reason;
-    } finally {
-      ended.detach();
-      this.#subscribers.delete(subscriber);
-    }
+async function* deliver<T>(subscriber: Subscriber<T>, ended: AbortSignal): AsyncGenerator<readonly Change<T>[]> {
+  for (;;) {
+    ended.throwIfAborted();
+    const changes = [...subscriber.unread.values()];
+    subscriber.unread.clear();
+    if (changes.length > 0) yield changes;
+    else await new Promise<void>((resolve) => (subscriber.wake = resolve));
   }
 }

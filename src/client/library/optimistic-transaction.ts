@@ -3,7 +3,7 @@ import type { KeyValue, PutRequestInit, RangeResponse } from "../../proto/index.
 import { Backoff } from "../core/index.js";
 import type { CallOptions } from "./api/common.js";
 import type { OptimisticTransaction, PutOptions } from "./api/keyspace.js";
-import { checkNames } from "./arguments.js";
+import { checkCallOptions, checkNames } from "./arguments.js";
 import { ClosedError, CompactedError } from "./errors.js";
 import { kv, revisionOf, type Rpc } from "./rpc.js";
 import type { Scope } from "./scope.js";
@@ -15,6 +15,7 @@ export async function transact<T, R>(
   body: (transaction: OptimisticTransaction<T>) => R | Promise<R>,
   options: CallOptions = {},
 ): Promise<R> {
+  checkCallOptions(options);
   for (let backoff: Backoff | undefined; ; backoff ??= new Backoff()) {
     await backoff?.wait(options.signal);
     options.signal?.throwIfAborted();

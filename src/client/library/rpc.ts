@@ -1,4 +1,5 @@
 /** Makes typed calls on a channel, with the library's timeouts and errors. */
+import { Buffer } from "node:buffer";
 import { errorOf, GrpcCode } from "../../proto/errors/index.js";
 import * as proto from "../../proto/index.js";
 import type { Channel } from "../core/index.js";
@@ -33,13 +34,18 @@ export const kv = {
   txn: method("KV/Txn", proto.encodeTxnRequest, proto.decodeTxnResponse),
 };
 
-/**
- * - "write": never sent again if the server may have executed it.
- * - "repeatable": a read, or a write that is harmless to repeat.
- * - "local": repeatable, and served by a member without a leader too.
- * - "localWrite": like "write", but served by a member without a leader too.
- */
-type CallKind = "write" | "repeatable" | "local" | "localWrite";
+const callKinds = {
+  /** Never sent again if the server may have executed it. */
+  write: { isWrite: true, needsLeader: true },
+  /** A read, or a write that is harmless to repeat. */
+  repeatable: { isWrite: false, needsLeader: true },
+  /** A read whose response is certain to have the cluster's current revision. */
+  currentRead: { isWrite: false, needsLeader: true },
+  /** These two are served by a member without a leader too. */
+  local: { isWrite: false, needsLeader: false },
+  localWrite: { isWrite: true, needsLeader: false },
+} as const;
+type CallKind = keyof typeof callKinds;
 
 export const revisionOf = ({ header }: WithHeader): number => header?.revision ?? 0;
 
@@ -58,8 +64,21 @@ export class Rpc {
     return performance.now() + (checkDuration("timeoutMs", timeoutMs) ?? this.timeoutMs);
   }
 
-  range(request: proto.RangeRequestInit, options?: CallOptions): Promise<proto.RangeResponse> {
-    return this.call(kv.range, request, request.serializable === true ? "local" : "repeatable", options);
+  async range(request: proto.RangeRequestInit, options?: CallOptions): Promise<proto.RangeResponse> {
+    if (request.serializable === true) return this.call(kv.range, request, "local", options);
+    if (request.rangeEnd !== undefined) return this.call(kv.range, request, "currentRead", options);
+    const history = this.monitor.current;
+    const { revision } = history;
+    const response = await this.call(kv.range, request, "repeatable", options);
+    // A leasing proxy serves single keys with old headers, so this is only a suspicion.
+    if (revisionOf(response) < revision && history === this.monitor.current)
+      await this.verifyHistory(request.key!, options);
+    return response;
+  }
+
+  /** Makes a read that reveals a restore. The user must be allowed to read `key`. */
+  async verifyHistory(key: Uint8Array, options?: CallOptions): Promise<void> {
+    await this.range({ key, rangeEnd: Buffer.concat([key, Buffer.of(0)]), countOnly: true }, options);
   }
 
   /** Rejects with one of the library's errors, or with the signal's reason. */
@@ -70,11 +89,10 @@ export class Rpc {
     options: CallOptions = {},
   ): Promise<Response> {
     const { signal } = options;
+    const { isWrite, needsLeader } = callKinds[kind];
     const history = this.monitor.current;
-    const isWrite = kind === "write" || kind === "localWrite";
-    const needsLeader = kind === "write" || kind === "repeatable";
-    // Only key-value responses are certain to have a current revision.
-    const revisionMin = needsLeader && path.startsWith("/etcdserverpb.KV/") ? history.revision : 0;
+    const hasCurrentRevision = kind === "currentRead" || (kind === "write" && path.startsWith("/etcdserverpb.KV/"));
+    const revisionMin = hasCurrentRevision ? history.revision : 0;
     const policy = { deadline: this.deadline(options), signal, isRepeatable: !isWrite, needsLeader };
     try {
       const response = decode(await this.channel.call(path, encode(request), policy));

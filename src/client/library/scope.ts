@@ -4,7 +4,7 @@ import { prefixEnd } from "../../platform/base/index.js";
 import type { KeyValue, PutRequestInit } from "../../proto/index.js";
 import type { Codec, KeyRange } from "./api/common.js";
 import type { Entry, KeyInfo, PutOptions } from "./api/keyspace.js";
-import { checkId, checkString } from "./arguments.js";
+import { checkId, checkNames, checkString } from "./arguments.js";
 import { DecodeError } from "./errors.js";
 import { keyToBytes, keyToString } from "./keys.js";
 
@@ -67,6 +67,13 @@ export class Scope<T> {
     return keyToBytes(this.prefix + checkString("the key", key));
   }
 
+  /** etcd rejects the empty key in most requests, but a watch on it would match the key "\0". */
+  nonEmptyKey(key: string): Buffer {
+    const bytes = this.key(key);
+    if (bytes.length === 0) throw new TypeError("the key must not be empty");
+    return bytes;
+  }
+
   range({ prefix, start, end }: KeyRange = {}): Span {
     if (prefix !== undefined && (start ?? end) !== undefined)
       throw new TypeError("a range has either a prefix, or a start and an end");
@@ -81,16 +88,17 @@ export class Scope<T> {
   }
 
   /** Like `range`, but without a default, so that an undefined or misspelled property does not mean all keys. */
-  explicitRange(range: KeyRange): Span {
-    const given = rangeNames.filter((name) => typeof range === "object" && name in range);
+  explicitRange(range: KeyRange, otherNames: readonly string[] = []): Span {
+    checkNames("range", range, [...rangeNames, ...otherNames]);
+    const given = rangeNames.filter((name) => name in range);
     if (given.length > 0 && given.every((name) => typeof range[name] === "string")) return this.range(range);
     throw new TypeError('the range must have a prefix, a start or an end, as strings; { prefix: "" } means all keys');
   }
 
   keyOrRange(keys: KeyRange & { readonly key?: string | undefined }): Span {
-    if (keys.key === undefined) return this.explicitRange(keys);
+    if (keys.key === undefined) return this.explicitRange(keys, ["key", "access"]);
     if (rangeNames.some((name) => keys[name] !== undefined)) throw new TypeError("give either a key or a range");
-    return { key: this.key(keys.key) };
+    return { key: this.nonEmptyKey(keys.key) };
   }
 
   putRequest(key: string, value: T, { lease }: PutOptions = {}): PutRequestInit {

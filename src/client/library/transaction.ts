@@ -3,7 +3,7 @@ import { CompareResult, type CompareInit, type KeyValue, type RequestOpInit } fr
 import type { CallOptions, KeyRange } from "./api/common.js";
 import type { Fence } from "./api/coordination.js";
 import type { CommitResult, Condition, Entry, Keyspace, PutOptions, Transaction } from "./api/keyspace.js";
-import { checkId, checkInteger, checkNames } from "./arguments.js";
+import { checkCallOptions, checkId, checkInteger, checkNames } from "./arguments.js";
 import { keyToBytes } from "./keys.js";
 import { kv, revisionOf, type Rpc } from "./rpc.js";
 import { StoredEntry, type Scope } from "./scope.js";
@@ -83,6 +83,7 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
   }
 
   async commit(options?: CallOptions): Promise<CommitResult<Read>> {
+    checkCallOptions(options);
     const { rpc, compares, success, failure } = this.#draft;
     const operations = [...success.operations, ...failure.operations];
     const request = { compare: compares, success: success.operations, failure: failure.operations };

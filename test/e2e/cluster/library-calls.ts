@@ -20,11 +20,11 @@ export class LibraryCalls {
   readonly events: HistoryEvent[] = [];
   readonly #client: Promise<Client>;
   readonly #watching: Promise<void>;
-  #watchError: unknown;
+  #watchError: Error | undefined;
 
   constructor(ports: readonly number[]) {
     this.#client = connect({ endpoints: ports.map((port) => `127.0.0.1:${port}`), timeoutMs: hangMs });
-    this.#watching = this.#watch().catch((error: unknown) => void (this.#watchError = error));
+    this.#watching = this.#watch().catch((error: Error) => void (this.#watchError = error));
   }
 
   /** The last revision that the watch has delivered. Throws if it has failed. */

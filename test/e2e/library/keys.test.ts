@@ -1,9 +1,11 @@
 /** The client library's reads, writes and transactions. */
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { getEventListeners } from "node:events";
 import { bytes, json, AuthError, ClosedError, CompactedError, DecodeError } from "../../../src/client/library/index.js";
 import { connect, EtcdError, OutcomeUnknownError, UnavailableError } from "../../../src/client/library/index.js";
-import { freePorts, test, until } from "../../support/index.js";
-import { libraryTest, range } from "./harness.js";
+import { freePorts, hangMs, test, until } from "../../support/index.js";
+import { libraryTest, range, reader } from "./harness.js";
 
 libraryTest("gets, puts and deletes with codecs and namespaces", {}, async ({ admin, cluster }) => {
   await using etcd = await connect({ ...cluster.connectOptions, namespace: "app/" });
@@ -39,6 +41,13 @@ libraryTest("rejects mistaken arguments instead of widening a request", { seed: 
     () => admin.deleteAll({ prefix: undefined }),
     () => admin.deleteAll({ start: "", end: undefined }),
     () => admin.deleteAll({ prefx: "b" } as never),
+    () => admin.deleteAll({ start: "", ned: "a" } as never),
+    async () => admin.watch({ key: "" }),
+    () =>
+      admin
+        .atomic()
+        .delete("a")
+        .commit({ timeout: 5 } as never),
     () => admin.deleteAll("b" as never),
     () => admin.deleteAll({ start: "", end: "\0" }),
     () => admin.delete("a", { prefix: true } as never),
@@ -294,3 +303,47 @@ libraryTest("administers leases, members, maintenance, users and tenants", {}, a
     { type: "quota", prefix: "t/", keys: 1, bytes: 0, used: { keys: 1, bytes: 4 } },
   ]);
 });
+
+libraryTest(
+  "calls leave a member that lets them time out, and leave no listener on their signal",
+  {},
+  async (fixture) => {
+    const proxy = await fixture.proxy();
+    const keepAlive = { intervalMs: hangMs, timeoutMs: hangMs };
+    const client = await fixture.connect({ endpoints: [proxy.endpoint, ...fixture.cluster.endpoints], keepAlive });
+    const { signal } = new AbortController();
+    proxy.silence();
+    await Promise.allSettled(range(3).map(() => client.put("a", "lost", { timeoutMs: 20, signal })));
+    // On the silent connection, this would fail when the probing ping does.
+    await client.put("a", "1", { signal });
+    assert.deepEqual(getEventListeners(signal, "abort"), []);
+  },
+);
+
+libraryTest(
+  "works through a gRPC proxy, whose cached responses are not mistaken for a restore",
+  {},
+  async (fixture) => {
+    const [port] = await freePorts(1);
+    const flags = [
+      `--endpoints=${fixture.cluster.endpoints[0]}`,
+      `--listen-addr=127.0.0.1:${port}`,
+      "--experimental-leasing-prefix=leases/",
+    ];
+    const proxy = spawn(fixture.programs.etcd, ["grpc-proxy", "start", ...flags], {
+      stdio: "ignore",
+      cwd: fixture.cluster.members[0]!.dataDir,
+    });
+    fixture.t.after(() => proxy.kill("SIGKILL"));
+    const client = await fixture.connect({ endpoints: `127.0.0.1:${port}` });
+    const session = await client.session({ ttl: 600 });
+    const watchers = ["a", "b"].map((key) => client.watch({ key, from: 1 }));
+    for (const key of ["a", "b", "b"]) {
+      await client.put(key, key);
+      assert.equal((await client.get("a"))?.value, "a");
+    }
+    assert.deepEqual(await Promise.all(watchers.map(async (watcher) => (await reader(watcher)())[0]?.key)), ["a", "b"]);
+    assert.equal(session.signal.aborted, false);
+    await client.close();
+  },
+);

@@ -33,7 +33,7 @@ testWithBoth("the client follows when all members are replaced", async (t, progr
 for (const keepsClusterId of [true, false]) {
   libraryTest(
     `a restore to an older revision is reported (${keepsClusterId ? "same" : "new"} cluster ID)`,
-    { seed: { a: "old" } },
+    { seed: { a: "old" }, auth: true },
     async (fixture) => {
       const { admin, cluster, programs } = fixture;
       const { dataDir, name } = cluster.members[0]!;

@@ -306,3 +306,20 @@ etcdTest("registrations are shared with clientv3's endpoints package", async () 
   assert.equal(stdout, "map[svc/js:1:{js:1 map[zone:z]}] <nil>\n<nil>\n");
   assert.deepEqual((await server.client.discover("svc")).get("go:1"), { addr: "go:1" });
 });
+
+libraryTest(
+  "a lock request that exceeds the quota leaves no key",
+  { flags: ["--quota-backend-bytes=300000"] },
+  async ({ admin }) => {
+    const session = await admin.session(longTtl);
+    await until(
+      () =>
+        session.campaign(`e${performance.now()}`, "x".repeat(50_000)).then(
+          (won) => won.close().then(() => false),
+          () => true,
+        ),
+      "the quota is exceeded",
+    );
+    await until(async () => (await admin.count()) === 0, "no key is left");
+  },
+);

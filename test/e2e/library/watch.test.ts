@@ -148,6 +148,10 @@ libraryTest(
       (await changes()).map(({ previous, entry }) => [previous?.value, entry?.value]),
       [["1", "3"]],
     );
+    const closable = view.changes();
+    const waiting = closable[Symbol.asyncIterator]().next();
+    await closable.close();
+    assert.equal((await waiting).done, true);
     await view.close();
     assert.throws(() => view.get("same"), ClosedError);
   },

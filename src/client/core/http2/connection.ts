@@ -86,10 +86,11 @@ export class Connection implements CallOwner, FrameHandler {
     return this.#calls.size > 0;
   }
 
-  /** Starts a call with an encoded header block. The connection must be usable. */
+  /** Starts a call with an encoded header block. The listener is not called before this returns. */
   call(headers: Uint8Array, listener: CallListener, responseBytesMax: number): Call {
     const call = new Call(this, headers, listener, responseBytesMax);
-    if (this.#calls.size < this.#streamsMax) this.#start(call);
+    if (!this.isUsable) queueMicrotask(() => call.fail(draining()));
+    else if (this.#calls.size < this.#streamsMax) this.#start(call);
     else this.#queued.add(call);
     return call;
   }

@@ -55,7 +55,10 @@ export interface TlsOptions {
   readonly skipVerify?: boolean | undefined;
 }
 
-/** "restored" means that the cluster has lost revisions that this client has seen. See `ClusterRestoredError`. */
+/**
+ * "restored" means that the cluster has lost revisions that this client has seen; see `ClusterRestoredError`. Ignore
+ * unknown types, because later versions may add some.
+ */
 export type ClientEvent =
   | { readonly type: "connected"; readonly endpoint: string }
   | { readonly type: "restored"; readonly error: Error };

@@ -4,7 +4,8 @@
 export interface Abortable {
   /**
    * Cancels the operation, which rejects with the signal's reason. A write that was already sent rejects with
-   * `OutcomeUnknownError` instead.
+   * `OutcomeUnknownError` instead. It ends a watcher or subscription, but not a resource that has been returned, such
+   * as a session, lock or view.
    */
   readonly signal?: AbortSignal | undefined;
 }
@@ -28,6 +29,9 @@ export interface KeyRange {
   readonly start?: string | undefined;
   readonly end?: string | undefined;
 }
+
+/** An endless sequence. It can be iterated once. Leaving the loop closes it, and closing it ends the loop. */
+export interface Subscription<T> extends AsyncIterable<T>, Closable {}
 
 /** A resource that `close()` or `await using` releases. Closing it again has no effect. */
 export interface Closable extends AsyncDisposable {

@@ -38,7 +38,7 @@ export interface Session extends Closable {
     options?: Abortable & { readonly value?: string | undefined },
   ): Promise<R>;
   /** Publishes a service instance, in the format of clientv3's `endpoints` package, until the result is closed. */
-  register(service: string, endpoint: ServiceEndpoint, options?: CallOptions): Promise<Closable>;
+  register(service: string, endpoint: ServiceEndpoint, options?: Abortable): Promise<Closable>;
   /** Waits until `count` participants have entered a double barrier. */
   enterBarrier(name: string, count: number, options?: Abortable): Promise<BarrierParticipant>;
 }

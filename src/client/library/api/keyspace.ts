@@ -1,5 +1,5 @@
 /** Public types for reading, writing and watching keys. */
-import type { Abortable, CallOptions, Closable, Codec, KeyRange } from "./common.js";
+import type { Abortable, CallOptions, Closable, Codec, KeyRange, Subscription } from "./common.js";
 import type { Barrier, Fence, Leader, Queue, ServiceEndpoint, Session, SessionOptions } from "./coordination.js";
 
 /**
@@ -37,14 +37,14 @@ export interface Keyspace<T> {
   /** Starts a watch. It survives lost connections and members without missing or repeating an event. */
   watch(options?: WatchOptions): Watcher<T>;
   /** Loads a range into memory, and keeps it current. */
-  live(options?: KeyRange & Abortable): Promise<LiveView<T>>;
+  live(options?: KeyRange & CallOptions): Promise<LiveView<T>>;
   session(options?: SessionOptions): Promise<Session>;
   /** Returns the current leader of an election. */
   leader(election: string, options?: CallOptions): Promise<Leader | undefined>;
   /** Yields the current leader, and then the new one after each change. A slow consumer skips to the latest. */
-  observeLeader(election: string, options?: Abortable): AsyncIterable<Leader | undefined>;
+  observeLeader(election: string, options?: Abortable): Subscription<Leader | undefined>;
   /** Returns the registered instances of a service. Keys that are not valid registrations are left out. */
-  discover(service: string, options?: Abortable): Promise<LiveView<ServiceEndpoint>>;
+  discover(service: string, options?: CallOptions): Promise<LiveView<ServiceEndpoint>>;
   barrier(name: string): Barrier;
   queue(name: string): Queue<T>;
 }
@@ -186,7 +186,7 @@ export interface LiveView<T> extends Iterable<[key: string, value: T]>, Closable
   keys(): IterableIterator<string>;
   values(): IterableIterator<T>;
   /** Yields the changes after this call. Changes of a key that a slow consumer has not read yet are merged. */
-  changes(options?: Abortable): AsyncIterable<readonly Change<T>[]>;
+  changes(options?: Abortable): Subscription<readonly Change<T>[]>;
 }
 
 /** `entry` is undefined if the key was deleted, and `previous` if it was created. */

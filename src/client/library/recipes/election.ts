@@ -25,9 +25,9 @@ export async function* observeLeader(
   contenders: Scope<string>,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Leader | undefined> {
-  const view = await MapView.open<string>(context, contenders, contenders.range(), signal);
+  const view = await MapView.open<string>(context, contenders, contenders.range(), { signal });
   try {
-    const changes = view.changes();
+    const changes = view.changes({ signal });
     let leader = oldestOf(view);
     yield toLeader(leader);
     for await (const _ of changes) {

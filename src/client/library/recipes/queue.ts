@@ -7,6 +7,7 @@ import { SortOrder, SortTarget, type KeyValue, type TxnRequestInit } from "../..
 import { LinkedAbortController } from "../../core/index.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import type { Queue, QueueItem, Session } from "../api/coordination.js";
+import { checkCallOptions, checkNames } from "../arguments.js";
 import { text } from "../codecs.js";
 import type { Context } from "../context.js";
 import { ClosedError, ClusterRestoredError, CompactedError, SessionLostError } from "../errors.js";
@@ -32,10 +33,12 @@ export class WorkQueue<T> implements Queue<T> {
   }
 
   async push(value: T, options?: CallOptions): Promise<void> {
+    checkCallOptions(options);
     await this.#context.rpc.call(kv.put, this.#items.putRequest(crypto.randomUUID(), value), "write", options);
   }
 
   async take(session: Session, options: Abortable = {}): Promise<QueueItem<T>> {
+    checkNames("take", options, ["signal"]);
     if (typeof session?.id !== "bigint") throw new TypeError("take() needs a session");
     const interrupted = new LinkedAbortController(options.signal, session.signal);
     const { signal } = interrupted;
@@ -47,7 +50,12 @@ export class WorkQueue<T> implements Queue<T> {
           continue;
         }
         const claim = new Claim(this.#context, session, this.#items, item, this.#claims.key(this.#items.keyOf(item)));
-        if (await claim.acquire()) return claim;
+        const isClaimed = await claim.acquire().catch(async (error: unknown) => {
+          // etcd applies the write that exceeds its quota, yet reports an error.
+          await claim.close().catch(() => {});
+          throw error;
+        });
+        if (isClaimed) return claim;
       }
     } finally {
       interrupted.detach();
@@ -88,6 +96,7 @@ class Claim<T> implements QueueItem<T> {
   readonly #token = text.encode(crypto.randomUUID());
   #item: KeyValue;
   #state: "held" | "completed" | "closed" = "held";
+  #wasCompletionAttempted = false;
 
   constructor(context: Context, session: Session, items: Scope<T>, item: KeyValue, key: Uint8Array) {
     this.#context = context;
@@ -128,9 +137,15 @@ class Claim<T> implements QueueItem<T> {
   async complete(options?: CallOptions): Promise<void> {
     if (this.#state === "completed") return;
     if (this.#state === "closed") throw new ClosedError("queue item");
-    const request = this.#whileClaimed([this.#key, this.#item.key]);
-    const { succeeded } = await this.#context.rpc.call(kv.txn, request, "write", options);
-    if (!succeeded) throw new SessionLostError("the claim on the queue item is lost");
+    checkCallOptions(options);
+    const { key } = this.#item;
+    const request = { ...this.#whileClaimed([this.#key, key]), failure: [rangeOp({ key, countOnly: true })] };
+    const isRetry = this.#wasCompletionAttempted;
+    this.#wasCompletionAttempted = true;
+    const response = await this.#context.rpc.call(kv.txn, request, "write", options);
+    // An earlier attempt with an unknown outcome may have removed the item.
+    if (!response.succeeded && !(isRetry && rangesOf(response)[0]?.count === 0))
+      throw new SessionLostError("the claim on the queue item is lost");
     this.#state = "completed";
   }
 

@@ -1,13 +1,14 @@
 /** Service registration in the format of clientv3's naming/endpoints package: "service/addr" holds a JSON object. */
-import type { CallOptions, Closable, Codec } from "../api/common.js";
+import { LinkedAbortController } from "../../core/index.js";
+import type { Abortable, Closable, Codec } from "../api/common.js";
 import type { ServiceEndpoint } from "../api/coordination.js";
 import { checkNames, checkString } from "../arguments.js";
 import { json } from "../codecs.js";
 import type { Context } from "../context.js";
 import { persistently } from "../persistently.js";
-import { kv, revisionOf } from "../rpc.js";
+import { kv } from "../rpc.js";
 import type { Scope } from "../scope.js";
-import { deleteOp, modifiedAt } from "../txn-parts.js";
+import { compare, deleteOp } from "../txn-parts.js";
 import type { SessionLease } from "./session-lease.js";
 
 const stored = json<{ readonly Op?: unknown; readonly Addr?: unknown; readonly Metadata?: unknown } | null>();
@@ -32,21 +33,31 @@ export async function register(
   lease: SessionLease,
   instances: Scope<ServiceEndpoint | undefined>,
   endpoint: ServiceEndpoint,
-  options?: CallOptions,
+  options: Abortable = {},
 ): Promise<Closable> {
   checkNames("endpoint", endpoint, ["addr", "metadata"]);
-  lease.signal.throwIfAborted();
+  checkNames("register", options, ["signal"]);
   const put = instances.putRequest(checkString("addr", endpoint.addr), endpoint, { lease: lease.id });
-  const revision = revisionOf(await rpc.call(kv.put, put, "write", options));
   const close = async (): Promise<void> => {
     const { signal } = lease;
     // A restarted instance may have registered the same address since.
-    const request = { compare: [modifiedAt(put.key!, revision)], success: [deleteOp({ key: put.key! })] };
+    const isOwn = compare(put.key!, { case: "lease", value: lease.id });
+    const request = { compare: [isOwn], success: [deleteOp({ key: put.key! })] };
     try {
       await persistently(signal, () => rpc.call(kv.txn, request, "repeatable", { signal }));
     } catch (error) {
       if (!signal.aborted) throw error;
     }
   };
+  // Repeating the put is harmless. After a failure the caller has no handle, so the key is removed here.
+  const interrupted = new LinkedAbortController(options.signal, lease.signal);
+  try {
+    await persistently(interrupted.signal, () => rpc.call(kv.put, put, "repeatable", { signal: interrupted.signal }));
+  } catch (error) {
+    close().catch(() => {});
+    throw error;
+  } finally {
+    interrupted.detach();
+  }
   return { close, [Symbol.asyncDispose]: close };
 }

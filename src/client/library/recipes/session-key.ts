@@ -4,7 +4,14 @@
  */
 import { LinkedAbortController, sleep } from "../../core/index.js";
 import type { Context } from "../context.js";
-import { ClosedError, OutcomeUnknownError, SessionLostError } from "../errors.js";
+import {
+  AuthError,
+  ClosedError,
+  EtcdError,
+  OutcomeUnknownError,
+  SessionLostError,
+  UnavailableError,
+} from "../errors.js";
 import { follow, untilDeleted, wholeKeyspace } from "../follow.js";
 import { keyToBytes } from "../keys.js";
 import { persistently } from "../persistently.js";
@@ -24,6 +31,8 @@ export class SessionKey {
   readonly #context: Context;
   readonly #lease: SessionLease;
   readonly #ended: LinkedAbortController;
+  /** Set by every result except "not executed": etcd applies the write that exceeds its quota, yet reports an error. */
+  #mayExist = false;
   /** Whether a request to create the key may still be on its way through the cluster. */
   #mayBeRecreated = false;
   #deleted: Promise<number> | undefined;
@@ -76,8 +85,11 @@ export class SessionKey {
     const request = { compare: [createdAt(key, 0)], success, failure: [rangeOp({ key })] };
     try {
       const response = await this.#context.rpc.call(kv.txn, request, "write", { signal });
+      this.#mayExist = true;
       return rangesOf(response)[0]?.kvs[0]?.createRevision ?? revisionOf(response);
     } catch (error) {
+      this.#mayExist ||=
+        error instanceof EtcdError && !(error instanceof UnavailableError || error instanceof AuthError);
       this.#mayBeRecreated ||= error instanceof OutcomeUnknownError;
       throw error;
     }
@@ -95,7 +107,7 @@ export class SessionKey {
   }
 
   async #deleteFinally(): Promise<number> {
-    if (this.revision === 0 && !this.#mayBeRecreated) return 0;
+    if (!this.#mayExist) return 0;
     const revision = await this.#delete();
     // If this fails, the session's end is the only remaining way to be rid of the key.
     if (this.#mayBeRecreated) this.#deleteWhenRecreated().catch(() => this.#lease.close());

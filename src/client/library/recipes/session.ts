@@ -1,6 +1,6 @@
 /** A session: a renewed lease, and the entry point of the recipes that depend on one. */
 import { LinkedAbortController } from "../../core/index.js";
-import type { Abortable, CallOptions, Closable } from "../api/common.js";
+import type { Abortable, Closable } from "../api/common.js";
 import type { BarrierParticipant, Leadership, Lock, ServiceEndpoint, Session } from "../api/coordination.js";
 import { checkNames } from "../arguments.js";
 import { bytes } from "../codecs.js";
@@ -51,8 +51,10 @@ export class LeasedSession implements Session {
   async lead<R>(
     name: string,
     task: (signal: AbortSignal, leadership: Leadership) => Promise<R>,
-    { signal, value = "" }: Abortable & { readonly value?: string | undefined } = {},
+    options: Abortable & { readonly value?: string | undefined } = {},
   ): Promise<R> {
+    checkNames("lead", options, ["signal", "value"]);
+    const { signal, value = "" } = options;
     const leadership = await this.campaign(name, value, { signal });
     const interrupted = new LinkedAbortController(signal, leadership.signal);
     const throwIfInterrupted = (): void => {
@@ -73,7 +75,7 @@ export class LeasedSession implements Session {
     }
   }
 
-  async register(service: string, endpoint: ServiceEndpoint, options?: CallOptions): Promise<Closable> {
+  async register(service: string, endpoint: ServiceEndpoint, options?: Abortable): Promise<Closable> {
     return register(this.#context, this.#lease, this.#scope.named(service, endpointCodec), endpoint, options);
   }
 
