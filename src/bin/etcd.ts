@@ -47,7 +47,14 @@ import {
 } from "../platform/native/index.js";
 import { registry } from "../platform/metrics/index.js";
 import { listenToPeers, PeerListenError } from "../peer/index.js";
-import { addServerMetrics, BootstrapError, DataDirError, EtcdServer } from "../server/index.js";
+import {
+  addServerMetrics,
+  BootstrapError,
+  DataDirError,
+  EtcdServer,
+  readRootPassword,
+  requireAuth,
+} from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
 import { exitBySignal, exitOnFatalSignalsAsInit } from "./exit-by-signal.js";
 import { productVersion } from "./version.js";
@@ -160,6 +167,7 @@ class Member {
     this.#checkMemoryLimit();
     const fatal = (message: string, fields: Readonly<Record<string, unknown>>): never => this.fail(message, fields);
     const dependencies = { logger: this.#logger, expiry: new CertificateExpiry(registry) };
+    const rootPassword = config.authRootPasswordFile === "" ? null : readRootPassword(config.authRootPasswordFile);
     const peerTls = openPeerTls(config, dependencies);
     const tls = openClientTls(config, dependencies);
     const api = startApi(config, {
@@ -205,6 +213,7 @@ class Member {
       "cluster-id": memberIdText(server.clusterId),
     });
     void server.core.ready.then(() => (this.#isReady = true));
+    if (rootPassword !== null) await requireAuth(server.core, server.passwords, rootPassword);
     await api.serve(server);
     this.#notifyReady();
   }

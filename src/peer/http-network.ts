@@ -18,7 +18,7 @@ import { PeerAgent, PeerDialer } from "./peer-dialer.js";
 import { PeerServer, type PeerStreams } from "./peer-server.js";
 import { PeerTls } from "./peer-tls.js";
 import { callPeer, confirmAt, fetchStore, type PeerRpcOptions } from "./peer-rpc-client.js";
-import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
 import { keepAlivesPerTimeout } from "./stream-reader.js";
@@ -105,6 +105,10 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     const { requiresTenants } = this;
     this.#local = { memberId, clusterId, peerUrls: this.#options.peerUrls, requiresTenants };
     this.#server.attach(member);
+  }
+
+  announceFounder(founder: Founder): void {
+    this.#server.announceFounder(founder);
   }
 
   setMembers(peers: readonly Member[]): void {

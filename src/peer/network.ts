@@ -5,7 +5,7 @@
 import type { WalHandle } from "../platform/native/index.js";
 import type { Member } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
-import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 /**
  * The bytes of a snapshot file, in bbolt format or, for a peer that supports it, LMDB format. Can be iterated only
@@ -20,6 +20,8 @@ export interface PeerNetwork {
    * `sendRequest`, through which it learns its own identity.
    */
   attach(member: PeerHandler): void;
+  /** Tells peers that ask, until `attach`, that this member has no data and would bootstrap a cluster with these IDs. */
+  announceFounder(founder: Founder): void;
   /** Sets the peers to connect to. Called at startup and after each membership change. */
   setMembers(peers: readonly Member[]): void;
   /**

@@ -15,6 +15,8 @@ export class NoNetwork implements PeerNetwork {
 
   attach(): void {}
 
+  announceFounder(): void {}
+
   setMembers(): void {}
 
   followWal(): void {}

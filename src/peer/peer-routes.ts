@@ -21,7 +21,7 @@ import { formatMaintenanceReport } from "./maintenance-report.js";
 import type { PeerHandler } from "./network.js";
 import { BodyTooLargeError, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
 import * as words from "./peer-error-texts.js";
-import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+import { founderPath, type Founder, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 
 const bodyBytesMax = 1 << 16;
 
@@ -96,6 +96,16 @@ async function maintenance(member: PeerHandler, request: IncomingMessage): Promi
   const result = await callHandler(member, { topic: "maintenance" });
   if (result === null || "error" in result) return internalError;
   return result.value === null ? pathNotFound : jsonBody(formatMaintenanceReport(result.value));
+}
+
+export function founderResponse({ memberId, clusterId }: Founder): PeerResponse {
+  return jsonBody(JSON.stringify({ memberId: memberIdText(memberId), clusterId: memberIdText(clusterId) }));
+}
+
+async function founder(member: PeerHandler): Promise<PeerResponse> {
+  const result = await callHandler(member, { topic: "founder" });
+  if (result === null || "error" in result) return internalError;
+  return result.value === null ? pathNotFound : founderResponse(result.value);
 }
 
 async function downgradeEnabled(member: PeerHandler): Promise<PeerResponse> {
@@ -194,6 +204,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/members": ["GET", members],
   "/version": ["GET", version],
   "/downgrade/enabled": ["GET", downgradeEnabled],
+  [founderPath]: ["GET", founder],
   "/members/hashkv": ["GET", hashKv],
   "/members/maintenance": ["GET", maintenance],
   "/members/promote/": ["POST", promote],
@@ -203,7 +214,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
 };
 
 /** etcd has no such routes, so they exist only for callers that identify as etcd-ts. */
-const extensionPaths: ReadonlySet<string> = new Set(["/members/replace", "/members/maintenance"]);
+const extensionPaths: ReadonlySet<string> = new Set([founderPath, "/members/replace", "/members/maintenance"]);
 
 /** Routes and handles a peer RPC. Never rejects. */
 export async function handlePeerRpc(

@@ -19,7 +19,7 @@ import {
 } from "../proto/index.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { parseMaintenanceReport } from "./maintenance-report.js";
-import { PeerUrls, advertisesTenants, wholeBody, type PeerRequest } from "./peer-client.js";
+import { advertisesTenants, idOf, PeerUrls, wholeBody, type PeerRequest } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import {
   compactedText,
@@ -29,7 +29,7 @@ import {
   learnerNotReady,
   notLearner,
 } from "./peer-error-texts.js";
-import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+import { founderPath, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 
 const responseBytesMax = 64 << 20;
 /**
@@ -156,6 +156,16 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     read: ({ status, body }) => {
       if (status === 404) return { value: null };
       return status === 200 ? { value: parseMaintenanceReport(json(body)) } : null;
+    },
+  },
+  founder: {
+    request: () => ({ method: "GET", path: founderPath }),
+    read: ({ status, body }) => {
+      if (status === 404) return { value: null };
+      if (status !== 200) return null;
+      const ids = json(body);
+      const [memberId, clusterId] = [idOf(textOf(ids["memberId"])), idOf(textOf(ids["clusterId"]))];
+      return memberId === null || clusterId === null ? null : { value: { memberId, clusterId } };
     },
   },
   downgradeEnabled: {

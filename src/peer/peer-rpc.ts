@@ -47,6 +47,14 @@ export interface LeaseStatus {
   readonly keys: readonly Uint8Array[];
 }
 
+export const founderPath = "/members/founder";
+
+/** Response of GET /members/founder: the IDs with which a member takes part in the bootstrap of a new cluster. */
+export interface Founder {
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
+}
+
 /** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */
 interface Topics {
   version: { readonly request: object; readonly response: MemberVersions };
@@ -90,6 +98,11 @@ interface Topics {
   replaceMember: { readonly request: { readonly peerURLs: readonly string[] }; readonly response: bigint };
   /** GET /members/maintenance, an etcd-ts extension. Returns null if the peer does not have this route (404). */
   maintenance: { readonly request: object; readonly response: MaintenanceReport | null };
+  /**
+   * GET /members/founder, an etcd-ts extension. Returns null unless the peer knows of no history: it is waiting to
+   * bootstrap a cluster, or has done so and has not seen an election yet.
+   */
+  founder: { readonly request: object; readonly response: Founder | null };
   /** GET /downgrade/enabled. The peer responds after a linearizable read. */
   downgradeEnabled: { readonly request: object; readonly response: boolean };
 }

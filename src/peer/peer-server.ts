@@ -29,13 +29,15 @@ import {
   wholeBody,
 } from "./peer-client.js";
 import {
+  errorResponse,
+  founderResponse,
   handlePeerRpc,
   methodNotAllowed,
   pathNotFound,
-  errorResponse,
   unconfirmedCaller,
   type PeerResponse,
 } from "./peer-routes.js";
+import { founderPath, type Founder } from "./peer-rpc.js";
 import type { PeerTls } from "./peer-tls.js";
 import { clusterMismatch, incompatibleVersion, removedSender, wrongReceiver } from "./peer-error-texts.js";
 import { SnapshotBody } from "./snapshot-body.js";
@@ -78,7 +80,8 @@ export class PeerServer {
   readonly #options: PeerServerOptions;
   readonly #servers: Server[] = [];
   #member: PeerHandler | null = null;
-  #waiting: (() => void)[] = [];
+  #founder: Founder | null = null;
+  readonly #waiting = new Set<() => void>();
   #stores = 0;
 
   constructor(options: PeerServerOptions) {
@@ -91,7 +94,9 @@ export class PeerServer {
       // Peers call back here to verify that this member sent a request (see caller-proof.ts). Respond without waiting
       // for `attach`, because a member that is being repaired or is rejoining sends such requests before then.
       if (request.method === "POST" && pathOf(request) === confirmPath) void this.#confirm(request, httpResponse);
-      else this.#whenAttached(() => void this.#handle(request, httpResponse));
+      else if (this.#founder !== null && pathOf(request) === founderPath)
+        respond(httpResponse, founderResponse(this.#founder), this.#founder);
+      else this.#handleWhenAttached(request, httpResponse);
     });
     server.keepAliveTimeout = this.#options.idleTimeoutMs;
     this.#servers.push(server);
@@ -113,7 +118,14 @@ export class PeerServer {
 
   attach(member: PeerHandler): void {
     this.#member = member;
-    for (const handle of this.#waiting.splice(0)) handle();
+    this.#founder = null;
+    for (const handle of this.#waiting) handle();
+    this.#waiting.clear();
+  }
+
+  /** See `PeerNetwork.announceFounder`. */
+  announceFounder(founder: Founder): void {
+    this.#founder = founder;
   }
 
   async close(): Promise<void> {
@@ -127,9 +139,12 @@ export class PeerServer {
     httpResponse.writeHead(this.#options.ownRequests.confirm(claim.toString()) ? 204 : 404, extensionHeaders).end();
   }
 
-  #whenAttached(handle: () => void): void {
-    if (this.#member === null) this.#waiting.push(handle);
-    else handle();
+  #handleWhenAttached(request: IncomingMessage, httpResponse: ServerResponse): void {
+    const handle = (): void => void this.#handle(request, httpResponse);
+    if (this.#member !== null) return handle();
+    this.#waiting.add(handle);
+    // A member may wait for its peers indefinitely, while they retry their requests.
+    httpResponse.once("close", () => this.#waiting.delete(handle));
   }
 
   async #handle(request: IncomingMessage, httpResponse: ServerResponse): Promise<void> {
@@ -353,7 +368,7 @@ function decoded(bytes: Uint8Array): Message | null {
   }
 }
 
-function respond(httpResponse: ServerResponse, response: PeerResponse, member: PeerHandler): void {
+function respond(httpResponse: ServerResponse, response: PeerResponse, member: Pick<PeerHandler, "clusterId">): void {
   const { status, type, body, allow } = response;
   const headers = {
     "X-Etcd-Cluster-Id": memberIdText(member.clusterId),

@@ -42,3 +42,4 @@ export { Defragmentations, type DefragmentListener } from "./maintenance/defragm
 export { Replies, type ErrorSink } from "./requests/replies.js";
 export type { LeaseListener } from "./leases/lease-keeper.js";
 export { requestTimeoutMs } from "./requests/requests.js";
+export { readRootPassword, requireAuth } from "./bootstrap/require-auth.js";

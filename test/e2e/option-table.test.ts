@@ -178,6 +178,12 @@ const rows: Readonly<Record<OptionName, Row>> = {
   ],
   "strict-reconfig-check": ["rejects membership changes that endanger the quorum", core, "--strict-reconfig-check"],
   "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
+  "wait-for-peers": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--wait-for-peers"],
+  "auth-root-password-file": [
+    "has no such option",
+    "test/e2e/cluster/wait-for-peers.test.ts",
+    "--auth-root-password-file",
+  ],
   "rejoin-after-loss": ["has no such option", "test/e2e/member-repair.test.ts", "--rejoin-after-loss"],
   "pre-vote": ["runs a pre-vote before campaigning", "src/server/raft/raft-node.test.ts", "--pre-vote"],
   "auto-compaction-mode": ["compacts by time or by revision", core, "--auto-compaction-mode"],

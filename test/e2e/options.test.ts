@@ -27,6 +27,8 @@ const extensionFlags: readonly string[] = [
   "user-rates",
   "adopt-etcd-data-dir",
   "rejoin-after-loss",
+  "wait-for-peers",
+  "auth-root-password-file",
   "client-cert-allowed-cn",
   "client-skip-client-san-verification",
   "audit-log",

@@ -49,6 +49,8 @@ export class SimulatedPeers implements PeerNetwork {
     this.handler = handler;
   }
 
+  announceFounder(): void {}
+
   setMembers(): void {}
 
   send(messages: readonly Message[]): void {

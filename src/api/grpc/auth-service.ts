@@ -5,7 +5,7 @@
  * Thread: main.
  */
 import { copyOf, type Logger } from "../../platform/base/index.js";
-import type { Tokens } from "../../state/auth/index.js";
+import { passwordBytesMax, type Tokens } from "../../state/auth/index.js";
 import { ErrAuthFailed, ErrPasswordTooLong, EtcdError, toStatus } from "../../proto/errors/index.js";
 import { callRecord } from "../../platform/native/index.js";
 import {
@@ -24,9 +24,6 @@ import { methodIndex } from "./methods.js";
 type AuthEvent = Parameters<AuthListener["authEvent"]>[0];
 type Credentials = Extract<AuthEvent, { type: "credentials" }>;
 type Change = Extract<AuthEvent, { type: "auth" }>;
-
-/** bcrypt uses only this many bytes of a password. */
-const passwordBytesMax = 72;
 
 /** A login whose proposal is in flight. */
 interface Login extends Pick<Credentials, "user" | "password" | "revision"> {

@@ -1,6 +1,7 @@
 /** Tests of dependent defaults, the startup log line, the help text and the option table. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { failure } from "./load.test-support.js";
 import { makeConfig, printConfig, type OptionValues } from "./config.js";
 import { helpText } from "./help.js";
 import { parseUrls } from "./go-url.js";
@@ -141,8 +142,15 @@ describe("the option table", () => {
   });
 
   test("has etcd's flags, and its extensions", () => {
-    assert.equal(Object.keys(options).length, 130);
+    assert.equal(Object.keys(options).length, 132);
     for (const [name, { help }] of Object.entries(options))
       assert.match(help, /^\S.*\.( \(etcd-ts extension\))?$/, name);
   });
+});
+
+test("--wait-for-peers is rejected with options under which it cannot work", () => {
+  const both = ["--wait-for-peers", "--rejoin-after-loss"];
+  assert.deepEqual(failure(["--wait-for-peers"]), [1, "--wait-for-peers requires --rejoin-after-loss"]);
+  assert.deepEqual(failure([...both, "--pre-vote=false"]), [1, "--wait-for-peers requires --pre-vote"]);
+  assert.match(failure([...both, "--discovery-token=a", "--discovery-endpoints=http://a:1"])[1], /--discovery-token$/);
 });

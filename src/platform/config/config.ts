@@ -85,6 +85,7 @@ function validateConfig(config: Config, given: OptionValues): void {
   checkHttpUrls(config);
   checkAdvertised(config);
   checkDiscovery(config, given);
+  checkWaitForPeers(config);
   checkTicks(config);
   if (config.advertiseClientUrls.length === 0)
     throw new ConfigError("--advertise-client-urls is required when --listen-client-urls is set explicitly");
@@ -144,6 +145,14 @@ function checkDiscovery(config: Config, given: OptionValues): void {
     throw new ConfigError(`v2 proxy is deprecated, and --discovery-fallback can't be configured as "proxy"`);
   if ((discoveryToken === "") !== (discoveryEndpoints.length === 0))
     throw new ConfigError("both --discovery-token and --discovery-endpoints must be set");
+}
+
+function checkWaitForPeers({ waitForPeers, rejoinAfterLoss, preVote, discoveryToken }: Config): void {
+  if (!waitForPeers) return;
+  if (!rejoinAfterLoss) throw new ConfigError("--wait-for-peers requires --rejoin-after-loss");
+  // Without pre-vote, a founder's term rises although it has no quorum, and its peers would never join it.
+  if (!preVote) throw new ConfigError("--wait-for-peers requires --pre-vote");
+  if (discoveryToken !== "") throw new ConfigError("--wait-for-peers cannot be used with --discovery-token");
 }
 
 function checkTicks({ heartbeatInterval, electionTimeout }: Config): void {

@@ -368,6 +368,11 @@ export const options = {
     default: false,
     help: "If this member has lost its WAL or all its data, remove it from the cluster and rejoin as a new member. (etcd-ts extension)",
   }),
+  "wait-for-peers": boolean({
+    section: "clustering",
+    default: false,
+    help: "Without data, wait until this member can rejoin its cluster, or until all members of --initial-cluster confirm that there is none. Requires --rejoin-after-loss. (etcd-ts extension)",
+  }),
   "pre-vote": boolean({
     section: "clustering",
     scope: "cluster",
@@ -568,6 +573,11 @@ export const options = {
     section: "auth",
     default: 10,
     help: "Cost factor for hashing passwords with bcrypt, from 4 to 31.",
+  }),
+  "auth-root-password-file": text({
+    section: "auth",
+    default: "",
+    help: "If authentication is disabled at startup, enable it before serving clients. Creates the user root with the password in this file, unless it exists. (etcd-ts extension)",
   }),
   "auth-token-ttl": integer({
     section: "auth",

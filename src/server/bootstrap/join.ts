@@ -12,7 +12,7 @@ import {
   serverVersionText,
   type Member,
 } from "../../state/membership/index.js";
-import type { ClusterMembers, PeerRpcResponse, PeerNetwork, PeerRpcRequest, PeerTopic } from "../../peer/index.js";
+import type { ClusterMembers, PeerNetwork } from "../../peer/index.js";
 import {
   BootstrapError,
   checkAdvertised,
@@ -22,9 +22,11 @@ import {
   type NewMember,
 } from "./bootstrap.js";
 import { discoverCluster } from "./discovery.js";
+import { fetchClusterMembers, requestFromPeer } from "./peer-requests.js";
 import { StartupResolver } from "./peer-url-match.js";
 import { hasStarted, rejoin } from "../recovery/rejoin.js";
 import { clusterFromDns } from "./srv.js";
+import { waitForPeers } from "./wait-for-peers.js";
 
 interface PlanMemberOptions {
   readonly config: Config;
@@ -48,6 +50,12 @@ export async function planMember({
   const spec = await resolveClusterSpec(config, logger, names);
   const { members, self } = initialMembers(config, spec);
   const peers = members.filter((member) => member !== self);
+  if (config.waitForPeers) {
+    const mayBootstrap = config.initialClusterState === "new" && !isRejoining;
+    // A mistake in the URLs would otherwise show only once every peer is running.
+    if (mayBootstrap) await checkAdvertised(config, self, names);
+    return waitForPeers({ members, self, mayBootstrap }, { config, logger, network });
+  }
   if (config.rejoinAfterLoss || isRejoining) {
     const cluster = await fetchClusterMembers(network, peers);
     const rejoined = cluster === null ? null : await rejoin(cluster, self, { config, logger, network });
@@ -93,26 +101,6 @@ async function resolveClusterSpec(config: Config, logger: Logger, names: Startup
   }
   const members = discoverySrv === "" ? initialCluster : await clusterFromDns({ config, logger, names });
   return { members, token: initialClusterToken };
-}
-
-/** Sends a peer RPC and resolves with its response. */
-export const requestFromPeer = <T extends PeerTopic>(
-  network: PeerNetwork,
-  peer: Member,
-  request: PeerRpcRequest<T>,
-): Promise<PeerRpcResponse<T>> => new Promise((resolve) => network.sendRequest(peer, request, resolve));
-
-/** Returns the cluster membership according to the first peer that responds, or null if none does. */
-export async function fetchClusterMembers(
-  network: PeerNetwork,
-  peers: readonly Member[],
-): Promise<ClusterMembers | null> {
-  const responses = peers.map(async (peer) => {
-    const response = await requestFromPeer(network, peer, { topic: "members" });
-    if (response === null || "error" in response || response.value.members.length === 0) throw new Error("no response");
-    return response.value;
-  });
-  return Promise.any(responses).catch(() => null);
 }
 
 async function fetchCompatibleCluster(network: PeerNetwork, peers: readonly Member[]): Promise<ClusterMembers> {

@@ -55,6 +55,7 @@ export class PeerService implements PeerHandler {
     leaseTimeToLive: (request, done) => this.#options.core.peerLeases.timeToLive(request, done),
     replaceMember: ({ peerURLs }, done) => this.#replace(peerURLs, done),
     maintenance: (_request, done) => this.#handleMaintenance(done),
+    founder: (_request, done) => done({ value: this.#hasHistory ? null : this.#options.identity }),
     downgradeEnabled: (_request, done) => this.#handleDowngradeEnabled(done),
   };
 
@@ -62,6 +63,12 @@ export class PeerService implements PeerHandler {
     this.#options = options;
     this.memberId = options.identity.memberId;
     this.clusterId = options.identity.clusterId;
+  }
+
+  /** False only from the bootstrap of a new cluster to its first election. A restored log starts after a snapshot. */
+  get #hasHistory(): boolean {
+    const { term, firstIndex } = this.#options.core.raft.node;
+    return term !== 1 || firstIndex !== 1;
   }
 
   receive(messages: readonly Message[]): void {

@@ -24,6 +24,9 @@ const urlsOf = ({ peerURLs }: Member): string => peerURLs.toSorted().join();
 /** Returns whether the member has published its attributes, and so may have voted. */
 export const hasStarted = ({ name, clientURLs }: Member): boolean => name !== "" && clientURLs.length > 0;
 
+const notAMember = ({ name, peerURLs }: Member): string =>
+  `the cluster does not list this member; to add it, run "etcdctl member add ${name} --learner --peer-urls ${peerURLs.join()}"`;
+
 interface Dependencies {
   readonly config: Config;
   readonly logger: Logger;
@@ -45,14 +48,33 @@ export async function rejoin(
   // An initial member that starts late, or a member that was added but has never started.
   if (previous !== undefined && !hasStarted(previous))
     return previous.id === self.id ? null : { founders: [], joined: peers, memberId: previous.id, clusterId };
+  return replaceSelf({ clusterId, members }, self, { config, logger, network });
+}
+
+/**
+ * Asks the cluster to replace the member that has the URLs of `self` with a new learner, and returns that identity.
+ * Throws `BootstrapError` if no voter can do so. Voters with a peer URL in `absentUrls` are not asked.
+ */
+export async function replaceSelf(
+  { clusterId, members }: ClusterMembers,
+  self: Member,
+  { config, logger, network }: Dependencies,
+  absentUrls: ReadonlySet<string> = new Set(),
+): Promise<NewMember> {
+  const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
+  const previous = members.find((member) => urlsOf(member) === urlsOf(self));
   const failures: string[] = [];
-  const voters = peers.filter(({ isLearner }) => !isLearner);
+  const voters = peers.filter(({ isLearner, peerURLs }) => !isLearner && !peerURLs.some((url) => absentUrls.has(url)));
   for (const { other, url } of voters.flatMap((each) => each.clientURLs.map((one) => ({ other: each, url: one })))) {
     const client = new GrpcClient(url, changeTimeoutMs, memberClientOptions(config));
     try {
-      const memberId = await retryWhileUnhealthy(
-        async () => (await replaceAsMember(network, other, self)) ?? replaceAsClient(client, previous, self),
-      );
+      const memberId = await retryWhileUnhealthy(async () => {
+        const id = await replaceAsMember(network, other, self);
+        if (id !== null) return id;
+        // An unattended member must not undo its removal by an operator.
+        if (previous === undefined && config.waitForPeers) throw new Error(notAMember(self));
+        return replaceAsClient(client, previous, self);
+      });
       const ids = {
         "former-member-id": previous && memberIdText(previous.id),
         "local-member-id": memberIdText(memberId),
@@ -65,7 +87,7 @@ export async function rejoin(
       client.close();
     }
   }
-  throw new BootstrapError(`cannot rejoin as a new member: ${failures.join("; ")}`);
+  throw new BootstrapError(`cannot rejoin as a new member: ${failures.join("; ") || "no started voter responds"}`);
 }
 
 /**

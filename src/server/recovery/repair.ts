@@ -19,7 +19,7 @@ import { readSnapshotPosition, snapshotPath } from "../../storage/snap/index.js"
 import { memberClientOptions } from "../../platform/tls/index.js";
 import { makeSnapDir, syncDirectory, writeFlushed } from "../cluster/snapshot-files.js";
 import { BootstrapError, initialMembers, type MemberIdentity, type ReplayedLog } from "../bootstrap/bootstrap.js";
-import { requestFromPeer, fetchClusterMembers } from "../bootstrap/join.js";
+import { requestFromPeer, fetchClusterMembers } from "../bootstrap/peer-requests.js";
 
 /** Idle timeout while downloading a snapshot from a member that runs etcd. */
 const idleTimeoutMs = 30_000;

@@ -44,6 +44,8 @@ import { isOpenEnd, Rights } from "./rights.js";
 import { sortAsGo } from "./go-sort.js";
 
 const rootName = "root";
+/** bcrypt uses only this many bytes of a password. */
+export const passwordBytesMax = 72;
 const encoder = new TextEncoder();
 const enabledKey = encoder.encode("authEnabled");
 const revisionKey = encoder.encode("authRevision");

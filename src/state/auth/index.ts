@@ -8,7 +8,7 @@
  *   auth.addUser({ name: "root", ... });                           // an error class, or null on success
  *   auth.rightsOf("alice")?.allows(Access.Read, bytes, start, end, endStart, endEnd);
  */
-export { AuthStore, type RoleExtensions } from "./auth-store.js";
+export { AuthStore, passwordBytesMax, type RoleExtensions } from "./auth-store.js";
 export { compareBytes } from "./compare-bytes.js";
 export { Access, isOpenEnd, type Rights } from "./rights.js";
 export { JwtTokens } from "./jwt-tokens.js";

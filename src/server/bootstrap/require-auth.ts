@@ -1,0 +1,58 @@
+/**
+ * Implements --auth-root-password-file: a member enables authentication before it serves its first client, so that a
+ * cluster that is created without an operator is never open.
+ *
+ * Thread: main, at startup.
+ */
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Passwords } from "../../jobs/index.js";
+import {
+  encodeAuthRoleAddRequest,
+  encodeAuthUserAddRequest,
+  encodeAuthUserGrantRoleRequest,
+  RequestField,
+} from "../../proto/index.js";
+import { passwordBytesMax } from "../../state/auth/index.js";
+import type { MemberCore } from "../member/member-core.js";
+import { BootstrapError } from "./bootstrap.js";
+
+const root = "root";
+/** Proposals are repeated at this interval, because they are lost if the leader changes. */
+const retryMs = 1000;
+const pollMs = 20;
+
+/** Returns the password in the file, without a final newline. Throws `BootstrapError`. */
+export function readRootPassword(path: string): string {
+  try {
+    const password = readFileSync(path, "utf8").replace(/\r?\n$/, "");
+    if (password === "" || Buffer.byteLength(password) > passwordBytesMax)
+      throw new Error(`the password must have 1 to ${passwordBytesMax} bytes`);
+    return password;
+  } catch (error) {
+    throw new BootstrapError(`--auth-root-password-file: ${(error as Error).message}`, { cause: error });
+  }
+}
+
+/**
+ * Resolves once authentication is enabled. All members may do this concurrently: a step that has already been taken is
+ * rejected when it is applied, so an existing user root keeps its password.
+ */
+export async function requireAuth(core: MemberCore, passwords: Passwords, password: string): Promise<void> {
+  const { requests } = core;
+  await core.ready;
+  await core.capable;
+  if (requests.callers.isAuthOn) return;
+  const hashedPassword = Buffer.from(await passwords.hash(password)).toString("base64");
+  for (let proposedMs = -Infinity; !requests.callers.isAuthOn; await sleep(pollMs)) {
+    if (performance.now() - proposedMs < retryMs) continue;
+    proposedMs = performance.now();
+    requests.enqueueInternal(RequestField.AuthUserAdd, encodeAuthUserAddRequest({ name: root, hashedPassword }));
+    requests.enqueueInternal(RequestField.AuthRoleAdd, encodeAuthRoleAddRequest({ name: root }));
+    requests.enqueueInternal(
+      RequestField.AuthUserGrantRole,
+      encodeAuthUserGrantRoleRequest({ user: root, role: root }),
+    );
+    requests.proposeInternal(RequestField.AuthEnable, new Uint8Array(0));
+  }
+}

@@ -1,0 +1,167 @@
+/** Tests members that start without an operator: --wait-for-peers and --auth-root-password-file. */
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { promisify } from "node:util";
+import {
+  base64,
+  callAt,
+  ClusterMember,
+  freePorts,
+  ourCommand,
+  packageRoot,
+  temporaryDir,
+  test,
+  until,
+  type JsonObject,
+  type Member,
+} from "../../support/index.js";
+
+const bootstrapped = "bootstrapped a new member";
+const key = base64("key");
+
+/** Three members, none of which has been started. */
+class Site {
+  readonly members: readonly [ClusterMember, ClusterMember, ClusterMember];
+  readonly initialCluster: string;
+  readonly passwordFile: string;
+
+  private constructor(directory: string, ports: readonly number[]) {
+    const settings = { flags: ["--rejoin-after-loss", "--wait-for-peers"], scheme: "http", domain: undefined } as const;
+    const member = (i: number) => new ClusterMember(`n${i}`, [ports[i]!, ports[i + 3]!], directory, settings);
+    this.members = [member(0), member(1), member(2)];
+    this.initialCluster = this.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+    this.passwordFile = join(directory, "password");
+  }
+
+  static async open(t: TestContext): Promise<Site> {
+    const dir = await temporaryDir();
+    const site = new Site(dir.path, await freePorts(6));
+    t.after(() => Promise.all(site.members.map(async ({ member }) => member?.kill())).then(dir.remove));
+    return site;
+  }
+
+  launch(member: ClusterMember, ...flags: string[]): Member {
+    return member.launch(ourCommand(), this.initialCluster, "new", flags);
+  }
+
+  async startAll(...flags: string[]): Promise<void> {
+    await Promise.all(this.members.map((member) => this.launch(member, ...flags).ready()));
+    await this.allVote();
+  }
+
+  /** A founder that is late for the first election joins as a learner. */
+  async allVote(): Promise<void> {
+    for (const { clientPort } of this.members)
+      await until(async () => (await fetch(`http://127.0.0.1:${clientPort}/readyz`)).ok, "every member votes");
+  }
+}
+
+async function loseData({ member, dataDir }: ClusterMember): Promise<void> {
+  await member!.kill();
+  rmSync(dataDir, { recursive: true });
+}
+
+function assertNotBootstrapped(...members: readonly ClusterMember[]): void {
+  for (const { member, name } of members) assert.ok(!member!.log.some((line) => line.includes(bootstrapped)), name);
+}
+
+test("a majority without data forms no second cluster, whether or not it can reach the survivor", async (t) => {
+  const site = await Site.open(t);
+  const [survivor, ...lost] = site.members;
+  await site.startAll();
+  await survivor.callWithRetry("KV/Put", { key, value: base64("kept") });
+  await Promise.all(lost.map(loseData));
+  // A graceful stop records the commit index, up to which --force-new-cluster keeps the log.
+  await survivor.member!.stop();
+  const waiting = lost.map((member) => site.launch(member));
+  for (const each of waiting) await each.waitForLog('"reason":"no response from n0"');
+  assertNotBootstrapped(...lost);
+
+  site.launch(survivor);
+  for (const each of waiting) await each.waitForLog("cannot rejoin as a new member");
+  assertNotBootstrapped(...lost);
+
+  // The waiting members join a recovered cluster, but only once an operator has added them.
+  await survivor.member!.kill();
+  await site.launch(survivor, "--force-new-cluster").ready();
+  const [first] = lost as [ClusterMember, ClusterMember];
+  await first.member!.waitForLog("etcdctl member add n1 --learner");
+  await survivor.callWithRetry("Cluster/MemberAdd", { peerURLs: [first.peerUrl], isLearner: true });
+  await first.member!.ready();
+  const { kvs } = await first.callWithRetry("KV/Range", { key });
+  assert.equal((kvs as JsonObject[])[0]!["value"], base64("kept"));
+});
+
+test("members without data do not bootstrap next to a restored one", async (t) => {
+  const site = await Site.open(t);
+  const [restored, ...empty] = site.members;
+  const tool = (name: string, ...args: string[]) => promisify(execFile)(join(packageRoot, "dist", "bin", name), args);
+  const snapshot = `${restored.dataDir}.db`;
+  await restored.launch(ourCommand(), `n0=${restored.peerUrl}`).ready();
+  await tool(
+    "etcdctl",
+    `--endpoints=127.0.0.1:${restored.clientPort}`,
+    "--dial-timeout=1m",
+    "snapshot",
+    "save",
+    snapshot,
+  );
+  await loseData(restored);
+  const identity = [
+    "--name=n0",
+    `--initial-cluster=${site.initialCluster}`,
+    `--initial-advertise-peer-urls=${restored.peerUrl}`,
+  ];
+  await tool("etcdutl", "snapshot", "restore", snapshot, `--data-dir=${restored.dataDir}`, ...identity);
+  for (const member of site.members) site.launch(member);
+  for (const { member } of empty) await member!.waitForLog("cannot rejoin as a new member");
+  assertNotBootstrapped(...empty);
+});
+
+test("members bootstrap only if all of them may, and agree on the cluster", async (t) => {
+  const site = await Site.open(t);
+  const [first, second, third] = site.members;
+  site.launch(first);
+  site.launch(second);
+  await site.launch(third, "--initial-cluster-state=existing").waitForLog("may only join an existing cluster");
+  await first.member!.waitForLog('"reason":"no response from n2"');
+  await third.member!.kill();
+  site.launch(third, "--initial-cluster-token=other");
+  await first.member!.waitForLog("n2 would bootstrap a different cluster");
+  assertNotBootstrapped(...site.members);
+  await third.member!.kill();
+  site.launch(third);
+  await Promise.all(site.members.map(({ member }) => member!.ready()));
+});
+
+test("authentication is enabled before the first client is served, and a member without data rejoins", async (t) => {
+  const site = await Site.open(t);
+  const [first, second] = site.members;
+  const flag = `--auth-root-password-file=${site.passwordFile}`;
+  writeFileSync(site.passwordFile, "\n");
+  const rejected = site.launch(first, flag);
+  assert.equal((await rejected.exited).code, 1);
+  assert.match(rejected.log.at(-1)!, /the password must have 1 to 72 bytes/);
+
+  writeFileSync(site.passwordFile, "secret\n");
+  const starting = site.startAll(flag);
+  // This call waits in the listener until the member serves clients.
+  await first.member!.waitForLog("starting an etcd server");
+  await assert.rejects(first.call("KV/Put", { key }), /user name is empty/);
+  await starting;
+  const idOf = async (member: ClusterMember): Promise<unknown> => {
+    const { token } = await member.callWithRetry("Auth/Authenticate", { name: "root", password: "secret" });
+    const { header } = await callAt(member.clientPort, "Maintenance/Status", {}, { token: token as string });
+    return (header as JsonObject)["member_id"];
+  };
+  const formerId = await idOf(second);
+
+  await loseData(second);
+  writeFileSync(site.passwordFile, "changed");
+  await site.launch(second, flag).ready();
+  await site.allVote();
+  assert.notEqual(await idOf(second), formerId);
+});
