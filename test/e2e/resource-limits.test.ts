@@ -143,13 +143,17 @@ test("a member with 256 MiB survives saturating puts, lists, a snapshot and a de
   assertWithinLimit(t, peakBytes());
 });
 
-test("three members with 256 MiB survive saturating puts at a follower, and agree", { skip: skipLong }, async (t) => {
+test("three members with 256 MiB survive saturating puts while one catches up", { skip: skipLong }, async (t) => {
   const { cluster, peakBytes } = await limitedCluster(t, 3);
   const leader = await cluster.leader();
   const follower = cluster.members.find((member) => member !== leader)!;
+  const behind = cluster.members.find((member) => member !== leader && member !== follower)!.member!;
+  behind.signal("SIGSTOP");
   await puts(leader.clientPort, "leader", 500_000, { connections: 16, streams: 16, calls: 400 });
+  behind.signal("SIGCONT");
   await puts(follower.clientPort, "follower", 500_000, { connections: 16, streams: 16, calls: 400 });
   assert.equal(new Set(await cluster.hashes("801")).size, 1);
+  await behind.waitForLog("applied snapshot");
   assertWithinLimit(t, peakBytes());
 });
 

@@ -26,7 +26,9 @@ const defaultLogBytesMax = bufferBytes(256 << 20);
  * snapshot that they are receiving, while writes continue.
  */
 const memoryBytes = Math.min(totalmem(), memoryBudget().limitBytes);
-const receiversBytesMax = Math.max(defaultLogBytesMax, Math.min(2 ** 31, memoryBytes / 4));
+/** Under a low limit, the other budgets leave room for only half as much. */
+const receiversShare = memoryBudget().bufferShare < 1 ? 1 / 8 : 1 / 4;
+const receiversBytesMax = Math.max(defaultLogBytesMax, Math.min(2 ** 31, memoryBytes * receiversShare));
 /**
  * Maximum bytes of unapplied entries on a leader; further proposals are dropped. etcd has no such limit. Without it,
  * proposals forwarded to a leader whose apply thread has stalled would exhaust its memory. The lower bound has room

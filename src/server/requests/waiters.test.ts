@@ -56,3 +56,15 @@ test("registers and resolves many groups", () => {
   }
   assert.equal(waiters.open, next - resolved);
 });
+
+test("a batch counts toward the pending bytes until its last proposal is resolved or has failed", () => {
+  const waiters = new Waiters();
+  waiters.registerGroup(100, Uint32Array.of(11, 12), 0, 50, 1000);
+  waiters.registerGroup(200, Uint32Array.of(21), 0, 60, 30);
+  waiters.resolve(100);
+  assert.equal(waiters.bytes, 1030);
+  waiters.resolve(101);
+  assert.equal(waiters.bytes, 30);
+  waiters.expire(60, () => {});
+  assert.equal(waiters.bytes, 0);
+});
