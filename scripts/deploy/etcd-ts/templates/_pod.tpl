@@ -1,0 +1,174 @@
+{{/* The parts of a member's pod: flags, environment and volumes. */}}
+
+{{- define "etcd.args" -}}
+- --name=$(POD_NAME)
+- --data-dir=/var/lib/etcd/data
+- --listen-client-urls={{ include "etcd.clientScheme" . }}://0.0.0.0:2379
+- --listen-peer-urls={{ include "etcd.peerScheme" . }}://0.0.0.0:2380
+- --listen-metrics-urls=http://0.0.0.0:2381
+- --advertise-client-urls={{ include "etcd.clientUrl" . }}
+- --initial-advertise-peer-urls={{ include "etcd.peerUrl" . }}
+- --initial-cluster={{ include "etcd.initialCluster" . }}
+- --initial-cluster-state={{ ternary "new" "existing" (and .Values.allowBootstrap (not .Values.recovery.enabled)) }}
+- --rejoin-after-loss
+- --wait-for-peers
+{{- /* Growing from one member to five adds four learners. */}}
+- --max-learners=4
+- --auto-maintenance={{ .Values.autoMaintenance }}
+{{- with .Values.autoCompactionRetention }}
+- --auto-compaction-retention={{ . }}
+{{- end }}
+{{- if and .Values.recovery.enabled (not .Values.recovery.restoreFrom) }}
+- --force-new-cluster
+{{- end }}
+{{- if .Values.tls.client.enabled }}
+- --cert-file=/etc/etcd/client/tls.crt
+- --key-file=/etc/etcd/client/tls.key
+{{- if .Values.tls.client.requireCertificate }}
+- --trusted-ca-file=/etc/etcd/client/ca.crt
+- --client-cert-auth
+{{- end }}
+{{- end }}
+{{- if .Values.tls.peer.enabled }}
+- --peer-cert-file=/etc/etcd/peer/tls.crt
+- --peer-key-file=/etc/etcd/peer/tls.key
+- --peer-trusted-ca-file=/etc/etcd/peer/ca.crt
+- --peer-client-cert-auth
+{{- if or .Values.tls.peer.allowedCommonName (not .Values.tls.peer.secretName) }}
+- {{ printf "--peer-cert-allowed-cn=%s" (include "etcd.peerCommonName" .) | quote }}
+{{- end }}
+{{- end }}
+{{- if .Values.auth.enabled }}
+- --auth-root-password-file=/etc/etcd/auth/password
+{{- end }}
+{{- with .Values.backup.to }}
+- {{ printf "--backup-to=%s" . | quote }}
+- --backup-interval={{ $.Values.backup.interval }}
+- --backup-retention={{ $.Values.backup.retention }}
+{{- if $.Values.backup.encryptionSecretName }}
+- --backup-encryption-key-file=/etc/etcd/backup/backup.key
+{{- end }}
+{{- end }}
+{{- range .Values.extraArgs }}
+- {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{- define "etcd.restoreArgs" -}}
+- snapshot
+- restore
+- {{ quote .Values.recovery.restoreFrom }}
+- --name=$(POD_NAME)
+- --data-dir=/var/lib/etcd/data
+- --initial-cluster=$(POD_NAME)={{ include "etcd.peerUrl" . }}
+- --initial-cluster-token=restored
+- --initial-advertise-peer-urls={{ include "etcd.peerUrl" . }}
+- --bump-revision=1000000000
+- --mark-compacted
+{{- if .Values.backup.encryptionSecretName }}
+- --backup-encryption-key-file=/etc/etcd/backup/backup.key
+{{- end }}
+{{- end }}
+
+{{/* What the server and the restore have in common. The ETCDCTL_ variables serve `kubectl exec POD -- etcdctl`. */}}
+{{- define "etcd.container" -}}
+image: {{ include "etcd.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+env:
+  - name: POD_NAME
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.name
+  - name: ETCDCTL_ENDPOINTS
+    value: {{ include "etcd.clientUrl" . }}
+  {{- if .Values.tls.client.enabled }}
+  - name: ETCDCTL_CACERT
+    value: /etc/etcd/client/ca.crt
+  {{- if .Values.tls.client.requireCertificate }}
+  - name: ETCDCTL_CERT
+    value: /etc/etcd/client/tls.crt
+  - name: ETCDCTL_KEY
+    value: /etc/etcd/client/tls.key
+  {{- end }}
+  {{- end }}
+  {{- if .Values.auth.enabled }}
+  - name: ETCDCTL_USER
+    value: root
+  - name: ETCDCTL_PASSWORD
+    valueFrom:
+      secretKeyRef:
+        name: {{ quote .Values.auth.secretName }}
+        key: {{ quote .Values.auth.secretKey }}
+  {{- end }}
+  {{- with .Values.extraEnv }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- with .Values.backup.envSecretName }}
+envFrom:
+  - secretRef:
+      name: {{ quote . }}
+{{- end }}
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+terminationMessagePolicy: FallbackToLogsOnError
+volumeMounts:
+  - name: data
+    mountPath: /var/lib/etcd
+  {{- /* Secrets are mounted as directories, because the kubelet does not update a subPath. */}}
+  {{- range $name, $_ := include "etcd.secrets" . | fromYaml }}
+  - name: {{ $name }}-secret
+    mountPath: /etc/etcd/{{ $name }}
+    readOnly: true
+  {{- end }}
+  {{- if .Values.backup.claimName }}
+  - name: backup
+    mountPath: /backup
+  {{- end }}
+  {{- with .Values.extraVolumeMounts }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}
+
+{{/* The Secret volumes, by their directory below /etc/etcd. */}}
+{{- define "etcd.secrets" -}}
+{{- range $side := list "client" "peer" }}
+{{- $tls := get $.Values.tls $side }}
+{{- if $tls.enabled }}
+{{ $side }}:
+  secretName: {{ $tls.secretName | default (printf "%s-%s-tls" (include "etcd.name" $) $side) | quote }}
+{{- end }}
+{{- end }}
+{{- if .Values.auth.enabled }}
+auth:
+  secretName: {{ quote .Values.auth.secretName }}
+  items:
+    - key: {{ quote .Values.auth.secretKey }}
+      path: password
+{{- end }}
+{{- with .Values.backup.encryptionSecretName }}
+backup:
+  secretName: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{- define "etcd.volumes" -}}
+{{- range $name, $secret := include "etcd.secrets" . | fromYaml }}
+- name: {{ $name }}-secret
+  secret:
+    defaultMode: 288 # 0440
+    {{- toYaml $secret | nindent 4 }}
+{{- end }}
+{{- with .Values.backup.claimName }}
+- name: backup
+  persistentVolumeClaim:
+    claimName: {{ quote . }}
+{{- end }}
+{{- with .Values.extraVolumes }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,66 @@
+{{- /* The files are symbolic links to scripts/monitoring/. `helm package` replaces them with copies. */ -}}
+{{- with .Values.monitoring.serviceMonitor }}
+{{- if .enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "etcd.name" $ }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- with .labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "etcd.selector" $ | nindent 6 }}
+      app.kubernetes.io/component: members
+  endpoints:
+    - port: metrics
+      interval: {{ .interval }}
+      relabelings:
+        - { action: replace, targetLabel: job, replacement: {{ include "etcd.job" $ | quote }} }
+        # A pod's name, unlike its address, survives a restart.
+        - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+{{- end }}
+{{- end }}
+
+{{- with .Values.monitoring.alerts }}
+{{- if .enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "etcd.name" $ }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- with .labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  {{- /* Each release alerts only on its own cluster. */}}
+  {{- $rules := $.Files.Get "files/alerts.yml" | required "files/alerts.yml is missing" }}
+  {{- $rules | replace "job=~\".*etcd.*\"" (printf "job=%q" (include "etcd.job" $)) | fromYaml | toYaml | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- with .Values.monitoring.dashboard }}
+{{- if .enabled }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "etcd.name" $ }}-dashboard
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- with .labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+data:
+  etcd-ts.json: {{ $.Files.Get "files/dashboard.json" | required "files/dashboard.json is missing" | quote }}
+{{- end }}
+{{- end }}

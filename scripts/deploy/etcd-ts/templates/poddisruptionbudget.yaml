@@ -1,0 +1,15 @@
+{{- /* A budget for a single member would either block every drain or protect nothing. */ -}}
+{{- if gt (int .Values.members) 1 -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "etcd.name" $ }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "etcd.labels" $ | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "etcd.selector" . | nindent 6 }}
+{{- end }}

@@ -1,0 +1,36 @@
+/** Installs the programs and custom resource definitions that the chart's tests need. */
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { tmpdir } from "node:os";
+import { promisify } from "node:util";
+import { failInCi } from "../../support/etcd-cache.js";
+import { condaPackage, packageRoot } from "../../support/index.js";
+
+const kubernetesVersion = "1.34.3";
+const versions = { helm: "4.2.0", client: kubernetesVersion, server: kubernetesVersion } as const;
+
+export const chart = join(packageRoot, "scripts", "deploy", "etcd-ts");
+
+/** Returns the directory with the programs of a conda-forge package, or null if it cannot be installed. */
+export async function kubernetesPrograms(part: keyof typeof versions): Promise<string | null> {
+  const installed = await condaPackage(`kubernetes-${part}`, versions[part]);
+  if (installed.kind === "ready") return installed.bin;
+  failInCi(installed.reason);
+  return null;
+}
+
+async function goModule(name: string): Promise<string> {
+  const { stdout } = await promisify(execFile)("go", ["mod", "download", "-json", name], { cwd: tmpdir() });
+  return (JSON.parse(stdout) as { Dir: string }).Dir;
+}
+
+/** Returns the files that define the custom resources in the chart, from their projects' Go modules. */
+export async function customResourceDefinitions(): Promise<string[]> {
+  const certManager = await goModule("github.com/cert-manager/cert-manager@v1.19.1");
+  const operator = await goModule("github.com/prometheus-operator/prometheus-operator@v0.86.1");
+  return [
+    join(certManager, "deploy/crds/cert-manager.io_certificates.yaml"),
+    join(operator, "example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml"),
+    join(operator, "example/prometheus-operator-crd/monitoring.coreos.com_prometheusrules.yaml"),
+  ];
+}

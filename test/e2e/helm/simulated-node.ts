@@ -1,0 +1,251 @@
+/**
+ * Stands in for the scheduler, a kubelet, a volume provisioner and DNS. It runs the pods of the namespace `default` as
+ * their specs say, under runc and each in its own network namespace, and reports their readiness to the API server.
+ */
+import { chownSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Container, type Image, type Sandbox } from "../../support/index.js";
+import type { ControlPlane } from "./control-plane.js";
+
+interface Probe {
+  readonly httpGet: { readonly path: string; readonly port: string };
+}
+
+interface ContainerSpec {
+  readonly command: readonly string[];
+  readonly args: readonly string[];
+  readonly env: readonly {
+    readonly name: string;
+    readonly value?: string;
+    readonly valueFrom?: { readonly secretKeyRef?: { readonly name: string; readonly key: string } };
+  }[];
+  readonly volumeMounts: readonly { readonly name: string; readonly mountPath: string; readonly readOnly?: boolean }[];
+  readonly ports: readonly { readonly name: string; readonly containerPort: number }[];
+  readonly startupProbe: Probe;
+  readonly readinessProbe: Probe;
+}
+
+interface Volume {
+  readonly name: string;
+  readonly persistentVolumeClaim?: { readonly claimName: string };
+  readonly secret?: {
+    readonly secretName: string;
+    readonly defaultMode: number;
+    readonly items?: readonly { key: string; path: string }[];
+  };
+}
+
+interface ApiObject {
+  readonly metadata: { readonly name: string; readonly uid: string; readonly deletionTimestamp?: string };
+}
+
+interface Pod extends ApiObject {
+  readonly spec: {
+    readonly subdomain: string;
+    readonly securityContext: { readonly runAsUser: number; readonly fsGroup: number };
+    readonly initContainers?: readonly ContainerSpec[];
+    readonly containers: readonly [ContainerSpec];
+    readonly volumes: readonly Volume[];
+  };
+}
+
+export interface RunningPod {
+  readonly pod: Pod;
+  readonly address: string;
+  container: Container | null;
+  isReady: boolean;
+  /** Number of times that the container has exited by itself. */
+  restarts: number;
+  isDeleted: boolean;
+}
+
+const pollMs = 500;
+const api = "namespaces/default";
+
+export class SimulatedNode {
+  /** The pods that run, by name. */
+  readonly pods = new Map<string, RunningPod>();
+  /** Names of pods that are not started for now, as if their image were still being pulled. */
+  readonly held = new Set<string>();
+  readonly #plane: ControlPlane;
+  readonly #sandbox: Sandbox;
+  readonly #image: Image;
+  readonly #hostsFile: string;
+  readonly #lives: Promise<void>[] = [];
+  #addresses = 1;
+  #isStopped = false;
+
+  constructor(plane: ControlPlane, sandbox: Sandbox, image: Image) {
+    this.#plane = plane;
+    this.#sandbox = sandbox;
+    this.#image = image;
+    this.#hostsFile = join(plane.directory, "hosts");
+    writeFileSync(this.#hostsFile, "");
+  }
+
+  /** Runs pods until `stop` is called. Rejects if that fails. */
+  async run(): Promise<void> {
+    await this.#sandbox.shell("ip link add pods up type bridge; ip address add 10.1.0.1/24 dev pods");
+    let failure: Error | undefined;
+    for (; !this.#isStopped && failure === undefined; await sleep(pollMs)) {
+      for (const pod of (await this.#plane.call<{ items: Pod[] }>("GET", `${api}/pods`))!.items) {
+        const { name, uid, deletionTimestamp } = pod.metadata;
+        const known = this.pods.get(name);
+        if (known?.pod.metadata.uid === uid) known.isDeleted = deletionTimestamp !== undefined;
+        else if (known === undefined && deletionTimestamp === undefined && !this.held.has(name))
+          this.#lives.push(this.#runPod(pod).catch((error: Error) => void (failure ??= error)));
+      }
+    }
+    await Promise.all(failure === undefined ? this.#lives : []);
+    if (failure !== undefined) throw failure;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** Updates the files of Secret volumes. A kubelet does this about once a minute. */
+  async refreshSecrets(): Promise<void> {
+    for (const { pod } of this.pods.values()) await this.#prepareVolumes(pod);
+  }
+
+  async #runPod(pod: Pod): Promise<void> {
+    const { name, uid } = pod.metadata;
+    const number = ++this.#addresses;
+    const running: RunningPod = {
+      pod,
+      address: `10.1.0.${number}`,
+      container: null,
+      isReady: false,
+      restarts: 0,
+      isDeleted: false,
+    };
+    this.pods.set(name, running);
+    await this.#plane.call("POST", `${api}/pods/${name}/binding`, {
+      metadata: { name, uid },
+      target: { name: "node" },
+    });
+    await this.#sandbox.shell(
+      `ip netns add $1
+       ip link add veth$2 up master pods type veth peer name eth0 netns $1
+       ip -n $1 address add 10.1.0.$2/24 dev eth0; ip -n $1 link set eth0 up; ip -n $1 link set lo up`,
+      uid,
+      String(number),
+    );
+    this.#writeHosts();
+    await this.#runContainers(running);
+    await this.#sandbox.shell("ip link delete veth$2; ip netns delete $1", uid, String(number));
+    this.pods.delete(name);
+    this.#writeHosts();
+    if (running.isDeleted) await this.#plane.call("DELETE", `${api}/pods/${name}`, { gracePeriodSeconds: 0 });
+  }
+
+  /** Rewrites the file in place and at a fixed length, because containers have it mounted and may be reading it. */
+  #writeHosts(): void {
+    const lines = Array.from(
+      this.pods,
+      ([name, { address, pod }]) => `${address} ${name}.${pod.spec.subdomain}.default.svc.cluster.local`,
+    );
+    const content = ["127.0.0.1 localhost", ...lines].join("\n").padEnd(1000);
+    writeFileSync(this.#hostsFile, `${content}\n`, { flag: "r+" });
+  }
+
+  async #runContainers(running: RunningPod): Promise<void> {
+    const { pod } = running;
+    const isWanted = (): boolean => !running.isDeleted && !this.#isStopped;
+    let volumes: Map<string, string> | null;
+    while ((volumes = await this.#prepareVolumes(pod)) === null) {
+      if (!isWanted()) return;
+      await sleep(pollMs);
+    }
+    for (const spec of pod.spec.initContainers ?? []) {
+      const { status, stderr } = await (await this.#start(pod, spec, volumes)).process.exited;
+      if (status !== 0) throw new Error(`an init container of ${pod.metadata.name} failed: ${stderr}`);
+    }
+    const [spec] = pod.spec.containers;
+    for (; isWanted(); await sleep(pollMs)) {
+      const container = (running.container = await this.#start(pod, spec, volumes));
+      for (let hasStarted = false; isWanted() && container.process.child.exitCode === null; await sleep(pollMs)) {
+        hasStarted ||= await this.#probe(running, spec.startupProbe);
+        await this.#report(running, hasStarted && (await this.#probe(running, spec.readinessProbe)));
+      }
+      await this.#report(running, false);
+      if (isWanted()) running.restarts++;
+      else await container.stop();
+    }
+  }
+
+  /** Returns the directory of each volume, or null while a claim or Secret is missing. */
+  async #prepareVolumes({ metadata, spec }: Pod): Promise<Map<string, string> | null> {
+    const directories = new Map<string, string>();
+    for (const { name, persistentVolumeClaim: claim, secret } of spec.volumes) {
+      const path = claim === undefined ? `secrets/${secret!.secretName}` : `persistentvolumeclaims/${claim.claimName}`;
+      const source = await this.#plane.call<ApiObject & { data: Record<string, string> }>("GET", `${api}/${path}`);
+      if (source === null) return null;
+      const directory = join(this.#plane.directory, "volumes", claim ? source.metadata.uid : `${metadata.uid}-${name}`);
+      mkdirSync(directory, { recursive: true });
+      chownSync(directory, spec.securityContext.runAsUser, spec.securityContext.fsGroup);
+      directories.set(name, directory);
+      if (secret === undefined) continue;
+      for (const { key, path: file } of secret.items ??
+        Object.keys(source.data).map((each) => ({ key: each, path: each }))) {
+        const staged = join(directory, "..staged");
+        writeFileSync(staged, Buffer.from(source.data[key]!, "base64"), { mode: secret.defaultMode });
+        chownSync(staged, 0, spec.securityContext.fsGroup);
+        renameSync(staged, join(directory, file));
+      }
+    }
+    return directories;
+  }
+
+  async #start(
+    { metadata, spec: pod }: Pod,
+    spec: ContainerSpec,
+    volumes: ReadonlyMap<string, string>,
+  ): Promise<Container> {
+    const env: Record<string, string> = {};
+    const expand = (value: string): string => value.replaceAll(/\$\((\w+)\)/g, (all, name: string) => env[name] ?? all);
+    for (const { name, value, valueFrom } of spec.env) {
+      const ref = valueFrom?.secretKeyRef;
+      const secret =
+        ref && (await this.#plane.call<{ data: Record<string, string> }>("GET", `${api}/secrets/${ref.name}`));
+      // The chart's only other source is the pod's name.
+      env[name] = secret ? atob(secret.data[ref.key]!) : value === undefined ? metadata.name : expand(value);
+    }
+    const mounts = spec.volumeMounts.map(({ name, mountPath, readOnly = false }) => ({
+      source: volumes.get(name)!,
+      destination: mountPath,
+      isReadOnly: readOnly,
+    }));
+    return Container.start(this.#sandbox, this.#image, {
+      command: [...spec.command, ...spec.args].map(expand),
+      env,
+      mounts: [...mounts, { source: this.#hostsFile, destination: "/etc/hosts", isReadOnly: true }],
+      uid: pod.securityContext.runAsUser,
+      hostname: metadata.name,
+      networkNamespace: `/run/netns/${metadata.uid}`,
+    });
+  }
+
+  #probe({ pod, address }: RunningPod, { httpGet }: Probe): Promise<boolean> {
+    const { containerPort } = pod.spec.containers[0].ports.find(({ name }) => name === httpGet.port)!;
+    const script = `exec 3<>/dev/tcp/$1/$2
+      printf 'GET %s HTTP/1.1\\r\\nHost: %s\\r\\nConnection: close\\r\\n\\r\\n' $3 $1 >&3
+      read -r -t 2 _ status _ <&3
+      test $status = 200`;
+    return this.#sandbox.succeeds(script, address, String(containerPort), httpGet.path);
+  }
+
+  async #report(running: RunningPod, isReady: boolean): Promise<void> {
+    if (isReady === running.isReady) return;
+    running.isReady = isReady;
+    const condition = {
+      type: "Ready",
+      status: isReady ? "True" : "False",
+      lastTransitionTime: new Date().toISOString(),
+    };
+    const status = { phase: "Running", conditions: [condition] };
+    await this.#plane.call("PATCH", `${api}/pods/${running.pod.metadata.name}/status`, { status });
+  }
+}
