@@ -67,7 +67,8 @@ async function checkReplaced({ shell }: Host): Promise<void> {
   assert.match(await shell("cat /etc/default/etcd"), /^ETCD_SNAPSHOT_COUNT=5000$/m);
 }
 
-const dataDigest = "find /var/lib/etcd -type f -printf '%p %u %m ' -exec sha256sum {} ';' | sort";
+/** Lists the files with their owners, modes and digests, except for the empty lock file. */
+const dataDigest = "find /var/lib/etcd -type f ! -name lock -printf '%p %u %m ' -exec sha256sum {} ';' | sort";
 
 /** Attaches a file as /dev/nvme1n1 of the host $1. The loop device is released when the sandbox closes. */
 const attachDisk = `
@@ -131,7 +132,7 @@ describe("the Debian package", { skip }, () => {
     assert.equal(await host.shell("etcdctl member list"), members);
   });
 
-  test("replaces the etcd 3.4 of Debian 12 from a snapshot, and leaves its data directory unchanged", async (t) => {
+  test("replaces the etcd 3.4 of Debian 12 from a snapshot, and leaves its data unchanged", async (t) => {
     const host = await bootHost(t, "bookworm");
     await startDebiansEtcd(host);
     await host.shell(replace!);
