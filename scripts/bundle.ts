@@ -142,6 +142,9 @@ const bundles: BuildOptions = {
   entryPoints: entryPoints(),
   outExtension: { ".js": ".code.js" },
   sourcemap: "linked",
+  // With tsconfig.json, esbuild adds "use strict" to a module depending on which of its imports is resolved first. The
+  // output would then differ between builds.
+  tsconfigRaw: {},
   define: { "import.meta.url": "bundleUrl" },
   supported: { "dynamic-import": false },
   banner: { js: '(function (exports, require, module, bundleUrl) { "use strict";' },
