@@ -15,6 +15,7 @@ import { builtinModules, SourceMap } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
 import { lineTable, packageRoot, type SourceLocation } from "../src/platform/base/index.js";
+import { bundlePage } from "./console/bundle.js";
 import { buildLibrary } from "./library/build.js";
 
 /** Packages that are inlined into the bundles. The others are rarely needed and stay external. */
@@ -28,6 +29,8 @@ const unused = /\/prom-client\/(lib\/)?(cluster|pushgateway|summary)$/;
 const root = packageRoot();
 const compiled = join(root, "dist", "src");
 const target = join(root, "dist", "bundle");
+/** The console is a bundle of its own, so that other etcdctl commands do not load it. */
+const consoleEntry = join(compiled, "tools", "console", "index.js");
 const builtins = new Set(builtinModules);
 const resolving = Symbol("resolving");
 
@@ -77,6 +80,7 @@ const importsPlugin: Plugin = {
     build.onResolve({ filter: /^\.{1,2}\// }, async ({ path, importer, resolveDir, kind, pluginData }) => {
       if (pluginData === resolving || !importer.startsWith(compiled)) return undefined;
       const found = await build.resolve(path, { importer, resolveDir, kind, pluginData: resolving });
+      if (found.path === consoleEntry) return { path: relative(join(compiled, "bin"), consoleEntry), external: true };
       return { ...found, sideEffects: false };
     });
   },
@@ -84,14 +88,14 @@ const importsPlugin: Plugin = {
 
 /**
  * Returns the entry points: the commands in package.json, the server's preload script (process.js), the proxy that can
- * run in its place, and the worker threads.
+ * run in its place, the console, and the worker threads.
  */
 function entryPoints(): string[] {
   const { bin } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { bin: Record<string, string> };
   const commands = [...Object.keys(bin), "process", "proxy"].map((name) => join(compiled, "bin", `${name}.js`));
   const files = readdirSync(compiled, { recursive: true, encoding: "utf8" });
   const workers = files.filter((name) => name.endsWith(".worker.js") && !name.startsWith("testing/"));
-  return [...commands, ...workers.map((name) => join(compiled, name))];
+  return [...commands, consoleEntry, ...workers.map((name) => join(compiled, name))];
 }
 
 /** Returns the source location of each line of a bundle, according to its source map. */
@@ -170,6 +174,7 @@ async function main(): Promise<void> {
     const stub = path.replace(/code\.js$/, "js");
     writeOutput(stub, stubOf(stub));
   }
+  for (const { path, text } of await bundlePage(join(target, "console"))) writeOutput(path, text);
   writeOutput(join(target, "package.json"), '{ "type": "commonjs" }\n');
   // Swap the whole directory, so that a server starting concurrently never sees a mix of old and new files.
   rmSync(target, { recursive: true, force: true });

@@ -140,6 +140,7 @@ async function main(args: string[]): Promise<number> {
   if (isServing) {
     const endpoints = configs.map(({ client }) => client.replace("http://", "")).join();
     console.log(`\nThe cluster is ready. Try:  etcdctl --endpoints=${endpoints} endpoint status -w table`);
+    console.log(`To open its web console:     etcdctl --endpoints=${endpoints} console`);
     console.log("Press Ctrl-C to stop it. The next run reuses its data.");
   }
   const failureMessage = await failure;

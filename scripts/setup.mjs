@@ -227,8 +227,14 @@ export function prune() {
   }
 }
 
+/** The console's page has its own tsconfig.json, and is bundled directly from its sources. */
+const pageDirectory = join(root, "src", "tools", "console", "browser");
+const pageSources = () => filesBelow(pageDirectory, () => true);
+
 export function typeScriptSources() {
-  return sourceDirectories.flatMap((directory) => filesBelow(join(root, directory), (name) => /\.c?ts$/.test(name)));
+  return sourceDirectories
+    .flatMap((directory) => filesBelow(join(root, directory), (name) => /\.c?ts$/.test(name)))
+    .filter((path) => !path.startsWith(pageDirectory));
 }
 
 /** Returns the path of the JavaScript file that a TypeScript source compiles to. */
@@ -268,7 +274,8 @@ export function runTsc(args, hashes) {
 export function bundleStamp() {
   const isBundled = (name) => /\.js(\.map)?$/.test(name) && !/\.test(-support)?\./.test(name);
   const files = ["src", "bundle"].flatMap((directory) => filesBelow(join(root, "dist", directory), isBundled));
-  return hashOf([...files, join(root, "dist", "scripts", "bundle.js"), ...compilerSettings]);
+  const scripts = ["bundle.js", "console/bundle.js"].map((name) => join(root, "dist", "scripts", name));
+  return hashOf([...files, ...pageSources(), ...scripts, ...compilerSettings]);
 }
 
 export function bundle() {
@@ -279,11 +286,12 @@ export function bundle() {
 /** Type-checks, compiles and bundles all TypeScript. Only this function writes the `typescript` stamp. */
 function compile() {
   const sources = typeScriptSources();
-  const hash = hashOf([...sources, ...compilerSettings]);
+  const hash = hashOf([...sources, ...pageSources(), ...compilerSettings]);
   if (isStamped("typescript", hash) && existsSync(join(root, "dist", "bundle", "bin", "etcd.js"))) return;
   progress("compiling TypeScript (tsc)");
   const fileStamps = runTsc(["--outDir", "dist"], hashSources(sources));
   replaceFile(join(stampDirectory, "typescript-files"), JSON.stringify(fileStamps));
+  runTsc(["--project", pageDirectory], new Map());
   prune();
   bundle();
   replaceFile(join(stampDirectory, "typescript"), hash);

@@ -6,7 +6,7 @@ import type { Release } from "./release.js";
 
 export interface Component {
   /** The type of its package URL (https://github.com/package-url/purl-spec). */
-  readonly type: "npm" | "cargo" | "deb/debian" | "generic";
+  readonly type: "npm" | "cargo" | "golang" | "deb/debian" | "generic";
   readonly name: string;
   readonly version: string;
   /** An SPDX expression, if the package declares one. */

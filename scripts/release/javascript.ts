@@ -54,7 +54,16 @@ export async function bundles(release: Release, architecture: Architecture, node
   const files = filesBelow(directory, /\./)
     .filter(isNeeded)
     .map((file) => copyOf(file, staging));
-  return { files, components: packagesOf(sources) };
+  return { files, components: [...packagesOf(sources), ...kubernetesSchema()] };
+}
+
+/** Returns the Go modules from which the console's schema of Kubernetes types is derived. They have our license. */
+function kubernetesSchema(): Component[] {
+  const schema = readFileSync(join(root, "src", "tools", "console", "values", "gen", "kubernetes-schema.ts"), "utf8");
+  const licenseTexts = ["Copyright The Kubernetes Authors.", readFileSync(join(root, "LICENSE"), "utf8")];
+  return Array.from(schema.matchAll(/(k8s\.io\/\w+) (v\d+\.\d+\.\d+)/g), ([, name = "", version = ""]) => {
+    return { type: "golang", name, version, license: "Apache-2.0", licenseTexts };
+  });
 }
 
 /** Bundles a module and its imports into the file `path` of the program. */

@@ -10,6 +10,7 @@ import {
   etcdRelease,
   etcdTests,
   etcdVersions,
+  kubernetesObjectsProgram,
   nodeBinDir,
   nodeVersions,
   previousServer,
@@ -28,6 +29,7 @@ async function preparePrograms(): Promise<void> {
   for (const name of ["e2e", "common"] as const) await etcdTests(name);
   for (const version of etcdVersions) await etcdRelease(version);
   for (const part of ["storage", "factory"] as const) await apiserverTests(part);
+  await kubernetesObjectsProgram();
   await alertsProgram();
   await previousServer();
   await fetched;

@@ -52,6 +52,8 @@ export const extendedFiles: readonly string[] = [
     "secure-cluster",
   ]),
   "test/e2e/library/package",
+  // Chromium, and Kubernetes' Go libraries.
+  ...inDirectory("test/e2e/console", ["kubernetes", "page", "story"]),
   // The artifacts of a release, which need Debian's tools and downloads.
   ...inDirectory("test/e2e/release", [
     "archive",

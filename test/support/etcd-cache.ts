@@ -248,6 +248,10 @@ export const goProgram = (name: string, source: string, flags = buildFlags): Pro
 export const alertsProgram = (): Promise<string | null> =>
   goProgram("alerts", join(packageRoot, "test", "e2e", "alerts"), fastCompileFlags);
 
+/** Returns the path of a program that encodes objects with Kubernetes' libraries, or null if Go is missing. */
+export const kubernetesObjectsProgram = (): Promise<string | null> =>
+  goProgram("kubernetes-objects", join(packageRoot, "test", "e2e", "console", "kubernetes-objects"), fastCompileFlags);
+
 /** A package in another Go module whose tests are to be run. */
 interface GoTestPackage {
   readonly module: string;

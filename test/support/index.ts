@@ -17,6 +17,7 @@ export {
   etcdVersion,
   previousEtcdVersion,
   goProgram,
+  kubernetesObjectsProgram,
   type CacheResult,
   type EtcdBinaries,
 } from "./etcd-cache.js";

@@ -135,9 +135,23 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.
   "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/usage"] },
+  "tools/console": {
+    dirs: ["proto", "proto/errors", "client", "client/library", "tools/usage", "tools/doctor"],
+    // The last three are bundled into the page.
+    packages: ["diff", "yaml", "d3-hierarchy", "preact", "uplot"],
+  },
   // config: member URL parsing, which is the only part of it that ends up in the command's bundle.
   "tools/etcdctl": {
-    dirs: ["proto", "proto/errors", "platform/config", "client", "tools/cli", "tools/usage", "tools/doctor"],
+    dirs: [
+      "proto",
+      "proto/errors",
+      "platform/config",
+      "client",
+      "tools/cli",
+      "tools/usage",
+      "tools/doctor",
+      "tools/console",
+    ],
     packages: ["diff"],
   },
   "tools/proxy": {
@@ -197,10 +211,13 @@ export const layerOrder: Readonly<Record<string, readonly string[]>> = {
 
 /**
  * Individual imports that may bypass an index.ts. The protobuf generator cannot load the index.ts that re-exports its
- * own output. The list of served RPCs is needed only to generate the docs, so it is not exported.
+ * own output. The list of served RPCs is needed only to generate the docs, so it is not exported. The console
+ * converts keys as the client library does, without making that a public API.
  */
 export const allowedDeepImports: ReadonlySet<string> = new Set([
   "scripts/proto/decoder.ts → src/proto/descriptor.ts",
   "scripts/proto/plan.ts → src/proto/descriptor.ts",
   "scripts/generate-docs.ts → src/api/grpc/methods.ts",
+  "src/tools/console/api/keys.ts → src/client/library/keys.ts",
+  "src/tools/console/api/writes.ts → src/client/library/keys.ts",
 ]);

@@ -34,12 +34,15 @@ function paths(root: string): string[] {
   }
 }
 
-/** Reads the repository at `root`. Files that git tracks but that have been deleted are skipped. */
+/**
+ * Reads the repository at `root`. Files that git tracks but that have been deleted are skipped. A .tsx file is listed as
+ * .ts, so that the same rules apply to it.
+ */
 export function readTree(root: string): Tree {
   const tree = new Map<string, string>();
   for (const path of paths(root).sort()) {
     try {
-      tree.set(path, readFileSync(join(root, path), "utf8"));
+      tree.set(path.replace(/\.tsx$/, ".ts"), readFileSync(join(root, path), "utf8"));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
     }

@@ -180,7 +180,7 @@ function unlisted(url: string, contact: Contact, ports: readonly PortState[]): L
 }
 
 /** Resolves with the first result that has a wanted value or, if none does, with the first result. */
-async function firstValue<T>(
+export async function firstValue<T>(
   attempts: readonly Promise<Observed<T>>[],
   isWanted: (value: T) => boolean = () => true,
 ): Promise<Observed<T>> {
@@ -238,7 +238,7 @@ async function dominantPrefixes(reader: UsageReader, deadline: number): Promise<
 }
 
 /** Parses the alarms in the `errors` of Status responses. Unlike the Alarm RPC, Status needs no quorum. */
-function alarmsOf(errors: readonly string[]): Alarm[] {
+export function alarmsOf(errors: readonly string[]): Alarm[] {
   const alarms = new Map<string, Alarm>();
   for (const text of errors) {
     const [, id = "0", type] = /(?:memberID:\s*(\d+)\s+)?alarm:\s*(\w+)/.exec(text) ?? [];

@@ -16,4 +16,6 @@
 export { collectState } from "./collect.js";
 export { checkNames, diagnose, type CheckResult } from "./diagnose.js";
 export type { Finding, Severity } from "./checks/check.js";
-export type { ClusterState } from "./state.js";
+export type { Metrics } from "./metrics.js";
+export { StateRefresher } from "./refresh.js";
+export { quotaOf, type ClusterState } from "./state.js";

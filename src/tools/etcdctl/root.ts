@@ -4,6 +4,7 @@ import { authCommand, roleCommand, userCommand } from "./auth.js";
 import { checkCommand } from "./check.js";
 import { compactionCommand } from "./compaction.js";
 import { electCommand, lockCommand } from "./concurrency.js";
+import { consoleCommand } from "./console.js";
 import { delCommand } from "./del.js";
 import { diffCommand } from "./diff.js";
 import { doctorCommand } from "./doctor.js";
@@ -97,6 +98,7 @@ export function etcdctl(): Command {
       topCommand,
       duCommand,
       doctorCommand,
+      consoleCommand,
       quotaCommand,
       rateCommand,
     ],

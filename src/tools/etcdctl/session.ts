@@ -201,7 +201,7 @@ export function tlsFrom({ cert, key, cacert, serverName, isInsecure, skipVerify 
   return { cert: readPem(cert), key: readPem(key), ca: readPem(cacert), serverName, skipVerify };
 }
 
-function readPem(path: string): Buffer | undefined {
+export function readPem(path: string): Buffer | undefined {
   if (path === "") return undefined;
   try {
     return readFileSync(path);

@@ -1,0 +1,64 @@
+/** Converts doctor's state and results to what the overview shows. */
+import { quotaOf, type CheckResult, type ClusterState } from "../../doctor/index.js";
+import type { MemberRow, Overview, Sample } from "../protocol.js";
+
+/** etcd's guidance for the 99th percentile of WAL fsyncs. */
+const fsyncBudgetMs = 10;
+const severities = ["critical", "warning", "info"];
+
+export function overviewOf(
+  state: ClusterState,
+  checks: readonly CheckResult[],
+  samples: readonly Sample[],
+  heartbeatMs: number,
+): Overview {
+  const { nowMs, members } = state;
+  const headers = members.flatMap(({ status }) => status.value?.header ?? []);
+  const certificates = members
+    .flatMap(({ ports }) => ports.flatMap(({ certificate }) => certificate?.value ?? []))
+    .concat(state.ownCertificate ?? []);
+  const backups = members
+    .filter(({ metrics }) => metrics.value?.get("etcd_backup_late") !== undefined)
+    .map(({ metrics }) => 1000 * (metrics.value?.get("etcd_backup_restorable_timestamp_seconds") ?? 0));
+  const nameOf = (memberId: bigint): string => members.find(({ id }) => id === memberId)?.name ?? "the cluster";
+  return {
+    nowMs,
+    clusterId: headers[0]?.clusterId.toString(16) ?? null,
+    quorum: quorumOf(state),
+    revision: Math.max(0, ...headers.map(({ revision }) => revision)),
+    members: members.map(rowOf).sort((a, b) => a.name.localeCompare(b.name)),
+    alarms: state.alarms.map(({ type, memberId }) => ({ type, member: nameOf(memberId) })),
+    certificate: certificates.sort((a, b) => a.expiresMs - b.expiresMs)[0] ?? null,
+    backupMs: backups.length === 0 ? null : Math.max(...backups),
+    findings: checks
+      .flatMap(({ findings }) => findings)
+      .sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity)),
+    passed: checks.filter(({ status }) => status === "passed").map(({ name }) => name),
+    skipped: checks
+      .filter(({ status }) => status === "skipped")
+      .map(({ name, reasons }) => ({ name, reason: reasons[0]! })),
+    samples,
+    budgets: { latencyMs: heartbeatMs, fsyncMs: fsyncBudgetMs },
+  };
+}
+
+function quorumOf({ members, hasQuorum }: ClusterState): Overview["quorum"] {
+  if (hasQuorum.value !== undefined) return hasQuorum.value ? "held" : "lost";
+  return members.some(({ status, metrics }) => status.value ?? metrics.value) ? "unknown" : "unreachable";
+}
+
+function rowOf(member: ClusterState["members"][number]): MemberRow {
+  const { id, name, endpoint, isLearner, lag } = member;
+  const { value, error = null } = member.status;
+  const quota = quotaOf(member) ?? Infinity;
+  const status = value && {
+    isLeader: value.leader === id,
+    version: value.version,
+    term: value.raftTerm,
+    lag: lag.value ?? 0,
+    dbBytes: value.dbSize,
+    dbBytesInUse: value.dbSizeInUse,
+    quotaBytes: quota === Infinity ? null : quota,
+  };
+  return { id: id?.toString(16) ?? null, name, endpoint, isLearner, error, status: status ?? null };
+}

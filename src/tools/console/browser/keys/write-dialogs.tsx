@@ -1,0 +1,198 @@
+/** The dialogs that create, edit, revert and delete one key. After a conflict, each shows it and asks again. */
+import type { ComponentChildren } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import type { Source, WriteResult } from "../../protocol.js";
+import { call } from "../api.js";
+import { keyText, numberText } from "../format.js";
+import { linkTo, navigate } from "../route.js";
+import { useAction, useCall, useShared } from "../state.js";
+import { DiffView } from "../ui/code.js";
+import { Dialog } from "../ui/dialog.js";
+import { ErrorNotice, Loader, Loading, Notice } from "../ui/parts.js";
+
+interface KeyProps {
+  name: string;
+  reveal: boolean;
+  onClose: () => void;
+}
+
+interface WriteProps extends KeyProps {
+  title: string;
+  verb: string;
+  /** The modification revision that the user saw, or 0 for an absent key. Undefined while it is loading. */
+  expected: number | undefined;
+  write: (expected: number) => Promise<WriteResult>;
+  /** Returns the address to show after the write. */
+  linkAfter?: (revision: number) => string;
+  children: ComponentChildren;
+}
+
+function Difference({ name, from, to, reveal }: { name: string; from: number; to: number; reveal: boolean }) {
+  const loaded = useCall("diff", { key: name, from: from || undefined, to, reveal });
+  return (
+    <div class="card">
+      <Loader of={loaded}>{(diff) => <DiffView diff={diff} />}</Loader>
+    </div>
+  );
+}
+
+function WriteDialog({ title, verb, name, reveal, expected, write, linkAfter, onClose, children }: WriteProps) {
+  const { refresh } = useShared();
+  const action = useAction();
+  const [found, setFound] = useState<{ name: string; revision: number }>();
+  const conflict = found?.name === name ? found.revision : undefined;
+  const submit = async (): Promise<void> => {
+    const { ok, revision } = await write(conflict ?? expected!);
+    if (!ok) return setFound({ name, revision });
+    onClose();
+    navigate(linkAfter?.(revision) ?? linkTo("keys", { key: name }));
+    refresh(`${verb}: done at revision ${numberText(revision)}.`);
+  };
+  const isDanger = verb === "Delete" || conflict !== undefined;
+  const confirm = {
+    label: conflict === undefined ? verb : `${verb} anyway`,
+    action,
+    isDanger,
+    body: expected === undefined ? undefined : submit,
+  };
+  return (
+    <Dialog title={title} onClose={onClose} confirm={confirm} isWide={verb !== "Delete" || conflict !== undefined}>
+      {children}
+      {conflict !== undefined && (
+        <Notice tone="bad" title="Conflict: nothing was changed.">
+          {conflict === 0
+            ? "The key has been deleted by another client."
+            : expected === 0
+              ? "The key already exists, with this value:"
+              : `Another client wrote the key at revision ${numberText(conflict)}:`}
+        </Notice>
+      )}
+      {conflict !== undefined && conflict > 0 && (
+        <Difference name={name} from={expected!} to={conflict} reveal={reveal} />
+      )}
+    </Dialog>
+  );
+}
+
+function Editor({ source, onChange }: { source: Source; onChange: (source: Source) => void }) {
+  return (
+    <label>
+      {source.encoding === "hex" ? "Value, as hexadecimal bytes" : "Value"}
+      <textarea
+        rows={12}
+        spellcheck={false}
+        value={source.content}
+        onInput={(event) => onChange({ ...source, content: event.currentTarget.value })}
+      />
+    </label>
+  );
+}
+
+export function CreateDialog({ name: prefix, onClose }: Omit<KeyProps, "reveal">) {
+  const [name, setName] = useState(prefix);
+  const [source, setSource] = useState<Source>({ encoding: "text", content: "" });
+  return (
+    <WriteDialog
+      title="New key"
+      verb="Create"
+      name={name}
+      reveal={false}
+      expected={0}
+      write={(expected) => call("put", { key: name, expected, ...source })}
+      onClose={onClose}
+    >
+      <label>
+        Key
+        <input
+          class="mono"
+          required
+          autofocus
+          spellcheck={false}
+          value={name}
+          onInput={(event) => setName(event.currentTarget.value)}
+        />
+      </label>
+      <Editor source={source} onChange={setSource} />
+      <label class="row">
+        <input
+          type="checkbox"
+          onChange={(event) => setSource({ ...source, encoding: event.currentTarget.checked ? "hex" : "text" })}
+        />
+        The value is hexadecimal
+      </label>
+    </WriteDialog>
+  );
+}
+
+export function EditDialog({ name, reveal, onClose }: KeyProps) {
+  // Loaded once, so that a refresh replaces neither the draft nor the revision that it is based on.
+  const loading = useAction();
+  const [draft, setDraft] = useState<Source & { modRevision: number }>();
+  useEffect(() => loading.run(async () => setDraft(await call("source", { key: name, reveal }))), []);
+  const write = (expected: number): Promise<WriteResult> =>
+    call("put", { key: name, expected, encoding: draft!.encoding, content: draft!.content });
+  return (
+    <WriteDialog
+      title="Edit value"
+      verb="Save"
+      name={name}
+      reveal={reveal}
+      expected={draft?.modRevision}
+      write={write}
+      onClose={onClose}
+    >
+      <p class="mono muted">{keyText(name)}</p>
+      <ErrorNotice error={loading.error} />
+      {loading.isBusy && <Loading />}
+      {draft?.content.startsWith("6b 38 73") && draft.encoding === "hex" && (
+        <Notice tone="warn">
+          Kubernetes wrote this value, and cannot read it if an edit makes it invalid. Prefer <code>kubectl edit</code>.
+        </Notice>
+      )}
+      {draft && <Editor source={draft} onChange={(source) => setDraft({ ...draft, ...source })} />}
+    </WriteDialog>
+  );
+}
+
+export function DeleteDialog({ expected, ...props }: KeyProps & { expected: number }) {
+  const key = props.name;
+  const linkAfter = (revision: number): string => linkTo("keys", { key, tab: "history", revision: revision - 1 });
+  return (
+    <WriteDialog
+      {...props}
+      title="Delete key"
+      verb="Delete"
+      expected={expected}
+      write={(at) => call("delete", { key, expected: at })}
+      linkAfter={linkAfter}
+    >
+      <p class="mono">{keyText(key)}</p>
+      <p class="muted">You can restore it from its history until the next compaction.</p>
+    </WriteDialog>
+  );
+}
+
+export function RevertDialog({ revision, ...props }: KeyProps & { revision: number }) {
+  const { name: key, reveal } = props;
+  const loading = useAction();
+  const [expected, setExpected] = useState<number>();
+  useEffect(() => loading.run(async () => setExpected((await call("value", { key }))?.modRevision ?? 0)), []);
+  return (
+    <WriteDialog
+      {...props}
+      title="Revert value"
+      verb="Revert"
+      expected={expected}
+      write={(at) => call("revert", { key, expected: at, revision })}
+    >
+      <p>
+        This writes the value of revision {numberText(revision)} as a new version.{" "}
+        {expected === 0
+          ? "The deleted key returns with its old lease, or without one if that has ended."
+          : "The key keeps its current lease."}
+      </p>
+      <ErrorNotice error={loading.error} />
+      {expected !== undefined && <Difference name={key} from={expected} to={revision} reveal={reveal} />}
+    </WriteDialog>
+  );
+}

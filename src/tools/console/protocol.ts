@@ -1,0 +1,253 @@
+/**
+ * The calls between the page and the console's server. Each is a POST of JSON to /api/NAME. Keys are the lossless strings
+ * of the client library, and IDs are hexadecimal. This file has no imports, because both sides compile it.
+ */
+
+export interface Calls {
+  settings(request: object): Settings;
+  /** With `thorough`, also compares hashes and sizes prefixes, for which members read their whole databases. */
+  overview(request: { thorough?: boolean }): Overview;
+  children(request: { prefix: string; start?: string | undefined }): ChildPage;
+  sizes(request: { prefix: string }): Sizes;
+  search(request: { text: string; cursor?: SearchCursor | undefined }): SearchPage;
+  /** Returns null if the key does not exist. */
+  value(request: ValueRequest & { view?: View | undefined; offset?: number | undefined }): ValuePage | null;
+  /** Returns the exact bytes, for editing or saving them. */
+  source(request: ValueRequest): Source & { modRevision: number };
+  history(request: { key: string; revision?: number | undefined }): History;
+  /** Compares the values at two revisions. Without `from`, the old side is empty. `to` defaults to the latest. */
+  diff(request: { key: string; from?: number | undefined; to?: number | undefined; reveal?: boolean }): Diff;
+  leases(request: { offset: number }): { total: number; pageSize: number; leases: Lease[] };
+  lease(request: { id: string }): Lease | null;
+  access(request: object): Access;
+  revision(request: object): { revision: number };
+  countPrefix(request: { prefix: string }): { keys: number; revision: number };
+  /** `expected` is the key's modification revision, or 0 if it must not exist. */
+  put(request: { key: string; expected: number } & Source): WriteResult;
+  revert(request: { key: string; expected: number; revision: number }): WriteResult;
+  delete(request: { key: string; expected: number }): WriteResult;
+  /** Fails with a conflict if any key under the prefix was written after `revision`. */
+  deletePrefix(request: { prefix: string; revision: number }): { ok: boolean; deleted: number };
+  compact(request: { revision: number }): object;
+}
+
+export type RequestOf<Name extends keyof Calls> = Parameters<Calls[Name]>[0];
+export type ResponseOf<Name extends keyof Calls> = ReturnType<Calls[Name]>;
+
+/** The body of every response whose status is not 200. */
+export interface Failure {
+  readonly kind: "token" | "invalid" | "denied" | "unavailable" | "outcome-unknown" | "compacted" | "other";
+  readonly message: string;
+}
+
+export interface Settings {
+  readonly endpoints: readonly string[];
+  readonly user: string | null;
+  readonly allowWrites: boolean;
+  readonly separator: string;
+}
+
+export interface Overview {
+  readonly nowMs: number;
+  readonly clusterId: string | null;
+  /** "unknown" means that a member responds, but that the check failed for another reason, such as permissions. */
+  readonly quorum: "held" | "lost" | "unreachable" | "unknown";
+  readonly revision: number;
+  readonly members: readonly MemberRow[];
+  readonly alarms: readonly { readonly type: string; readonly member: string }[];
+  /** The certificate that expires first. */
+  readonly certificate: { readonly source: string; readonly expiresMs: number } | null;
+  /** The newest restorable point: 0 if there is none yet, and null if no member reports backups. */
+  readonly backupMs: number | null;
+  readonly findings: readonly Finding[];
+  readonly passed: readonly string[];
+  readonly skipped: readonly { readonly name: string; readonly reason: string }[];
+  readonly samples: readonly Sample[];
+  readonly budgets: { readonly latencyMs: number; readonly fsyncMs: number };
+}
+
+export interface MemberRow {
+  readonly id: string | null;
+  readonly name: string;
+  readonly endpoint: string;
+  readonly isLearner: boolean;
+  readonly error: string | null;
+  readonly status: {
+    readonly isLeader: boolean;
+    readonly version: string;
+    readonly term: number;
+    readonly lag: number;
+    readonly dbBytes: number;
+    readonly dbBytesInUse: number;
+    readonly quotaBytes: number | null;
+  } | null;
+}
+
+interface Finding {
+  readonly id: string;
+  readonly severity: "critical" | "warning" | "info";
+  readonly summary: string;
+  readonly evidence: readonly string[];
+  readonly fix: string;
+}
+
+/** One point of the charts. Null means that nothing was measured. */
+export interface Sample {
+  readonly timeMs: number;
+  readonly readsPerSecond: number | null;
+  readonly writesPerSecond: number | null;
+  /** The rest is by member name. Times are 99th percentiles. */
+  readonly members: Readonly<Record<string, Readonly<Record<"latencyMs" | "fsyncMs" | "dbBytes", number | null>>>>;
+}
+
+export interface Child {
+  /** A whole key, or the whole prefix of a group. */
+  readonly name: string;
+  readonly isGroup: boolean;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly oldBytes: number;
+  readonly isEstimate: boolean;
+}
+
+export interface ChildPage {
+  readonly children: readonly Child[];
+  readonly next: string | null;
+  readonly caveats: readonly string[];
+}
+
+export type Totals = Pick<Child, "keys" | "bytes" | "oldBytes">;
+
+export interface Sizes {
+  readonly total: Totals;
+  /** The largest children, and the sum of the others. */
+  readonly children: readonly Child[];
+  readonly rest: Totals;
+  readonly hasHistory: boolean;
+  readonly caveats: readonly string[];
+}
+
+/** A search lists the keys that begin with the text, and then those that contain it elsewhere. */
+export interface SearchCursor {
+  readonly phase: "prefix" | "substring";
+  readonly start: string;
+}
+
+export interface SearchPage {
+  readonly keys: readonly string[];
+  readonly scanned: number;
+  readonly next: SearchCursor | null;
+  /** Whether the user may not read all keys, so that only those that begin with the text were found. */
+  readonly isRestricted: boolean;
+}
+
+interface ValueRequest {
+  key: string;
+  revision?: number | undefined;
+  reveal?: boolean;
+}
+
+export type View = "yaml" | "json" | "text" | "hex";
+
+export interface Version {
+  readonly createRevision: number;
+  readonly modRevision: number;
+  readonly version: number;
+  readonly lease: string | null;
+  readonly bytes: number;
+}
+
+export interface ValuePage extends Version {
+  /** Such as "JSON" or "apps/v1 Deployment". */
+  readonly format: string;
+  readonly note: string | null;
+  readonly isSecret: boolean;
+  /** Empty for a masked secret that has no structure. */
+  readonly views: readonly View[];
+  readonly view: View | null;
+  readonly content: string;
+  readonly firstLine: number;
+  /** The `offset` of the next page. */
+  readonly next: number | null;
+}
+
+/** A value in a form that survives a text field. "crlf" is text whose line breaks are stored as CR LF. */
+export interface Source {
+  readonly encoding: "text" | "crlf" | "hex";
+  readonly content: string;
+}
+
+export interface History {
+  /** Newest first. */
+  readonly versions: readonly Version[];
+  /** What precedes the last of them. */
+  readonly end: "more" | "created" | "compacted";
+}
+
+export interface Diff {
+  /** Each line begins with "+", "-", " " or, between hunks, "@". */
+  readonly lines: readonly string[];
+  readonly isSecret: boolean;
+  readonly note: string | null;
+}
+
+/** One line of the response of /api/changes, which is a stream. Its request is `{ prefix }`. */
+export interface ChangeBatch {
+  readonly changes: readonly Change[];
+  /** Number of earlier changes since the last batch that are left out. */
+  readonly skipped: number;
+  readonly failure?: Failure;
+}
+
+export interface Change {
+  readonly timeMs: number;
+  readonly type: "create" | "update" | "delete";
+  readonly key: string;
+  readonly revision: number;
+  readonly bytes: number;
+  readonly preview: string;
+}
+
+export interface Lease {
+  readonly id: string;
+  readonly ttl: number;
+  readonly grantedTtl: number;
+  readonly keyCount: number;
+  /** The first of its keys. */
+  readonly keys: readonly string[];
+}
+
+/** A list that the user may not be permitted to read. `rows` is cut off at a limit. */
+export type Section<Row> = { readonly rows: readonly Row[]; readonly total: number } | { readonly failure: Failure };
+
+export interface Access {
+  readonly isAuthEnabled: boolean | null;
+  readonly users: Section<{ readonly name: string; readonly roles: readonly string[] }>;
+  readonly roles: Section<{ readonly name: string; readonly permissions: readonly Grant[] }>;
+  /** Null if the server has no tenant settings. */
+  readonly tenants: Section<TenantRow> | null;
+}
+
+export interface Grant {
+  readonly access: string;
+  readonly keys: string;
+}
+
+export type TenantRow =
+  | {
+      readonly type: "quota";
+      readonly prefix: string;
+      readonly keys?: number | undefined;
+      readonly bytes?: number | undefined;
+      readonly used?: { readonly keys: number; readonly bytes: number };
+    }
+  | { readonly type: "prefixRate"; readonly prefix: string; readonly perSecond: number }
+  | { readonly type: "userRate"; readonly user: string; readonly perSecond: number }
+  | { readonly type: "roleInclusion"; readonly role: string; readonly included: string }
+  | { readonly type: "anonymousRole"; readonly role: string };
+
+export interface WriteResult {
+  readonly ok: boolean;
+  /** The revision of the write or, after a conflict, the key's modification revision, which is 0 if it is absent. */
+  readonly revision: number;
+}

@@ -1,0 +1,58 @@
+/**
+ * Recognizes and masks secrets. Masking keeps only what is known to be harmless, because tools copy a Secret's data into
+ * annotations, such as kubectl's last-applied-configuration.
+ */
+import { isObject, type Document } from "./document.js";
+
+const mask = "••••••••";
+
+/** Kubernetes stores Secrets under PREFIX/secrets/. */
+export const isSecretKey = (key: string): boolean => /(?:^|\/)secrets\//.test(key);
+
+/** Returns whether text, such as a YAML manifest or a string with JSON in it, declares a Secret. */
+export function declaresSecret(text: string): boolean {
+  return /(?:^|\n)["']?kind["']?: *["']?Secret\b|"kind"\s*:\s*"Secret"/.test(text);
+}
+
+function isSecretObject(document: Document): boolean {
+  // A reference to a Secret has the same kind, but no contents.
+  return (
+    isObject(document) &&
+    document["kind"] === "Secret" &&
+    Object.keys(document).some((name) => /^(?:data|stringData|metadata|#\d+)$/.test(name))
+  );
+}
+
+/** Returns whether the document is or contains a Secret. */
+export function containsSecret(document: Document): boolean {
+  if (typeof document === "string") return declaresSecret(document) && /\b(?:data|stringData)\b/.test(document);
+  if (typeof document !== "object" || document === null) return false;
+  return isSecretObject(document) || Object.values(document).some(containsSecret);
+}
+
+function mapValues(document: Document, map: (value: Document, name: string) => Document): Document {
+  if (Array.isArray(document)) return document.map((item) => map(item, ""));
+  if (!isObject(document)) return mask;
+  return Object.fromEntries(Object.entries(document).map(([name, value]) => [name, map(value, name)]));
+}
+
+/** Keeps the names of the fields, and masks all values. */
+const maskAll = (document: Document): Document => mapValues(document, maskAll);
+
+function maskSecretObject(secret: Document): Document {
+  return mapValues(secret, (value, name) => {
+    if (["apiVersion", "kind", "type", "immutable"].includes(name)) return value;
+    if (name !== "metadata") return maskAll(value);
+    return mapValues(value, (field, fieldName) => (/^annotations$|^#/.test(fieldName) ? maskAll(field) : field));
+  });
+}
+
+function maskSecretsIn(document: Document): Document {
+  if (isSecretObject(document)) return maskSecretObject(document);
+  return containsSecret(document) ? mapValues(document, maskSecretsIn) : document;
+}
+
+/** Masks the Secrets in a document or, if only its key marks it as a secret, all of its values. */
+export function masked(key: string, document: Document): Document {
+  return isSecretKey(key) && !isSecretObject(document) ? maskAll(document) : maskSecretsIn(document);
+}
