@@ -20,6 +20,7 @@ import {
   patience,
   temporaryDir,
 } from "../support/index.js";
+import { RunningConsole, startCluster } from "./console/harness.js";
 
 const run = promisify(execFile);
 /** Test timeout, which only guards against hangs. */
@@ -92,9 +93,14 @@ const foreignTarball = async (): Promise<string> => {
   return `${unpacked}.tgz`;
 };
 
-test("the `npm pack` tarball installs without Rust, and its etcd command works", within, async () => {
+test("the `npm pack` tarball installs without Rust, and its etcd and console work", within, async (t) => {
   const withoutRust = { ...env, npm_config_ignore_scripts: "true" };
-  await assertServes(await install("tarball", tarball, withoutRust));
+  const etcd = await install("tarball", tarball, withoutRust);
+  await assertServes(etcd);
+  const cluster = await startCluster(t, { seed: { k: "[1]" } });
+  const running = await RunningConsole.start(t, cluster.env, [], `${etcd}ctl`);
+  assert.equal((await running.call("value", { key: "k", view: "yaml" }))?.content, "- 1\n");
+  assert.equal((await fetch(`${running.origin}/main.js`)).status, 200);
 });
 
 test("on another platform the addon is built from source, and missing build tools are named", within, async () => {

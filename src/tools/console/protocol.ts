@@ -119,6 +119,8 @@ export interface ChildPage {
 export type Totals = Pick<Child, "keys" | "bytes" | "oldBytes">;
 
 export interface Sizes {
+  /** The parent of `children`. It is below the requested prefix if that has only one child. */
+  readonly parent: string;
   readonly total: Totals;
   /** The largest children, and the sum of the others. */
   readonly children: readonly Child[];

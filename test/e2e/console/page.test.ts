@@ -24,10 +24,11 @@ test("a read-only tour of a Kubernetes store", async (t) => {
 
   await t.test("the keyboard reaches a key through the tree, and through search", async () => {
     for (const key of "gk") await page.keyboard.press(key);
-    await page.getByRole("treeitem", { name: "/registry/" }).waitFor();
+    await page.getByRole("treeitem", { name: "cert-manager.io/" }).waitFor();
     await page.keyboard.press("/");
     await page.keyboard.press("ArrowDown");
-    for (const name of ["cert-manager.io/", "certificates/", "shop/", /^shop \d/]) {
+    await page.keyboard.press("ArrowDown");
+    for (const name of ["certificates/", "shop/", /^shop \d/]) {
       await page.keyboard.press("ArrowRight");
       await page.getByRole("treeitem", { name }).waitFor();
       await page.keyboard.press("ArrowDown");
@@ -54,6 +55,7 @@ test("a read-only tour of a Kubernetes store", async (t) => {
   await t.test("history shows the difference, and a download has the stored bytes", async () => {
     await show(page, `keys?key=${deploymentKey}&tab=history`);
     await page.locator(".added").getByText("replicas: 5").first().waitFor();
+    await page.getByRole("treeitem", { name: /^checkout /, selected: true }).waitFor();
     await checkView(page, "history");
     await show(page, `keys?key=${deploymentKey}&view=hex`);
     await see(page, "6b 38 73 00");

@@ -23,7 +23,7 @@ test("find the prefix that fills the store, read an object, delete and compact, 
 
   await page.getByRole("link", { name: "Find what fills it" }).click();
   const largest = page.locator(".tile").first();
-  await largest.getByText("/registry/events/").waitFor();
+  await largest.getByText("events/").waitFor();
   await checkView(page, "sizes");
   await largest.click();
   await largest.getByText("ci/", { exact: true }).click();

@@ -90,7 +90,17 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
     assert.equal(index.match(/uws_\w+\.node/g)!.length, 1, "only one binary of uWebSockets.js is included");
 
     const licenses = readFileSync(join(unpacked, "THIRD-PARTY-LICENSES.txt"), "utf8");
-    for (const name of ["lmdb", "pino", "yaml", "@aws-sdk/client-s3", "rustls", "aws-lc-sys"])
+    for (const name of [
+      "lmdb",
+      "pino",
+      "yaml",
+      "@aws-sdk/client-s3",
+      "rustls",
+      "aws-lc-sys",
+      "preact",
+      "uplot",
+      "k8s.io/api",
+    ])
       assert.ok(
         components.some((each) => each.name === name),
         name,
@@ -155,6 +165,21 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
     // The launcher runs any embedded file that is named as its first argument.
     for (const name of ["diff", "http-proxy-agent", "https-proxy-agent", "ws", "yauzl"])
       await shell(`etcd /proc/self/exe/node_modules/${name}/index.js`);
+  });
+
+  test("include the web console", async () => {
+    await serve("exec etcd");
+    await shell(`etcdctl put k '{"a":1}'`);
+    const running = sandbox.spawn(["etcdctl", "console"]);
+    await until(() => running.stdout.includes("Ctrl-C") || running.child.exitCode !== null, "the console starts");
+    const [, origin, token] = /(\S+)\/#token=(\S+)/.exec(running.stdout) ?? assert.fail(running.stderr);
+    assert.match(
+      await shell(`curl -sf ${origin}/{,main.css,icon.svg}; curl -sfo /dev/null ${origin}/main.js`),
+      /<title>etcd console/,
+    );
+    const call = `curl -sf -H 'Origin: ${origin}' -H 'Authorization: Bearer ${token}' ${origin}/api`;
+    assert.match(await shell(`${call}/value -d '{"key":"k","view":"yaml"}'`), /"content":"a: 1\\n"/);
+    assert.match(await shell(`${call}/diff -d '{"key":"k"}'`), /"\+\{"/);
   });
 
   test("include the load bench", async () => {

@@ -56,7 +56,7 @@ export async function sizes(context: Context, fields: Fields): Promise<Sizes> {
   if (page?.next && singles.length < ungrouped.keys)
     caveats.push(`Single keys are ranked among the first ${singleKeysMax.toLocaleString("en-US")} children only.`);
   const rest = { keys: restOf("keys"), bytes: restOf("bytes"), oldBytes: restOf("oldBytes") };
-  return { total, children: largest.map(childOf), rest, hasHistory, caveats };
+  return { parent: keyToString(prefix), total, children: largest.map(childOf), rest, hasHistory, caveats };
 }
 
 function hasOneGroup({ children, ungrouped, isPartial }: UsageSummary): boolean {

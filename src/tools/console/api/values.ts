@@ -81,7 +81,7 @@ export async function diff(context: Context, fields: Fields): Promise<Diff> {
   const [before = "", after = ""] = sides.map((side) => side?.render(view));
   const patch = structuredPatch("", "", before, after, "", "", { context: 4, timeout: diffMsMax });
   if (patch === undefined) return { lines: [], isSecret, note: "The versions differ too much to be compared." };
-  const lines = patch.hunks.flatMap((hunk) => [`@ line ${hunk.newStart}`, ...hunk.lines.filter(isContentLine)]);
+  const lines = patch.hunks.flatMap((hunk) => [`@line ${hunk.newStart}`, ...hunk.lines.filter(isContentLine)]);
   const shown = lines.slice(0, diffLinesMax);
   const isCut = lines.length > diffLinesMax || shown.some((line) => line.length > diffLineLengthMax);
   const notes = [

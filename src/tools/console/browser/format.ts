@@ -21,7 +21,9 @@ export function sizeText(bytes: number): string {
 export function durationText(seconds: number): string {
   if (seconds < 120) return counted(Math.round(seconds), "second");
   if (seconds < 7200) return counted(Math.floor(seconds / 60), "minute");
-  return seconds < 172_800 ? counted(Math.floor(seconds / 3600), "hour") : counted(Math.floor(seconds / 86_400), "day");
+  if (seconds < 172_800) return counted(Math.floor(seconds / 3600), "hour");
+  const days = Math.floor(seconds / 86_400);
+  return days < 730 ? counted(days, "day") : counted(Math.floor(days / 365), "year");
 }
 
 export const clockText = (timeMs: number): string => new Date(timeMs).toLocaleTimeString("en-GB");

@@ -88,7 +88,7 @@ function Breakdown({ prefix, sizes }: { prefix: string; sizes: Sizes }) {
           Most of this space holds old revisions and deleted keys. It becomes free when the history is compacted.
         </Notice>
       )}
-      <Treemap prefix={prefix} sizes={sizes} />
+      <Treemap sizes={sizes} />
       <div class="card">
         <Table
           label="Largest children"

@@ -31,8 +31,9 @@ export class TreeModel {
 
   expand(prefixes: readonly string[]): void {
     for (const prefix of prefixes) {
-      if (!this.#branches.has(prefix))
-        this.#branches.set(prefix, { children: [], next: undefined, isLoading: false, error: undefined });
+      if (this.#branches.has(prefix)) continue;
+      this.#branches.set(prefix, { children: [], next: undefined, isLoading: false, error: undefined });
+      void this.loadMore(prefix);
     }
     this.#update();
   }
@@ -56,6 +57,7 @@ export class TreeModel {
     Object.assign(branch, { isLoading: true, error: undefined });
     try {
       const page = await call("children", { prefix, start: branch.next });
+      const wasEmpty = branch.children.length === 0;
       const kept = branch.next === undefined ? [] : branch.children;
       // A group that a time limit cut short continues on the next page.
       const [last, first] = [kept.at(-1), page.children[0]];
@@ -64,6 +66,9 @@ export class TreeModel {
       branch.children = merged
         ? [...kept.slice(0, -1), merged, ...page.children.slice(1)]
         : [...kept, ...page.children];
+      // A store with one top-level prefix, such as that of Kubernetes, opens with it expanded.
+      const groups = page.children.filter(({ isGroup }) => isGroup);
+      if (prefix === "" && wasEmpty && groups.length === 1) this.expand([groups[0]!.name]);
       branch.next = page.next;
     } catch (error) {
       branch.error = callErrorOf(error);

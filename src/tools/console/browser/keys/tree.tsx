@@ -73,7 +73,11 @@ export function Tree({ selected }: { selected: Pick<Child, "name" | "isGroup"> }
   useLayoutEffect(() => model.expand(ancestorsOf(selected.name, separator)), [selected.name]);
   useEffect(() => model.reload(), [generation]);
   useEffect(() => {
-    if (selectedAt >= 0) moveTo(selectedAt);
+    if (selectedAt < 0) return;
+    const view = element.current!;
+    const offset = selectedAt * rowHeight - view.scrollTop;
+    if (offset < 0 || offset + rowHeight > view.clientHeight) view.scrollTop += offset - view.clientHeight / 3;
+    setCursor(selectedAt);
   }, [selected.name, selectedAt >= 0]);
   useEffect(() => {
     for (const row of shown) if (row.kind === "more") void model.loadMore(row.parent);

@@ -9,7 +9,9 @@ const height = 280;
 /** The number of .tile-N classes. */
 const colorCount = 8;
 /** Smaller tiles have no label. */
-const labeled = { width: 56, height: 40 };
+const labeled = { width: 56, height: 38 };
+/** Narrower tiles show only their size. */
+const detailedWidth = 150;
 
 /** The space that keys occupy together with their history. */
 export const weightOf = ({ bytes, oldBytes }: Totals): number => bytes + oldBytes;
@@ -21,7 +23,7 @@ interface Tile {
   readonly children?: Tile[];
 }
 
-export function Treemap({ prefix, sizes: { children, rest, total } }: { prefix: string; sizes: Sizes }) {
+export function Treemap({ sizes: { parent, children, rest, total } }: { sizes: Sizes }) {
   const element = useRef<HTMLDivElement>(null);
   const [width, setWidth] = useState(0);
   useLayoutEffect(() => {
@@ -30,7 +32,7 @@ export function Treemap({ prefix, sizes: { children, rest, total } }: { prefix: 
     return () => observer.disconnect();
   }, []);
   const tiles: Tile[] = children.map((child) => ({
-    label: nameText(child.name, prefix),
+    label: nameText(child.name, parent),
     totals: child,
     link: linkToChild(child),
   }));
@@ -44,7 +46,8 @@ export function Treemap({ prefix, sizes: { children, rest, total } }: { prefix: 
       {layout(root)
         .leaves()
         .map(({ x0, x1, y0, y1, data: { label, totals, link } }, i) => {
-          const detail = `${sizeText(weightOf(totals))} · ${counted(totals.keys, "key")}`;
+          const size = sizeText(weightOf(totals));
+          const detail = `${size} · ${counted(totals.keys, "key")}`;
           const style = { left: `${x0}px`, top: `${y0}px`, width: `${x1 - x0}px`, height: `${y1 - y0}px` };
           return (
             <a
@@ -57,7 +60,7 @@ export function Treemap({ prefix, sizes: { children, rest, total } }: { prefix: 
               {x1 - x0 >= labeled.width && y1 - y0 >= labeled.height && (
                 <>
                   <strong>{label}</strong>
-                  <span>{detail}</span>
+                  <span>{x1 - x0 >= detailedWidth ? detail : size}</span>
                 </>
               )}
             </a>

@@ -7,7 +7,7 @@ import { clockText, compactText, sizeText } from "../format.js";
 /** These have enough contrast in both themes. */
 const colors = ["#4c7ff0", "#14a394", "#a36be8", "#d98a1f", "#d9609b", "#6d9c2c", "#7d8799"];
 const budgetColor = "#e0565b";
-const axisStyle = { stroke: "#7d8799", font: "11px system-ui, sans-serif", ticks: { show: false } };
+const axisStyle = { stroke: "#7d8799", font: "11px Inter, system-ui, sans-serif", ticks: { show: false } };
 const height = 150;
 const spanSecondsMin = 60;
 
