@@ -55,6 +55,7 @@ test("three members serve requests, shut down gracefully, and restart with their
     assert.equal(await busy.ended, 1);
     assert.match(busy.lines.join("\n"), /address already in use/);
     assert.equal(await first.stop(), 0);
+    assert.match(first.lines.join("\n"), /etcdctl --endpoints=\S+ console$/m);
 
     const wrong = await run(...args, "--election-timeout=10");
     assert.deepEqual([wrong.isServing, await wrong.ended], [false, 1]);

@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import type { TestContext } from "node:test";
 import { bytes } from "../../../src/client/library/index.js";
 import type { ChangeBatch, RequestOf } from "../../../src/tools/console/index.js";
-import { test, testWithBoth, until } from "../../support/index.js";
+import { temporaryDir, test, testWithBoth, until } from "../../support/index.js";
 import { RunningConsole, startCluster } from "./harness.js";
 import { objects, putMany, secretKey } from "./kubernetes-store.js";
 
@@ -165,6 +165,17 @@ testWithBoth("the overview has members, findings and measurements", async (t, { 
   assert.ok("rows" in (await api.call("access", {})).users);
   await client.cluster.addMember(["http://127.0.0.1:1"], { learner: true });
   await until(async () => (await api.call("overview", {})).members.length === 2, "the new member");
+});
+
+test("the overview has the age of the backup, and compares hashes only on request", async (t) => {
+  const directory = await temporaryDir();
+  const startMs = Date.now() - 1000;
+  const { env } = await startCluster(t, { members: 3, seed: { a: "1" }, flags: [`--backup-to=${directory.path}`] });
+  t.after(() => directory.remove());
+  const api = await RunningConsole.start(t, env);
+  await until(async () => (await api.call("overview", {})).backupMs! >= startMs, "a backup");
+  assert.ok((await api.call("overview", {})).skipped.some(({ name }) => name === "consistency"));
+  assert.ok((await api.call("overview", { thorough: true })).passed.includes("consistency"));
 });
 
 test("no call returns a secret until it is revealed", async (t) => {

@@ -63,7 +63,9 @@ export class Api {
     const handler = reads.get(name) ?? writes.get(name);
     if (handler === undefined) throw new RequestError("invalid", "There is no such call.");
     const serializable = reads.has(name) && this.#monitor.isQuorumLost;
-    return handler(await this.#connection.context({ signal, serializable }), fields);
+    const response = await handler(await this.#connection.context({ signal, serializable }), fields);
+    if (name === "deletePrefix" || name === "compact") this.#monitor.forgetSizes();
+    return response;
   }
 
   async *changes(fields: Fields, signal: AbortSignal): AsyncGenerator<ChangeBatch> {

@@ -13,7 +13,8 @@ export class RequestError extends Error {
 }
 
 export function failureOf(error: unknown): Failure {
-  return { kind: kindOf(error), message: error instanceof Error ? error.message : String(error) };
+  const text = error instanceof Error ? error.message : String(error);
+  return { kind: kindOf(error), message: text.replace(/^latest balancer error: .*Error while dialing: (.*)"$/, "$1") };
 }
 
 function kindOf(error: unknown): Failure["kind"] {

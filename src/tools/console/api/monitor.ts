@@ -2,7 +2,7 @@
  * Keeps the state of the cluster for the overview. It contacts the cluster only when a page asks, and concurrent pages
  * share the result. Most updates repeat only doctor's cheap requests, on connections that stay open.
  */
-import { collectState, diagnose, StateRefresher, type ClusterState } from "../../doctor/index.js";
+import { collectState, diagnose, StateRefresher, type CheckResult, type ClusterState } from "../../doctor/index.js";
 import type { Overview, Sample } from "../protocol.js";
 import type { ClusterOptions } from "./connection.js";
 import { overviewOf } from "./overview.js";
@@ -12,6 +12,8 @@ import { sampleOf } from "./sample.js";
 const refreshMs = 1000;
 const collectMs = 60_000;
 const prefixesMs = 300_000;
+/** The time for which matching hashes count as a passed check. */
+const hashesMs = 300_000;
 /** The time that the charts cover. */
 const samplesMs = 300_000;
 
@@ -38,16 +40,28 @@ export class Monitor {
   async overview(isThorough: boolean): Promise<Overview> {
     if (isThorough) this.#hashed = this.#record(await this.#collect(true));
     const state = await this.#current();
-    const consistency =
-      this.#hashed && diagnose(this.#hashed, this.#options).find(({ name }) => name === "consistency");
+    const consistency = this.#consistency();
     const checks = diagnose(state, this.#options).map((check) =>
       check.name === consistency?.name ? consistency : check,
     );
     return overviewOf(state, checks, this.#samples, this.#options.heartbeatMs);
   }
 
+  /** Makes the next update size the prefixes again. */
+  forgetSizes(): void {
+    this.#collectedMs = 0;
+    this.#prefixesMs = 0;
+  }
+
   close(): void {
     this.#refresher.close();
+  }
+
+  /** Returns the result of the last comparison of hashes. A finding stays until the next one, but a pass expires. */
+  #consistency(): CheckResult | undefined {
+    if (this.#hashed === undefined) return undefined;
+    const result = diagnose(this.#hashed, this.#options).find(({ name }) => name === "consistency");
+    return result?.status === "findings" || Date.now() - this.#hashed.nowMs < hashesMs ? result : undefined;
   }
 
   async #current(): Promise<ClusterState> {

@@ -72,11 +72,14 @@ function tenantCells(row: TenantRow): [subject: ComponentChildren, kind: string,
       return [
         prefixLink(row.prefix),
         "Quota",
-        <span class="row">
-          <Usage used={row.used?.bytes ?? 0} limit={row.bytes} format={sizeText} />
-          <span>·</span>
-          <Usage used={row.used?.keys ?? 0} limit={row.keys} format={numberText} /> keys
-        </span>,
+        <>
+          <div>
+            <Usage used={row.used?.bytes ?? 0} limit={row.bytes} format={sizeText} />
+          </div>
+          <div>
+            <Usage used={row.used?.keys ?? 0} limit={row.keys} format={numberText} /> keys
+          </div>
+        </>,
       ];
     case "prefixRate":
       return [prefixLink(row.prefix), "Rate limit", `${numberText(row.perSecond)} per second`];
@@ -152,7 +155,7 @@ export function AccessPage() {
     <>
       <div>
         <h1>Access</h1>
-        <p class="muted">Who may use which keys, and how much.</p>
+        <p class="muted">Users, their permissions, and the limits on prefixes.</p>
       </div>
       <Loader of={loaded}>{(access) => <Sections access={access} />}</Loader>
     </>

@@ -1,5 +1,5 @@
 /** The list of pages, the keyboard shortcuts, and the dialog that explains them. */
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { linkTo, navigate } from "./route.js";
 import { useShared } from "./state.js";
 import { Dialog } from "./ui/dialog.js";
@@ -33,7 +33,7 @@ function focusSearch(): void {
 export function Shortcuts() {
   const { refresh } = useShared();
   const [isOpen, setOpen] = useState(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const actions: Partial<Record<string, () => void>> = {
       "/": focusSearch,
       r: refresh,

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"io"
 	"log"
+	"math/rand"
 	"os"
 	"time"
 
@@ -37,7 +38,8 @@ func write(object runtime.Object) {
 
 func writeRandom() {
 	someTime := func(c randfill.Continue) time.Time { return time.Unix(1+c.Int63n(4e9), 1000*c.Int63n(1e6)) }
-	filler := randfill.NewWithSeed(1).NilChance(0.1).NumElements(1, 2).Funcs(
+	// Some types are recursive, so the depth needs a limit.
+	filler := randfill.New().MaxDepth(24).NilChance(0.1).NumElements(1, 2).Funcs(
 		func(v *metav1.Time, c randfill.Continue) { v.Time = someTime(c) },
 		func(v *metav1.MicroTime, c randfill.Continue) { v.Time = someTime(c) },
 		func(v *metav1.FieldsV1, c randfill.Continue) { check(v.UnmarshalJSON([]byte(`{"f:spec":{}}`))) },
@@ -56,7 +58,8 @@ func writeRandom() {
 		if _, isStorable := object.(metav1.Object); !isStorable {
 			continue
 		}
-		filler.Fill(object)
+		// The order of the types varies, so each starts from the same seed.
+		filler.RandSource(rand.NewSource(1)).Fill(object)
 		object.GetObjectKind().SetGroupVersionKind(kind)
 		write(object)
 	}

@@ -12,6 +12,9 @@ import { Heading } from "./heading.js";
 import { Treemap, weightOf } from "./treemap.js";
 import { CreateDialog } from "./write-dialogs.js";
 
+/** If the unlisted children take more than this share, a treemap would be one gray tile. */
+const restShareMax = 0.9;
+
 export function PrefixPanel({ prefix, tab }: { prefix: string; tab: string | undefined }) {
   const { allowWrites } = useShared();
   const [dialog, setDialog] = useState<"create" | "delete">();
@@ -88,7 +91,7 @@ function Breakdown({ prefix, sizes }: { prefix: string; sizes: Sizes }) {
           Most of this space holds old revisions and deleted keys. It becomes free when the history is compacted.
         </Notice>
       )}
-      <Treemap sizes={sizes} />
+      {weightOf(rest) < restShareMax * weightOf(total) && <Treemap sizes={sizes} />}
       <div class="card">
         <Table
           label="Largest children"

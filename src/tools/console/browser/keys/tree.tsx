@@ -32,7 +32,7 @@ export function Tree({ selected }: { selected: Pick<Child, "name" | "isGroup"> }
   const shown = rows.slice(first, first + Math.ceil(screen.height / rowHeight) + 2 * overscan);
 
   const moveTo = (index: number): void => {
-    const at = Math.max(0, Math.min(rows.length - 1, index));
+    const at = Math.max(0, Math.min(model.rows.length - 1, index));
     const view = element.current!;
     view.scrollTop = Math.min(at * rowHeight, Math.max(view.scrollTop, (at + 1) * rowHeight - view.clientHeight));
     setCursor(at);
@@ -70,9 +70,10 @@ export function Tree({ selected }: { selected: Pick<Child, "name" | "isGroup"> }
     actions[event.key]!();
   };
 
+  useLayoutEffect(() => model.reload(), [generation]);
   useLayoutEffect(() => model.expand(ancestorsOf(selected.name, separator)), [selected.name]);
-  useEffect(() => model.reload(), [generation]);
-  useEffect(() => {
+  useLayoutEffect(() => {
+    if (selected.name === "") moveTo(0);
     if (selectedAt < 0) return;
     const view = element.current!;
     const offset = selectedAt * rowHeight - view.scrollTop;

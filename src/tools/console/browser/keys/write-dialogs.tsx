@@ -10,6 +10,8 @@ import { DiffView } from "../ui/code.js";
 import { Dialog } from "../ui/dialog.js";
 import { ErrorNotice, Loader, Loading, Notice } from "../ui/parts.js";
 
+const outcomes = { Create: "Created", Save: "Saved", Revert: "Reverted", Delete: "Deleted" };
+
 interface KeyProps {
   name: string;
   reveal: boolean;
@@ -18,7 +20,7 @@ interface KeyProps {
 
 interface WriteProps extends KeyProps {
   title: string;
-  verb: string;
+  verb: keyof typeof outcomes;
   /** The modification revision that the user saw, or 0 for an absent key. Undefined while it is loading. */
   expected: number | undefined;
   write: (expected: number) => Promise<WriteResult>;
@@ -46,7 +48,7 @@ function WriteDialog({ title, verb, name, reveal, expected, write, linkAfter, on
     if (!ok) return setFound({ name, revision });
     onClose();
     navigate(linkAfter?.(revision) ?? linkTo("keys", { key: name }));
-    refresh(`${verb}: done at revision ${numberText(revision)}.`);
+    refresh(`${outcomes[verb]} the key at revision ${numberText(revision)}.`);
   };
   const isDanger = verb === "Delete" || conflict !== undefined;
   const confirm = {

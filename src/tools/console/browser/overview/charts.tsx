@@ -19,7 +19,8 @@ interface ChartProps {
   budget?: { readonly label: string; readonly value: number } | undefined;
 }
 
-const millisecondsText = (value: number): string => `${compactText(value)} ms`;
+const millisecondsText = (value: number): string =>
+  value < 1000 ? `${compactText(value)} ms` : `${compactText(value / 1000)} s`;
 
 export function Charts({ overview: { samples, members, budgets } }: { overview: Overview }) {
   const perMember = (field: keyof Sample["members"][string]): ChartProps["series"] =>

@@ -11,6 +11,9 @@ import { Findings } from "./findings.js";
 
 const certificateWarningMs = 30 * 86_400_000;
 
+/** Critical findings come before the charts. */
+const isUrgent = ({ findings }: Overview): boolean => findings.some(({ severity }) => severity === "critical");
+
 export function OverviewPage({ overview }: { overview: Loaded<Overview> }) {
   const { allowWrites } = useShared();
   const [isCompacting, setCompacting] = useState(false);
@@ -36,9 +39,10 @@ export function OverviewPage({ overview }: { overview: Loaded<Overview> }) {
             )}
           </div>
           <Figures overview={data} />
+          {isUrgent(data) && <Findings overview={data} />}
           <Charts overview={data} />
           <Members members={data.members} />
-          <Findings overview={data} />
+          {!isUrgent(data) && <Findings overview={data} />}
           {isCompacting && <CompactDialog onClose={() => setCompacting(false)} />}
         </>
       )}
