@@ -8,10 +8,12 @@ import { kubernetesObjectsProgram } from "../../support/index.js";
 import { RunningConsole, startCluster } from "./harness.js";
 import { fixtureFile, parseObjects } from "./kubernetes-store.js";
 
-/** Keeps long integers exact, and drops nulls, which Go writes for fields that protobuf leaves out. */
+/** Keeps long integers exact, and drops nulls and empty lists, which protobuf cannot tell from absent fields. */
 function comparable(json: string): unknown {
   const exact = json.replace(/"(?:[^"\\]|\\.)*"|-?\d{15,}/g, (token) => (token.startsWith('"') ? token : `"${token}"`));
-  return JSON.parse(exact, (_, value: unknown) => value ?? undefined);
+  return JSON.parse(exact, (_, value: unknown) =>
+    value === null || (Array.isArray(value) && value.length === 0) ? undefined : value,
+  );
 }
 
 test("every built-in type, filled with random values, decodes to the JSON that Kubernetes writes", async (t) => {

@@ -40,6 +40,8 @@ func writeRandom() {
 	someTime := func(c randfill.Continue) time.Time { return time.Unix(1+c.Int63n(4e9), 1000*c.Int63n(1e6)) }
 	// Some types are recursive, so the depth needs a limit.
 	filler := randfill.New().MaxDepth(24).NilChance(0.1).NumElements(1, 2).Funcs(
+		// Only the outermost type and version are stored.
+		func(*metav1.TypeMeta, randfill.Continue) {},
 		func(v *metav1.Time, c randfill.Continue) { v.Time = someTime(c) },
 		func(v *metav1.MicroTime, c randfill.Continue) { v.Time = someTime(c) },
 		func(v *metav1.FieldsV1, c randfill.Continue) { check(v.UnmarshalJSON([]byte(`{"f:spec":{}}`))) },
