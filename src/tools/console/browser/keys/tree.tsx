@@ -1,5 +1,5 @@
 /** The key tree. Only the rows in view exist as elements, and pages of children load as they scroll into view. */
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Child } from "../../protocol.js";
 import { ancestorsOf, compactText, nameText, sizeText } from "../format.js";
 import { linkToChild, navigate } from "../route.js";
@@ -80,7 +80,7 @@ export function Tree({ selected }: { selected: Pick<Child, "name" | "isGroup"> }
     if (offset < 0 || offset + rowHeight > view.clientHeight) view.scrollTop += offset - view.clientHeight / 3;
     setCursor(selectedAt);
   }, [selected.name, selectedAt >= 0]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     for (const row of shown) if (row.kind === "more") void model.loadMore(row.parent);
   });
 
