@@ -9,8 +9,6 @@ import { packageRoot } from "../../src/platform/base/index.js";
 import { readDeclarations, type Declaration } from "./declarations.js";
 import { clientEntry, entries, libraryDir, testingEntry } from "./entries.js";
 
-const resolving = Symbol("resolving");
-
 /** Leaves out modules that an index.ts re-exports but the library does not use, and keeps the client external. */
 function importsPlugin(extension: string): Plugin {
   return {
@@ -21,13 +19,10 @@ function importsPlugin(extension: string): Plugin {
         external: true,
       }));
       bundler.onResolve({ filter: /^[^./]/ }, ({ path }) => ({ path, external: true, sideEffects: false }));
-      bundler.onResolve({ filter: /^\./ }, async ({ path, importer, resolveDir, kind, pluginData }) => {
-        if (pluginData === resolving) return undefined;
-        return {
-          ...(await bundler.resolve(path, { importer, resolveDir, kind, pluginData: resolving })),
-          sideEffects: false,
-        };
-      });
+      bundler.onResolve({ filter: /^\./ }, ({ path, resolveDir }) => ({
+        path: join(resolveDir, path.replace(/\.js$/, ".ts")),
+        sideEffects: false,
+      }));
     },
   };
 }

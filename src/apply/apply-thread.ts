@@ -250,7 +250,7 @@ export class ApplyThread {
         this.#dependencies.post({ type: "sizes", sizes: this.#backend.sizes() });
         return false;
       case "defragment":
-        this.#defragmenter.enqueue(0);
+        this.#defragmenter.enqueue(0, message.pace);
         return false;
       case "flush":
         this.#flush(message.id);

@@ -1,6 +1,6 @@
 /** The requesting side of a database rebuild. Thread: the backend's, which in a member is the apply thread. */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
-import { RebuildError, type Rebuild, type StartRebuild } from "../storage/backend/index.js";
+import { RebuildError, type CopyPace, type Rebuild, type StartRebuild } from "../storage/backend/index.js";
 import type { FromRebuild, RebuildInit, ToRebuild } from "./rebuild-messages.js";
 
 /** Returns a function that starts rebuilds. `startJob` passes the job's port to the pool. */
@@ -25,8 +25,8 @@ class RebuildClient implements Rebuild {
     port.on("message", (message: FromRebuild) => this.#onMessage(message));
   }
 
-  copy(): Promise<void> {
-    return this.#request({ type: "copy" });
+  copy(pace: CopyPace): Promise<void> {
+    return this.#request({ type: "copy", pace });
   }
 
   finish(): Promise<void> {

@@ -51,7 +51,7 @@ async function crash(point: string, dbPath: string, file: string | undefined): P
           void thread.handle(message);
         });
       return {
-        copy: () => request({ type: "copy" }),
+        copy: () => request({ type: "copy", pace: "normal" }),
         finish: () => request({ type: "finish" }),
         build: (file) => request({ type: "build", file }),
         replace: () => request({ type: "replace" }),

@@ -21,6 +21,7 @@ import {
   volumeSpaceSync,
   StoreCorruptError,
   linkEnvironmentFile,
+  type CopyPace,
   type NewEnvironment,
   type VolumeSpace,
 } from "../storage/backend/index.js";
@@ -29,9 +30,6 @@ import { copyFile } from "../storage/snap/index.js";
 
 /** Length of a time slice. After it, the job yields so that it can receive messages. */
 const sliceMs = 5;
-/** Throttling: after a write transaction, pause for `pauseFactor` times its duration, but at most `pauseMsMax`. */
-const pauseFactor = 2;
-const pauseMsMax = 100;
 
 /**
  * The crash points of a rebuild, in order. A crash at any of them must leave a complete environment. A build from a
@@ -86,7 +84,7 @@ export class RebuildJob {
   #dispatch(message: Exclude<ToRebuild, { type: "cancel" }>): Promise<void> | void {
     switch (message.type) {
       case "copy":
-        return this.#copyMost();
+        return this.#copyMost(message.pace);
       case "finish":
         return this.#finishCopy();
       case "build":
@@ -98,7 +96,7 @@ export class RebuildJob {
     }
   }
 
-  async #copyMost(): Promise<void> {
+  async #copyMost(pace: CopyPace): Promise<void> {
     const environment = this.#prepareTarget(this.#init.bytesInUse);
     // A compressed database stays compressed. Decompressing it would need more disk space than was checked for.
     const { dictionary } = this.#openPrevious();
@@ -111,7 +109,8 @@ export class RebuildJob {
       into,
       bytesInUse: this.#init.bytesInUse,
       maybeYield: () => this.#yieldIfDue(),
-      throttle: (tookMs) => this.#pause(Math.min(pauseMsMax, tookMs * pauseFactor)),
+      pace,
+      pause: (milliseconds) => this.#pause(milliseconds),
     });
     await this.#copy.copy();
     this.#at("copied");

@@ -1,4 +1,5 @@
 /** Messages between the apply thread and the rebuild job, sent over the job's port by structured clone. */
+import type { CopyPace } from "../storage/backend/index.js";
 
 /** Describes the database to rebuild. */
 export interface RebuildInit {
@@ -13,7 +14,8 @@ export interface RebuildInit {
 
 /** Messages from the apply thread to the job. Each except "cancel" gets a response. See `Rebuild`. */
 export type ToRebuild =
-  | { readonly type: "copy" | "finish" | "replace" | "end" | "cancel" }
+  | { readonly type: "copy"; readonly pace: CopyPace }
+  | { readonly type: "finish" | "replace" | "end" | "cancel" }
   | { readonly type: "build"; readonly file: string };
 
 /** Messages from the job to the apply thread: the response to the previous request. */

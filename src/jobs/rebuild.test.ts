@@ -16,6 +16,7 @@ import {
   PinnedReader,
   smallBuckets,
   type Backend,
+  type CopyPace,
 } from "../storage/backend/index.js";
 import { dictionaryOf, prepareCompressed } from "../storage/backend/compression.test-support.js";
 import { JobPool } from "./job-pool.js";
@@ -173,7 +174,7 @@ test("changes nothing if there is not enough disk space for the copy", async (t)
     sleep: () => Promise.resolve(),
     space: () => ({ freeBytes: 50 << 20, volumeBytes: 1e12 }),
   });
-  await job.handle({ type: "copy" });
+  await job.handle({ type: "copy", pace: "normal" });
   assert.equal(await job.handle({ type: "end" }), true);
   assert.equal(responses[0]!.type, "failed");
   assert.match(JSON.stringify(responses[0]), /not enough disk space.*"isFatal":false/);
@@ -196,7 +197,7 @@ test("the disk space check is monotonic: more free space never makes a copy fail
         space: () => ({ freeBytes, volumeBytes: 2 ** 31 }),
       },
     );
-    await job.handle({ type: "copy" });
+    await job.handle({ type: "copy", pace: "normal" });
     await job.handle({ type: "end" });
     return responses[0]!.type === "done";
   };
@@ -208,6 +209,26 @@ test("the disk space check is monotonic: more free space never makes a copy fail
     return results.filter(Boolean).length;
   };
   assert.deepEqual([await countSuccesses(1), await countSuccesses(100), await countSuccesses(300)], [7, 6, 1]);
+  await backend.close();
+});
+
+test("a gentle copy writes smaller transactions than a normal one", async (t) => {
+  const dbPath = tempDbPath(t);
+  const backend = openIn(dbPath);
+  for (let index = 1; index <= 400; index++) applyEntry(backend, index, 10_000);
+  await backend.flush();
+  const countPauses = async (pace: CopyPace): Promise<number> => {
+    let pauses = 0;
+    const sleep = async (milliseconds: number): Promise<void> => void (milliseconds > 0 && pauses++);
+    const job = new RebuildJob(
+      { dbPath, quotaBytes: 0, bytesInUse: 4e6, compresses: false },
+      { post: () => {}, sleep },
+    );
+    await job.handle({ type: "copy", pace });
+    await job.handle({ type: "end" });
+    return pauses;
+  };
+  assert.ok((await countPauses("gentle")) > 2 * (await countPauses("normal")));
   await backend.close();
 });
 

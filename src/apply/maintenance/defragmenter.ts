@@ -4,7 +4,7 @@
  * Thread: apply.
  */
 import { bytesText, type Clock, durationText, type Logger } from "../../platform/base/index.js";
-import type { Backend, BackendSizes } from "../../storage/backend/index.js";
+import type { Backend, BackendSizes, CopyPace } from "../../storage/backend/index.js";
 import type { Compactor } from "./compactor.js";
 import type { FromApply } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
@@ -37,7 +37,7 @@ interface DefragmenterOptions extends DefragmentOptions {
 
 export class Defragmenter {
   readonly #options: DefragmenterOptions;
-  readonly #waiting: number[] = [];
+  readonly #waiting: { readonly callId: number; readonly pace: CopyPace }[] = [];
   #running = false;
 
   constructor(options: DefragmenterOptions) {
@@ -45,9 +45,9 @@ export class Defragmenter {
   }
 
   /** Queues a call. Returns false if too many are waiting. ID 0 is the member's own request, which is always queued. */
-  enqueue(callId: number): boolean {
+  enqueue(callId: number, pace: CopyPace = "normal"): boolean {
     if (callId !== 0 && this.#waiting.length >= waitingMax) return false;
-    this.#waiting.push(callId);
+    this.#waiting.push({ callId, pace });
     if (!this.#running) void this.#run();
     return true;
   }
@@ -55,12 +55,13 @@ export class Defragmenter {
   async #run(): Promise<void> {
     const { post, logger, compactor, rebuilds, reportProgress } = this.#options;
     this.#running = true;
-    for (let callId = this.#waiting.shift(); callId !== undefined; callId = this.#waiting.shift()) {
+    while (this.#waiting.length > 0) {
+      const { callId, pace } = this.#waiting.shift()!;
       logger.info("starting defragment");
       post({ type: "defragmenting" });
       let failure: string | null = null;
       try {
-        await rebuilds.run(() => compactor.withoutCompaction(() => defragment(this.#options)));
+        await rebuilds.run(() => compactor.withoutCompaction(() => defragment(this.#options, pace)));
         logger.info("finished defragment");
       } catch (error) {
         failure = (error as Error).message;
@@ -74,13 +75,13 @@ export class Defragmenter {
 }
 
 /** Rewrites the database file. No record may be removed until it finishes. */
-async function defragment({ backend, metrics, clock, logger, path }: DefragmentOptions): Promise<void> {
+async function defragment({ backend, metrics, clock, logger, path }: DefragmentOptions, pace: CopyPace): Promise<void> {
   const startedAt = clock.now();
   const before = backend.sizes();
   logger.info("defragmenting", { path, ...sizeFields(before) });
   metrics.defragmenting(true);
   try {
-    await backend.defragment();
+    await backend.defragment(pace);
   } finally {
     metrics.defragmenting(false);
   }
@@ -100,7 +101,7 @@ async function defragment({ backend, metrics, clock, logger, path }: DefragmentO
 export async function defragmentAtStart(thresholdBytes: number, options: DefragmentOptions): Promise<void> {
   if (thresholdBytes === 0) return;
   const sizes = options.backend.sizes();
-  if (sizes.total - sizes.inUse >= thresholdBytes) return defragment(options);
+  if (sizes.total - sizes.inUse >= thresholdBytes) return defragment(options, "normal");
   options.logger.info("Skipping defragmentation", {
     ...sizeFields(sizes),
     "bootstrap-defrag-threshold-bytes": thresholdBytes,

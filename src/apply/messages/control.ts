@@ -5,7 +5,7 @@
 import type { DowngradeInfo, Member } from "../../state/membership/index.js";
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
-import type { BackendSizes } from "../../storage/backend/index.js";
+import type { BackendSizes, CopyPace } from "../../storage/backend/index.js";
 import type { KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
 import type { ProfileRequest } from "../../platform/base/index.js";
@@ -303,6 +303,6 @@ export type ToApply =
   /** Requests the current sizes of the database. The response is "sizes". */
   | { readonly type: "sizes" }
   /** Starts a defragmentation that no call waits for. Its "defragmented" event has the call ID 0. */
-  | { readonly type: "defragment" }
+  | { readonly type: "defragment"; readonly pace: CopyPace }
   /** Commits everything applied so far. The response is "flushed" with the same ID. */
   | { readonly type: "flush"; readonly id: number };

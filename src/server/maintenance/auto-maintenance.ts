@@ -13,12 +13,18 @@ import type { Config } from "../../platform/config/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import { freeBytesForRebuild, volumeSpaceAsync, type BackendSizes } from "../../storage/backend/index.js";
+import {
+  freeBytesForRebuild,
+  volumeSpaceAsync,
+  type BackendSizes,
+  type CopyPace,
+} from "../../storage/backend/index.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import type { MemberCore } from "../member/member-core.js";
 import type { ApplyClient } from "../requests/apply-client.js";
 import type { Defragmentations } from "./defragmentations.js";
 import {
+  copyPaceFor,
   decideDefragmentation,
   decideDisarm,
   isDefragmentationDue,
@@ -123,7 +129,7 @@ export class AutoMaintenance {
   async #check(): Promise<Decision> {
     const sizes = await this.#options.apply.sizes();
     const hasNoSpaceAlarm = this.#noSpaceMemberIds.length > 0;
-    const isWanted = isDefragmentationDue({
+    const local = {
       totalBytes: sizes.total,
       inUseBytes: sizes.inUse,
       previousInUseBytes: this.#previousInUseBytes,
@@ -132,13 +138,14 @@ export class AutoMaintenance {
       hasNoSpaceAlarm,
       sinceAttemptMs: performance.now() - this.#attemptMs,
       failures: this.#failures,
-    });
+    };
+    const isWanted = isDefragmentationDue(local);
     this.#previousInUseBytes = sizes.inUse;
     // A member without room for the copy is not due, so that it does not hold up the members after it.
     const shortage = isWanted ? await this.#diskShortage(sizes) : null;
     this.#isDue = isWanted && shortage === null;
     if (this.#isDefragmenting) return { kind: "wait" };
-    if (this.#isDue) return this.#tryToDefragment(sizes);
+    if (this.#isDue) return this.#tryToDefragment(sizes, copyPaceFor(local));
     const mayDisarm = hasNoSpaceAlarm && performance.now() - this.#disarmMs >= disarmPauseMs;
     const decision: Decision = mayDisarm ? await this.#tryToDisarm() : { kind: "wait" };
     return shortage ?? decision;
@@ -150,26 +157,27 @@ export class AutoMaintenance {
     return { kind: "blocked", reason: "there is not enough free disk space for a copy of the database" };
   }
 
-  async #tryToDefragment(sizes: BackendSizes): Promise<Decision> {
+  async #tryToDefragment(sizes: BackendSizes, pace: CopyPace): Promise<Decision> {
     // Ask once without a claim, because the claims of waiting members would obstruct the one whose turn it is.
     const outlook = decideDefragmentation(await this.#survey());
     if (outlook.kind !== "proceed") return outlook;
     this.#hasClaim = true;
     try {
       const decision = decideDefragmentation(await this.#survey());
-      if (decision.kind === "proceed" && !this.#isStopped && !this.#isDefragmenting) await this.#defragment(sizes);
+      if (decision.kind === "proceed" && !this.#isStopped && !this.#isDefragmenting)
+        await this.#defragment(sizes, pace);
       return decision;
     } finally {
       this.#hasClaim = false;
     }
   }
 
-  async #defragment(before: BackendSizes): Promise<void> {
+  async #defragment(before: BackendSizes, pace: CopyPace): Promise<void> {
     const { apply, defragmentations, logger } = this.#options;
     const startMs = performance.now();
     this.#setBlocked(null);
-    logger.info("starting automatic defragmentation", sizeFields(before));
-    const failure = await defragmentations.runInternal(apply);
+    logger.info("starting automatic defragmentation", { ...sizeFields(before), pace });
+    const failure = await defragmentations.runInternal(apply, pace);
     const after = await apply.sizes();
     // Repeating a defragmentation that has no effect would only wear the disk.
     const isIneffective = after.total - after.inUse > (before.total - before.inUse) / 2;

@@ -7,6 +7,7 @@
 import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import type { ApplyClient, ApplyEvent } from "../requests/apply-client.js";
 import type { Replies } from "../requests/replies.js";
+import type { CopyPace } from "../../storage/backend/index.js";
 
 /** Defragmentation events from the apply thread. */
 export type DefragmentEvent = Extract<ApplyEvent, { type: "defragmenting" | "defragmented" }>;
@@ -35,10 +36,10 @@ export class Defragmentations {
   }
 
   /** Defragments on the member's own behalf, one at a time. Resolves with the reason for a failure, or null. */
-  runInternal(apply: Pick<ApplyClient, "defragment">): Promise<string | null> {
+  runInternal(apply: Pick<ApplyClient, "defragment">, pace: CopyPace): Promise<string | null> {
     return new Promise((resolve) => {
       this.#internalDone = resolve;
-      apply.defragment();
+      apply.defragment(pace);
     });
   }
 

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { MaintenanceReport } from "../../peer/index.js";
 import {
+  copyPaceFor,
   decideDefragmentation,
   decideDisarm,
   isDefragmentationDue,
@@ -39,6 +40,12 @@ test("a defragmentation is due at half of the file, and earlier when space is sh
   assert.equal(isDue(1000, 800, { hasNoSpaceAlarm: true }), false, "the alarm is another member's");
   assert.equal(isDue(100, 80, { isDiskLow: true }), true);
   assert.equal(isDue(1700, 1500, { quotaBytes: -1 }), false);
+});
+
+test("the copy is gentle unless space is short", () => {
+  const roomy = { totalBytes: 1000e6, quotaBytes, isDiskLow: false };
+  const states = [roomy, { ...roomy, totalBytes: 1700e6 }, { ...roomy, isDiskLow: true }];
+  assert.deepEqual(states.map(copyPaceFor), ["gentle", "normal", "normal"]);
 });
 
 test("a defragmentation waits for a compaction, for its pause, and longer after each failure", () => {

@@ -5,6 +5,7 @@
  * etcd members and members without --auto-maintenance are never defragmented.
  */
 import type { MaintenanceReport, StorageSize } from "../../peer/index.js";
+import type { CopyPace } from "../../storage/backend/index.js";
 
 /** Share of the quota from which a defragmentation is urgent. */
 const nearQuotaShare = 0.8;
@@ -60,6 +61,13 @@ export type Decision = { readonly kind: "proceed" | "wait" } | { readonly kind: 
 const exceeds = ({ totalBytes, quotaBytes }: StorageSize, share: number): boolean =>
   quotaBytes > 0 && totalBytes > share * quotaBytes;
 
+type Space = Pick<LocalState, "totalBytes" | "quotaBytes" | "isDiskLow">;
+
+const isUrgent = (local: Space): boolean => local.isDiskLow || exceeds(local, nearQuotaShare);
+
+/** When space is short, finishing soon matters more than the latency of requests. */
+export const copyPaceFor = (local: Space): CopyPace => (isUrgent(local) ? "normal" : "gentle");
+
 /** Returns how long to wait after this many consecutive failures. */
 export function retryDelayMs(failures: number): number {
   return failures === 0 ? 0 : Math.min(retryMs.max, retryMs.min * 2 ** (failures - 1));
@@ -70,7 +78,7 @@ export function isDefragmentationDue(local: LocalState): boolean {
   const { totalBytes, inUseBytes, sinceAttemptMs, failures } = local;
   // A defragmentation would suspend the compaction, and copy records that are about to be removed.
   if (local.previousInUseBytes - inUseBytes > totalBytes / 1000) return false;
-  const urgency = local.isDiskLow || exceeds(local, nearQuotaShare) ? "urgent" : "routine";
+  const urgency = isUrgent(local) ? "urgent" : "routine";
   if (sinceAttemptMs < (failures > 0 ? retryDelayMs(failures) : pauseMs[urgency])) return false;
   const share = freeShareMin[urgency === "urgent" && local.hasNoSpaceAlarm ? "alarm" : urgency];
   return totalBytes - inUseBytes >= Math.max(share * totalBytes, freeBytesMin[urgency]);

@@ -33,7 +33,7 @@ import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/err
 import type { JobPool } from "../../jobs/index.js";
 import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
-import { StoreCorruptError, type BackendSizes } from "../../storage/backend/index.js";
+import { StoreCorruptError, type BackendSizes, type CopyPace } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 
@@ -252,8 +252,8 @@ export class ApplyClient implements MemberHashes {
   }
 
   /** Starts a defragmentation that no call waits for. See `Defragmentations.runInternal`. */
-  defragment(): void {
-    this.#worker.postMessage({ type: "defragment" });
+  defragment(pace: CopyPace): void {
+    this.#worker.postMessage({ type: "defragment", pace });
   }
 
   /** Lets the apply thread apply what it has received, flush and exit. */

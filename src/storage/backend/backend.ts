@@ -10,6 +10,7 @@
 import type { RecordReads } from "../../platform/native/index.js";
 import type { SmallBucket } from "./bucket.js";
 import type { RecordSnapshot } from "../../platform/native/index.js";
+import type { CopyPace } from "./rebuild.js";
 
 /** The location of a record that was read. Valid only until the next call to the backend; callers reuse one view. */
 export interface RecordView {
@@ -154,7 +155,7 @@ export interface Backend {
    * resolves. Rejects without changing anything if there is no space for the copy or copying fails. Only one
    * defragmentation may run at a time.
    */
-  defragment(): Promise<void>;
+  defragment(pace?: CopyPace): Promise<void>;
   /**
    * Builds a second backend from a snapshot file while this one stays in use. The result may only be read and passed to
    * `finishInstall`. Rejects without changing anything if the file is missing or corrupt.

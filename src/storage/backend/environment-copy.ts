@@ -11,10 +11,23 @@
 import { Bucket, smallBuckets, type SmallBucket } from "./bucket.js";
 import type { EnvironmentWriter } from "./environment-writer.js";
 import type { PinnedCursor, PinnedRead, PinnedReader } from "./pinned-reader.js";
+import type { CopyPace } from "./rebuild.js";
 import { RevisionKeyReader } from "./revision-key.js";
 
-/** Size of each write transaction of the copy. Larger flushes would delay the WAL's fsync for longer. */
-const transactionBytes = 2 << 20;
+/**
+ * Each write transaction of the copy delays the WAL's fsync in proportion to its size. After one, the copy pauses for
+ * `pauseFactor` times its duration. `growthShare` is the part of the initial size that concurrent writes may add before
+ * throttling is disabled.
+ */
+const paces = {
+  normal: { transactionBytes: 2 << 20, pauseFactor: 2, growthShare: 0 },
+  gentle: {
+    transactionBytes: 512 << 10,
+    pauseFactor: 6,
+    growthShare: 0.5,
+  },
+} as const;
+const pauseMsMax = 100;
 /** Bytes copied per read transaction. */
 const passBytes = 32 << 20;
 /** Once at most this many new bytes are found, the remainder is copied with writes to the old environment halted. */
@@ -26,8 +39,8 @@ const remainderBytesMax = 2 << 20;
 const throttledRoundsMax = 4;
 const roundsMax = 12;
 /**
- * Throttling is disabled once the copy exceeds the initial size by this many bytes. At twice that total, the copy stops
- * trying to catch up.
+ * Throttling is disabled once the copy exceeds the initial size, and its pace's allowance, by this many bytes. At twice
+ * that total, the copy stops trying to catch up.
  */
 const catchUpBytesMax = 64 << 20;
 
@@ -45,8 +58,9 @@ interface EnvironmentCopyOptions {
   readonly bytesInUse: number;
   /** Called regularly so that other work on this thread can run. Throws to abort the copy. */
   readonly maybeYield: () => Promise<void> | undefined;
-  /** Awaited after each write transaction, with its duration, to leave disk bandwidth for other work. */
-  readonly throttle: (tookMs: number) => Promise<void>;
+  readonly pace: CopyPace;
+  /** Waits between write transactions, to leave disk bandwidth for other work. Throws to abort the copy. */
+  readonly pause: (milliseconds: number) => Promise<void>;
 }
 
 export class EnvironmentCopy {
@@ -63,7 +77,8 @@ export class EnvironmentCopy {
 
   /** Copies records until few concurrently written ones remain, or until it is clear that writers outpace the copy. */
   async copy(): Promise<void> {
-    const unthrottleAtBytes = this.#options.bytesInUse + catchUpBytesMax;
+    const { bytesInUse, pace } = this.#options;
+    const unthrottleAtBytes = bytesInUse * (1 + paces[pace].growthShare) + catchUpBytesMax;
     let sinceEnd = 0;
     let copied = 0;
     for (let rounds = 0; rounds < roundsMax && copied < 2 * unthrottleAtBytes;) {
@@ -131,16 +146,17 @@ export class EnvironmentCopy {
 
   /** Adds an entry. Usually this only buffers it and returns undefined; otherwise the caller must await the promise. */
   #put(bucket: Bucket, cursor: PinnedCursor, count: number): Promise<void> | undefined {
-    const { into, maybeYield } = this.#options;
+    const { into, maybeYield, pace } = this.#options;
+    const { transactionBytes } = paces[this.#isThrottled ? pace : "normal"];
     into.put(bucket, cursor.key, cursor.value, true);
     if (into.bytes >= transactionBytes) return this.#flush();
     return count % recordsPerYieldCheck === 0 ? maybeYield() : undefined;
   }
 
   async #flush(): Promise<void> {
-    const { into, throttle } = this.#options;
+    const { into, pace, pause } = this.#options;
     const startMs = performance.now();
     await into.flush();
-    if (this.#isThrottled) await throttle(performance.now() - startMs);
+    if (this.#isThrottled) await pause(Math.min(pauseMsMax, (performance.now() - startMs) * paces[pace].pauseFactor));
   }
 }

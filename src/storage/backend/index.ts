@@ -53,7 +53,7 @@ export { MemoryBackend } from "./memory-backend.js";
 export type { PinnedFile } from "./pinned-file.js";
 export { PinnedReader, type PinnedRead } from "./pinned-reader.js";
 export type { RecordPin } from "./backend.js";
-export { RebuildError, type Rebuild, type StartRebuild } from "./rebuild.js";
+export { RebuildError, type CopyPace, type Rebuild, type StartRebuild } from "./rebuild.js";
 export { revisionKey, RevisionKeyError, RevisionKeyReader, writeRevisionKey } from "./revision-key.js";
 export { decodeUint64, encodeUint64 } from "./uint64.js";
 export {

@@ -25,6 +25,7 @@ import { checksKey, checksumOf, type Digests } from "./checks.js";
 import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
+import type { CopyPace } from "./rebuild.js";
 import { Rebuilder } from "./rebuilder.js";
 import { RecordCompression } from "./record-compression.js";
 import { RecordPins } from "./record-pins.js";
@@ -368,14 +369,14 @@ export class LmdbBackend implements Backend {
     return this.#sizes;
   }
 
-  async defragment(): Promise<void> {
+  async defragment(pace: CopyPace = "normal"): Promise<void> {
     // Recompute the sizes, because a compaction may have just freed pages.
     this.#sizes = undefined;
     const { inUse } = this.sizes();
     // The copy numbers its own dictionaries. One from a queued segment could overwrite one of those after the switch.
     this.#compression?.hold();
     try {
-      await this.#rebuilder.defragment(inUse, { flush: () => this.flush(), swap: () => this.#swap() });
+      await this.#rebuilder.defragment(inUse, pace, { flush: () => this.flush(), swap: () => this.#swap() });
     } finally {
       this.#compression?.release();
     }

@@ -4,10 +4,13 @@
  * replacement leaves the current environment untouched.
  */
 
+/** A gentle copy takes several times as long as a normal one, and has much less effect on the latency of requests. */
+export type CopyPace = "normal" | "gentle";
+
 /** One rebuild. The call sequence is either `copy`, `finish`, `end` or `build`, `replace`, `end`. */
 export interface Rebuild {
   /** Copies the current environment, except for the most recent changes, while writes continue. */
-  copy(): Promise<void>;
+  copy(pace: CopyPace): Promise<void>;
   /** Copies the remainder and moves the new environment into place. The current one must no longer be written. */
   finish(): Promise<void>;
   /** Verifies a snapshot file and builds the environment from it. */

@@ -6,7 +6,7 @@ import { assert } from "../../platform/base/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import { rebuildPath } from "./lmdb-file.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
-import { RebuildError, type Rebuild } from "./rebuild.js";
+import { RebuildError, type CopyPace, type Rebuild } from "./rebuild.js";
 
 export class Rebuilder {
   readonly #options: LmdbBackendOptions;
@@ -29,13 +29,14 @@ export class Rebuilder {
    */
   defragment(
     bytesInUse: number,
+    pace: CopyPace,
     { flush, swap }: { readonly flush: () => Promise<void>; readonly swap: () => void },
   ): Promise<void> {
     const rebuild = this.#start(bytesInUse);
     return this.#run(async () => {
       try {
         await flush();
-        await rebuild.copy();
+        await rebuild.copy(pace);
         await this.#replaceWhileHalted(() => rebuild.finish(), swap);
       } finally {
         await this.#end();
