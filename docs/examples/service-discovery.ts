@@ -8,8 +8,8 @@ async function advertise(etcd: Client, addr: string, stop: AbortSignal): Promise
   while (!stop.aborted) {
     try {
       await using session = await etcd.session({ ttl: 10 });
-      await session.register("services/api", { addr });
-      const ended = AbortSignal.any([stop, session.signal]);
+      const registration = await session.register("services/api", { addr });
+      const ended = AbortSignal.any([stop, registration.signal]);
       if (!ended.aborted) await once(ended, "abort");
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;

@@ -17,6 +17,7 @@ export async function startEtcd(options: StartOptions = {}): Promise<TestCluster
   const { members: count = 1, tls: hasTls = false, program = join(packageRoot(), "dist", "bin", "etcd") } = options;
   const unknown = Object.keys(options).find((name) => !optionNames.includes(name));
   if (unknown !== undefined) throw new TypeError(`unknown option "${unknown}"; expected ${optionNames.join(", ")}`);
+  if (!Array.isArray(options.flags ?? [])) throw new TypeError("flags must be an array of strings");
   if (!Number.isInteger(count) || count < 1 || count > membersMax)
     throw new RangeError(`members must be an integer from 1 to ${membersMax}`);
   const blocks = await Promise.all(Array.from({ length: count }, reservePorts));

@@ -86,6 +86,8 @@ export class Connector {
       const connection = new Connection(await dial(address, this.#options.dialSecure));
       if (round.ended.signal.aborted) return connection.destroy(new Error("abandoned"));
       round.opened.push(connection);
+      // The reason for a timeout, unless an error replaces it.
+      this.#lastError ||= `${endpoint} did not complete the ${/^https:/i.test(address.url) ? "TLS and " : ""}HTTP/2 handshake`;
       if (!(await connection.ready)) throw await connection.closed;
       round.winner ??= { endpoint, address, connection };
       this.#lastError = "";

@@ -37,7 +37,7 @@ export async function channelOptions(options: ConnectOptions): Promise<ChannelOp
   if (token !== undefined && (user !== undefined || !/^[!-~]+$/.test(checkString("the token", token))))
     throw new TypeError("the token must be printable ASCII, and cannot be combined with a user");
   const list = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
-  if (list.length === 0) throw new TypeError("there must be at least one endpoint");
+  if (!(list.length > 0)) throw new TypeError("endpoints must be a string, or an array of at least one string");
   const hasTls = tls !== undefined;
   const secure = hasTls ? await secureOptions(tls) : {};
   return {
@@ -64,6 +64,9 @@ export function timerMs(name: string, value: number | undefined): number | undef
 /** Returns the endpoint without surrounding whitespace. Throws if it is malformed, or would bypass TLS. */
 export function checkEndpoint(given: string, hasTls: boolean): string {
   const endpoint = checkString("an endpoint", given).trim();
+  // Do not quote a password.
+  if (/^(?!unixs?:).*@/.test(endpoint))
+    throw new TypeError("an endpoint must not contain credentials; use the user option");
   const { url, path } = addressOf(endpoint, hasTls);
   const hasPort = endpoint.includes("://") || /:\d+$/.test(endpoint);
   if (path === undefined && !(hasPort && /^https?:\/\/[^/@?#,]+\/?$/.test(url) && URL.canParse(url)))
@@ -84,7 +87,13 @@ async function secureOptions(tls: TlsOptions): Promise<ConnectionOptions> {
     options[name] = typeof given === "string" ? given : Buffer.from(given).toString();
     if (!options[name].includes("-----BEGIN ")) throw new TypeError(`tls.${name} must be the contents of a PEM file`);
   }
-  (await import("node:tls")).createSecureContext(options);
+  try {
+    (await import("node:tls")).createSecureContext(options);
+  } catch (cause) {
+    throw new TypeError(`tls.cert and tls.key must be a certificate and its key: ${(cause as Error).message}`, {
+      cause,
+    });
+  }
   if (tls.serverName !== undefined) options.servername = tls.serverName;
   return { ...options, rejectUnauthorized: tls.skipVerify !== true };
 }

@@ -44,6 +44,7 @@ export type {
   Lock,
   Queue,
   QueueItem,
+  Registration,
   ServiceEndpoint,
   Session,
   SessionOptions,

@@ -5,7 +5,7 @@
 import { Buffer, isUtf8 } from "node:buffer";
 
 const escapeBase = 0xdc00;
-const loneSurrogate = /\p{Surrogate}/u;
+export const loneSurrogate = /\p{Surrogate}/u;
 const sequenceBytesMax = 4;
 
 export function keyToBytes(key: string): Buffer {

@@ -107,7 +107,7 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
     checkNames("watch", options, watchNames);
     checkInteger("bufferBytes", options.bufferBytes, 1);
     const startRevision = checkInteger("from", options.from, 1);
-    const span = options.key === undefined ? this.#scope.range(options) : this.#scope.keyOrRange(options);
+    const span = "key" in options ? this.#scope.onlyKey(options.key!, options) : this.#scope.range(options);
     return new RevisionWatcher(
       this.#context,
       this.#scope,

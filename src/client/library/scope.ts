@@ -1,5 +1,6 @@
 /** A keyspace's prefix and codec: converts between its keys and values and those that are stored. */
 import { Buffer } from "node:buffer";
+import { isUint8Array } from "node:util/types";
 import { prefixEnd } from "../../platform/base/index.js";
 import type { KeyValue, PutRequestInit } from "../../proto/index.js";
 import type { Codec, KeyRange } from "./api/common.js";
@@ -16,28 +17,35 @@ export interface Span {
 
 export const rangeNames = ["prefix", "start", "end"] as const;
 
-/** An entry that remembers its full key, so that it can be a condition in any keyspace. */
-export class StoredEntry<T> implements Entry<T> {
+/** A key that remembers its prefix, so that it can be a condition in any keyspace. */
+export class StoredKey implements KeyInfo {
   readonly key: string;
-  readonly value: T;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
-  readonly lease: bigint | undefined;
   readonly #prefix: string;
 
-  constructor(prefix: string, key: string, value: T, kv: KeyValue) {
+  constructor(prefix: string, key: string, kv: KeyValue) {
     this.#prefix = prefix;
     this.key = key;
-    this.value = value;
     this.createRevision = kv.createRevision;
     this.modRevision = kv.modRevision;
     this.version = kv.version;
-    this.lease = kv.lease === 0n ? undefined : kv.lease;
   }
 
-  static storedKey(entry: StoredEntry<unknown>): Uint8Array {
-    return keyToBytes(entry.#prefix + entry.key);
+  static bytesOf(stored: StoredKey): Uint8Array {
+    return keyToBytes(stored.#prefix + stored.key);
+  }
+}
+
+class StoredEntry<T> extends StoredKey implements Entry<T> {
+  readonly value: T;
+  readonly lease: bigint | undefined;
+
+  constructor(prefix: string, key: string, value: T, kv: KeyValue) {
+    super(prefix, key, kv);
+    this.value = value;
+    this.lease = kv.lease === 0n ? undefined : kv.lease;
   }
 }
 
@@ -96,14 +104,26 @@ export class Scope<T> {
   }
 
   keyOrRange(keys: KeyRange & { readonly key?: string | undefined }): Span {
-    if (keys.key === undefined) return this.explicitRange(keys, ["key", "access"]);
-    if (rangeNames.some((name) => keys[name] !== undefined)) throw new TypeError("give either a key or a range");
-    return { key: this.nonEmptyKey(keys.key) };
+    return keys.key === undefined ? this.explicitRange(keys, ["key", "access"]) : this.onlyKey(keys.key, keys);
+  }
+
+  /** Returns the span of `key`. Throws if `options` also names a range. */
+  onlyKey(key: string, options: KeyRange): Span {
+    if (rangeNames.some((name) => options[name] !== undefined)) throw new TypeError("give either a key or a range");
+    return { key: this.nonEmptyKey(key) };
+  }
+
+  encode(value: T): Uint8Array {
+    const encoded = this.codec.encode(value);
+    // Anything else with a length, such as a string, would be stored as zeros.
+    if (!isUint8Array(encoded)) throw new TypeError("the codec's encode function must return a Uint8Array");
+    return encoded;
   }
 
   putRequest(key: string, value: T, { lease }: PutOptions = {}): PutRequestInit {
-    const id = lease === undefined ? undefined : checkId("the lease", typeof lease === "object" ? lease.id : lease);
-    return { key: this.key(key), value: this.codec.encode(value), lease: id };
+    const id = typeof lease === "object" ? lease?.id : lease;
+    if (lease !== undefined) checkId("the lease, or the ID of the awaited session,", id!);
+    return { key: this.key(key), value: this.encode(value), lease: id };
   }
 
   keyOf(kv: Pick<KeyValue, "key">): string {
@@ -111,7 +131,7 @@ export class Scope<T> {
   }
 
   keyInfo(kv: KeyValue): KeyInfo {
-    return { key: this.keyOf(kv), createRevision: kv.createRevision, modRevision: kv.modRevision, version: kv.version };
+    return new StoredKey(this.prefix, this.keyOf(kv), kv);
   }
 
   /** Throws DecodeError. */

@@ -2,11 +2,11 @@
 import { CompareResult, type CompareInit, type KeyValue, type RequestOpInit } from "../../proto/index.js";
 import type { CallOptions, KeyRange } from "./api/common.js";
 import type { Fence } from "./api/coordination.js";
-import type { CommitResult, Condition, Entry, Keyspace, PutOptions, Transaction } from "./api/keyspace.js";
+import type { CommitResult, Condition, Entry, KeyInfo, Keyspace, PutOptions, Transaction } from "./api/keyspace.js";
 import { checkCallOptions, checkId, checkInteger, checkNames } from "./arguments.js";
 import { keyToBytes } from "./keys.js";
 import { kv, revisionOf, type Rpc } from "./rpc.js";
-import { StoredEntry, type Scope } from "./scope.js";
+import { StoredKey, type Scope } from "./scope.js";
 import { compare, createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf, type Operand } from "./txn-parts.js";
 
 interface Branch {
@@ -38,6 +38,7 @@ const results = {
   ">": CompareResult.GREATER,
 } as const;
 const numericNames = ["createRevision", "modRevision", "version"] as const;
+const optionalNames = ["compare", "lease"];
 const conditionNames = ["key", "compare", "exists", "value", "lease", ...numericNames];
 
 export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
@@ -49,7 +50,7 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
     this.#scope = scope;
   }
 
-  check(...conditions: readonly (Entry<unknown> | Fence | Condition<T>)[]): this {
+  check(...conditions: readonly (KeyInfo | Fence | Condition<T>)[]): this {
     for (const condition of conditions) this.#draft.compares.push(...this.#comparesOf(condition));
     return this;
   }
@@ -114,10 +115,10 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
     return this;
   }
 
-  #comparesOf(condition: Entry<unknown> | Fence | Condition<T>): CompareInit[] {
+  #comparesOf(condition: KeyInfo | Fence | Condition<T>): CompareInit[] {
     if (typeof condition !== "object" || condition === null)
       throw new TypeError("a condition must be an object; to require that a key is absent, use { key, exists: false }");
-    if (condition instanceof StoredEntry) return [modifiedAt(StoredEntry.storedKey(condition), condition.modRevision)];
+    if (condition instanceof StoredKey) return [modifiedAt(StoredKey.bytesOf(condition), condition.modRevision)];
     if ("fence" in condition)
       return [createdAt(keyToBytes(condition.key), checkInteger("fence", condition.fence ?? 0, 1))];
     // A copy of an entry is an ordinary condition.
@@ -128,12 +129,18 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
     checkNames("condition", condition, conditionNames);
     const { exists, value, lease, compare: operator = "=" } = condition;
     if (!Object.hasOwn(results, operator)) throw new TypeError(`unknown comparison ${JSON.stringify(operator)}`);
+    // Ignoring it would drop a guard. An entry's lease is undefined if it has none.
+    const unset = Object.entries(condition).find(
+      ([name, given]) => given === undefined && !optionalNames.includes(name),
+    );
+    if (unset !== undefined) throw new TypeError(`the condition's ${unset[0]} is undefined`);
+    if (exists !== undefined && typeof exists !== "boolean") throw new TypeError("exists must be a boolean");
     const key = this.#scope.key(condition.key);
     const operands = numericNames.flatMap((name): Operand[] => {
       const given = checkInteger(name, condition[name], 0);
       return given === undefined ? [] : [{ case: name, value: given }];
     });
-    if (value !== undefined) operands.push({ case: "value", value: this.#scope.codec.encode(value) });
+    if (value !== undefined) operands.push({ case: "value", value: this.#scope.encode(value) });
     if (lease !== undefined) operands.push({ case: "lease", value: checkId("the lease", lease) });
     const compares = operands.map((operand) => compare(key, operand, results[operator]));
     if (exists !== undefined) compares.push({ ...createdAt(key, 0), result: results[exists ? "!=" : "="] });

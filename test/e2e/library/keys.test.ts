@@ -43,6 +43,19 @@ libraryTest("rejects mistaken arguments instead of widening a request", { seed: 
     () => admin.deleteAll({ prefx: "b" } as never),
     () => admin.deleteAll({ start: "", ned: "a" } as never),
     async () => admin.watch({ key: "" }),
+    async () => admin.watch({ key: undefined as never }),
+    () => admin.prefix("", { encode: JSON.stringify, decode: String } as never).put("a", 1),
+    ...[Number.NaN, { nested: admin.count() }, new Map()].map(
+      (value) => () => admin.prefix("", json()).put("a", value),
+    ),
+    () => admin.put("a", "\ud83d"),
+    () => admin.put("a", "2", { lease: null as never }),
+    async () =>
+      admin
+        .atomic()
+        .check({ key: "a", exists: true, version: undefined as never })
+        .delete("a")
+        .commit(),
     () =>
       admin
         .atomic()
@@ -62,7 +75,12 @@ libraryTest("rejects mistaken arguments instead of widening a request", { seed: 
         .check(undefined as never)
         .delete("a")
         .commit(),
-    async () => admin.atomic().check({ key: "a", modRevision: undefined }).delete("a").commit(),
+    async () =>
+      admin
+        .atomic()
+        .check({ key: "a", modRevision: undefined as never })
+        .delete("a")
+        .commit(),
     async () =>
       admin
         .atomic()
@@ -81,6 +99,7 @@ test("connect reports bad options at once, and an unreachable cluster after its 
   const mistakes = [
     { hosts: "localhost:2379" },
     { endpoints: [] },
+    { endpoints: new URL("http://localhost:1") },
     { endpoints: "localhost" },
     { endpoints: "etcd://localhost:1" },
     { endpoints: "http://localhost:1", tls: {} },
@@ -90,6 +109,7 @@ test("connect reports bad options at once, and an unreachable cluster after its 
     { endpoints: "localhost:1", timeoutMs: 0 },
   ];
   for (const options of mistakes) await assert.rejects(connect(options as never), /TypeError|RangeError/);
+  await assert.rejects(connect({ endpoints: "http://root:secret@localhost:1" }), /^(?!.*secret).*credentials/);
   const [port] = await freePorts(1);
   await assert.rejects(connect({ endpoints: `127.0.0.1:${port}`, timeoutMs: 100 }), UnavailableError);
   const reason = new Error("enough");
@@ -127,6 +147,15 @@ libraryTest("transactions check entries and properties, and span keyspaces", {},
   const { ok, entries } = await create();
   assert.deepEqual([ok, entries[0]?.value], [false, 1]);
 
+  assert.equal(
+    (
+      await admin
+        .atomic()
+        .check(...(await numbers.keys().toArray()))
+        .commit()
+    ).ok,
+    true,
+  );
   const swap = names.atomic().check(entries[0]!).put("a", "one").in(numbers).put("a", 2).get("a").get("b");
   assert.deepEqual(
     (await swap.commit()).entries.map((entry) => entry?.value),

@@ -292,7 +292,12 @@ libraryTest(
     await changes();
     assert.deepEqual([...view], [["a:1", { addr: "a:1", metadata: { zone: "z" } }]]);
     assert.equal((await admin.get("svc/a:1"))?.value, '{"Op":0,"Addr":"a:1","Metadata":{"zone":"z"}}');
+    const displaced = await old.register("svc", { addr: "a:1" });
+    await changes();
+    await restarted.register("svc", { addr: "a:1" });
+    await changes();
     await cluster.expireLease(restarted);
+    assert.ok((await abortOf(displaced.signal)) instanceof SessionLostError);
     await changes();
     assert.equal(view.size, 0);
   },

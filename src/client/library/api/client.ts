@@ -39,7 +39,7 @@ export interface ConnectOptions extends Abortable {
   readonly keepAlive?:
     | { readonly intervalMs?: number | undefined; readonly timeoutMs?: number | undefined }
     | undefined;
-  /** Receives events for logging and monitoring. Without it, a "restored" event becomes a process warning. */
+  /** Receives events for logging and monitoring. It must not throw. Without it, "restored" becomes a process warning. */
   readonly onEvent?: ((event: ClientEvent) => void) | undefined;
 }
 

@@ -38,7 +38,7 @@ export interface Session extends Closable {
     options?: Abortable & { readonly value?: string | undefined },
   ): Promise<R>;
   /** Publishes a service instance, in the format of clientv3's `endpoints` package, until the result is closed. */
-  register(service: string, endpoint: ServiceEndpoint, options?: Abortable): Promise<Closable>;
+  register(service: string, endpoint: ServiceEndpoint, options?: Abortable): Promise<Registration>;
   /** Waits until `count` participants have entered a double barrier. */
   enterBarrier(name: string, count: number, options?: Abortable): Promise<BarrierParticipant>;
 }
@@ -74,6 +74,12 @@ export interface ServiceEndpoint {
   readonly addr: string;
   /** Any JSON value. */
   readonly metadata?: unknown;
+}
+
+/** A published service instance. Closing it withdraws it. */
+export interface Registration extends Closable {
+  /** Aborted with `SessionLostError` if the session is lost or another client deletes the key. Register again then. */
+  readonly signal: AbortSignal;
 }
 
 /** A participant in a double barrier. Closing it leaves without waiting. */

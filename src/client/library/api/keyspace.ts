@@ -107,19 +107,22 @@ export interface Condition<T> {
   readonly key: string;
   /** The stored property is on the left. Default: "=". */
   readonly compare?: "=" | "!=" | "<" | ">" | undefined;
-  readonly exists?: boolean | undefined;
+  readonly exists?: boolean;
   /** Compared as bytes. Never holds for an absent key. */
-  readonly value?: T | undefined;
-  readonly createRevision?: number | undefined;
-  readonly modRevision?: number | undefined;
-  readonly version?: number | undefined;
+  readonly value?: T;
+  readonly createRevision?: number;
+  readonly modRevision?: number;
+  readonly version?: number;
   readonly lease?: bigint | undefined;
 }
 
 /** Conditions and operations that are applied atomically. `Read` is the type of the values that it reads. */
 export interface Transaction<T, Read = never> {
-  /** Adds conditions. An entry, from any keyspace, holds if its key is unchanged. A lock holds while it is held. */
-  check(...conditions: readonly (Entry<unknown> | Fence | Condition<T>)[]): this;
+  /**
+   * Adds conditions. A result of a read, from any keyspace, holds if its key is unchanged; a copy of one counts as a
+   * `Condition` in this keyspace. A lock holds while it is held.
+   */
+  check(...conditions: readonly (KeyInfo | Fence | Condition<T>)[]): this;
   put(key: string, value: T, options?: PutOptions): this;
   delete(key: string): this;
   deleteAll(range: KeyRange): this;
@@ -148,7 +151,7 @@ export interface OptimisticTransaction<T> {
 
 export interface WatchOptions extends KeyRange, Abortable {
   /** Watches only this key. */
-  readonly key?: string | undefined;
+  readonly key?: string;
   /** The first revision to deliver. Default: the one after `ready`. */
   readonly from?: number | undefined;
   /** Whether events include the entry that they replace. */

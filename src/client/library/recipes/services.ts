@@ -1,12 +1,14 @@
 /** Service registration in the format of clientv3's naming/endpoints package: "service/addr" holds a JSON object. */
 import { LinkedAbortController } from "../../core/index.js";
-import type { Abortable, Closable, Codec } from "../api/common.js";
-import type { ServiceEndpoint } from "../api/coordination.js";
+import type { Abortable, Codec } from "../api/common.js";
+import type { Registration, ServiceEndpoint } from "../api/coordination.js";
 import { checkNames, checkString } from "../arguments.js";
 import { json } from "../codecs.js";
 import type { Context } from "../context.js";
+import { ClosedError, SessionLostError } from "../errors.js";
+import { untilDeleted } from "../follow.js";
 import { persistently } from "../persistently.js";
-import { kv } from "../rpc.js";
+import { kv, revisionOf } from "../rpc.js";
 import type { Scope } from "../scope.js";
 import { compare, deleteOp } from "../txn-parts.js";
 import type { SessionLease } from "./session-lease.js";
@@ -29,35 +31,45 @@ export const endpointCodec: Codec<ServiceEndpoint | undefined> = {
 };
 
 export async function register(
-  { rpc }: Context,
+  context: Context,
   lease: SessionLease,
   instances: Scope<ServiceEndpoint | undefined>,
   endpoint: ServiceEndpoint,
   options: Abortable = {},
-): Promise<Closable> {
+): Promise<Registration> {
   checkNames("endpoint", endpoint, ["addr", "metadata"]);
   checkNames("register", options, ["signal"]);
   const put = instances.putRequest(checkString("addr", endpoint.addr), endpoint, { lease: lease.id });
-  const close = async (): Promise<void> => {
-    const { signal } = lease;
-    // A restarted instance may have registered the same address since.
-    const isOwn = compare(put.key!, { case: "lease", value: lease.id });
-    const request = { compare: [isOwn], success: [deleteOp({ key: put.key! })] };
-    try {
-      await persistently(signal, () => rpc.call(kv.txn, request, "repeatable", { signal }));
-    } catch (error) {
-      if (!signal.aborted) throw error;
-    }
+  const key = put.key!;
+  const ended = new LinkedAbortController(lease.signal);
+  const close = (): Promise<void> => {
+    ended.abort(new ClosedError("registration"));
+    return withdraw(context, lease, key);
   };
   // Repeating the put is harmless. After a failure the caller has no handle, so the key is removed here.
   const interrupted = new LinkedAbortController(options.signal, lease.signal);
+  const { signal } = interrupted;
   try {
-    await persistently(interrupted.signal, () => rpc.call(kv.put, put, "repeatable", { signal: interrupted.signal }));
+    const response = await persistently(signal, () => context.rpc.call(kv.put, put, "repeatable", { signal }));
+    untilDeleted(context, key, revisionOf(response), ended.signal).then(
+      () => ended.abort(new SessionLostError("the registration was deleted")),
+      (cause: unknown) => ended.abort(new SessionLostError("cannot watch the registration", { cause })),
+    );
   } catch (error) {
     close().catch(() => {});
     throw error;
   } finally {
     interrupted.detach();
   }
-  return { close, [Symbol.asyncDispose]: close };
+  return { signal: ended.signal, close, [Symbol.asyncDispose]: close };
+}
+
+/** Deletes the key, unless a restarted instance has registered the same address since. */
+async function withdraw({ rpc }: Context, { id, signal }: SessionLease, key: Uint8Array): Promise<void> {
+  const request = { compare: [compare(key, { case: "lease", value: id })], success: [deleteOp({ key })] };
+  try {
+    await persistently(signal, () => rpc.call(kv.txn, request, "repeatable", { signal }));
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  }
 }

@@ -1,8 +1,15 @@
 /** A session: a renewed lease, and the entry point of the recipes that depend on one. */
 import { LinkedAbortController } from "../../core/index.js";
-import type { Abortable, Closable } from "../api/common.js";
-import type { BarrierParticipant, Leadership, Lock, ServiceEndpoint, Session } from "../api/coordination.js";
-import { checkNames } from "../arguments.js";
+import type { Abortable } from "../api/common.js";
+import type {
+  BarrierParticipant,
+  Leadership,
+  Lock,
+  Registration,
+  ServiceEndpoint,
+  Session,
+} from "../api/coordination.js";
+import { checkNames, checkString } from "../arguments.js";
 import { bytes } from "../codecs.js";
 import type { Context } from "../context.js";
 import type { Scope } from "../scope.js";
@@ -45,7 +52,7 @@ export class LeasedSession implements Session {
   }
 
   async campaign(name: string, value: string, options?: Abortable): Promise<Leadership> {
-    return (await this.#acquire(name, "exclusive", value, options))!;
+    return (await this.#acquire(name, "exclusive", checkString("the value", value), options))!;
   }
 
   async lead<R>(
@@ -75,7 +82,7 @@ export class LeasedSession implements Session {
     }
   }
 
-  async register(service: string, endpoint: ServiceEndpoint, options?: Abortable): Promise<Closable> {
+  async register(service: string, endpoint: ServiceEndpoint, options?: Abortable): Promise<Registration> {
     return register(this.#context, this.#lease, this.#scope.named(service, endpointCodec), endpoint, options);
   }
 
