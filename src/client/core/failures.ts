@@ -14,10 +14,13 @@ import {
 
 /** The call's deadline expired, while waiting either for a connection or for the response. */
 export class DeadlineError extends EtcdError {
-  /** `dialError` is the reason why no connection was available, if that is the case. */
+  /** The reason why no connection was available, or "" if there was one. */
+  readonly dialError: string;
+
   constructor(dialError = "") {
     const reason = `latest balancer error: connection error: desc = "transport: Error while dialing: ${dialError}"`;
     super(GrpcCode.DeadlineExceeded, dialError === "" ? "context deadline exceeded" : reason);
+    this.dialError = dialError;
   }
 }
 

@@ -34,7 +34,7 @@ export const text: Codec<string> = {
 };
 
 /**
- * JSON. It rejects NaN, maps, sets and promises, which `JSON.stringify` would alter. `validate`, such as a schema's
+ * JSON. It rejects NaN, maps, sets and promises, which would be stored as null or {}. `validate`, such as a schema's
  * `parse` method, checks each value that is read and throws if it is invalid.
  */
 export function json<T = unknown>(validate?: (value: unknown) => T): Codec<T> {

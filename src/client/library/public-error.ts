@@ -1,6 +1,6 @@
 /** Converts the failure of a call into the error that the application sees. */
 import * as status from "../../proto/errors/index.js";
-import { isMisdirected, isOutcomeUnknown } from "../core/index.js";
+import { DeadlineError, isMisdirected, isOutcomeUnknown } from "../core/index.js";
 import { AuthError, ClosedError, CompactedError, EtcdError, OutcomeUnknownError } from "./errors.js";
 import { SessionLostError, UnavailableError } from "./errors.js";
 
@@ -30,9 +30,12 @@ export function publicError(error: unknown, { isWrite, isClosed, signal }: Circu
   if (is(status.ErrLeaseNotFound)) return new SessionLostError(error.message);
   if (authCodes.includes(error.code) || is(...authErrors)) return new AuthError(code, error.message);
   if (unavailableCodes.includes(error.code) || isMisdirected(error) || is(status.ErrTooManyRequests))
-    return new UnavailableError(code, error.message);
+    return new UnavailableError(code, error instanceof DeadlineError ? timeoutText(error) : error.message);
   return new EtcdError(code, error.message);
 }
+
+const timeoutText = ({ dialError }: DeadlineError): string =>
+  dialError === "" ? "the request timed out" : `cannot connect to etcd: ${dialError}`;
 
 /** Converts the reason for which the server canceled a watch. It is a message, or a status in Go's format. */
 export function watchCancellation(reason: string): unknown {

@@ -39,7 +39,11 @@ export class Connection {
   /** Connects on first use, and again after a failure, so that the console can start during an outage. */
   client(): Promise<Client> {
     const { client, timeoutMs } = this.#options;
-    const tls = client.tls && { ...client.tls, serverName: client.tls.serverName || undefined };
+    // Like every etcdctl command, and unlike the library, the console ignores the TLS flags for http:// endpoints.
+    const isPlaintext = client.endpoints.every((endpoint) => endpoint.startsWith("http://"));
+    const tls = isPlaintext
+      ? undefined
+      : client.tls && { ...client.tls, serverName: client.tls.serverName || undefined };
     this.#client ??= connect({ ...client, tls, timeoutMs, signal: this.#closed.signal }).catch((error: unknown) => {
       this.#client = undefined;
       throw error;
