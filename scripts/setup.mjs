@@ -274,8 +274,14 @@ export function runTsc(args, hashes) {
 export function bundleStamp() {
   const isBundled = (name) => /\.js(\.map)?$/.test(name) && !/\.test(-support)?\./.test(name);
   const files = ["src", "bundle"].flatMap((directory) => filesBelow(join(root, "dist", directory), isBundled));
-  const scripts = ["bundle.js", "console/bundle.js"].map((name) => join(root, "dist", "scripts", name));
-  return hashOf([...files, ...pageSources(), ...scripts, ...compilerSettings]);
+  const scripts = ["console", "library"].flatMap((name) => filesBelow(join(root, "dist", "scripts", name), isBundled));
+  return hashOf([
+    ...files,
+    ...pageSources(),
+    join(root, "dist", "scripts", "bundle.js"),
+    ...scripts,
+    ...compilerSettings,
+  ]);
 }
 
 export function bundle() {

@@ -45,6 +45,8 @@ write("package.json", JSON.stringify({ name: "etcd-ts", type: "module", engines:
 for (const path of ["package-lock.json", "node_modules/.package-lock.json"]) write(path, '{ "packages": {} }');
 fs.symlinkSync(join(packageRoot(), "node_modules", "typescript"), join(project, "node_modules", "typescript"));
 write("scripts/bundle.ts", "");
+write("src/tools/console/browser/tsconfig.json", '{ "compilerOptions": { "noEmit": true } }');
+write("src/tools/console/browser/page.ts", "");
 write("dist/bundle/bin/etcd.js", "");
 write("dist/bundle/compiled-for", process.version);
 write("native/Cargo.toml", 'rust-version = "1.89"');
@@ -109,7 +111,8 @@ test("a run fails if the name pattern selects only skipped tests", () => {
 });
 
 test("only an edited file is compiled, and the full build repeats even if the edit is reverted", () => {
-  assert.equal(runScript("setup.mjs").status, 0);
+  const setup = runScript("setup.mjs");
+  assert.equal(setup.status, 0, setup.output);
   write("src/a/value.ts", valueModule(2));
   const { status, output } = npmTest("src/a/value.test.ts");
   assert.equal(status, 1);

@@ -6,12 +6,12 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { after, before } from "node:test";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { startEtcd } from "../../../src/testing/index.js";
 import { etcdTest, hangMs, nodeBinDir, nodeVersions, npmEnvironment, npmTools } from "../../support/index.js";
-import { packageRoot, temporaryDir } from "../../support/index.js";
+import { extendedTest as test, packageRoot, temporaryDir } from "../../support/index.js";
 
 const project = await temporaryDir();
 const inProject = (...path: string[]): string => join(project.path, ...path);
