@@ -15,6 +15,7 @@ import {
   type Alarm,
   type Certificate,
   type ClusterState,
+  type EndpointState,
   type MemberState,
   type Observed,
   type PortState,
@@ -72,12 +73,19 @@ class Collector {
   async collect(): Promise<ClusterState> {
     const given = Promise.all(this.#givenUrls.map((url) => this.#contact(url)));
     const givenPorts = this.#givenUrls.map((url) => ({ url, ports: this.#ports([url], []) }));
-    const list = await firstValue(this.#givenUrls.map((url) => this.#probe(url).memberList()));
-    const located = await Promise.all(
-      list.value === undefined
-        ? givenPorts.map(async ({ url, ports }) => unlisted(url, await this.#contact(url), await ports))
-        : list.value.members.map((member) => this.#locate(member, given)),
-    );
+    const lists = this.#givenUrls.map((url) => this.#probe(url).memberList());
+    const locateAll = ({ value }: Observed<MemberListResponse>): Promise<Located[]> =>
+      Promise.all(
+        value === undefined
+          ? givenPorts.map(async ({ url, ports }) => unlisted(url, await this.#contact(url), await ports))
+          : value.members.map((member) => this.#locate(member, given)),
+      );
+    // Start with the fastest list, so that a hanging endpoint does not delay the requests to the members.
+    const fastest = await firstValue(lists);
+    const [locatedEarly, allLists] = await Promise.all([locateAll(fastest), Promise.all(lists)]);
+    const list = allLists.find(({ value }) => value !== undefined) ?? fastest;
+    const isSameCluster = list.value?.header?.clusterId === fastest.value?.header?.clusterId;
+    const located = isSameCluster ? locatedEarly : await locateAll(list);
     const responding = located.filter(({ status }) => status.value !== undefined);
     const statuses = responding.map(({ status }) => status.value!);
     const commitIndex = Math.max(0, ...statuses.map(({ raftIndex }) => raftIndex));
@@ -87,15 +95,12 @@ class Collector {
       quorumAt(responding),
       this.#usage(responding),
     ]);
-    const clusterId = (list.value ?? statuses[0])?.header?.clusterId;
-    const foreign = (await given).filter(
-      ({ status }) => status.value !== undefined && status.value.header?.clusterId !== clusterId,
-    );
+    const endpoints = (await given).map((contact, i) => endpointOf(contact, allLists[i]!));
     return {
       nowMs: Date.now(),
       memberListError: list.error ?? null,
       members,
-      foreignEndpoints: foreign.map(({ probe }) => probe!.url),
+      endpoints,
       hasQuorum,
       alarms: alarmsOf(statuses.flatMap(({ errors }) => errors)),
       hashRevision,
@@ -173,6 +178,12 @@ class Collector {
 function idOf({ status, metrics }: Contact): bigint | null {
   const text = metrics.value?.series("etcd_server_id")[0]?.labels["server_id"] ?? "";
   return status.value?.header?.memberId ?? (/^[\da-f]{1,16}$/.test(text) ? BigInt(`0x${text}`) : null);
+}
+
+function endpointOf({ probe, status, metrics }: Contact, list: Observed<MemberListResponse>): EndpointState {
+  const hasResponded = [status, metrics, list].some(({ value }) => value !== undefined);
+  const clusterId = (list.value ?? status.value)?.header?.clusterId ?? null;
+  return { url: probe!.url, clusterId, error: hasResponded ? null : status.error! };
 }
 
 function unlisted(url: string, contact: Contact, ports: readonly PortState[]): Located {

@@ -46,6 +46,14 @@ export interface MemberState {
   readonly ports: readonly PortState[];
 }
 
+export interface EndpointState {
+  readonly url: string;
+  /** Null if the endpoint did not report it. */
+  readonly clusterId: bigint | null;
+  /** Why the endpoint responded to no request, or null if it responded. */
+  readonly error: string | null;
+}
+
 export interface Alarm {
   readonly type: string;
   /** 0n if the alarm is for no particular member. */
@@ -58,8 +66,8 @@ export interface ClusterState {
   /** Why the member list could not be read, or null. Without it, `members` has one entry for each endpoint. */
   readonly memberListError: string | null;
   readonly members: readonly MemberState[];
-  /** Given endpoints that belong to a different cluster than the first. */
-  readonly foreignEndpoints: readonly string[];
+  /** The given endpoints, in their order. `members` describes the cluster of the first that lists its members. */
+  readonly endpoints: readonly EndpointState[];
   /** Whether a linearizable read succeeded at any member. */
   readonly hasQuorum: Observed<boolean>;
   readonly alarms: readonly Alarm[];

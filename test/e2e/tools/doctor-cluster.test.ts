@@ -82,7 +82,7 @@ testWithBoth("frequent leader changes, an isolated member and its lag", async (t
   await expectFinding([endpointsOf(first)], "member-isolated", new RegExp(`^${isolated.name} has no leader$`));
 });
 
-test("a slow network, an even number of voters, and endpoints of two clusters", async (t) => {
+test("a slow network, an even number of voters, and a single voter", async (t) => {
   const network = new FaultyNetwork();
   network.delayMs = 120;
   const cluster = await startCluster(t, [0, 1, 2, 3].map(ourCommand), stableLeaderFlags, { network });
@@ -90,13 +90,27 @@ test("a slow network, an even number of voters, and endpoints of two clusters", 
   await waitForRoundTrips(first, 2);
   await expectFinding([endpointsOf(first)], "slow-network", new RegExp(`from ${first.name} to ${second.name}`));
   await expectFinding([endpointsOf(first)], "even-voters", /4 of 4/);
-  const [stranger] = (await startCluster(t, [ourCommand()])).members as Three;
-  await expectFinding([endpointsOf(first, stranger)], "different-clusters", /another cluster ID/);
-  const alone = await doctorUntil([endpointsOf(stranger), ...lenientTiming], ({ code }) => code === 0);
+  const [single] = (await startCluster(t, [ourCommand()])).members as Three;
+  const alone = await doctorUntil([endpointsOf(single), ...lenientTiming], ({ code }) => code === 0);
   assert.deepEqual(
     alone.findings.map(({ id, severity }) => [id, severity]),
     [["no-redundancy", "info"]],
   );
+});
+
+test("the first endpoint selects the cluster, and an endpoint that leads nowhere is reported", async (t) => {
+  const [first] = (await startCluster(t, [ourCommand(), ourCommand()])).members as Three;
+  const [stranger] = (await startCluster(t, [ourCommand()])).members as Three;
+  for (const [a, b, voters] of [
+    [first, stranger, /of 2 voters/],
+    [stranger, first, /of 1 voter /],
+  ] as const) {
+    const both = new RegExp(`^cluster \\w+: \\S+:${a.clientPort}\ncluster \\w+: \\S+:${b.clientPort}$`);
+    const { findings } = await expectFinding([endpointsOf(a, b)], "different-clusters", both);
+    assert.match(findings.find(({ id }) => id === "no-redundancy")!.evidence[0]!, voters);
+  }
+  await stranger.member!.kill();
+  await expectFinding([endpointsOf(first, stranger)], "endpoint-unreachable", new RegExp(`:${stranger.clientPort}: `));
 });
 
 test("members that were restored from different data, and a CORRUPT alarm", async (t) => {

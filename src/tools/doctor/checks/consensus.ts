@@ -1,6 +1,6 @@
 /** Checks of membership and replication. */
-import type { MemberState } from "../state.js";
-import { ageText, counted, metricOf, type Check } from "./check.js";
+import type { ClusterState, MemberState } from "../state.js";
+import { ageText, counted, metricOf, type Check, type Notes } from "./check.js";
 
 const lagEntriesMax = 1000;
 const leaderChangesPerHourMax = 3;
@@ -14,17 +14,38 @@ const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
 const silenceOf = ({ name, endpoint, status }: MemberState): string =>
   `${name}${endpoint === "" || endpoint === name ? "" : ` (${endpoint})`}: ${status.error}`;
 
-export const quorum: Check = ({ members, hasQuorum, foreignEndpoints }, notes) => {
+/** Reports the given endpoints that belong to another cluster, or that lead nowhere. */
+function checkEndpoints({ endpoints, members }: ClusterState, notes: Notes): void {
+  const clusterIds = [...new Set(endpoints.flatMap(({ clusterId }) => clusterId ?? []))];
+  if (clusterIds.length > 1) {
+    notes.report({
+      id: "different-clusters",
+      severity: "critical",
+      summary: "The endpoints belong to different clusters; only the first cluster is examined",
+      evidence: clusterIds.map((id) => {
+        const urls = endpoints.filter(({ clusterId }) => clusterId === id).map(({ url }) => url);
+        return `cluster ${id.toString(16)}: ${urls.join(", ")}`;
+      }),
+      fix: "Correct --endpoints. If these members should be one cluster, compare their --initial-cluster flags.",
+    });
+  }
+  // The endpoint of a member is reported with that member.
+  const unknown = endpoints.filter(({ url }) => !members.some(({ endpoint }) => endpoint === url));
+  notes.reportIfAny({
+    id: "endpoint-unreachable",
+    severity: "warning",
+    summary: "An endpoint does not respond",
+    evidence: unknown.flatMap(({ url, error }) => (error === null ? [] : `${url}: ${error}`)),
+    fix: "Compare --endpoints with `etcdctl member list`, and correct or remove the endpoint here and in other clients.",
+  });
+}
+
+export const quorum: Check = (state, notes) => {
+  const { members, hasQuorum } = state;
   const up = members.filter(isUp);
   const silent = members.filter((member) => !isUp(member)).map(silenceOf);
   const leaderless = up.filter(hasNoLeader).map(({ name }) => `${name} has no leader`);
-  notes.reportIfAny({
-    id: "different-clusters",
-    severity: "critical",
-    summary: "The endpoints belong to different clusters",
-    evidence: foreignEndpoints.map((endpoint) => `${endpoint} has another cluster ID`),
-    fix: "Correct --endpoints. If these members should be one cluster, compare their --initial-cluster flags.",
-  });
+  checkEndpoints(state, notes);
   if (up.length === 0) {
     const fix = "Check that the members are running, and check --endpoints, --cacert, --cert and --key.";
     notes.report({
@@ -56,7 +77,7 @@ export const quorum: Check = ({ members, hasQuorum, foreignEndpoints }, notes) =
   }
 };
 
-export const failureTolerance: Check = ({ members, memberListError }, notes) => {
+export const failureTolerance: Check = ({ members, memberListError, hasQuorum }, notes) => {
   if (memberListError !== null) return notes.skip(`cannot list the members: ${memberListError}`);
   const voters = members.filter(({ isLearner }) => !isLearner);
   const healthy = voters.filter((member) => isUp(member) && !hasNoLeader(member));
@@ -64,14 +85,30 @@ export const failureTolerance: Check = ({ members, memberListError }, notes) => 
   const tally = `${healthy.length} of ${counted(voters.length, "voter")} seen healthy; a quorum is ${needed}`;
   const silent = members.filter((member) => !isUp(member));
   for (const member of members) if (isUp(member) && member.status.error !== undefined) notes.skip(silenceOf(member));
+  const isQuorumLost = !(hasQuorum.value ?? healthy.length >= needed);
+  const isAtLimit = healthy.length <= needed;
+  const consequence = !isQuorumLost && healthy.length === needed ? ", which leaves no voter to spare" : "";
   if (silent.length > 0) {
-    const isAtLimit = healthy.length <= needed && silent.some(({ isLearner }) => !isLearner);
+    const includesVoter = silent.some(({ isLearner }) => !isLearner);
+    const remedy = isQuorumLost
+      ? "restart it. Members cannot be replaced until there is a quorum"
+      : `restart it or, if it is lost, replace it: \`etcdctl member remove ${silent[0]!.id?.toString(16)}\``;
     notes.report({
       id: "member-unreachable",
-      severity: isAtLimit ? "critical" : "warning",
-      summary: `${counted(silent.length, "member")} did not respond${isAtLimit ? ", which leaves no voter to spare" : ""}`,
+      severity: isAtLimit && includesVoter ? "critical" : "warning",
+      summary: `${counted(silent.length, "member")} did not respond${includesVoter ? consequence : ""}`,
       evidence: [...silent.map(silenceOf), tally],
-      fix: `If it is running, add an address that works from here to --endpoints. Otherwise restart it or, if it is lost, replace it: \`etcdctl member remove ${silent[0]!.id?.toString(16)}\`.`,
+      fix: `If it is running, add an address that works from here to --endpoints. Otherwise ${remedy}.`,
+    });
+  }
+  const leaderless = voters.filter(hasNoLeader);
+  if (leaderless.length > 0) {
+    notes.report({
+      id: "voter-without-leader",
+      severity: isAtLimit ? "critical" : "warning",
+      summary: `${counted(leaderless.length, "voter")} ${leaderless.length === 1 ? "has" : "have"} no leader${consequence}`,
+      evidence: [...leaderless.map(({ name }) => `${name} has no leader`), tally],
+      fix: "Check the network between the peer URLs, and do not stop a healthy voter until all voters have a leader.",
     });
   }
   const fix =

@@ -29,8 +29,15 @@ function sizeOf(member: MemberState): Observed<Size> {
   return { value: { total: member.status.value.dbSize, inUse: member.status.value.dbSizeInUse, quota } };
 }
 
-const shrinkFix =
-  "Delete unneeded keys (see `etcdctl du`), then run `etcdctl compact REVISION` and `etcdctl defrag --cluster`";
+/** Returns the steps that bring these databases well below their quotas. */
+function shrinkFix(sizes: readonly Size[]): string {
+  return sizes.every(({ inUse, quota }) => inUse < quotaShare.warning * quota)
+    ? "Run `etcdctl defrag --cluster` to release the free space"
+    : "Delete unneeded keys (see `etcdctl du`), then run `etcdctl compact REVISION` and `etcdctl defrag --cluster`";
+}
+
+const hasAutoMaintenance = (member: MemberState): boolean =>
+  metricOf(member, "etcd_auto_maintenance_blocked").value !== undefined;
 
 export const quota: Check = (state, notes) => {
   const full = notes.observed(state, sizeOf).filter(([, size]) => size.total >= quotaShare.warning * size.quota);
@@ -38,29 +45,32 @@ export const quota: Check = (state, notes) => {
     ([{ name }, size]) =>
       `${name}: ${bytesText(size.total)} of ${bytesText(size.quota)} (${percent(size.total / size.quota)}), ${bytesText(size.inUse)} in use`,
   );
+  const shrink = shrinkFix(full.map(([, size]) => size));
   if (state.alarms.some(({ type }) => type === "NOSPACE")) {
     return notes.report({
       id: "nospace-alarm",
       severity: "critical",
       summary: "The NOSPACE alarm is active, so writes are rejected",
       evidence: full.length > 0 ? evidence : ["no responding member is near its quota"],
-      fix: `${full.length > 0 ? shrinkFix : "Check the free disk space of each member"}. Then run \`etcdctl alarm disarm\`.`,
+      fix: `${full.length > 0 ? shrink : "Check the free disk space of each member"}. Then run \`etcdctl alarm disarm\`.`,
     });
   }
   const severity = full.some(([, size]) => size.total >= quotaShare.critical * size.quota) ? "critical" : "warning";
-  const fix = `${shrinkFix}, or raise --quota-backend-bytes.`;
+  const fix = `${shrink}, or raise --quota-backend-bytes.`;
   notes.reportIfAny({ id: "near-quota", severity, summary: "The database is near its quota", evidence, fix });
 };
 
 export const freeSpace: Check = (state, notes) => {
-  const evidence = notes.observed(state, sizeOf).flatMap(([{ name }, size]) => {
-    const free = size.total - size.inUse;
+  const fragmented = notes.observed(state, sizeOf).filter(([, size]) => {
     const worthwhile = Math.min(fragmentation.bytesMin, fragmentation.quotaShareMin * size.quota);
-    const isFragmented = free >= Math.max(fragmentation.shareMin * size.total, worthwhile);
-    return isFragmented ? [`${name}: ${bytesText(free)} of ${bytesText(size.total)} is free`] : [];
+    return size.total - size.inUse >= Math.max(fragmentation.shareMin * size.total, worthwhile);
   });
-  const fix =
-    "Run `etcdctl defrag --cluster`, which blocks each etcd member in turn. On etcd-ts, set --auto-maintenance.";
+  const evidence = fragmented.map(
+    ([{ name }, { total, inUse }]) => `${name}: ${bytesText(total - inUse)} of ${bytesText(total)} is free`,
+  );
+  const fix = fragmented.every(([member]) => hasAutoMaintenance(member))
+    ? "Run `etcdctl defrag --cluster`, or leave it to automatic maintenance, which is enabled and logs a warning if it is blocked."
+    : "Run `etcdctl defrag --cluster`, which blocks each etcd member in turn. On etcd-ts, set --auto-maintenance.";
   notes.reportIfAny({
     id: "fragmented",
     severity: "warning",

@@ -1,0 +1,127 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
+import type { Finding } from "./checks/check.js";
+import { diagnose } from "./diagnose.js";
+import { Metrics } from "./metrics.js";
+import type { ClusterState, MemberState } from "./state.js";
+
+const nowSeconds = 1_800_000_000;
+const unknown = { error: "timed out" };
+
+function member(id: number, status: Partial<StatusResponse> = {}, metrics: Record<string, number> = {}): MemberState {
+  const lines = Object.entries(metrics).map(([name, value]) => `${name} ${value}`);
+  return {
+    id: BigInt(id),
+    name: `m${id}`,
+    isLearner: false,
+    endpoint: `http://m${id}`,
+    status: { value: { ...decodeStatusResponse(new Uint8Array(0)), leader: 1n, dbSizeQuota: 4e6, ...status } },
+    metrics: { value: new Metrics(lines.join("\n")) },
+    lag: { value: 0 },
+    slowWatchers: { value: 0 },
+    hash: unknown,
+    ports: [],
+  };
+}
+
+const silent = (id: number): MemberState => ({ ...member(id), status: unknown, metrics: unknown });
+const leaderless = (id: number): MemberState => member(id, { leader: 0n });
+
+function findingsOf(check: string, members: MemberState[], more: Partial<ClusterState> = {}): readonly Finding[] {
+  const state: ClusterState = {
+    nowMs: 1000 * nowSeconds,
+    memberListError: null,
+    members,
+    endpoints: [],
+    hasQuorum: { value: true },
+    alarms: [],
+    hashRevision: 1,
+    usage: null,
+    ownCertificate: null,
+    ...more,
+  };
+  return diagnose(state, { heartbeatMs: 100, electionMs: 1000 }).find(({ name }) => name === check)!.findings;
+}
+
+const headlines = (findings: readonly Finding[]): string[] =>
+  findings.map(({ severity, summary }) => `${severity}: ${summary}`);
+const evidenceOf = (findings: readonly Finding[]): string[] => findings.flatMap(({ evidence }) => evidence);
+
+test("a voter without a leader reduces the failure tolerance", () => {
+  const three = [member(1), member(2), leaderless(3)];
+  assert.deepEqual(headlines(findingsOf("failure-tolerance", three)), [
+    "critical: 1 voter has no leader, which leaves no voter to spare",
+  ]);
+  assert.deepEqual(headlines(findingsOf("failure-tolerance", [...three, member(4), member(5)])), [
+    "warning: 1 voter has no leader",
+  ]);
+});
+
+test("the removal of a member is suggested only if there is a quorum", () => {
+  const [held] = findingsOf("failure-tolerance", [member(1), member(2), silent(3)]);
+  assert.match(held!.summary, /no voter to spare/);
+  assert.match(held!.fix, /member remove 3/);
+  for (const hasQuorum of [{ value: false }, unknown]) {
+    const lost = findingsOf("failure-tolerance", [leaderless(1), leaderless(2), silent(3)], { hasQuorum });
+    assert.deepEqual(headlines(lost), ["critical: 1 member did not respond", "critical: 2 voters have no leader"]);
+    for (const { fix } of lost) assert.doesNotMatch(fix, /member remove/);
+  }
+});
+
+test("an endpoint that does not respond is reported, unless it is that of a member", () => {
+  const endpoints = ["http://m3", "http://old"].map((url) => ({ url, clusterId: null, error: "timed out" }));
+  const findings = findingsOf("quorum", [member(1), member(2), silent(3)], { endpoints });
+  assert.deepEqual(headlines(findings), ["warning: An endpoint does not respond"]);
+  assert.deepEqual(evidenceOf(findings), ["http://old: timed out"]);
+});
+
+test("different clusters are listed with their IDs and endpoints", () => {
+  const endpoints = [0xan, 0xbn, 0xan].map((clusterId, i) => ({ url: `http://e${i}`, clusterId, error: null }));
+  assert.deepEqual(evidenceOf(findingsOf("quorum", [member(1)], { endpoints })), [
+    "cluster a: http://e0, http://e2",
+    "cluster b: http://e1",
+  ]);
+});
+
+test("deleting keys is suggested only if a defragmentation is not enough", () => {
+  const alarms = [{ type: "NOSPACE", memberId: 1n }];
+  const fixFor = (dbSizeInUse: number): string =>
+    findingsOf("quota", [member(1, { dbSize: 4.7e6, dbSizeInUse })], { alarms })[0]!.fix;
+  assert.match(fixFor(258e3), /^Run `etcdctl defrag --cluster`.*alarm disarm/);
+  assert.match(fixFor(3.9e6), /^Delete unneeded keys.*alarm disarm/);
+});
+
+test("--auto-maintenance is suggested only if it is not set", () => {
+  const fixFor = (metrics: Record<string, number>): string =>
+    findingsOf("fragmentation", [member(1, { dbSize: 4.7e6, dbSizeInUse: 258e3 }, metrics)])[0]!.fix;
+  assert.match(fixFor({}), /set --auto-maintenance/);
+  assert.doesNotMatch(fixFor({ etcd_auto_maintenance_blocked: 0 }), /set --auto-maintenance/);
+});
+
+test("a long history is reported after a day without a compaction", () => {
+  const evidenceAfter = (hours: number, metric = "etcd_debugging_mvcc_db_compaction_last"): string[] => {
+    const metrics = {
+      etcd_debugging_mvcc_current_revision: 20_100,
+      etcd_debugging_mvcc_compact_revision: 100,
+      etcd_debugging_mvcc_keys_total: 5,
+      [metric]: nowSeconds - 3600 * hours,
+    };
+    return evidenceOf(findingsOf("compaction", [member(1, {}, metrics)]));
+  };
+  const expected = ["m1 holds 20000 revisions for 5 keys, and has not been compacted for 25 hours"];
+  assert.deepEqual(evidenceAfter(23), []);
+  assert.deepEqual(evidenceAfter(25), expected);
+  assert.deepEqual(evidenceAfter(25, "process_start_time_seconds"), expected);
+});
+
+test("a backup is out of date once the newest restorable point of any member is five minutes old", () => {
+  const evidenceAfter = (...ages: number[]): string[] => {
+    const members = ages.map((seconds, i) =>
+      member(i + 1, {}, { etcd_backup_late: 0, etcd_backup_restorable_timestamp_seconds: nowSeconds - seconds }),
+    );
+    return evidenceOf(findingsOf("backups", members));
+  };
+  assert.deepEqual(evidenceAfter(3600, 299), []);
+  assert.deepEqual(evidenceAfter(3600, 301), ["the newest restorable point is 5 minutes old"]);
+});
