@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { prefixEnd, PrefixMap, type PrefixEntry } from "./key-prefix.js";
+import { childPrefixLength, prefixEnd, PrefixMap, type PrefixEntry } from "./key-prefix.js";
 import { SeededPrng } from "./prng.js";
 
 test("prefixEnd returns the first key that does not have the prefix", () => {
@@ -8,6 +8,23 @@ test("prefixEnd returns the first key that does not have the prefix", () => {
     prefixEnd(Buffer.from(prefix, "latin1")).toString("latin1"),
   );
   assert.deepEqual(ends, ["a0", "b", "\0", "\0"]);
+});
+
+test("childPrefixLength completes the segment in which the prefix ends, and skips an empty one", () => {
+  const cases = [
+    ["app", "app/1", "/", "app/"],
+    ["app", "app2/1", "/", "app2/"],
+    ["app", "app::1", "::", "app::"],
+    ["app", "app", "/", null],
+    ["app/", "app/1", "/", null],
+    ["app/", "app//a/1", "/", "app//a/"],
+    ["", "/registry/pods/a", "/", "/registry/"],
+    ["/registry/", "/registry/pods/a", "/", "/registry/pods/"],
+  ] as const;
+  for (const [prefix, key, separator, group] of cases) {
+    const length = childPrefixLength(Buffer.from(key), prefix.length, Buffer.from(separator));
+    assert.equal(length === -1 ? null : key.slice(0, length), group, `${key} under "${prefix}"`);
+  }
 });
 
 test("finds the same prefixes as a linear scan, longest first", () => {

@@ -23,17 +23,23 @@ export function prefixEnd(prefix: Uint8Array): Buffer {
 
 /**
  * Returns the length of the group to which `key` belongs under a prefix of `prefixLength` bytes, or −1 if it belongs to
- * none. A group ends with the first separator that does not directly follow the prefix, so that "/a/b" is in the group
- * "/a/" of the empty prefix.
+ * none. A group ends with the first separator after the prefix. A segment cannot be empty, so "/a/b" is in the group
+ * "/a/" of the empty prefix. The prefix may end within a segment: "app/1" is in the group "app/" of the prefix "app".
  */
 export function childPrefixLength(key: Uint8Array, prefixLength: number, separator: Uint8Array): number {
   if (separator.length === 0) return -1;
-  const from = prefixLength + 1;
+  const from = startsSegment(key, prefixLength, separator) ? prefixLength + 1 : prefixLength;
   const at =
     separator.length === 1
       ? key.indexOf(separator[0]!, from)
       : Buffer.from(key.buffer, key.byteOffset, key.length).indexOf(separator, from);
   return at === -1 ? -1 : at + separator.length;
+}
+
+/** Returns whether `offset` is the start of the key or directly follows a separator. */
+function startsSegment(key: Uint8Array, offset: number, separator: Uint8Array): boolean {
+  const start = offset - separator.length;
+  return offset === 0 || (start >= 0 && separator.every((byte, i) => key[start + i] === byte));
 }
 
 export interface PrefixEntry<T> {

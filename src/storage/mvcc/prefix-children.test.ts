@@ -69,7 +69,8 @@ test("listings equal a sum over all writes, for any prefix, separator and readab
     const expected = new Map<string, KeyUsage>();
     for (const [key, { isLive, puts, tombstones }] of model) {
       if (!key.startsWith(prefix) || (key >= gapStart && key < gapEnd)) continue;
-      const at = separator === "" ? -1 : key.indexOf(separator, prefix.length + 1);
+      const from = prefix.length + Number(prefix === "" || prefix.endsWith(separator));
+      const at = separator === "" ? -1 : key.indexOf(separator, from);
       const name = at !== -1 ? key.slice(0, at + separator.length) : groupsOnly ? ungrouped : key;
       const [keys, size] = [Number(isLive), key.length + valueBytes(key)];
       const old = { oldRevisions: puts - keys + tombstones, oldBytes: (puts - keys) * size + tombstones * key.length };
