@@ -38,7 +38,7 @@ import { scrapeStorageSize } from "./scraped-size.js";
 
 /** Time between checks. Up to half as much again is added at random, so that members do not keep colliding. */
 const checkIntervalMs = 1000;
-/** Time between checks while an action is blocked. */
+/** Time before a blocked action is tried again, unless the need for a defragmentation changes. */
 const blockedIntervalMs = 5000;
 /** Minimum time between two attempts to disarm NOSPACE, in case the alarm keeps returning. */
 const disarmPauseMs = 30_000;
@@ -72,6 +72,7 @@ export class AutoMaintenance {
   #failures = 0;
   #disarmMs = -Infinity;
   #blockedReason: string | null = null;
+  #decidedMs = -Infinity;
 
   constructor(options: AutoMaintenanceOptions) {
     this.#options = options;
@@ -114,7 +115,6 @@ export class AutoMaintenance {
 
   #schedule(): void {
     if (this.#isStopped) return;
-    const intervalMs = this.#blockedReason === null ? checkIntervalMs : blockedIntervalMs;
     const run = (): void => {
       void this.#check()
         .catch((error: unknown): Decision => ({ kind: "blocked", reason: String(error) }))
@@ -123,7 +123,7 @@ export class AutoMaintenance {
           this.#schedule();
         });
     };
-    this.#timer = setTimeout(run, intervalMs * (1 + Math.random() / 2));
+    this.#timer = setTimeout(run, checkIntervalMs * (1 + Math.random() / 2));
   }
 
   async #check(): Promise<Decision> {
@@ -143,7 +143,11 @@ export class AutoMaintenance {
     this.#previousInUseBytes = sizes.inUse;
     // A member without room for the copy is not due, so that it does not hold up the members after it.
     const shortage = isWanted ? await this.#diskShortage(sizes) : null;
+    const wasDue = this.#isDue;
     this.#isDue = isWanted && shortage === null;
+    const isRecent = this.#isDue === wasDue && performance.now() - this.#decidedMs < blockedIntervalMs;
+    if (this.#blockedReason !== null && isRecent) return { kind: "blocked", reason: this.#blockedReason };
+    this.#decidedMs = performance.now();
     if (this.#isDefragmenting) return { kind: "wait" };
     if (this.#isDue) return this.#tryToDefragment(sizes, copyPaceFor(local));
     const mayDisarm = hasNoSpaceAlarm && performance.now() - this.#disarmMs >= disarmPauseMs;
