@@ -58,7 +58,7 @@ tls:
 
 auth:
   enabled: false
-  # The Secret that holds the password of the user root, and the password's key in it.
+  # The Secret that holds the password of the user root, and the password's key in it. No trailing newline.
   secretName: ""
   secretKey: password
 

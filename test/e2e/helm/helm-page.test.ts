@@ -15,7 +15,8 @@ const [values = ""] = await blocksOf("helm.md", "yaml");
 const [install = "", forbidBootstrap = ""] = await section("Install");
 const [loseVolume = ""] = await section("Failures");
 const [grow = "", shrink = ""] = await section("Resize the cluster");
-const [stopAll = "", fromSurvivor = "", fromBackup = "", endRecovery = ""] = await section("Recover from a disaster");
+const [stopAll = "", fromSurvivor = "", fromBackup = "", deleteVolumes = "", endRecovery = ""] =
+  await section("Recover from a disaster");
 
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let plane: ControlPlane;
@@ -129,7 +130,7 @@ function step(name: string, body: () => Promise<void>): void {
 }
 
 test("every command block of the page is run here", async () => {
-  assert.equal((await blocksOf("helm.md", "sh")).length, 9);
+  assert.equal((await blocksOf("helm.md", "sh")).length, 10);
 });
 
 describe("a release of the chart", { skip: process.env["LONG"] !== "1" ? "needs LONG=1" : sandboxSkip() }, () => {
@@ -219,7 +220,7 @@ describe("a release of the chart", { skip: process.env["LONG"] !== "1" ? "needs 
   step("forms no second cluster when a majority of the volumes is lost, and recovers from the survivor", async () => {
     await loseVolumes(["etcd-1", "etcd-2"], "cannot rejoin as a new member");
     for (const pod of ["etcd-1", "etcd-2"]) assert.doesNotMatch(logOf(pod), /bootstrapped a new member/);
-    await run(stopAll + fromSurvivor + endRecovery);
+    await run(stopAll + fromSurvivor + deleteVolumes + endRecovery);
     await assertHealthy(3);
   });
 
@@ -228,7 +229,7 @@ describe("a release of the chart", { skip: process.env["LONG"] !== "1" ? "needs 
     const restorable = `etcdutl snapshot list /backup/first -w json`;
     await until(async () => new RegExp(`\\b${header.revision}\\b[,}]`).test(await exec("etcd-0", restorable)), logs);
     await loseVolumes(["etcd-0", "etcd-1", "etcd-2"], "may only join an existing cluster");
-    await run(stopAll + fromBackup + endRecovery);
+    await run(stopAll + fromBackup + deleteVolumes + endRecovery);
     await assertHealthy(3);
   });
 

@@ -1,24 +1,30 @@
 /** Tests what the chart renders and what it rejects. With LONG=1, a kube-apiserver validates the manifests too. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
 import { loadConfig } from "../../../src/platform/config/index.js";
-import { packageRoot, temporaryDir } from "../../support/index.js";
+import { Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
+import { runProgram, type ProgramResult } from "../pair.js";
 import { ControlPlane } from "./control-plane.js";
 import { chart, kubernetesPrograms } from "./programs.js";
 
 const bin = await kubernetesPrograms("helm");
 const skip = bin === null && "installing Helm needs micromamba or conda";
 
+interface Container {
+  readonly command: string[];
+  readonly args: string[];
+}
+
 interface Manifest {
   readonly kind: string;
   readonly data: Readonly<Record<string, string>>;
   readonly spec: {
-    readonly template: { readonly spec: { readonly containers: readonly [{ readonly args: string[] }] } };
+    readonly template: { readonly spec: Readonly<Record<"containers" | "initContainers", readonly [Container]>> };
   };
 }
 
@@ -38,6 +44,7 @@ const monitoring =
   "monitoring.serviceMonitor.enabled=true,monitoring.alerts.enabled=true,monitoring.dashboard.enabled=true";
 const variants = [
   "members=3",
+  "image.repository=example.com:5000/etcd,resources.requests.memory=256Mi,resources.limits.memory=0.25Gi,podLabels=null",
   "members=1,autoMaintenance=false,autoCompactionRetention=1h,antiAffinity=preferred,allowBootstrap=false",
   `members=5,${monitoring},tls.client.enabled=true,tls.peer.enabled=true,tls.certManager.issuerRef.name=ca`,
   "tls.client.enabled=true,tls.client.secretName=a,tls.client.requireCertificate=false,auth.enabled=true,auth.secretName=b",
@@ -97,9 +104,58 @@ test("invalid values are rejected with the reason", { skip }, async () => {
     ["recovery.enabled=true,recovery.member=3", /less than members/],
     ["recovery.restoreFrom=s3://b/a", /no effect without recovery.enabled/],
     ["recovery.enabled=true,recovery.restoreFrom=s3://b/a,backup.to=s3://b/a", /new backup location/],
+    ["extraArgs={--config-file=a}", /must not contain --config-file/],
+    ["extraArgs={--wal-dir,a}", /must not contain --wal-dir/],
+    ["extraEnv[0].name=ETCD_FORCE_NEW_CLUSTER", /must not contain ETCD_FORCE_NEW_CLUSTER/],
+    ["extraEnv[0].name=ETCD_CONFIG_FILE", /must not contain ETCD_CONFIG_FILE/],
+    ["tls.client.requireCertificate=null", /missing property 'requireCertificate'/],
+    [
+      "members=null,allowBootstrap=null,antiAffinity=null",
+      /missing properties 'members', 'allowBootstrap', 'antiAffinity'/,
+    ],
+    ["resources.limit.memory=1Gi", /'limit' not allowed/],
+    ["resources.limits.memory=256M", /at least 256Mi/],
+    ["persistence.size=8GB", /persistence\/size.*does not match/],
+    ["image.repository=example.com/etcd:1", /set image.tag/],
+    ["tls.certManager.issuerRef.name=ca", /issuerRef has no effect/],
+    ["recovery.enabled=true,recovery.restoreFrom=/backup/a", /is on no volume/],
+    [
+      "recovery.enabled=true,recovery.restoreFrom=/backup/a,backup.to=/backup/a/,backup.claimName=a",
+      /new backup location/,
+    ],
     [`fullnameOverride=${"a".repeat(53)}`, /longer than 52/],
   ] as const)
     await assert.rejects(template(values), reason);
+});
+
+test("a name that YAML would read as a boolean is quoted", { skip }, async () => {
+  const tls = "tls.client.enabled=true,tls.peer.enabled=true,tls.certManager.issuerRef.name=ca";
+  assert.doesNotMatch(await template(`fullnameOverride=no,${monitoring},${tls}`), /[:-] no$/m);
+});
+
+test("the init container skips only the restore that it has completed", { skip }, async (t) => {
+  const dir = await temporaryDir();
+  t.after(dir.remove);
+  const tools = join(packageRoot, "dist", "bin");
+  const member = await Member.start(await optionsWithFixedIds(ourCommand(), join(dir.path, "source"), []));
+  const save = [`--endpoints=127.0.0.1:${member.port}`, "snapshot", "save", join(dir.path, "a.db")];
+  await runProgram(join(tools, "etcdctl"), save).finally(() => member.kill());
+  const restore = async (file: string): Promise<ProgramResult> => {
+    const find = await render(`recovery.enabled=true,recovery.restoreFrom=/var/lib/etcd/${file}`);
+    const [{ command, args }] = find("StatefulSet")!.spec.template.spec.initContainers;
+    const [program, ...rest] = [...command, ...args].map((word) =>
+      word.replaceAll("$(POD_NAME)", "etcd-0").replaceAll("/var/lib/etcd", dir.path).replace("/usr/local/bin", tools),
+    );
+    return runProgram(program!, rest);
+  };
+  assert.notEqual((await restore("b.db")).code, 0);
+  copyFileSync(join(dir.path, "a.db"), join(dir.path, "b.db"));
+  assert.match((await restore("b.db")).stderr, /restored snapshot/);
+  const repeated = await restore("b.db");
+  assert.deepEqual([repeated.code, repeated.stdout.split(":")[0]], [0, "already restored"]);
+  const unrelated = await restore("a.db");
+  assert.notEqual(unrelated.code, 0);
+  assert.match(unrelated.stderr, /not empty/);
 });
 
 const skipLong = skip || (process.env["LONG"] !== "1" && "needs LONG=1");
@@ -130,3 +186,25 @@ test(
       await assert.rejects(apply(values), /updates to statefulset spec .* are forbidden/);
   },
 );
+
+test("an upgrade ends a recovery only after the other members' claims are deleted", { skip: skipLong }, async (t) => {
+  const dir = await temporaryDir();
+  const starting = ControlPlane.start(dir.path);
+  t.after(() => starting.then((plane) => plane.stop()).then(dir.remove, dir.remove));
+  const plane = await starting;
+  const upgrade = (values: string): Promise<string> =>
+    plane.shell(`helm upgrade --install etcd ${chart} --set image.repository=example.com/etcd,${values}`);
+  const recovery = "recovery.enabled=true,recovery.member=1,recovery.restoreFrom=s3://b/a";
+  await upgrade(recovery);
+  await upgrade(recovery);
+  assert.match(await plane.shell("helm get manifest etcd"), /at release revision 1"/);
+
+  const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+  await plane.call("POST", "namespaces/default/persistentvolumeclaims", { metadata: { name: "data-etcd-2" }, spec });
+  await plane.shell("kubectl wait pvc data-etcd-1 --for=create --timeout=5m && kubectl delete statefulset etcd");
+  await assert.rejects(upgrade("members=3"), /delete the claims data-etcd-2\. /);
+  await plane.shell("kubectl delete pvc data-etcd-2");
+  await upgrade("members=3");
+  await plane.shell("kubectl wait pvc data-etcd-2 --for=create --timeout=5m");
+  await upgrade("members=3");
+});

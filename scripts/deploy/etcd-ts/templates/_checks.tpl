@@ -12,6 +12,10 @@
 {{- end -}}
 {{- end -}}
 
+{{- if and $values.tls.certManager.issuerRef (not $values.tls.client.enabled) (not $values.tls.peer.enabled) -}}
+{{- fail "tls.certManager.issuerRef has no effect without tls.client.enabled or tls.peer.enabled" -}}
+{{- end -}}
+
 {{- if ne $values.auth.enabled (not (empty $values.auth.secretName)) -}}
 {{- fail "auth.enabled and auth.secretName, the Secret with root's password, must be set together" -}}
 {{- end -}}
@@ -24,17 +28,59 @@
 {{- fail "monitoring.alerts.enabled needs monitoring.serviceMonitor.enabled, whose job the alerts select" -}}
 {{- end -}}
 
+{{- if regexMatch "@|:[^/]*$" (default "" $values.image.repository) -}}
+{{- fail "image.repository must not contain a tag or a digest: set image.tag or image.digest" -}}
+{{- end -}}
+
+{{- with dig "limits" "memory" "" (default dict $values.resources) | toString -}}
+{{- $unit := regexFind "[a-zA-Z]*$" . -}}
+{{- $factor := get (dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776) $unit -}}
+{{- if lt (mulf (trimSuffix $unit .) $factor) 268435456.0 -}}
+{{- fail (printf "resources.limits.memory is %s, but must be a quantity of at least 256Mi" .) -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* A configuration file would replace all flags, and a WAL directory would separate the WAL from the volume. */ -}}
+{{- $managed := "name|data-dir|wal-dir|config-file|force-new-cluster|initial-cluster|initial-cluster-state|initial-advertise-peer-urls|rejoin-after-loss|wait-for-peers" -}}
 {{- range $values.extraArgs -}}
-{{- if regexMatch "^--?(name|data-dir|force-new-cluster|initial-cluster|initial-cluster-state|initial-advertise-peer-urls|rejoin-after-loss|wait-for-peers)(=|$)" . -}}
-{{- fail (printf "extraArgs must not contain %s, because the chart manages the membership" .) -}}
+{{- if regexMatch (printf "^--?(%s)(=|$)" $managed) . -}}
+{{- fail (printf "extraArgs must not contain %s, because the chart manages the membership and the storage" .) -}}
+{{- end -}}
+{{- end -}}
+{{- range $values.extraEnv -}}
+{{- if regexMatch (printf "^ETCD_(%s)$" ($managed | upper | replace "-" "_")) (toString .name) -}}
+{{- fail (printf "extraEnv must not contain %s, because the chart manages the membership and the storage" .name) -}}
 {{- end -}}
 {{- end -}}
 
 {{- with $values.recovery -}}
 {{- if ge (int .member) (int $values.members) }}{{ fail "recovery.member must be less than members" }}{{ end -}}
 {{- if and .restoreFrom (not .enabled) }}{{ fail "recovery.restoreFrom has no effect without recovery.enabled" }}{{ end -}}
-{{- if and .restoreFrom (eq .restoreFrom $values.backup.to) -}}
+{{- if and .restoreFrom (eq (clean .restoreFrom) (clean $values.backup.to)) -}}
 {{- fail "a restored cluster needs a new backup location: change backup.to" -}}
+{{- end -}}
+{{- if and .restoreFrom (not (hasPrefix "s3://" .restoreFrom)) -}}
+{{- $source := printf "%s/" (clean .restoreFrom) -}}
+{{- $isMounted := or (hasPrefix "/var/lib/etcd/" $source) (and $values.backup.claimName (hasPrefix "/backup/" $source)) -}}
+{{- range $values.extraVolumeMounts -}}
+{{- $isMounted = or $isMounted (hasPrefix (printf "%s/" (clean (toString .mountPath))) $source) -}}
+{{- end -}}
+{{- if not $isMounted }}{{ fail "recovery.restoreFrom is on no volume: set backup.claimName or extraVolumeMounts" }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* At the end of a recovery, members on their old volumes would form a quorum without the recovered member. */ -}}
+{{- $recovery := include "etcd.installedRecovery" . | fromYaml -}}
+{{- if and $recovery (not $values.recovery.enabled) -}}
+{{- $stale := list -}}
+{{- range $i := until 5 -}}
+{{- $claim := printf "data-%s-%d" (include "etcd.name" $) $i -}}
+{{- if and (ne $i (atoi $recovery.member)) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) -}}
+{{- $stale = append $stale $claim -}}
+{{- end -}}
+{{- end -}}
+{{- if $stale -}}
+{{- fail (printf "before you end the recovery, delete the claims %s. Their members would otherwise continue the old cluster, and acknowledge writes that are then lost (docs/helm.md#recover-from-a-disaster)" (join " " $stale)) -}}
 {{- end -}}
 {{- end -}}
 

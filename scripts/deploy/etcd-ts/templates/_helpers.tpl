@@ -51,6 +51,16 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ ternary "a recovering member" (printf "%v members" .Values.members) .Values.recovery.enabled }} at {{ include "etcd.peerScheme" . }}://*.{{ include "etcd.domain" . }}
 {{- end }}
 
+{{/* The data of the installed ConfigMap from recovery.yaml. Empty if there is none, and with `helm template`. */}}
+{{- define "etcd.installedRecovery" -}}
+{{ (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-recovery" (include "etcd.name" .))).data | default dict | toYaml }}
+{{- end }}
+
+{{/* The revision of the release at which the current recovery began. */}}
+{{- define "etcd.recoveryRevision" -}}
+{{ (include "etcd.installedRecovery" . | fromYaml).revision | default .Release.Revision }}
+{{- end }}
+
 {{/* The common name in the peer certificate that cert-manager issues. It may have 64 characters. */}}
 {{- define "etcd.peerCommonName" -}}
 {{ .Values.tls.peer.allowedCommonName | default (printf "etcd-peer.%s.%s" .Release.Namespace (include "etcd.name" .) | trunc 64) }}

@@ -54,6 +54,27 @@
 {{- end }}
 {{- end }}
 
+{{/*
+Runs etcdutl, unless this recovery has already restored the volume. The mark is written last, so an interrupted restore
+is repeated. etcdutl rejects a volume with any other data.
+*/}}
+{{- define "etcd.restoreCommand" -}}
+- /bin/sh
+- -ec
+- |
+  mark=/var/lib/etcd/data/member/restored
+  restore=$1
+  shift
+  if [ -f $mark ] && read -r completed <$mark && [ "$completed" = "$restore" ]; then
+    echo "already restored: $restore"
+    exit
+  fi
+  /usr/local/bin/etcdutl "$@"
+  printf '%s\n' "$restore" >$mark
+- restore
+- {{ printf "%s at release revision %s" .Values.recovery.restoreFrom (include "etcd.recoveryRevision" .) | quote }}
+{{- end }}
+
 {{- define "etcd.restoreArgs" -}}
 - snapshot
 - restore

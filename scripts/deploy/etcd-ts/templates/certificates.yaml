@@ -31,7 +31,7 @@ spec:
     - {{ $name }}-{{ . }}.{{ include "etcd.domain" $ }}
     {{- end }}
     {{- if eq $side "client" }}
-    - {{ $name }}
+    - {{ quote $name }}
     - {{ $name }}.{{ $.Release.Namespace }}
     - {{ $name }}.{{ $.Release.Namespace }}.svc
     - {{ $name }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}

@@ -5,7 +5,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ include "etcd.name" $ }}
+  name: {{ include "etcd.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "etcd.labels" $ | nindent 4 }}
@@ -33,7 +33,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ include "etcd.name" $ }}
+  name: {{ include "etcd.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "etcd.labels" $ | nindent 4 }}

@@ -3,7 +3,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "etcd.name" $ }}
+  name: {{ include "etcd.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "etcd.labels" $ | nindent 4 }}

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "etcd.name" $ }}
+  name: {{ include "etcd.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "etcd.labels" $ | nindent 4 }}

@@ -2,7 +2,7 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ include "etcd.name" . }}
+  name: {{ include "etcd.name" . | quote }}
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "etcd.labels" . | nindent 4 }}
@@ -29,13 +29,13 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge (include "etcd.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "etcd.selector" . | fromYaml) (default dict .Values.podLabels) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "etcd.name" . }}
+      serviceAccountName: {{ include "etcd.name" . | quote }}
       automountServiceAccountToken: false
       # A Service named "etcd" would add variables such as ETCD_PORT, which look like settings.
       enableServiceLinks: false
@@ -79,7 +79,8 @@ spec:
       {{- if .Values.recovery.restoreFrom }}
       initContainers:
         - name: restore
-          command: [/usr/local/bin/etcdutl]
+          command:
+            {{- include "etcd.restoreCommand" . | nindent 12 }}
           args:
             {{- include "etcd.restoreArgs" . | nindent 12 }}
           {{- include "etcd.container" . | nindent 10 }}
