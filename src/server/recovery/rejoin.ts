@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../../platform/base/index.js";
 import { GrpcClient } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
-import { ErrMemberNotFound, ErrUnhealthy } from "../../proto/errors/index.js";
+import { ErrMemberNotFound, ErrUnhealthy, ErrUserEmpty } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { ClusterMembers, PeerRpcResponse, PeerNetwork } from "../../peer/index.js";
 import { decodeMemberAddResponse, encodeMemberAddRequest, encodeMemberRemoveRequest } from "../../proto/index.js";
@@ -82,12 +82,21 @@ export async function replaceSelf(
       logger.warn("rejoining the cluster as a learner with a new member ID", ids);
       return { founders: [], joined: peers, memberId, clusterId };
     } catch (error) {
-      failures.push(`${url}: ${(error as Error).message}`);
+      failures.push(describeFailure(url, error as Error));
     } finally {
       client.close();
     }
   }
-  throw new BootstrapError(`cannot rejoin as a new member: ${failures.join("; ") || "no started voter responds"}`);
+  const reasons = failures.join("; ") || "no started voter responds";
+  const hint = previous === undefined && failures.length > 0 ? "" : "the cluster may have no quorum: ";
+  throw new BootstrapError(`cannot rejoin as a new member: ${hint}${reasons}`);
+}
+
+function describeFailure(url: string, error: Error): string {
+  // A voter without a quorum does not respond over the peer protocol, so the request falls back to the client API.
+  if (error instanceof ErrUserEmpty)
+    return `${url}: no response over the peer protocol, and the client API requires authentication`;
+  return error.message.startsWith(`${url}: `) ? error.message : `${url}: ${error.message}`;
 }
 
 /**

@@ -81,7 +81,10 @@ test("a majority without data forms no second cluster, whether or not it can rea
   assertNotBootstrapped(...lost);
 
   site.launch(survivor);
-  for (const each of waiting) await each.waitForLog("cannot rejoin as a new member");
+  for (const each of waiting) {
+    await each.waitForLog("cannot rejoin as a new member: the cluster may have no quorum");
+    assert.doesNotMatch(each.log.join("\n"), /(http:\S+: )\1/);
+  }
   assertNotBootstrapped(...lost);
 
   // The waiting members join a recovered cluster, but only once an operator has added them.
