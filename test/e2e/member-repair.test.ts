@@ -1,6 +1,6 @@
 /** Tests how a member recovers when its database or WAL is corrupted on disk. */
 import assert from "node:assert/strict";
-import { readdir, readFile, writeFile } from "node:fs/promises";
+import { readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, describe } from "node:test";
 import {
@@ -135,5 +135,30 @@ describe("a member that has lost its WAL", () => {
     assert.equal((members as JsonObject[]).length, 3);
     const hashes = await cluster.hashes(await put(member, "d", "and after that"));
     assert.equal(new Set(hashes).size, 1);
+  });
+
+  test("rejoins with --rejoin-after-loss if its WAL directory is gone, and keeps the database aside", async () => {
+    const cluster = await Cluster.start([ours, ours, ours], stableLeaderFlags);
+    started.push(cluster);
+    const [member, second] = cluster.members as [ClusterMember, ClusterMember];
+    const id = await member.id();
+    const { dataDir } = member.member!.options;
+    await member.member!.kill();
+    member.member = null;
+    await cluster.leader();
+    await rm(join(dataDir, "member", "wal"), { recursive: true });
+    const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+    const rejected = member.launch(ours, all);
+    assert.equal((await rejected.exited).code, 1);
+    assert.match(rejected.log.at(-1)!, /replace this member.*Only if the cluster has no other members/);
+    const unmounted = member.launch(ours, all, "new", ["--rejoin-after-loss", `--wal-dir=${join(dataDir, "other")}`]);
+    assert.equal((await unmounted.exited).code, 1);
+
+    await member.launch(ours, all, "new", ["--rejoin-after-loss"]).ready();
+    assert.notEqual(await member.id(), id);
+    assert.ok((await readdir(join(dataDir, "member.lost", "snap"))).includes("db"));
+    const isVoter = (): Promise<boolean> => put(member, "a", "written afterwards").then(Boolean, () => false);
+    await until(isVoter, "the new member is a voter");
+    assert.equal(new Set(await cluster.hashes(await put(second, "b", "and after that"))).size, 1);
   });
 });

@@ -16,6 +16,7 @@ import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.j
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
 import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
 import { DataDirError, LogLossError } from "../disk/data-access.js";
+import { memberPaths } from "../disk/member-paths.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { planMember } from "./join.js";
@@ -77,18 +78,20 @@ type OpenedFiles = Omit<OpenedStorage, "isNew">;
  */
 export async function openStorage(dependencies: Dependencies, hooks: StorageHooks): Promise<OpenedStorage> {
   const { config, logger } = dependencies;
-  const { held: dataDir, isNew } = await prepareDataDir(config, logger);
+  let dataDir: HeldDataDir | undefined;
   try {
-    return { ...(await (isNew ? create : reopen)(dependencies, hooks, dataDir)), isNew };
+    const { held, isNew } = await prepareDataDir(config, logger);
+    dataDir = held;
+    return { ...(await (isNew ? create : reopen)(dependencies, hooks, held)), isNew };
   } catch (error) {
-    dataDir.release();
+    dataDir?.release();
     const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
     if (!isLoss || !config.rejoinAfterLoss || configuredPeers(config).length === 0) throw withAdvice(error);
     logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
       error: error.message,
     });
-    setAside(dataDir.paths);
-    return openStorage({ ...dependencies, dataDirHeld: () => {} }, hooks);
+    setAside(memberPaths(config.dataDir, config.walDir));
+    return openStorage(dataDir === undefined ? dependencies : { ...dependencies, dataDirHeld: () => {} }, hooks);
   }
 }
 

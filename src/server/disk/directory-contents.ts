@@ -6,7 +6,7 @@ import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
 import { etcdSegments } from "../../storage/etcd-log/index.js";
 import { entriesOf, fileFormatOf, valueOf, type FileFormat } from "../../storage/snap/index.js";
 import { Wal } from "../../storage/wal/index.js";
-import { DataDirError } from "./data-access.js";
+import { DataDirError, LogLossError } from "./data-access.js";
 import type { MemberPaths } from "./member-paths.js";
 
 interface DirectoryContents {
@@ -88,12 +88,25 @@ function hasWal(directory: string): boolean {
   return Wal.exists(directory) || etcdSegments(directory).length > 0;
 }
 
-/** Throws DataDirError unless the directory has both a database and a WAL that etcd-ts can try to open. */
+/**
+ * Throws DataDirError unless the directory has both a database and a WAL that etcd-ts can try to open. The error is a
+ * LogLossError if the member has lost its WAL.
+ */
 export function checkDataDirComplete(paths: MemberPaths): void {
   const contents = contentsOf(paths);
   if (!contents.hasOwnWal && !contents.hasEtcdWal) checkWalNotMisplaced(paths);
   const problem = problemOf(paths, contents);
-  if (problem !== null) throw new DataDirError(`${problem} Nothing was changed.`);
+  if (problem === null) return;
+  throw new (hasLostWal(paths, contents) ? LogLossError : DataDirError)(`${problem} Nothing was changed.`);
+}
+
+/**
+ * Returns whether a member's WAL is gone from its data directory. A missing external WAL does not count, because its
+ * volume may only be unmounted. Neither does a database that was copied here without its pair file.
+ */
+function hasLostWal(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: DirectoryContents): boolean {
+  const isExternal = paths.isWalExternal || existsSync(paths.walDirNote);
+  return database === "lmdb" && !hasOwnWal && !hasEtcdWal && !isExternal && existsSync(paths.pairFile);
 }
 
 function problemOf(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: DirectoryContents): string | null {
@@ -118,5 +131,8 @@ function problemOf(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: Dire
     database === "bbolt" || database === "lmdb"
       ? "start a new one-member cluster from the database with --force-new-cluster"
       : "restore a snapshot with etcdutl snapshot restore";
-  return `${incomplete(dbPath, `the WAL in ${walDir}${lastWalDir}`)}, or ${fromDatabase} (docs/recovery.md).`;
+  return (
+    `${incomplete(dbPath, `the WAL in ${walDir}${lastWalDir}`)} (docs/operation.md). ` +
+    `Only if the cluster has no other members or cannot regain its quorum, ${fromDatabase} (docs/recovery.md).`
+  );
 }
