@@ -139,7 +139,8 @@ test("the init container skips only the restore that it has completed", { skip }
   const tools = join(packageRoot, "dist", "bin");
   const member = await Member.start(await optionsWithFixedIds(ourCommand(), join(dir.path, "source"), []));
   const save = [`--endpoints=127.0.0.1:${member.port}`, "snapshot", "save", join(dir.path, "a.db")];
-  await runProgram(join(tools, "etcdctl"), save).finally(() => member.kill());
+  await runProgram(join(tools, "etcdctl"), save);
+  await member.kill();
   const restore = async (file: string): Promise<ProgramResult> => {
     const find = await render(`recovery.enabled=true,recovery.restoreFrom=/var/lib/etcd/${file}`);
     const [{ command, args }] = find("StatefulSet")!.spec.template.spec.initContainers;
