@@ -12,7 +12,7 @@ const changesPerBatchMax = 50;
 const previewedBytesMax = 64 << 10;
 
 /** The first batch is empty, and means that the watch has started. */
-export async function* changes({ values, read }: Context, fields: Fields): AsyncGenerator<ChangeBatch> {
+export async function* changes({ values, read, separator }: Context, fields: Fields): AsyncGenerator<ChangeBatch> {
   const { signal } = read;
   const watcher = values.watch({ prefix: fields.string("prefix"), signal });
   let latest: WatchEvent<Uint8Array>[] = [];
@@ -31,7 +31,7 @@ export async function* changes({ values, read }: Context, fields: Fields): Async
     while (end === undefined) {
       await delay(batchIntervalMs, undefined, { signal });
       if (count === 0) continue;
-      const batch = { changes: latest.map(changeOf), skipped: count - latest.length };
+      const batch = { changes: latest.map((event) => changeOf(event, separator)), skipped: count - latest.length };
       [latest, count] = [[], 0];
       yield batch;
     }
@@ -41,10 +41,10 @@ export async function* changes({ values, read }: Context, fields: Fields): Async
   }
 }
 
-function changeOf({ key, revision, entry }: WatchEvent<Uint8Array>): Change {
+function changeOf({ key, revision, entry }: WatchEvent<Uint8Array>, separator: string): Change {
   const common = { timeMs: Date.now(), key, revision };
   if (entry === undefined) return { ...common, type: "delete", bytes: 0, preview: "" };
   const bytes = entry.value.length;
-  const preview = bytes > previewedBytesMax ? "" : new DecodedValue(entry, false).preview();
+  const preview = bytes > previewedBytesMax ? "" : new DecodedValue(entry, separator, false).preview();
   return { ...common, type: entry.version === 1 ? "create" : "update", bytes, preview };
 }

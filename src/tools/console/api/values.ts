@@ -29,7 +29,7 @@ function entryAt({ values, read }: Context, key: string, revision?: number): Pro
 export async function value(context: Context, fields: Fields): Promise<ValuePage | null> {
   const entry = await entryAt(context, fields.nonEmpty("key"), fields.optionalRevision("revision"));
   if (entry === undefined) return null;
-  const decoded = new DecodedValue(entry, fields.flag("reveal"));
+  const decoded = new DecodedValue(entry, context.separator, fields.flag("reveal"));
   const { format, note, isSecret, views } = decoded;
   const wanted = fields.has("view") ? fields.choice("view", ["yaml", "json", "text", "hex"]) : undefined;
   const view = views.find((each) => each === wanted) ?? views[0] ?? null;
@@ -41,7 +41,7 @@ export async function value(context: Context, fields: Fields): Promise<ValuePage
 export async function source(context: Context, fields: Fields): Promise<ResponseOf<"source">> {
   const entry = await entryAt(context, fields.nonEmpty("key"), fields.optionalRevision("revision"));
   if (entry === undefined) throw new RequestError("invalid", "The key does not exist.");
-  if (!fields.flag("reveal") && new DecodedValue(entry, false).isSecret)
+  if (!fields.flag("reveal") && new DecodedValue(entry, context.separator, false).isSecret)
     throw new RequestError("denied", "The value is a secret. Reveal it first.");
   return { ...sourceOf(entry.value), modRevision: entry.modRevision };
 }
@@ -72,7 +72,7 @@ export async function diff(context: Context, fields: Fields): Promise<Diff> {
     from === undefined ? undefined : entryAt(context, key, from),
     entryAt(context, key, to),
   ]);
-  const sides = entries.map((entry) => entry && new DecodedValue(entry, fields.flag("reveal")));
+  const sides = entries.map((entry) => entry && new DecodedValue(entry, context.separator, fields.flag("reveal")));
   const present = sides.filter((side) => side !== undefined);
   const isSecret = present.some((side) => side.isSecret);
   const isMasked = isSecret && !fields.flag("reveal");

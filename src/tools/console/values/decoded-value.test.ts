@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DecodedValue } from "./decoded-value.js";
 
-const decode = (value: string | Buffer, key = "k"): DecodedValue =>
-  new DecodedValue({ key, value: Buffer.from(value) }, false);
+const decode = (value: string | Buffer, key = "k", separator = "/"): DecodedValue =>
+  new DecodedValue({ key, value: Buffer.from(value) }, separator, false);
 
 /** Encodes a length-delimited field of less than 128 bytes. */
 function field(number: number, ...parts: (string | Buffer)[]): Buffer {
@@ -46,6 +46,33 @@ test("unknown types and fields are shown by number", () => {
   });
   assert.match(decode(stored("v1", "ConfigMap", field(15, "new"))).render("yaml"), /"#15": new/);
   assert.doesNotMatch(decode(stored("v1", "Secret", field(15, "hunter2"))).render("yaml"), /hunter2/);
+});
+
+test("Secrets in lists and in any YAML style are masked", () => {
+  const list = stored("v1", "SecretList", field(2, field(2, field(1, "p"), field(2, "HUNTER"))));
+  for (const bytes of [
+    "kind: List\nitems:\n- kind: Secret\n  apiVersion: v1\n  data:\n    p: HUNTER\n",
+    "kind: SecretList\nitems:\n- data:\n    p: HUNTER\n",
+    "{apiVersion: v1, kind: Secret, data: {p: HUNTER}}",
+    "  'kind' :\n    !!str Secret\n  data: {p: HUNTER}",
+    '{"kind":"SecretList","apiVersion":"v1","items":[{"data":{"p":"HUNTER"}}]}',
+    '{"manifest":"{kind: Secret, data: {p: HUNTER}}"}',
+    list,
+    list.subarray(0, -1),
+  ]) {
+    const value = decode(bytes);
+    assert.equal(value.isSecret, true, bytes.toString());
+    const shown = [value.preview(), ...value.views.map((view) => value.render(view))];
+    assert.doesNotMatch(shown.join(), new RegExp(`HUNTE|${btoa("HUNTER")}`));
+  }
+});
+
+test("a segment named secrets counts under both the separator and a slash", () => {
+  for (const key of ["app::secrets::pw", "secrets::pw", "app::secrets", "/app/secrets/pw", "app/secrets::pw"]) {
+    assert.deepEqual(decode("HUNTER", key, "::").views, [], key);
+    assert.doesNotMatch(decode('{"p":"HUNTER"}', key, "::").render("json"), /HUNTER/, key);
+  }
+  assert.equal(decode("text", "app::nosecrets::pw", "::").isSecret, false);
 });
 
 test("a reference to a Secret is not masked", () => {

@@ -15,6 +15,8 @@ const pageLinesMax = 2000;
 const hexPageBytes = 8192;
 const hexLineBytes = 16;
 const previewLength = 120;
+/** The field `kind` of a protobuf envelope, by which a value that cannot be decoded is recognized. */
+const secretKinds = ["\x12\x06Secret", "\x12\x0aSecretList"];
 
 interface Format {
   readonly name: string;
@@ -24,7 +26,7 @@ interface Format {
   readonly isSecret: boolean;
 }
 
-function formatOf(key: string, bytes: Buffer): Format {
+function formatOf(bytes: Buffer, hasSecretKey: boolean): Format {
   const head = bytes.toString("latin1", 0, 256);
   const [, provider, keyName] = /^k8s:enc:(\w+:v\d+):([ -9;-~]*):/.exec(head) ?? [];
   if (provider !== undefined) {
@@ -34,7 +36,8 @@ function formatOf(key: string, bytes: Buffer): Format {
   const isDecodable = bytes.length <= decodedBytesMax;
   if (head.startsWith(kubernetesMagic)) {
     const object = isDecodable ? decodeKubernetes(bytes) : undefined;
-    const isSecret = isSecretKey(key) || (object ? containsSecret(object.document) : head.includes("\x12\x06Secret"));
+    const isSecret =
+      hasSecretKey || (object ? containsSecret(object.document) : secretKinds.some((kind) => head.includes(kind)));
     if (object !== undefined) return { ...object, views: ["yaml", "json", "hex"], isSecret };
     const note = `This Kubernetes object is ${isDecodable ? "malformed" : "too large to decode"}.`;
     return { name: "Binary", views: ["hex", "text"], note, isSecret };
@@ -42,12 +45,12 @@ function formatOf(key: string, bytes: Buffer): Format {
   const text = plainTextOf(bytes);
   const document = text !== null && isDecodable ? parseJson(text) : undefined;
   if (document === undefined) {
-    const isSecret = isSecretKey(key) || declaresSecret(text ?? bytes.toString("latin1"));
+    const isSecret = hasSecretKey || declaresSecret(text ?? bytes.toString("latin1"));
     return text === null
       ? { name: "Binary", views: ["hex", "text"], isSecret }
       : { name: "Text", views: ["text", "hex"], isSecret };
   }
-  const isSecret = isSecretKey(key) || containsSecret(document);
+  const isSecret = hasSecretKey || containsSecret(document);
   const { apiVersion, kind } = isObject(document) ? document : {};
   return typeof apiVersion === "string" && typeof kind === "string"
     ? { name: `${apiVersion} ${kind}`, views: ["yaml", "json", "text", "hex"], document, isSecret }
@@ -63,15 +66,20 @@ export class DecodedValue {
   readonly #bytes: Buffer;
   readonly #document: Document;
 
-  constructor({ key, value }: { readonly key: string; readonly value: Uint8Array }, isRevealed: boolean) {
+  constructor(
+    { key, value }: { readonly key: string; readonly value: Uint8Array },
+    separator: string,
+    isRevealed: boolean,
+  ) {
+    const hasSecretKey = isSecretKey(key, separator);
     this.#bytes = bufferOf(value);
-    const { name, note = null, isSecret, views, document = null } = formatOf(key, this.#bytes);
+    const { name, note = null, isSecret, views, document = null } = formatOf(this.#bytes, hasSecretKey);
     const isMasked = isSecret && !isRevealed;
     this.format = name.slice(0, previewLength);
     this.note = note;
     this.isSecret = isSecret;
     this.views = isMasked ? views.filter((view) => view === "yaml" || view === "json") : views;
-    this.#document = isMasked ? masked(key, document) : document;
+    this.#document = isMasked ? masked(document, hasSecretKey) : document;
   }
 
   /** Returns a short description, which has no contents of a secret. */

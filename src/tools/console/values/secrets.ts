@@ -6,20 +6,25 @@ import { isObject, type Document } from "./document.js";
 
 const mask = "••••••••";
 
-/** Kubernetes stores Secrets under PREFIX/secrets/. */
-export const isSecretKey = (key: string): boolean => /(?:^|\/)secrets\//.test(key);
+/** Kubernetes stores Secrets under PREFIX/secrets/, so "/" delimits a segment whatever the separator is. */
+export function isSecretKey(key: string, separator: string): boolean {
+  return [key, key.replaceAll(separator, "/")].some((path) => path.split("/").includes("secrets"));
+}
 
-/** Returns whether text, such as a YAML manifest or a string with JSON in it, declares a Secret. */
+/**
+ * Returns whether text, such as a YAML manifest or a string with JSON in it, names the kind Secret or SecretList at any
+ * depth. The text is not parsed, so a mere reference to a Secret counts too.
+ */
 export function declaresSecret(text: string): boolean {
-  return /(?:^|\n)["']?kind["']?: *["']?Secret\b|"kind"\s*:\s*"Secret"/.test(text);
+  return /kind[\\"']*\s*:\s*(?:[!&][!\w-]*\s+|[|>][-+]?\s+){0,3}[\\"']*Secret(?:List)?\b/.test(text);
 }
 
 function isSecretObject(document: Document): boolean {
   // A reference to a Secret has the same kind, but no contents.
   return (
     isObject(document) &&
-    document["kind"] === "Secret" &&
-    Object.keys(document).some((name) => /^(?:data|stringData|metadata|#\d+)$/.test(name))
+    (document["kind"] === "Secret" || document["kind"] === "SecretList") &&
+    Object.keys(document).some((name) => /^(?:data|stringData|items|metadata|#\d+)$/.test(name))
   );
 }
 
@@ -53,6 +58,6 @@ function maskSecretsIn(document: Document): Document {
 }
 
 /** Masks the Secrets in a document or, if only its key marks it as a secret, all of its values. */
-export function masked(key: string, document: Document): Document {
-  return isSecretKey(key) && !isSecretObject(document) ? maskAll(document) : maskSecretsIn(document);
+export function masked(document: Document, hasSecretKey: boolean): Document {
+  return hasSecretKey && !isSecretObject(document) ? maskAll(document) : maskSecretsIn(document);
 }
