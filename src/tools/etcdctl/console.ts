@@ -48,7 +48,10 @@ export const consoleCommand = command({
     const [cert, key] = [readPem(flags["listen-cert"]), readPem(flags["listen-key"])];
     if ((cert === undefined) !== (key === undefined)) reject("--listen-cert and --listen-key must be given together");
     const listen = addressOf(flags.listen);
+    const badHost = flags["allowed-hosts"].find((host) => !/^(?:[\w.-]+|\[[\da-f:.]+\])(?::\d{1,5})?$/i.test(host));
+    if (badHost !== undefined) reject(`--allowed-hosts must be host:port, without a scheme or path, not "${badHost}"`);
     const session = await Session.of(invocation);
+    if (session.flags["command-timeout"] <= 0) reject("--command-timeout must be positive");
     const { startConsole } = await import("../console/index.js");
     const running = await startConsole({
       client: { endpoints: session.endpoints, ...session.security },

@@ -153,6 +153,53 @@ test("create, edit, delete and revert show conflicts, on a real etcd", async (t)
   assert.equal(await client.count(), 0);
 });
 
+test("a key's page is clear about revisions, drafts and failed writes", async (t) => {
+  const cluster = await startCluster(t);
+  const { client } = cluster;
+  await client.put("config", "first");
+  const { modRevision } = (await client.get("config"))!;
+  await client.put("other", "");
+  await client.put("config", "second");
+  await client.put("app::secrets::pw", "HUNTER");
+  const running = await RunningConsole.start(t, cluster.env, [
+    "--allow-writes",
+    "--separator=::",
+    "--command-timeout=3s",
+  ]);
+  const page = await openPage(t, running.link);
+  await see(page, "Leader");
+  await show(page, "keys?key=app::secrets::pw");
+  await see(page, "This value is masked");
+  await show(page, "keys?key=config&revision=abc");
+  await see(page, 'must be a positive integer, not "abc"');
+
+  await show(page, `keys?key=config&tab=history&change=${modRevision}`);
+  await press(page, "Revert to this…");
+  await see(page, `This writes the value of revision ${modRevision} as`);
+  await press(page, "Cancel");
+
+  await show(page, "keys?key=config");
+  for (const text of ["second", "Value as of", "Counts as of"]) await see(page, text);
+  await client.put("config", "third");
+  await press(page, "Refresh value");
+  await see(page, "third");
+  await checkView(page, "snapshot");
+
+  await press(page, "Edit");
+  await page.locator("textarea").fill("draft");
+  for (let i = 0; i < 3; i++) await page.keyboard.press("Escape");
+  await see(page, "Your changes are not saved.");
+  assert.equal(await page.locator("textarea").inputValue(), "draft");
+  await cluster.pause();
+  // Unlike a save, a delete reads nothing first, so it is sent.
+  await assert.rejects(running.call("delete", { key: "other", expected: 1 }), /outcome-unknown/);
+  await press(page, "Save");
+  await see(page, "The write was not sent");
+  await running.stop();
+  await press(page, "Save");
+  await see(page, "The write may or may not have been applied.");
+});
+
 test("a lost quorum, an unreachable cluster and a stopped console are each explained", async (t) => {
   const cluster = await startCluster(t, { members: 3, seed: { greeting: "hello" } });
   const flags = ["--command-timeout=2s"];

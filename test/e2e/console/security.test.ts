@@ -131,6 +131,8 @@ test("invalid flags are rejected, including a public address without TLS", async
     ["--listen=2390", /must be host:port/],
     [`--listen=${new URL(origin).host}`, /address already in use/],
     [`--listen-cert=${etcdctl}`, /must be given together/],
+    ["--command-timeout=0", /--command-timeout must be positive/],
+    ["--allowed-hosts=http://localhost:9", /--allowed-hosts must be host:port/],
     ["--separator=", /must not be empty/],
   ] as const;
   for (const [flag, message] of cases) await assert.rejects(RunningConsole.start(t, env, [flag]), message);

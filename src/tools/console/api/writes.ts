@@ -1,6 +1,6 @@
 /** The calls that change the cluster. Each write is conditional on the state that the user saw. */
 import { keyToBytes } from "../../../client/library/keys.js";
-import { OutcomeUnknownError, type Transaction } from "../../../client/library/index.js";
+import { OutcomeUnknownError, UnavailableError, type Transaction } from "../../../client/library/index.js";
 import { prefixEnd } from "../../../platform/base/index.js";
 import {
   CompareResult,
@@ -28,23 +28,31 @@ async function compareAndSwap(
   return { ok: result.ok, revision: result.ok ? result.revision : (result.entries[0]?.modRevision ?? 0) };
 }
 
+/** Reports the failure of a read that precedes a write. A write that times out has an unknown outcome instead. */
+function rethrowUnsent(error: unknown): never {
+  if (!(error instanceof UnavailableError)) throw error;
+  throw new RequestError("unavailable", `The write was not sent, so nothing was changed: ${failureOf(error).message}`);
+}
+
 /** Keeps the key's lease. A change of the lease also changes the revision, so the condition covers it. */
 export async function put(context: Context, fields: Fields): Promise<WriteResult> {
   const encoding = fields.choice("encoding", ["text", "crlf", "hex"]);
   const value = bytesOfSource({ encoding, content: fields.string("content") });
   if (value instanceof Error) throw new RequestError("invalid", value.message);
-  const current = await context.values.get(fields.nonEmpty("key"), context.read);
+  const current = await context.values.get(fields.nonEmpty("key"), context.read).catch(rethrowUnsent);
   return compareAndSwap(context, fields, (transaction, key) => transaction.put(key, value, { lease: current?.lease }));
 }
 
 /** Writes an old value again. A deleted key returns with its old lease, if that still exists. */
 export async function revert(context: Context, fields: Fields): Promise<WriteResult> {
   const { etcd, values, read } = context;
-  const old = await values.get(fields.nonEmpty("key"), { ...read, revision: fields.integer("revision", 1) });
+  const old = await values
+    .get(fields.nonEmpty("key"), { ...read, revision: fields.integer("revision", 1) })
+    .catch(rethrowUnsent);
   if (old === undefined) throw new RequestError("invalid", "The key did not exist at that revision.");
-  const current = await values.get(old.key, read);
+  const current = await values.get(old.key, read).catch(rethrowUnsent);
   let { lease } = current ?? old;
-  if (current === undefined && lease !== undefined) lease = (await etcd.leases.get(lease))?.id;
+  if (current === undefined && lease !== undefined) lease = (await etcd.leases.get(lease).catch(rethrowUnsent))?.id;
   return compareAndSwap(context, fields, (transaction, key) => transaction.put(key, old.value, { lease }));
 }
 

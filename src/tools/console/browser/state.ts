@@ -18,6 +18,8 @@ export const useShared = (): Shared => useContext(SharedState)!;
 export interface Loaded<Data> {
   /** The last result. It is kept during a reload of the same request, and after that fails. */
   readonly data: Data | undefined;
+  /** When `data` arrived. Undefined after a failure. */
+  readonly timeMs: number | undefined;
   readonly error: CallError | undefined;
   retry(): void;
 }
@@ -31,7 +33,12 @@ export function useCall<Name extends keyof Calls>(
   const id = name + JSON.stringify(request);
   const generation = useContext(SharedState)?.generation;
   const [attempt, setAttempt] = useState(0);
-  const [result, setResult] = useState<{ id: string; data?: ResponseOf<Name> | undefined; error?: CallError }>();
+  const [result, setResult] = useState<{
+    id: string;
+    data?: ResponseOf<Name> | undefined;
+    timeMs?: number;
+    error?: CallError;
+  }>();
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
@@ -39,7 +46,7 @@ export function useCall<Name extends keyof Calls>(
     const load = async (): Promise<void> => {
       try {
         const data = await call(name, request, signal);
-        if (!signal.aborted) setResult({ id, data });
+        if (!signal.aborted) setResult({ id, data, timeMs: Date.now() });
       } catch (error) {
         if (!signal.aborted)
           setResult((last) => ({ id, data: last?.id === id ? last.data : undefined, error: callErrorOf(error) }));
@@ -61,7 +68,7 @@ export function useCall<Name extends keyof Calls>(
     setResult(undefined);
     setAttempt(attempt + 1);
   };
-  return { data: current?.data, error: current?.error, retry };
+  return { data: current?.data, timeMs: current?.timeMs, error: current?.error, retry };
 }
 
 export interface Action {

@@ -115,7 +115,8 @@ function Change({ name, version: { version, modRevision }, readableAt, isOldestK
       {isReverting && (
         <RevertDialog
           name={name}
-          revision={readableAt!}
+          modRevision={modRevision}
+          readableAt={readableAt!}
           reveal={secrecy.isRevealed}
           onClose={() => setReverting(false)}
         />

@@ -11,6 +11,7 @@ import { Badge, Empty, ErrorNotice, Facts, Loader, Notice, Tabs } from "../ui/pa
 import { Heading } from "./heading.js";
 import { HistoryTab } from "./history.js";
 import { RevealButton, type Secrecy } from "./reveal.js";
+import { Snapshot } from "./snapshot.js";
 import { DeleteDialog, EditDialog } from "./write-dialogs.js";
 
 const viewTitles = { yaml: "YAML", json: "JSON", text: "Text", hex: "Hex" };
@@ -35,10 +36,22 @@ export function KeyPanel({ name, parameters }: { name: string; parameters: Param
     { title: "Value", link: linkTo("keys", { key: name, revision }), isCurrent: !isHistory },
     { title: "History", link: linkTo("keys", { key: name, tab: "history", revision }), isCurrent: isHistory },
   ];
+  const invalid = ["revision", "change"].find((each) => each in parameters && numberIn(parameters, each) === undefined);
+  if (invalid !== undefined)
+    return (
+      <>
+        <Heading name={name}>{null}</Heading>
+        <Notice tone="bad" title="The address is invalid.">
+          <code>{invalid}</code> must be a positive integer, not "{parameters[invalid]}".{" "}
+          <a href={linkTo("keys", { key: name })}>Show the key's current state</a>
+        </Notice>
+      </>
+    );
   const isMasked = current?.isSecret === true && !isRevealed;
   return (
     <>
       <Heading name={name}>
+        {revision === undefined && <Snapshot subject="Value" timeMs={loaded.timeMs} />}
         {allowWrites && current && (
           <>
             <button

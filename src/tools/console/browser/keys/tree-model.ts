@@ -22,6 +22,8 @@ export type Row = { readonly parent: string; readonly level: number } & (
 
 export class TreeModel {
   rows: readonly Row[] = [];
+  /** When the top level was last read. Deeper levels are read with it, or later. */
+  timeMs: number | undefined;
   readonly #branches = new Map<string, Branch>();
   readonly #onChange: () => void;
 
@@ -57,6 +59,7 @@ export class TreeModel {
     Object.assign(branch, { isLoading: true, error: undefined });
     try {
       const page = await call("children", { prefix, start: branch.next });
+      if (prefix === "" && branch.next === undefined) this.timeMs = Date.now();
       const wasEmpty = branch.children.length === 0;
       const kept = branch.next === undefined ? [] : branch.children;
       // A group that a time limit cut short continues on the next page.

@@ -6,6 +6,7 @@ import { linkToChild, navigate } from "../route.js";
 import { useShared } from "../state.js";
 import { Icon } from "../ui/icon.js";
 import { errorTitles } from "../ui/parts.js";
+import { Snapshot } from "./snapshot.js";
 import { TreeModel, type Row } from "./tree-model.js";
 
 /** Must match the height of .tree-row. */
@@ -85,37 +86,41 @@ export function Tree({ selected }: { selected: Pick<Child, "name" | "isGroup"> }
   });
 
   return (
-    <div
-      ref={element}
-      class="tree"
-      role="tree"
-      aria-label="Keys"
-      tabIndex={0}
-      aria-activedescendant={active >= first && active < first + shown.length ? `row-${active}` : undefined}
-      onScroll={(event) => setScrollTop(event.currentTarget.scrollTop)}
-      onKeyDown={onKeyDown}
-    >
-      <div style={{ height: `${rows.length * rowHeight}px`, paddingTop: `${first * rowHeight}px` }}>
-        {shown.map((row, i) => (
-          <div
-            key={first + i}
-            id={`row-${first + i}`}
-            class={first + i === active ? "tree-row active" : "tree-row"}
-            role="treeitem"
-            aria-level={row.level}
-            aria-selected={first + i === selectedAt}
-            aria-expanded={row.kind === "child" && row.child.isGroup ? row.isExpanded : undefined}
-            style={{ paddingLeft: `${(row.level - 1) * indentWidth + 4}px` }}
-            onClick={(event) => {
-              setCursor(first + i);
-              (event.target instanceof Element && event.target.closest(".twisty") ? toggle : open)(row);
-            }}
-          >
-            <RowContent row={row} />
-          </div>
-        ))}
+    <>
+      {" "}
+      <div
+        ref={element}
+        class="tree"
+        role="tree"
+        aria-label="Keys"
+        tabIndex={0}
+        aria-activedescendant={active >= first && active < first + shown.length ? `row-${active}` : undefined}
+        onScroll={(event) => setScrollTop(event.currentTarget.scrollTop)}
+        onKeyDown={onKeyDown}
+      >
+        <div style={{ height: `${rows.length * rowHeight}px`, paddingTop: `${first * rowHeight}px` }}>
+          {shown.map((row, i) => (
+            <div
+              key={first + i}
+              id={`row-${first + i}`}
+              class={first + i === active ? "tree-row active" : "tree-row"}
+              role="treeitem"
+              aria-level={row.level}
+              aria-selected={first + i === selectedAt}
+              aria-expanded={row.kind === "child" && row.child.isGroup ? row.isExpanded : undefined}
+              style={{ paddingLeft: `${(row.level - 1) * indentWidth + 4}px` }}
+              onClick={(event) => {
+                setCursor(first + i);
+                (event.target instanceof Element && event.target.closest(".twisty") ? toggle : open)(row);
+              }}
+            >
+              <RowContent row={row} />
+            </div>
+          ))}
+        </div>
       </div>
-    </div>
+      <Snapshot subject="Counts" timeMs={model.timeMs} />
+    </>
   );
 }
 

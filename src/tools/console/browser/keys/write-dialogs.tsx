@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Source, WriteResult } from "../../protocol.js";
-import { call } from "../api.js";
+import { call, CallError } from "../api.js";
 import { keyText, numberText } from "../format.js";
 import { linkTo, navigate } from "../route.js";
 import { useAction, useCall, useShared } from "../state.js";
@@ -26,6 +26,7 @@ interface WriteProps extends KeyProps {
   write: (expected: number) => Promise<WriteResult>;
   /** Returns the address to show after the write. */
   linkAfter?: (revision: number) => string;
+  hasDraft?: boolean;
   children: ComponentChildren;
 }
 
@@ -38,13 +39,30 @@ function Difference({ name, from, to, reveal }: { name: string; from: number; to
   );
 }
 
-function WriteDialog({ title, verb, name, reveal, expected, write, linkAfter, onClose, children }: WriteProps) {
+/** Without a response from the console, the page cannot know whether the write reached the cluster. */
+function rethrowWriteError(error: unknown): never {
+  if (error instanceof CallError) throw error;
+  throw new CallError("outcome-unknown", "The console did not respond. Check that etcdctl console is still running.");
+}
+
+function WriteDialog({
+  title,
+  verb,
+  name,
+  reveal,
+  expected,
+  write,
+  linkAfter,
+  hasDraft = false,
+  onClose,
+  children,
+}: WriteProps) {
   const { refresh } = useShared();
   const action = useAction();
   const [found, setFound] = useState<{ name: string; revision: number }>();
   const conflict = found?.name === name ? found.revision : undefined;
   const submit = async (): Promise<void> => {
-    const { ok, revision } = await write(conflict ?? expected!);
+    const { ok, revision } = await write(conflict ?? expected!).catch(rethrowWriteError);
     if (!ok) return setFound({ name, revision });
     onClose();
     navigate(linkAfter?.(revision) ?? linkTo("keys", { key: name }));
@@ -58,7 +76,13 @@ function WriteDialog({ title, verb, name, reveal, expected, write, linkAfter, on
     body: expected === undefined ? undefined : submit,
   };
   return (
-    <Dialog title={title} onClose={onClose} confirm={confirm} isWide={verb !== "Delete" || conflict !== undefined}>
+    <Dialog
+      title={title}
+      onClose={onClose}
+      confirm={confirm}
+      hasDraft={hasDraft}
+      isWide={verb !== "Delete" || conflict !== undefined}
+    >
       {children}
       {conflict !== undefined && (
         <Notice tone="bad" title="Conflict: nothing was changed.">
@@ -100,6 +124,7 @@ export function CreateDialog({ name: prefix, onClose }: Omit<KeyProps, "reveal">
       name={name}
       reveal={false}
       expected={0}
+      hasDraft={name !== prefix || source.content !== ""}
       write={(expected) => call("put", { key: name, expected, ...source })}
       onClose={onClose}
     >
@@ -129,8 +154,10 @@ export function CreateDialog({ name: prefix, onClose }: Omit<KeyProps, "reveal">
 export function EditDialog({ name, reveal, onClose }: KeyProps) {
   // Loaded once, so that a refresh replaces neither the draft nor the revision that it is based on.
   const loading = useAction();
-  const [draft, setDraft] = useState<Source & { modRevision: number }>();
-  useEffect(() => loading.run(async () => setDraft(await call("source", { key: name, reveal }))), []);
+  const [original, setOriginal] = useState<Source & { modRevision: number }>();
+  const [edited, setEdited] = useState<Source>();
+  const draft = edited ?? original;
+  useEffect(() => loading.run(async () => setOriginal(await call("source", { key: name, reveal }))), []);
   const write = (expected: number): Promise<WriteResult> =>
     call("put", { key: name, expected, encoding: draft!.encoding, content: draft!.content });
   return (
@@ -139,7 +166,8 @@ export function EditDialog({ name, reveal, onClose }: KeyProps) {
       verb="Save"
       name={name}
       reveal={reveal}
-      expected={draft?.modRevision}
+      expected={original?.modRevision}
+      hasDraft={draft?.content !== original?.content}
       write={write}
       onClose={onClose}
     >
@@ -151,7 +179,7 @@ export function EditDialog({ name, reveal, onClose }: KeyProps) {
           Kubernetes wrote this value, and cannot read it if an edit makes it invalid. Prefer <code>kubectl edit</code>.
         </Notice>
       )}
-      {draft && <Editor source={draft} onChange={(source) => setDraft({ ...draft, ...source })} />}
+      {draft && <Editor source={draft} onChange={setEdited} />}
     </WriteDialog>
   );
 }
@@ -174,7 +202,14 @@ export function DeleteDialog({ expected, ...props }: KeyProps & { expected: numb
   );
 }
 
-export function RevertDialog({ revision, ...props }: KeyProps & { revision: number }) {
+interface RevertProps extends KeyProps {
+  /** The revision that wrote the version, which may have been compacted. */
+  modRevision: number;
+  /** A revision at which the version can be read. */
+  readableAt: number;
+}
+
+export function RevertDialog({ modRevision, readableAt, ...props }: RevertProps) {
   const { name: key, reveal } = props;
   const loading = useAction();
   const [expected, setExpected] = useState<number>();
@@ -185,16 +220,16 @@ export function RevertDialog({ revision, ...props }: KeyProps & { revision: numb
       title="Revert value"
       verb="Revert"
       expected={expected}
-      write={(at) => call("revert", { key, expected: at, revision })}
+      write={(at) => call("revert", { key, expected: at, revision: readableAt })}
     >
       <p>
-        This writes the value of revision {numberText(revision)} as a new version.{" "}
+        This writes the value of revision {numberText(modRevision)} as a new version.{" "}
         {expected === 0
           ? "The deleted key returns with its old lease, or without one if that has ended."
           : "The key keeps its current lease."}
       </p>
       <ErrorNotice error={loading.error} />
-      {expected !== undefined && <Difference name={key} from={expected} to={revision} reveal={reveal} />}
+      {expected !== undefined && <Difference name={key} from={expected} to={readableAt} reveal={reveal} />}
     </WriteDialog>
   );
 }

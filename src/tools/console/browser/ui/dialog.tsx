@@ -1,9 +1,9 @@
 /** A modal dialog. The browser's own element traps the focus, and closes on Escape. */
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Action } from "../state.js";
 import { IconButton } from "./icon.js";
-import { ErrorNotice } from "./parts.js";
+import { ErrorNotice, Notice } from "./parts.js";
 
 interface Confirmation {
   readonly label: string;
@@ -18,16 +18,29 @@ interface DialogProps {
   onClose: () => void;
   confirm?: Confirmation;
   isWide?: boolean;
+  /** Whether closing would discard input, in which case Escape does not close the dialog. */
+  hasDraft?: boolean;
   children: ComponentChildren;
 }
 
-export function Dialog({ title, onClose, confirm, isWide = false, children }: DialogProps) {
+export function Dialog({ title, onClose, confirm, isWide = false, hasDraft = false, children }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const dialog = element.current!;
     dialog.showModal();
     return () => dialog.close();
   }, []);
+  const [wasEscaped, setEscaped] = useState(false);
+  useLayoutEffect(() => {
+    // Browsers let a page prevent the dialog's own cancel event only once in a row.
+    const keepOpen = (event: KeyboardEvent): void => {
+      if (!hasDraft || event.key !== "Escape") return;
+      event.preventDefault();
+      setEscaped(true);
+    };
+    addEventListener("keydown", keepOpen, true);
+    return () => removeEventListener("keydown", keepOpen, true);
+  }, [hasDraft]);
   const submit = (event: Event): void => {
     event.preventDefault();
     if (confirm?.body !== undefined) confirm.action.run(confirm.body);
@@ -40,6 +53,11 @@ export function Dialog({ title, onClose, confirm, isWide = false, children }: Di
           <IconButton icon="close" label="Close" onClick={onClose} />
         </div>
         {children}
+        {hasDraft && wasEscaped && (
+          <Notice tone="bad" title="Your changes are not saved.">
+            To discard them, choose Cancel.
+          </Notice>
+        )}
         {confirm && (
           <>
             <ErrorNotice error={confirm.action.error} />
