@@ -1,5 +1,5 @@
 /** Doctor's read-only requests to one endpoint. None of them throws, and each has a time limit. */
-import { clientText, EtcdClient, fetchText, type EtcdClientOptions } from "../../client/index.js";
+import { clientText, DeadlineError, EtcdClient, fetchText, type EtcdClientOptions } from "../../client/index.js";
 import { ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeHashKVResponse,
@@ -35,6 +35,9 @@ export function urlOf(endpoint: string, { tls }: Pick<EtcdClientOptions, "tls">)
   if (/^(?:https?:\/\/|unixs?:)/.test(endpoint)) return endpoint.replace(/\/$/, "");
   return `${tls === undefined ? "http" : "https"}://${endpoint}`;
 }
+
+/** Interval at which a probe that is still connecting checks whether its attempts are being refused. */
+const refusalCheckMs = 500;
 
 export class MemberProbe {
   readonly url: string;
@@ -98,7 +101,22 @@ export class MemberProbe {
   }
 
   /** The client authenticates when a call requires it, so that calls that need no user work without a quorum. */
-  #call(method: string, request: Uint8Array): Promise<Uint8Array> {
-    return this.client.call(`/etcdserverpb.${method}`, request, { deadline: performance.now() + this.#timeoutMs });
+  async #call(method: string, request: Uint8Array): Promise<Uint8Array> {
+    const deadline = performance.now() + this.#timeoutMs;
+    await this.#connect(deadline);
+    return this.client.call(`/etcdserverpb.${method}`, request, { deadline });
+  }
+
+  /** A silent member gets the whole timeout, which may be long. One that refuses connections does not need it. */
+  async #connect(deadline: number): Promise<void> {
+    for (;;) {
+      const checkAt = Math.min(deadline, performance.now() + refusalCheckMs);
+      try {
+        return await this.client.connect({ deadline: checkAt });
+      } catch (error) {
+        const isPending = error instanceof DeadlineError && !error.dialError.endsWith("connection refused");
+        if (!isPending || checkAt === deadline) throw error;
+      }
+    }
   }
 }
