@@ -90,7 +90,7 @@ async function secureOptions(tls: TlsOptions): Promise<ConnectionOptions> {
   try {
     (await import("node:tls")).createSecureContext(options);
   } catch (cause) {
-    throw new TypeError(`tls.cert and tls.key must be a certificate and its key: ${(cause as Error).message}`, {
+    throw new TypeError(`tls.cert and tls.key must be a certificate and its key`, {
       cause,
     });
   }

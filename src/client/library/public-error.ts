@@ -18,10 +18,11 @@ const unavailableCodes: readonly number[] = [GrpcCode.Unavailable, GrpcCode.Dead
 export function publicError(error: unknown, { isWrite, isClosed, signal }: Circumstances): unknown {
   if (!(error instanceof status.EtcdError)) return error;
   const code = status.grpcCodeNames[error.code] ?? "Unknown";
+  const reason = error instanceof DeadlineError ? timeoutText(error) : error.message;
   const interruption: unknown =
     signal?.aborted === true ? signal.reason : isClosed ? new ClosedError("client") : undefined;
   if (isWrite && isOutcomeUnknown(error)) {
-    const message = `the write may or may not have been applied: ${error.message}`;
+    const message = `the write may or may not have been applied: ${reason}`;
     return new OutcomeUnknownError(code, message, interruption === undefined ? {} : { cause: interruption });
   }
   if (interruption !== undefined) return interruption;
@@ -30,7 +31,7 @@ export function publicError(error: unknown, { isWrite, isClosed, signal }: Circu
   if (is(status.ErrLeaseNotFound)) return new SessionLostError(error.message);
   if (authCodes.includes(error.code) || is(...authErrors)) return new AuthError(code, error.message);
   if (unavailableCodes.includes(error.code) || isMisdirected(error) || is(status.ErrTooManyRequests))
-    return new UnavailableError(code, error instanceof DeadlineError ? timeoutText(error) : error.message);
+    return new UnavailableError(code, reason);
   return new EtcdError(code, error.message);
 }
 

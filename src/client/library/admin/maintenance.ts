@@ -56,7 +56,8 @@ export class MaintenanceCalls implements Maintenance {
     options: CallOptions & { readonly physical?: boolean | undefined } = {},
   ): Promise<void> {
     const request = { revision: checkInteger("revision", revision ?? 0, 1), physical: options.physical };
-    await this.#rpc.call(compact, request, "write", options);
+    const timeoutMs = options.timeoutMs ?? (options.physical === true ? Infinity : undefined);
+    await this.#rpc.call(compact, request, "write", { signal: options.signal, timeoutMs });
   }
 
   async defragment(endpoint: string, options: CallOptions = {}): Promise<void> {

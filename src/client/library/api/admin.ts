@@ -45,7 +45,7 @@ export interface Member {
 /** Methods with an `endpoint` open a separate connection to that member, with the client's credentials. */
 export interface Maintenance {
   status(endpoint: string, options?: CallOptions): Promise<MemberStatus>;
-  /** Discards the history before `revision`. With `physical`, waits until the member has deleted it. */
+  /** Discards the history before `revision`. With `physical`, waits until it is deleted, by default without a timeout. */
   compact(revision: number, options?: CallOptions & { readonly physical?: boolean | undefined }): Promise<void>;
   /** Has no timeout by default. */
   defragment(endpoint: string, options?: CallOptions): Promise<void>;
