@@ -14,18 +14,16 @@ import type { PinnedCursor, PinnedRead, PinnedReader } from "./pinned-reader.js"
 import type { CopyPace } from "./rebuild.js";
 import { RevisionKeyReader } from "./revision-key.js";
 
+/** Maximum memory of a write transaction of the copy. */
+const transactionBytesMax = 2 << 20;
 /**
- * Each write transaction of the copy delays the WAL's fsync in proportion to its size. After one, the copy pauses for
- * `pauseFactor` times its duration. `growthShare` is the part of the initial size that concurrent writes may add before
- * throttling is disabled.
+ * A write transaction delays the WAL's fsync in proportion to its size, which `entryBytesMax` limits further. After one,
+ * the copy pauses for `pauseFactor` times its duration. `growthShare` is the part of the initial size that concurrent
+ * writes may add before throttling is disabled.
  */
 const paces = {
-  normal: { transactionBytes: 2 << 20, pauseFactor: 2, growthShare: 0 },
-  gentle: {
-    transactionBytes: 512 << 10,
-    pauseFactor: 6,
-    growthShare: 0.5,
-  },
+  normal: { entryBytesMax: Infinity, pauseFactor: 2, growthShare: 0 },
+  gentle: { entryBytesMax: 128 << 10, pauseFactor: 10, growthShare: 0.5 },
 } as const;
 const pauseMsMax = 100;
 /** Bytes copied per read transaction. */
@@ -70,6 +68,8 @@ export class EnvironmentCopy {
   #lastLength = 0;
   readonly #revision = new RevisionKeyReader();
   #isThrottled = true;
+  /** Stored size of the entries in the current write transaction. */
+  #unflushedBytes = 0;
 
   constructor(options: EnvironmentCopyOptions) {
     this.#options = options;
@@ -147,15 +147,17 @@ export class EnvironmentCopy {
   /** Adds an entry. Usually this only buffers it and returns undefined; otherwise the caller must await the promise. */
   #put(bucket: Bucket, cursor: PinnedCursor, count: number): Promise<void> | undefined {
     const { into, maybeYield, pace } = this.#options;
-    const { transactionBytes } = paces[this.#isThrottled ? pace : "normal"];
+    const { entryBytesMax } = paces[this.#isThrottled ? pace : "normal"];
     into.put(bucket, cursor.key, cursor.value, true);
-    if (into.bytes >= transactionBytes) return this.#flush();
+    this.#unflushedBytes += cursor.keyLength + cursor.storedLength;
+    if (into.bytes >= transactionBytesMax || this.#unflushedBytes >= entryBytesMax) return this.#flush();
     return count % recordsPerYieldCheck === 0 ? maybeYield() : undefined;
   }
 
   async #flush(): Promise<void> {
     const { into, pace, pause } = this.#options;
     const startMs = performance.now();
+    this.#unflushedBytes = 0;
     await into.flush();
     if (this.#isThrottled) await pause(Math.min(pauseMsMax, (performance.now() - startMs) * paces[pace].pauseFactor));
   }

@@ -15,8 +15,11 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Number of bytes by which a file is truncated in one step.
-const FILE_STEP_BYTES: u64 = 32 << 20;
+/// A file up to this size is freed all at once.
+const SMALL_FILE_BYTES: u64 = 32 << 20;
+/// Number of bytes by which a file is truncated in one step. On a file system mounted with `discard`, a WAL fsync can
+/// wait about 0.5 ms for each mebibyte.
+const FILE_STEP_BYTES: u64 = 2 << 20;
 /// After each step, pause for this many times as long as the step took.
 const PAUSE_FACTOR: u32 = 2;
 /// Number of bytes of a mapping to release in one step, which takes about 0.3 ms.
@@ -35,7 +38,7 @@ impl DeferredDeletion {
     /// Returns `None` if the file cannot be opened, or is small enough to delete directly.
     #[must_use]
     pub fn open(path: &Path) -> Option<DeferredDeletion> {
-        if fs::metadata(path).ok()?.len() <= FILE_STEP_BYTES {
+        if fs::metadata(path).ok()?.len() <= SMALL_FILE_BYTES {
             return None;
         }
         let file = OpenOptions::new().write(true).open(path);
@@ -204,7 +207,7 @@ mod tests {
     use std::os::unix::fs::FileExt;
     use std::path::PathBuf;
 
-    const LENGTH: u64 = 3 * FILE_STEP_BYTES;
+    const LENGTH: u64 = 3 * SMALL_FILE_BYTES;
 
     /// Creates a large file whose last byte is 7.
     fn create_large_file(name: &str) -> (PathBuf, File) {
