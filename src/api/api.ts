@@ -228,8 +228,12 @@ class ClientApi implements Api {
   }
 
   #onHttpListening(): void {
-    this.#sockets.clients.ready();
-    if (this.#hasMetricsListeners) this.#sockets.metrics.ready();
+    const { clients, metrics } = this.#sockets;
+    for (const socket of this.#hasMetricsListeners ? [clients, metrics] : [clients]) {
+      // A thread that was told to close while it was starting may already have removed its socket file.
+      if (this.#isClosing) socket.clear();
+      else socket.ready();
+    }
   }
 
   get #hasMetricsListeners(): boolean {

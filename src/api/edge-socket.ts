@@ -28,7 +28,7 @@ export class EdgeSocket {
     this.path = this.#descriptor === null ? this.#file : `${procFdDir}/${this.#descriptor}`;
   }
 
-  /** Removes the socket file left by a member that was killed while it was starting to listen. */
+  /** Removes the socket file, which remains if a member stops or is killed while it is starting to listen. */
   clear(): void {
     rmSync(this.#file, { force: true });
   }
