@@ -170,6 +170,8 @@ export function noteWalDir({ walDir, walDirNote, isWalExternal }: MemberPaths): 
 /** Marks the start of a bootstrap, so that an interrupted one can be distinguished from a member that lost files. */
 export function beginBootstrap(paths: MemberPaths): void {
   writeDurably(paths.bootstrapMark, resolve(paths.walDir));
+  // Created now, because the WAL and the database are then written concurrently.
+  makeDirDurably(paths.snapDir);
 }
 
 /** Commits the bootstrap: from now on both the database and the WAL must exist. */
