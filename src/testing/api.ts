@@ -26,7 +26,7 @@ export interface TestCluster extends Closable {
   /** A connected client, which is closed with the cluster. */
   readonly client: Client;
   readonly members: readonly TestMember[];
-  /** Waits for a leader, and returns it. */
+  /** Waits for a leader, and returns it. Partitioned members then know that they have none, and reject writes. */
   leader(): Promise<TestMember>;
   /** Kills a member with SIGKILL. Default: all members. */
   kill(member?: TestMember): Promise<void>;

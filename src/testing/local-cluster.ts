@@ -73,7 +73,8 @@ export class LocalCluster implements TestCluster {
       const statuses = await Promise.all(connected.map(({ endpoint }) => this.client.maintenance.status(endpoint)));
       const leaderId = statuses[0]?.leaderId;
       const leader = connected[statuses.findIndex(({ memberId }) => memberId === leaderId)];
-      if (leader !== undefined && statuses.every((status) => status.leaderId === leaderId)) return leader;
+      const isAgreed = leader !== undefined && statuses.every((status) => status.leaderId === leaderId);
+      if (isAgreed && (await this.#haveIsolatedMembersNoticed())) return leader;
       if (!this.#hasQuorum()) throw new Error("the cluster has no quorum, so it cannot have a leader");
     }
     throw new Error("the members did not agree on a leader");
@@ -146,6 +147,15 @@ export class LocalCluster implements TestCluster {
 
   #connectedMembers(): readonly MemberProcess[] {
     return this.members.filter(({ pid, isPaused, isIsolated }) => pid !== undefined && !isPaused && !isIsolated);
+  }
+
+  /** Until it knows that it has no leader, an isolated member accepts writes, whose outcome is then unknown. */
+  async #haveIsolatedMembersNoticed(): Promise<boolean> {
+    const isolated = this.members.filter(
+      ({ pid, isPaused, isIsolated }) => pid !== undefined && !isPaused && isIsolated,
+    );
+    const statuses = await Promise.all(isolated.map(({ endpoint }) => this.client.maintenance.status(endpoint)));
+    return statuses.every(({ leaderId }) => !leaderId);
   }
 
   #hasQuorum(): boolean {

@@ -121,3 +121,12 @@ test("partitions, pauses, kills and restarts members of a cluster", async () => 
   assert.equal((await minority.get("a"))?.value, "1");
   assert.equal(leader.logs().split("ready to serve client requests").length, 3);
 });
+
+test("leader() waits until a partitioned member knows that it has no leader", async () => {
+  await using server = await startEtcd({ members: 3 });
+  const leader = await server.leader();
+  const isolated = server.members.find((member) => member !== leader)!;
+  await server.partition(isolated);
+  assert.equal(await server.leader(), leader);
+  assert.ok(!(await server.client.maintenance.status(isolated.endpoint)).leaderId);
+});
