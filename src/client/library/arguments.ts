@@ -23,6 +23,12 @@ export function checkId(name: string, value: bigint): bigint {
   throw new TypeError(`${name} must be a 64-bit bigint, not ${describe(value)}`);
 }
 
+/** Returns the ID of a lease that is given as an ID or as a session. */
+export function checkLease(lease: bigint | { readonly id: bigint } | undefined): bigint | undefined {
+  if (lease === undefined) return undefined;
+  return checkId("the lease, or the ID of the awaited session,", typeof lease === "object" ? lease?.id : lease);
+}
+
 /** Throws if `options` has a property that is not in `known`. */
 export function checkNames(what: string, options: object, known: readonly string[]): void {
   if (typeof options !== "object" || options === null)

@@ -5,7 +5,7 @@ import { prefixEnd } from "../../platform/base/index.js";
 import type { KeyValue, PutRequestInit } from "../../proto/index.js";
 import type { Codec, KeyRange } from "./api/common.js";
 import type { Entry, KeyInfo, PutOptions } from "./api/keyspace.js";
-import { checkId, checkNames, checkString } from "./arguments.js";
+import { checkLease, checkNames, checkString } from "./arguments.js";
 import { DecodeError } from "./errors.js";
 import { keyToBytes, keyToString } from "./keys.js";
 
@@ -121,9 +121,7 @@ export class Scope<T> {
   }
 
   putRequest(key: string, value: T, { lease }: PutOptions = {}): PutRequestInit {
-    const id = typeof lease === "object" ? lease?.id : lease;
-    if (lease !== undefined) checkId("the lease, or the ID of the awaited session,", id!);
-    return { key: this.key(key), value: this.encode(value), lease: id };
+    return { key: this.key(key), value: this.encode(value), lease: checkLease(lease) };
   }
 
   keyOf(kv: Pick<KeyValue, "key">): string {

@@ -325,6 +325,10 @@ libraryTest("administers leases, members, maintenance, users and tenants", {}, a
     ["a/", true, 2, 12],
     ["b", false, 1, 6],
   ]);
+  await assert.rejects(
+    tenants.set({ type: "quota", prefix: "t/", maxKeys: 1 } as never),
+    /unknown quota option "maxKeys"/,
+  );
   await tenants.set({ type: "quota", prefix: "t/", keys: 1 });
   await admin.put("t/a", "1");
   await assert.rejects(admin.put("t/b", "1"), { code: "ResourceExhausted" });

@@ -223,6 +223,7 @@ libraryTest("barriers hold waiters back, and a double barrier can be reused", {}
   const { admin } = fixture;
   const session = await admin.session(longTtl);
   const gate = admin.barrier("gate");
+  await assert.rejects(gate.hold({ lease: Promise.resolve() as never }), /the awaited session/);
   await gate.wait();
   assert.deepEqual([await gate.hold({ lease: session }), await gate.hold()], [true, false]);
   const waiting = track(gate.wait());

@@ -2,7 +2,7 @@
 import * as proto from "../../../proto/index.js";
 import type { Tenants, TenantSetting } from "../api/admin.js";
 import type { CallOptions } from "../api/common.js";
-import { checkInteger, checkString } from "../arguments.js";
+import { checkInteger, checkNames, checkString } from "../arguments.js";
 import { wholeKeyspace } from "../follow.js";
 import { keyToString } from "../keys.js";
 import type { Rpc } from "../rpc.js";
@@ -21,14 +21,17 @@ const change = {
 function toMessage(setting: TenantSetting): proto.TenantSettingInit {
   switch (setting.type) {
     case "quota": {
+      checkNames("quota", setting, ["type", "prefix", "keys", "bytes", "used"]);
       const [keys, bytes] = [checkInteger("keys", setting.keys, 0), checkInteger("bytes", setting.bytes, 0)];
       return { quota: { prefix: wholeKeyspace.key(setting.prefix), keys, bytes } };
     }
     case "prefixRate":
+      checkNames("rate", setting, ["type", "prefix", "perSecond"]);
       return {
         rate: { prefix: wholeKeyspace.key(setting.prefix), perSecond: checkInteger("perSecond", setting.perSecond, 0) },
       };
     case "userRate":
+      checkNames("rate", setting, ["type", "user", "perSecond"]);
       return {
         rate: { user: checkString("user", setting.user), perSecond: checkInteger("perSecond", setting.perSecond, 0) },
       };

@@ -5,7 +5,7 @@
 import { LinkedAbortController } from "../../core/index.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import type { Barrier, BarrierParticipant, Session } from "../api/coordination.js";
-import { checkInteger } from "../arguments.js";
+import { callNames, checkInteger, checkLease, checkNames } from "../arguments.js";
 import type { Context } from "../context.js";
 import { untilCount } from "../follow.js";
 import { kv } from "../rpc.js";
@@ -24,8 +24,9 @@ export class KeyBarrier implements Barrier {
   }
 
   async hold(options: CallOptions & { readonly lease?: Session | undefined } = {}): Promise<boolean> {
+    checkNames("hold", options, [...callNames, "lease"]);
     const key = this.#key;
-    const request = { compare: [createdAt(key, 0)], success: [putOp({ key, lease: options.lease?.id })] };
+    const request = { compare: [createdAt(key, 0)], success: [putOp({ key, lease: checkLease(options.lease) })] };
     return (await this.#context.rpc.call(kv.txn, request, "write", options)).succeeded;
   }
 
