@@ -14,7 +14,14 @@
  *   const response = await cluster.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
  */
 export { copyDatabase } from "./database-copy.js";
-export { DeadlineError, isStaleToken, type Failure, type GrpcStream } from "./core/index.js";
+export {
+  DeadlineError,
+  isStaleToken,
+  SnapshotDigest,
+  snapshotDigestBytes,
+  type Failure,
+  type GrpcStream,
+} from "./core/index.js";
 export { clientText, EtcdClient, rpcText, type EtcdClientOptions } from "./etcd-client.js";
 export { fetchText } from "./fetch-text.js";
 export { GrpcClient } from "./grpc-client.js";

@@ -31,5 +31,6 @@ export type { KeepAliveOptions } from "./keep-alive.js";
 export { LeaseKeeper, type KeptLease, type LeaseLoss } from "./lease-keeper.js";
 export { metadataOf, requestHeaders } from "./link.js";
 export { ResumableWatch } from "./resumable-watch.js";
+export { SnapshotDigest, snapshotDigestBytes } from "./snapshot-digest.js";
 export { WatchMultiplexer } from "./watch-multiplexer.js";
 export { tokenErrorOf } from "./watch-stream.js";

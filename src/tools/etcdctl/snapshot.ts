@@ -2,7 +2,7 @@
 import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { bytesText, durationText, openErrorText, packageRoot } from "../../platform/base/index.js";
-import { clientText, type EtcdClient } from "../../client/index.js";
+import { clientText, SnapshotDigest, snapshotDigestBytes, type EtcdClient } from "../../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, log, print, printError, standardFiles } from "../cli/index.js";
 import type { Command, FlagSet } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
@@ -28,8 +28,6 @@ const example = `  # Save snapshot to a given file
   # Save snapshot with desirable time format
   etcdctl snapshot save /mnt/backup/etcd/backup_$(date +%Y%m%d_%H%M%S).db`;
 
-const digestBytes = 32;
-
 interface SavedSnapshot {
   readonly bytes: number;
   /** Storage version. Empty for servers before 3.6, which do not report it. */
@@ -43,8 +41,7 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   stream.end();
   log("info", "opened snapshot stream; downloading", { logger: "client" });
   log("info", "fetching snapshot", { endpoint: stream.endpoint });
-  const hash = process.getBuiltinModule("node:crypto").createHash("sha256");
-  let last = Buffer.alloc(0);
+  const digest = new SnapshotDigest(process.getBuiltinModule("node:crypto").createHash);
   let bytes = 0;
   let version = "";
   for await (const message of stream.messages()) {
@@ -52,14 +49,11 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
     version ||= chunk.version;
     bytes += chunk.blob.length;
     for (let at = 0; at < chunk.blob.length;) at += writeSync(file, chunk.blob, at);
-    last = Buffer.concat([last, chunk.blob]);
-    const known = last.subarray(0, Math.max(0, last.length - digestBytes));
-    hash.update(known);
-    last = Buffer.from(last.subarray(known.length));
+    digest.update(chunk.blob);
   }
   log("info", "completed snapshot read; closing", { logger: "client" });
-  if (bytes % 512 !== digestBytes) throw new Error(`sha256 checksum not found [bytes: ${bytes}]`);
-  if (!hash.digest().equals(last)) throw new Error("the snapshot's sha256 checksum does not match the received data");
+  if (bytes % 512 !== snapshotDigestBytes) throw new Error(`sha256 checksum not found [bytes: ${bytes}]`);
+  if (!digest.matches()) throw new Error("the snapshot's sha256 checksum does not match the received data");
   return { bytes, version };
 }
 

@@ -1,7 +1,6 @@
 /** The Maintenance service, and compaction. */
-import { Buffer } from "node:buffer";
 import * as proto from "../../../proto/index.js";
-import { Channel, onAbort, type ChannelOptions } from "../../core/index.js";
+import { Channel, onAbort, SnapshotDigest, type ChannelOptions } from "../../core/index.js";
 import type { Alarm, HistoryHash, Maintenance, MemberStatus } from "../api/admin.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import { checkId, checkInteger } from "../arguments.js";
@@ -20,7 +19,6 @@ const compact = method("KV/Compact", proto.encodeCompactionRequest, proto.decode
 
 const { VALIDATE, ENABLE, CANCEL } = proto.DowngradeAction;
 const downgradeActions = { validate: VALIDATE, enable: ENABLE, cancel: CANCEL };
-const digestBytes = 32;
 
 export class MaintenanceCalls implements Maintenance {
   readonly #rpc: Rpc;
@@ -105,18 +103,13 @@ export class MaintenanceCalls implements Maintenance {
   }
 
   async *snapshot({ signal }: Abortable = {}): AsyncGenerator<Uint8Array> {
-    const hash = (await import("node:crypto")).createHash("sha256");
-    // The digest is the last 32 bytes of the stream, and may span messages.
-    let tail = Buffer.alloc(0);
+    const digest = new SnapshotDigest((await import("node:crypto")).createHash);
     for await (const message of this.#stream("/etcdserverpb.Maintenance/Snapshot", signal)) {
       const { blob } = proto.decodeSnapshotResponse(message);
-      tail = Buffer.concat([tail, blob]);
-      const contentBytes = Math.max(0, tail.length - digestBytes);
-      hash.update(tail.subarray(0, contentBytes));
-      tail = tail.subarray(contentBytes);
+      digest.update(blob);
       yield blob;
     }
-    if (!tail.equals(hash.digest())) throw new EtcdError("DataLoss", "the snapshot does not match its SHA-256 digest");
+    if (!digest.matches()) throw new EtcdError("DataLoss", "the snapshot does not match its SHA-256 digest");
   }
 
   /** Yields the responses of a server-streaming method whose request is empty. */
