@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Architecture } from "./architectures.js";
 import { npmComponent } from "./components.js";
-import { fetchPackage, readJson, ReleaseError, root, sha256 } from "./host.js";
+import { fetchPackage, readJson, ReleaseError, root, sha256, sourceDirectory } from "./host.js";
 import type { Contents } from "./javascript.js";
 import { stripped } from "./native.js";
 import type { Release } from "./release.js";
@@ -46,5 +46,9 @@ export async function uwsAddon(architecture: Architecture, abi: string): Promise
     { path: `node_modules/uWebSockets.js/${name}`, content, isNative: true },
     { path: "node_modules/uWebSockets.js/index.js", content: `module.exports = require("./${name}");\n` },
   ];
-  return { files, components: [{ ...npmComponent(directory), sha256: sha256(content) }] };
+  // No package has the licenses of the libraries that are linked into the binary, and some lack its own.
+  const licenseTexts = [join(root, "LICENSE"), join(sourceDirectory, "uws-libraries.txt")].map((path) =>
+    readFileSync(path, "utf8"),
+  );
+  return { files, components: [{ ...npmComponent(directory), licenseTexts, sha256: sha256(content) }] };
 }

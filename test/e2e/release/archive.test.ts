@@ -107,6 +107,7 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
       );
     for (const { name, version } of components) assert.ok(licenses.includes(`\n${name} ${version} (`), name);
     assert.match(licenses, /The OpenLDAP Public License/);
+    assert.match(licenses, /LiteSpeed Technologies/);
   });
 
   test("need no glibc later than 2.34, except for the optional uWebSockets.js", async () => {
