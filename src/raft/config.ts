@@ -76,6 +76,11 @@ export interface RawNodeConfig {
    * response then, because the commit index cannot advance forever without new entries.
    */
   readonly omitRepeatedAcknowledgments?: boolean;
+  /**
+   * A follower states its term in a ReadIndex request, so that the leader can count the request as its acknowledgment.
+   * An etcd leader ignores it.
+   */
+  readonly countReadRequester?: boolean;
   /** Make a leader step down as soon as it is removed or demoted to learner. etcd leaves this off. */
   readonly stepDownOnRemoval?: boolean;
   readonly prng: Prng;

@@ -61,6 +61,9 @@ function forwardProposal(raft: Raft, m: Message): StepResult {
 function forward(raft: Raft, { type, from, entries }: Message): void {
   const forwarded = blankMessage(type, from, raft.lead, 0);
   forwarded.entries = entries;
+  // See `isConfirmedByRequester`. The term is not in `term`, because etcd panics if it forwards a request that has one.
+  const isOwnRead = type === MessageType.ReadIndex && from === raft.id;
+  if (isOwnRead && raft.config.countReadRequester === true) forwarded.logTerm = raft.term;
   raft.messages.push(forwarded);
 }
 

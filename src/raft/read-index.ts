@@ -30,7 +30,8 @@ export function releaseEarlyReads(raft: Raft): void {
 
 function startRead(raft: Raft, m: Message): void {
   const { readOnly, log } = raft;
-  if (raft.tracker.isOnlyVoter(raft.id) || raft.config.readOnlyOption === "leaseBased") {
+  const needsNoHeartbeats = raft.tracker.isOnlyVoter(raft.id) || isConfirmedByRequester(raft, m);
+  if (needsNoHeartbeats || raft.config.readOnlyOption === "leaseBased") {
     respondToRead(raft, m.from, m.entries, log.committed);
     return;
   }
@@ -38,6 +39,16 @@ function startRead(raft: Raft, m: Message): void {
   readOnly.add({ from: m.from, request: m.entries, index: log.committed });
   readOnly.acknowledge(raft.id, readOnly.position);
   broadcastHeartbeat(raft);
+}
+
+/**
+ * Returns whether the leader and the requesting follower form a quorum that was in this term after the read began. The
+ * follower states its term in the request, and the leader is in that term now. No later leader can have been elected
+ * before the read began, so heartbeats are unnecessary. With three voters, that applies to every follower's read.
+ */
+function isConfirmedByRequester(raft: Raft, m: Message): boolean {
+  if (m.logTerm !== raft.term) return false;
+  return raft.tracker.quorumValue((id) => (id === raft.id || id === m.from ? 1 : 0)) === 1;
 }
 
 /**

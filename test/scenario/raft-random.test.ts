@@ -66,7 +66,12 @@ class Run {
 
   constructor(seed: number) {
     this.#changesMembership = seed % 2 === 0;
-    const config = { preVote: seed % 3 !== 0, checkQuorum: seed % 5 !== 0, stepDownOnRemoval: seed % 7 < 3 };
+    const config = {
+      preVote: seed % 3 !== 0,
+      checkQuorum: seed % 5 !== 0,
+      stepDownOnRemoval: seed % 7 < 3,
+      countReadRequester: seed % 2 === 0,
+    };
     const voters = seed % 4 === 1 ? [1n, 2n, 3n, 4n, 5n] : [1n, 2n, 3n];
     this.cluster = new Cluster({ voters, seed, config });
     if (this.#changesMembership) for (const id of [4n, 5n]) this.cluster.add(id);

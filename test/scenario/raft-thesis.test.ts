@@ -305,6 +305,38 @@ test("a follower's read goes through the leader (§6.4)", () => {
   assert.deepEqual([...cluster.member(2n).completedReads, ...cluster.member(3n).completedReads], ["from 2", "from 3"]);
 });
 
+/** Returns whether a read at member 2 completes while member 1 leads and no heartbeat is delivered. */
+function completesWithoutHeartbeats(members: { voters: bigint[]; learners?: bigint[] }): boolean {
+  const cluster = new Cluster({ ...members, config: { countReadRequester: true } });
+  cluster.elect(1n);
+  cluster.settle();
+  cluster.shouldDrop = (m) => m.type === MessageType.Heartbeat;
+  cluster.read(cluster.member(2n), "from 2");
+  cluster.settle();
+  const isCompleted = cluster.readsCompleted === 1;
+  cluster.shouldDrop = () => false;
+  tick(cluster, 1);
+  assert.equal(cluster.readsCompleted, 1);
+  return isCompleted;
+}
+
+test("a follower's request replaces the heartbeats only if that follower and the leader are a quorum (§6.4)", () => {
+  assert.equal(completesWithoutHeartbeats({ voters: [1n, 2n, 3n] }), true);
+  assert.equal(completesWithoutHeartbeats({ voters: [1n, 2n, 3n, 4n] }), false);
+  assert.equal(completesWithoutHeartbeats({ voters: [1n, 3n, 4n], learners: [2n] }), false);
+});
+
+test("a request from another term does not count as its sender's acknowledgment (§6.4)", () => {
+  const cluster = threeMembers({ countReadRequester: true });
+  cluster.settle();
+  const leader = cluster.member(1n);
+  for (const logTerm of [0, leader.node.term + 1]) {
+    leader.node.step(message({ type: MessageType.ReadIndex, from: 2n, to: 1n, logTerm, entries: [proposal(["r"])] }));
+    cluster.processReady(leader);
+  }
+  assert.deepEqual(new Set(cluster.network.map((m) => m.type)), new Set([MessageType.Heartbeat]));
+});
+
 test("reads wait for a new leader's first commit (§6.4)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: noPreVote });
   cluster.shouldDrop = (m) => m.type === MessageType.AppResp;

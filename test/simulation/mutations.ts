@@ -156,13 +156,7 @@ const raftMutations: readonly Mutation[] = [
   {
     name: "ReadIndex without a quorum",
     rule: "a leader confirms its leadership before it serves a read (thesis §6.4)",
-    edits: [
-      edit(
-        "raft/read-index",
-        'if (raft.tracker.isOnlyVoter(raft.id) || raft.config.readOnlyOption === "leaseBased") {',
-        "if (true) {",
-      ),
-    ],
+    edits: [edit("raft/read-index", "if (needsNoHeartbeats ||", "if (true ||")],
   },
   {
     name: "ReadIndex before a commit in the current term",

@@ -82,6 +82,7 @@ function makeRawNode(
     staggerElections: config.preVote,
     checkQuorum: true,
     omitRepeatedAcknowledgments: true,
+    countReadRequester: true,
     ...limits,
     maxUncommittedSize,
     maxInflightBytes: memoryBudget().backlogBytesMax,
