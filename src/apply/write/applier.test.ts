@@ -372,3 +372,23 @@ test("logs slow requests in etcd's format, with keys but never values", async ()
     'key:"a" limit:3',
   ]);
 });
+
+test("sends the responses of a large batch in parts, each once and in order", async () => {
+  const harness = await Harness.open();
+  const callIds = Array.from({ length: 2000 }, (_, i) => i + 1);
+  const entries = callIds.map((id) => encodeInternalRaftRequest({ header: { ID: BigInt(id) }, put: { key: a } }));
+  const ends = Uint32Array.from(entries, (_, i) =>
+    entries.slice(0, i + 1).reduce((sum, { length }) => sum + length, 0),
+  );
+  const [firstIndex, types] = [harness.applier.appliedIndex + 1, new Uint8Array(entries.length)];
+  harness.applyBatch(
+    new EntryBatch({ term: raftTerm, firstIndex, types, ends, bytes: Buffer.concat(entries) }),
+    callIds,
+  );
+  const early = harness.sent.splice(0);
+  assert.ok(early.length > 1000, `only ${early.length} responses were sent during the batch`);
+  assert.deepEqual(
+    [...early, ...harness.takeReplies()].map(({ callId }) => callId),
+    callIds,
+  );
+});

@@ -90,6 +90,12 @@ interface ApplierOptions {
   readonly logger: Logger;
 }
 
+/**
+ * Responses are sent in the middle of a batch once they reach this size, about 300 puts. Otherwise all requests of a
+ * saturating load move through the threads as one batch, and only one thread works at a time.
+ */
+const earlyReplyBytes = 16 << 10;
+
 export class Applier {
   readonly #options: ApplierOptions;
   readonly #store: MvccStore;
@@ -242,9 +248,15 @@ export class Applier {
       }
       this.#appliedIndex = index;
       this.#appliedTerm = term;
+      if (this.#replies.length >= earlyReplyBytes) this.#sendReplies();
     }
     this.#message = null;
     return true;
+  }
+
+  #sendReplies(): void {
+    this.#options.send(this.#replies.bytes, this.#replies.length);
+    this.#replies.clear();
   }
 
   /** Applies a normal entry. Returns the time at which it finished, which serves as the next entry's start time. */
