@@ -179,7 +179,6 @@ class ClientApi implements Api {
   dataDirHeld(): void {
     setGatewayMailbox(this.#gateway.handle);
     for (const socket of Object.values(this.#sockets)) socket.clear();
-    this.#processMetrics = new ProcessMetrics();
     if (this.#hasMetricsListeners) this.#startHttp();
     else this.#startProbeServer();
   }
@@ -267,6 +266,8 @@ class ClientApi implements Api {
     this.stateChanged();
     this.#dispatcher.wake();
     this.#logListeners();
+    // Last, because loading prom-client would delay the first response.
+    setImmediate(() => (this.#processMetrics ??= new ProcessMetrics()));
   }
 
   #logListeners(): void {
@@ -393,7 +394,7 @@ class ClientApi implements Api {
   async #metricsTexts(counts: GatewayCounts): Promise<readonly string[]> {
     if (this.#grpcMetrics !== null) this.#grpcMetrics.gateway = counts;
     const apply = (await this.#server?.applyMetrics()) ?? "";
-    return [registry.text(), apply, (await this.#processMetrics?.text()) ?? ""];
+    return [registry.text(), apply, await (this.#processMetrics ??= new ProcessMetrics()).text()];
   }
 }
 

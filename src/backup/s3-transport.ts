@@ -1,10 +1,8 @@
 /** The HTTP transport of the AWS SDK's clients (S3, STS and SSO): timeouts, trusted CAs and proxies. */
 import { readFile } from "node:fs/promises";
 import { Agent as HttpAgent } from "node:http";
-import { Agent as HttpsAgent } from "node:https";
 import type { NodeHttpHandler, NodeHttpHandlerOptions } from "@smithy/node-http-handler";
 import type { Environment } from "../platform/base/index.js";
-import { rootCertificates } from "node:tls";
 import { systemRoots } from "../platform/native/index.js";
 import { BackupError } from "./backup-error.js";
 import { proxyFor } from "./proxy-settings.js";
@@ -49,7 +47,9 @@ export class S3Transport {
   }
 }
 
+/** Node's TLS modules are loaded on first use, here and below, because they would add to every member's startup. */
 function directAgents(ca: Buffer): Agents {
+  const { Agent: HttpsAgent } = process.getBuiltinModule("node:https");
   return { httpAgent: new HttpAgent({ keepAlive: true }), httpsAgent: new HttpsAgent({ keepAlive: true, ca }) };
 }
 
@@ -69,5 +69,6 @@ async function proxyAgents(proxy: string, ca: Buffer): Promise<Agents> {
 function defaultCas(environment: Environment): Buffer {
   const roots = systemRoots();
   const isSelected = Boolean(environment["SSL_CERT_FILE"] || environment["SSL_CERT_DIR"]);
-  return roots.length > 0 || isSelected ? roots : Buffer.from(rootCertificates.join("\n"));
+  if (roots.length > 0 || isSelected) return roots;
+  return Buffer.from(process.getBuiltinModule("node:tls").rootCertificates.join("\n"));
 }

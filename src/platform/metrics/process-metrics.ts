@@ -72,7 +72,7 @@ export function addProcessMetrics(registry: Registry): void {
 
 /** Provides prom-client's process metrics as text for `mergeTexts`. Collection starts at construction. */
 export class ProcessMetrics {
-  /** prom-client is loaded concurrently with the rest of startup. Only a scrape waits for it. */
+  /** prom-client is loaded on first use, and only a scrape waits for it. */
   readonly #registry = createDefaultRegistry();
 
   async text(): Promise<string> {

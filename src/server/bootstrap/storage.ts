@@ -284,6 +284,8 @@ function walOptions(
     dir: paths.walDir,
     segmentBytes: logShares.segmentBytes,
     unsafeNoFsync: config.unsafeNoFsync,
+    // A direct write would still wait for the disk.
+    direct: !config.unsafeNoFsync,
     onDurable,
     onFatal: (error) => fatal("failed to write WAL", { error: error.message }),
     onBuffered: (reason) =>

@@ -263,6 +263,7 @@ fn first_segment(
             sequence: 1,
             size,
             direct: options.direct,
+            fills_new: !options.no_fsync,
             recycled: None,
             stop: &|| false,
             finish: &|open| {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::PoisonError;
 
 use super::aligned::AlignedBuffer;
+use super::codec::BLOCK_BYTES;
 use super::disk::{Access, Disk, DiskFile};
 use super::error::WalError;
 use super::segment::{SegmentId, TEMPORARY_SUFFIX};
@@ -163,6 +164,7 @@ fn prepare_spare(
             sequence,
             size: shared.options.segment_bytes,
             direct: shared.options.direct,
+            fills_new: !shared.options.no_fsync,
             recycled,
             stop: &|| shared.closing(),
             finish: &|_| Ok(()),
@@ -197,6 +199,8 @@ pub(crate) struct SegmentPlan<'a> {
     pub sequence: u64,
     pub size: u64,
     pub direct: bool,
+    /// Whether a new file is written with zeros, which it reads as anyway. Syncs then need no metadata update.
+    pub fills_new: bool,
     /// A temporary file of the right size to reuse.
     pub recycled: Option<PathBuf>,
     /// Polled between writes. Returning true cancels the creation.
@@ -249,7 +253,13 @@ fn fill_temporary(
         file.allocate(plan.size).map_err(step("allocate"))?;
     }
     let (file, direct) = open_for_writing(disk, temporary, plan.direct, 0)?;
-    if !write_zeros(file.as_ref(), 0, plan.size, plan.stop).map_err(step("write"))? {
+    // The last block is always written. It sets the length on file systems that cannot allocate.
+    let from = if plan.fills_new || plan.recycled.is_some() {
+        0
+    } else {
+        plan.size - BLOCK_BYTES as u64
+    };
+    if !write_zeros(file.as_ref(), from, plan.size, plan.stop).map_err(step("write"))? {
         return Ok(None);
     }
     file.sync_data().map_err(step("sync"))?;
@@ -289,7 +299,7 @@ fn open_direct(disk: &dyn Disk, path: &Path, zero_at: u64) -> io::Result<Box<dyn
     write_zeros(
         file.as_ref(),
         zero_at,
-        zero_at + super::codec::BLOCK_BYTES as u64,
+        zero_at + BLOCK_BYTES as u64,
         &|| false,
     )?;
     Ok(file)
