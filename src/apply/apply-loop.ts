@@ -33,10 +33,10 @@ import type { Watches } from "./watch/index.js";
 const smallReceiveBytes = 4096;
 
 /**
- * Progress is reported to the main thread after this many entries, and at each backend flush (within
- * --backend-batch-interval). No client waits for the report, and waking the main thread in every loop iteration would
- * cost as much as the iteration itself. A term's first entry is reported immediately, because a new leader accepts no
- * membership change until it is applied.
+ * Progress is reported to the main thread after this many entries, and whenever the backend has flushed or postponed a
+ * commit (within --backend-batch-interval). No client waits for the report, and waking the main thread in every loop
+ * iteration would cost as much as the iteration itself. A term's first entry is reported immediately, because a new
+ * leader accepts no membership change until it is applied.
  */
 const progressEntries = 256;
 

@@ -79,6 +79,8 @@ interface BackendEvents {
   readonly onFatal: (error: Error) => void;
   /** Called when a transaction has been committed or flushed. */
   readonly onCommit: (report: CommitReport) => void;
+  /** Called when a transaction is due, but has been postponed. */
+  readonly onPostponed?: () => void;
 }
 
 /** The member's state after it has been opened. */
@@ -119,6 +121,7 @@ export class ApplyThread {
         metrics.committed(report);
         thread?.committed();
       },
+      onPostponed: () => thread !== null && thread.#loop.reportProgress(),
     });
     const { clock, logger } = dependencies;
     const defragment = { backend, metrics, clock, logger, path: init.backendPath };
@@ -450,7 +453,7 @@ function openLmdb(init: ApplyInit, startRebuild: StartRebuild | undefined, event
     ...lmdbBackendDefaults,
     overlayBytesMax: init.overlayBytesMax ?? lmdbBackendDefaults.overlayBytesMax,
     dbPath: init.backendPath,
-    batchIntervalMs: init.backendBatchIntervalMs,
+    ...(init.backendBatchIntervalMs > 0 && { batchIntervalMs: init.backendBatchIntervalMs, batchIntervalsMax: 1 }),
     batchChangesMax: init.backendBatchLimit,
     compresses: init.backendCompression ?? false,
     quotaBytes: init.quotaBackendBytes > 0 ? init.quotaBackendBytes : defaultQuotaBytes,

@@ -343,3 +343,30 @@ const failingDisk = inTempDir(async (dir) => {
   }
 });
 test("a failed fdatasync makes the process exit, and no acknowledged write is lost", { skip }, failingDisk);
+
+const defragmentation = inTempDir(async (dir) => {
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"), longTimeoutFlags);
+  const names = ["pwrite64", "writev", "fdatasync", "sync_file_range", "rename", "renameat", "renameat2"];
+  const traced = new TracedMember(options, join(dir, "trace"), names);
+  const put = (key: string): Promise<unknown> =>
+    callAt(options.clientPort, "KV/Put", { key: base64(key), value: base64("v".repeat(1 << 20)) });
+  const namesOn = (calls: readonly SystemCall[], file: string): string[] =>
+    calls.filter((call) => descriptorPath(call).endsWith(file)).map(({ name }) => name);
+  try {
+    await traced.member.ready();
+    for (let n = 0; n < 8; n++) await put(`key-${n}`);
+    await callAt(options.clientPort, "Maintenance/Defragment", {});
+    await put("after");
+    const isSwitch = ({ name, args }: SystemCall): boolean => name.startsWith("rename") && args.includes('.rebuild",');
+    const switchAt = (): number => traced.calls().findLastIndex(isSwitch);
+    await traced.until(() => switchAt() > 0 && namesOn(traced.calls().slice(switchAt()), "/db").includes("fdatasync"));
+    const copy = namesOn(traced.calls().slice(0, switchAt()), "/db.rebuild");
+    const bulk = copy.slice(copy.indexOf("sync_file_range"), copy.lastIndexOf("sync_file_range"));
+    assert.ok(bulk.includes("writev") && !bulk.includes("fdatasync"), copy.join());
+    // The last write is LMDB's record of the flushed transaction, through a descriptor with O_DSYNC.
+    assert.deepEqual(copy.slice(-2), ["fdatasync", "pwrite64"]);
+  } finally {
+    await traced.kill();
+  }
+});
+test("a defragmentation syncs its copy only at the end, and later commits are synced", { skip }, defragmentation);

@@ -38,12 +38,13 @@ pub fn drop_mapped_pages(path: String, inode: BigInt) {
     let _ = unsafe { large_files::drop_mapped_pages(path.as_ref(), inode.get_u64().1) };
 }
 
-/// Writes the first `bytes` of a file from the page cache to disk and evicts them. This does not make them durable.
+/// See `large_files::write_through`.
 #[napi(ts_return_type = "Promise<void>")]
-pub fn write_through(fd: i32, bytes: f64) -> AsyncTask<WriteThrough> {
+pub fn write_through(fd: i32, bytes: f64, evicts: bool) -> AsyncTask<WriteThrough> {
     AsyncTask::new(WriteThrough {
         fd,
         bytes: bytes as u64,
+        evicts,
     })
 }
 
@@ -51,6 +52,7 @@ pub fn write_through(fd: i32, bytes: f64) -> AsyncTask<WriteThrough> {
 pub struct WriteThrough {
     fd: i32,
     bytes: u64,
+    evicts: bool,
 }
 
 impl Task for WriteThrough {
@@ -58,7 +60,7 @@ impl Task for WriteThrough {
     type JsValue = ();
 
     fn compute(&mut self) -> Result<()> {
-        large_files::write_through(self.fd, self.bytes)
+        large_files::write_through(self.fd, self.bytes, self.evicts)
             .map_err(|error| Error::from_reason(format!("write: {error}")))
     }
 

@@ -32,6 +32,7 @@ export interface ApplyInit {
   /** --quota-backend-bytes as given: 0 selects the default, and a negative value disables the quota. */
   quotaBackendBytes: number;
   backendBatchLimit: number;
+  /** --backend-batch-interval as given: 0 selects the default. */
   backendBatchIntervalMs: number;
   backendCompression?: boolean;
   /** Directory that holds the snapshots received from peers. */

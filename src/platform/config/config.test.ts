@@ -16,10 +16,7 @@ describe("defaults", () => {
     const config = makeConfig(given({ name: "n1", "snapshot-count": 0, "backend-batch-limit": 0 }));
     assert.equal(config.dataDir, "n1.etcd");
     assert.equal(config.initialCluster, "n1=http://localhost:2380");
-    assert.deepEqual(
-      [config.snapshotCount, config.backendBatchInterval, config.backendBatchLimit],
-      [10000, 100, 10000],
-    );
+    assert.deepEqual([config.snapshotCount, config.backendBatchInterval, config.backendBatchLimit], [10000, 0, 10000]);
   });
 
   test("replace values that etcd also corrects", () => {

@@ -61,7 +61,6 @@ export function makeConfig(given: OptionValues): Config {
 function normalize(config: { -readonly [K in keyof Config]: Config[K] }): void {
   if (config.snapshotCount === 0) config.snapshotCount = options["snapshot-count"].default;
   if (config.snapshotCatchupEntries === 0) config.snapshotCatchupEntries = options["snapshot-catchup-entries"].default;
-  if (config.backendBatchInterval === 0) config.backendBatchInterval = 100;
   if (config.backendBatchLimit === 0) config.backendBatchLimit = 10_000;
   if (config.warningUnaryRequestDuration === 0)
     config.warningUnaryRequestDuration = options["warning-unary-request-duration"].default;

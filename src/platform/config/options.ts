@@ -228,7 +228,7 @@ export const options = {
   "backend-batch-interval": duration({
     section: "member",
     default: 0,
-    help: "Maximum time between commits of the backend database. 0 means 100ms.",
+    help: "Maximum time between commits of the backend database. 0 means 100ms, or up to 500ms during a steady stream of small writes.",
   }),
   "backend-batch-limit": integer({
     section: "member",

@@ -73,7 +73,7 @@ export { exitNow } from "./exit-now.js";
 export { installCrashHandler } from "./crash-handler.js";
 export { pinSocketToFd } from "./held-socket.js";
 export { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
-export { dropMappedPages, holdForRemoval, removeLargeFile, writeThrough } from "./large-files.js";
+export { dropMappedPages, holdForRemoval, removeLargeFile, writeBack, writeThrough } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, releaseHeap, releaseMemory } from "./memory.js";
 export { memoryLockOf, type MemoryLock } from "./memory-lock.js";

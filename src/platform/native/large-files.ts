@@ -17,7 +17,7 @@ interface DeferredFreeFile {
 const native = addon as {
   DeferredFreeFile: { open(path: string): DeferredFreeFile };
   dropMappedPages(path: string, inode: bigint): void;
-  writeThrough(fd: number, bytes: number): Promise<void>;
+  writeThrough(fd: number, bytes: number, evicts: boolean): Promise<void>;
 };
 
 /**
@@ -42,4 +42,7 @@ export const dropMappedPages = (path: string, inode: bigint): void => native.dro
  * Resolves when the first `bytes` bytes of an open file have been written back from the page cache. This is not an
  * fsync.
  */
-export const writeThrough = (fd: number, bytes: number): Promise<void> => native.writeThrough(fd, bytes);
+export const writeThrough = (fd: number, bytes: number): Promise<void> => native.writeThrough(fd, bytes, true);
+
+/** Like `writeThrough`, but for a whole file, which stays in the page cache. */
+export const writeBack = (fd: number): Promise<void> => native.writeThrough(fd, 0, false);

@@ -77,7 +77,8 @@ export class EnvironmentCopy {
 
   /** Copies records until few concurrently written ones remain, or until it is clear that writers outpace the copy. */
   async copy(): Promise<void> {
-    const { bytesInUse, pace } = this.#options;
+    const { bytesInUse, pace, into } = this.#options;
+    into.suspendSyncs();
     const unthrottleAtBytes = bytesInUse * (1 + paces[pace].growthShare) + catchUpBytesMax;
     let sinceEnd = 0;
     let copied = 0;
@@ -92,6 +93,7 @@ export class EnvironmentCopy {
       if (++rounds >= throttledRoundsMax) this.#isThrottled = false;
     }
     await this.#flush();
+    into.resumeSyncs();
   }
 
   /** Copies the remaining records and the small buckets. The old environment must no longer be written. */

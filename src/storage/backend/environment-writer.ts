@@ -3,8 +3,9 @@
  * file by `RecordLoader` beforehand. Everything added since the last `flush` forms one write transaction, which runs on
  * libuv's thread pool. After a failure the file is unusable, and the caller must remove it.
  */
-import { bufferBytes, latin1Of } from "../../platform/base/index.js";
-import type { LoadedRecords } from "../../platform/native/index.js";
+import { closeSync, fdatasyncSync, openSync } from "node:fs";
+import { assert, bufferBytes, latin1Of } from "../../platform/base/index.js";
+import { writeBack, type LoadedRecords } from "../../platform/native/index.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { checksKey, checksumOf, Digests } from "./checks.js";
@@ -44,7 +45,10 @@ export function emptyEnvironment(dbPath: string): void {
 }
 
 export class EnvironmentWriter {
-  readonly #stores: LmdbStores;
+  readonly #environment: NewEnvironment;
+  #stores: LmdbStores;
+  /** Descriptor of the file between `suspendSyncs` and `resumeSyncs`. */
+  #unsyncedFile: number | null = null;
   readonly #queue = new SegmentQueue(new BlockPool(poolBytesMax));
   readonly #compression: RecordCompression | null;
   readonly #committer: LmdbCommitter;
@@ -56,6 +60,7 @@ export class EnvironmentWriter {
 
   /** Creates the environment. If `loaded` is given, opens the existing one into which those records were loaded. */
   constructor(environment: NewEnvironment, loaded?: LoadedRecords) {
+    this.#environment = environment;
     this.#stores = loaded === undefined ? LmdbStores.open(environment) : LmdbStores.reopen(environment);
     if (loaded !== undefined) this.#digests.add(Bucket.Key, loaded.count, loaded.checksums);
     const { compresses, dictionary } = environment;
@@ -110,7 +115,36 @@ export class EnvironmentWriter {
     this.#queue.current().addDelete(this.#stores.dbiOf(bucket), key);
   }
 
-  /** Writes all buffered changes and resolves when they are durable. Only one flush may be in flight. */
+  /**
+   * Makes `flush` write pages to the disk without syncing them. Each sync of a growing file commits the file system's
+   * journal and flushes the disk's cache, and the WAL's fsyncs would wait for both. No flush may be in flight.
+   */
+  suspendSyncs(): void {
+    const file = (this.#unsyncedFile = openSync(this.#environment.dbPath, "r"));
+    this.#stores.close();
+    this.#switchTo(LmdbStores.reopenUnsynced(this.#environment));
+    this.#committer.writeBack = () => writeBack(file);
+  }
+
+  /** Makes everything that has been flushed durable, as later flushes will be. No flush may be in flight. */
+  resumeSyncs(): void {
+    assert(this.#unsyncedFile !== null, "backend: syncs are not suspended");
+    fdatasyncSync(this.#unsyncedFile);
+    this.close();
+    this.#switchTo(LmdbStores.reopen(this.#environment));
+    this.#committer.writeBack = null;
+  }
+
+  #switchTo(stores: LmdbStores): void {
+    this.#stores = stores;
+    this.#committer.env = stores.env;
+    this.#compression?.switchTo(stores);
+  }
+
+  /**
+   * Writes all buffered changes, and resolves when they are durable, unless syncs are suspended. Only one flush may be in
+   * flight.
+   */
   flush(): Promise<void> {
     if (!this.#queue.isFilling) return Promise.resolve();
     const segment = this.#queue.current();
@@ -127,6 +161,8 @@ export class EnvironmentWriter {
   }
 
   close(): void {
+    if (this.#unsyncedFile !== null) closeSync(this.#unsyncedFile);
+    this.#unsyncedFile = null;
     this.#stores.close();
   }
 }

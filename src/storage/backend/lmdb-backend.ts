@@ -22,6 +22,7 @@ import type {
 import { BlockPool } from "./blocks.js";
 import { Bucket, buckets, metaKey, type SmallBucket } from "./bucket.js";
 import { checksKey, checksumOf, type Digests } from "./checks.js";
+import { CommitTimer } from "./commit-timer.js";
 import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
@@ -70,7 +71,7 @@ export class LmdbBackend implements Backend {
   #entryOpen = false;
   /** True if the batch interval expired, or `commit` was called, while an entry was open. */
   #commitWanted = false;
-  #timer: NodeJS.Timeout | undefined;
+  readonly #timer: CommitTimer;
   readonly #rebuilder: Rebuilder;
   readonly #waiters = new Waiters();
   #sizes: BackendSizes | undefined;
@@ -108,6 +109,7 @@ export class LmdbBackend implements Backend {
       onFlushed: (flushed) => this.#onFlushed(flushed),
       onError: (error) => this.#fail(error),
     });
+    this.#timer = new CommitTimer(options, () => this.commit());
     this.#pins = new RecordPins(this.#committer, this.#stores);
     this.#rebuilder = new Rebuilder(options, this.#committer, (error) => this.#fail(error));
     this.#consistentIndex = this.#flushedIndex = this.#readMetaNumber(metaKey.consistentIndex);
@@ -294,15 +296,7 @@ export class LmdbBackend implements Backend {
       segment.bytes >= this.#options.transactionBytesMax
     ) {
       this.commit();
-    } else if (this.#timer === undefined) this.#startTimer();
-  }
-
-  #startTimer(): void {
-    this.#timer = setTimeout(() => {
-      this.#timer = undefined;
-      this.commit();
-    }, this.#options.batchIntervalMs);
-    this.#timer.unref();
+    } else this.#timer.entryEnded(segment.bytes);
   }
 
   commit(): void {
@@ -317,8 +311,7 @@ export class LmdbBackend implements Backend {
     segment.addPut(this.#stores.checksDbi, checksKey.digests, this.#digests.encode(this.#consistentIndex));
     segment.stamp();
     this.#queue.end();
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
+    this.#timer.stop();
     this.#committer.start();
   }
 
@@ -442,7 +435,7 @@ export class LmdbBackend implements Backend {
   async close(): Promise<void> {
     await this.#rebuilder.cancel();
     await this.flush();
-    clearTimeout(this.#timer);
+    this.#timer.stop();
     this.reads.close();
     this.#pins.close();
     this.#stores.close();

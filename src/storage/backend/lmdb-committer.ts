@@ -35,6 +35,8 @@ export class LmdbCommitter {
    * May be replaced while no transaction is in flight, if the buckets have the same database numbers in the new one.
    */
   env: LmdbEnv;
+  /** Replaces the flush after each transaction, for an environment that does not sync. */
+  writeBack: (() => Promise<void>) | null = null;
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
   readonly #changesMax: number;
@@ -113,7 +115,8 @@ export class LmdbCommitter {
       this.#isWritingPages = false;
       if (this.#failed) return;
       if (status !== 0) this.#fail(describeStatus(status));
-      else this.env.sync(this.#onSync);
+      else if (this.writeBack === null) this.env.sync(this.#onSync);
+      else this.writeBack().then(() => this.#onSync(), this.#onSync);
     },
   });
 

@@ -16,8 +16,10 @@ export interface CommitReport {
 export interface LmdbBackendOptions {
   /** The LMDB file (`<data-dir>/member/snap/db`). Created, with its parent directories, if absent. */
   readonly dbPath: string;
-  /** --backend-batch-interval: maximum time that a change waits for its write transaction to start. */
+  /** --backend-batch-interval: time that a change waits for its write transaction to start. */
   readonly batchIntervalMs: number;
+  /** Number of such intervals that a small transaction may wait while entries keep arriving. See `CommitTimer`. */
+  readonly batchIntervalsMax: number;
   /** --backend-batch-limit: number of pending changes that starts a write transaction immediately. */
   readonly batchChangesMax: number;
   /** A write transaction is started at the end of the entry that brings it to this many changes. */
@@ -39,6 +41,8 @@ export interface LmdbBackendOptions {
   readonly onFatal: (error: Error) => void;
   /** Called when a commit is flushed. Feeds etcd_disk_backend_commit_duration_seconds and progress reports. */
   readonly onCommit?: (report: CommitReport) => void;
+  /** Called instead of starting a commit that is postponed by one more interval. */
+  readonly onPostponed?: () => void;
   /** Starts building a replacement environment on another thread. Required for `defragment` and `beginInstall`. */
   readonly startRebuild?: StartRebuild | undefined;
 }
@@ -46,6 +50,7 @@ export interface LmdbBackendOptions {
 /** Default options. The batch interval and limit are etcd's defaults. */
 export const lmdbBackendDefaults = {
   batchIntervalMs: 100,
+  batchIntervalsMax: 5,
   batchChangesMax: 10_000,
   transactionChangesMax: 1_000,
   transactionBytesMax: Math.min(8 << 20, bufferBytes(32 << 20)),

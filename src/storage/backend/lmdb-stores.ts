@@ -1,7 +1,8 @@
 /**
  * Opens the LMDB environment and its databases, one per bucket, with the options that the backend needs:
  *
- * - `overlappingSync`: a commit becomes visible before it is flushed. `noSync` is never used.
+ * - `overlappingSync`: a commit becomes visible before it is flushed. `noSync` is used only for a copy that is not in
+ *   place yet.
  * - `safeRestore`: after a crash, the file opens at the last flushed transaction, never at one that only reached the
  *   page cache. By default, lmdb trusts the page cache if the boot ID is unchanged, which is wrong for a disk that was
  *   detached and reattached. The missing entries are replayed from the WAL, which keeps everything after
@@ -170,6 +171,24 @@ function openEnvironment(dbPath: string, options: object): RootDatabase & Databa
   }
 }
 
+/**
+ * Creates an environment with its databases and layout version, and leaves it closed. That takes two transactions,
+ * because each initializes only one of the two meta pages.
+ */
+function createEnvironment(dbPath: string, quotaBytes: number): void {
+  const root = openEnvironment(dbPath, environmentOptions(dbPath, quotaBytes));
+  const checks = root.transactionSync(() => {
+    for (const bucket of buckets) openBinary(root, bucket);
+    return openBinary(root, checksDatabase);
+  });
+  checks.putSync(checksKey.layout, withChecksum(checksKey.layout, layoutVersion));
+  void root.close();
+}
+
+function openBinary(root: RootDatabase, name: Bucket | typeof checksDatabase): SmallDatabase {
+  return root.openDB({ name, encoding: "binary", keyEncoding: "binary" }) as unknown as SmallDatabase;
+}
+
 export class LmdbStores {
   readonly root: RootDatabase & DatabaseInternals;
   readonly key: KeyDatabase;
@@ -193,13 +212,13 @@ export class LmdbStores {
    */
   static make({ dbPath, quotaBytes }: { dbPath: string; quotaBytes: number }): void {
     checkAddressSpace(mapBytesFor(quotaBytes));
-    prepareEnvironment(resolve(dbPath), (making) => new LmdbStores(making, quotaBytes).#markAndClose());
+    prepareEnvironment(resolve(dbPath), (making) => createEnvironment(making, quotaBytes));
   }
 
   /** Atomically replaces the file at `dbPath`, if any, with an empty environment, and leaves it closed. */
   static reset({ dbPath, quotaBytes }: { dbPath: string; quotaBytes: number }): void {
     checkAddressSpace(mapBytesFor(quotaBytes));
-    resetEnvironment(resolve(dbPath), (making) => new LmdbStores(making, quotaBytes).#markAndClose());
+    resetEnvironment(resolve(dbPath), (making) => createEnvironment(making, quotaBytes));
   }
 
   /** Opens an environment without verifying it. It must be open on another thread, or have just been closed. */
@@ -207,19 +226,21 @@ export class LmdbStores {
     return new LmdbStores(resolve(options.dbPath), options.quotaBytes);
   }
 
-  private constructor(dbPath: string, quotaBytes: number) {
-    this.root = openEnvironment(dbPath, environmentOptions(dbPath, quotaBytes));
-    this.key = this.#openKey();
-    for (const bucket of buckets) if (bucket !== "key") this.#small.set(bucket, this.#openSmall(bucket));
-    this.#checks = this.#openSmall(checksDatabase);
-    this.dictionary = loadDictionaries(this.#checks);
-    this.records = openRecordFile(dbPath, memoryBudget().allowsReadAhead);
+  /**
+   * Like `reopen`, but commits are not flushed, so a crash can corrupt the file. While it is open like this, lmdb rejects
+   * every attempt to open it normally.
+   */
+  static reopenUnsynced(options: { dbPath: string; quotaBytes: number }): LmdbStores {
+    return new LmdbStores(resolve(options.dbPath), options.quotaBytes, { overlappingSync: false, noSync: true });
   }
 
-  /** Writes the layout version into a new environment and closes it. */
-  #markAndClose(): void {
-    this.#checks.putSync(checksKey.layout, withChecksum(checksKey.layout, layoutVersion));
-    this.close();
+  private constructor(dbPath: string, quotaBytes: number, overrides: object = {}) {
+    this.root = openEnvironment(dbPath, { ...environmentOptions(dbPath, quotaBytes), ...overrides });
+    this.key = this.#openKey();
+    for (const bucket of buckets) if (bucket !== "key") this.#small.set(bucket, openBinary(this.root, bucket));
+    this.#checks = openBinary(this.root, checksDatabase);
+    this.dictionary = loadDictionaries(this.#checks);
+    this.records = openRecordFile(dbPath, memoryBudget().allowsReadAhead);
   }
 
   /** Reads the bucket digests stored by the last transaction. */
@@ -258,10 +279,6 @@ export class LmdbStores {
       keyEncoder: { writeKey, readKey: this.decoder.readKey },
     };
     return this.root.openDB(options as unknown as { name: string }) as unknown as KeyDatabase;
-  }
-
-  #openSmall(bucket: Bucket | typeof checksDatabase): SmallDatabase {
-    return this.root.openDB({ name: bucket, encoding: "binary", keyEncoding: "binary" }) as unknown as SmallDatabase;
   }
 
   /**

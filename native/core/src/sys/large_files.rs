@@ -95,13 +95,14 @@ impl DeferredDeletion {
     }
 }
 
-/// Writes back the first `bytes` bytes of a file and evicts them from the page cache. Unlike fsync, it neither commits
-/// the journal nor flushes the disk's cache, which would delay WAL fsyncs. It therefore does not make the data durable.
+/// Writes back the first `bytes` bytes of a file, or all if that is 0, and with `evicts` drops them from the page cache.
+/// Unlike fsync, it neither commits the journal nor flushes the disk's cache, which would delay WAL fsyncs. It therefore
+/// does not make the data durable.
 ///
 /// # Errors
 /// Fails if the writeback fails. A later fsync does not report that error again.
 #[cfg(target_os = "linux")]
-pub fn write_through(fd: RawFd, bytes: u64) -> io::Result<()> {
+pub fn write_through(fd: RawFd, bytes: u64, evicts: bool) -> io::Result<()> {
     let bytes = bytes.cast_signed();
     let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
         | libc::SYNC_FILE_RANGE_WRITE
@@ -113,13 +114,15 @@ pub fn write_through(fd: RawFd, bytes: u64) -> io::Result<()> {
             return Err(error);
         }
     }
-    // SAFETY: the arguments are integers, and the call is only a hint.
-    unsafe { libc::posix_fadvise(fd, 0, bytes, libc::POSIX_FADV_DONTNEED) };
+    if evicts {
+        // SAFETY: the arguments are integers, and the call is only a hint.
+        unsafe { libc::posix_fadvise(fd, 0, bytes, libc::POSIX_FADV_DONTNEED) };
+    }
     Ok(())
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn write_through(_: RawFd, _: u64) -> io::Result<()> {
+pub fn write_through(_: RawFd, _: u64, _: bool) -> io::Result<()> {
     Ok(())
 }
 
