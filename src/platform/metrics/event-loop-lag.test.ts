@@ -9,8 +9,8 @@ test("reports a pause of the event loop as lag, and the sampling interval as non
     Number(new RegExp(`^nodejs_eventloop_lag_${name}_seconds (.*)$`, "m").exec(await metrics.text())![1]);
   assert.ok((await scrape("min")) < 0.1);
   // The histogram needs two samples before it records the first value.
-  await setTimeout(250);
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+  await setTimeout(1100);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800);
   await setTimeout(1);
   assert.ok((await scrape("max")) >= 0.29);
 });

@@ -5,8 +5,8 @@
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import type { Gauge, Registry } from "prom-client";
 
-/** Every pause longer than this is seen. It is the default heartbeat interval. */
-const sampleIntervalMs = 100;
+/** Every pause longer than this is seen. It is half of the default election timeout. */
+const sampleIntervalMs = 500;
 /** The `eventLoopMonitoringPrecision` that keeps prom-client from sampling. */
 export const neverSampleMs = 2 ** 31 - 1;
 
