@@ -17,6 +17,7 @@ import { build, type BuildOptions, type Plugin } from "esbuild";
 import { lineTable, packageRoot, type SourceLocation } from "../src/platform/base/index.js";
 import { bundlePage } from "./console/bundle.js";
 import { buildLibrary } from "./library/build.js";
+import { withPlainFields } from "./plain-fields.js";
 
 /** Packages that are inlined into the bundles. The others are rarely needed and stay external. */
 const inlined = ["lmdb", "pino", "prom-client"];
@@ -86,6 +87,29 @@ const importsPlugin: Plugin = {
   },
 };
 
+/** The directories with code that runs for every request. */
+const requestPath =
+  /\/dist\/src\/(api\/grpc|apply|peer|platform\/(base|metrics|native)|proto|raft|server|storage\/(backend|mvcc|wal))\//;
+
+/** Plugin that makes the bundles of the main and apply threads easier for V8 to optimize. */
+const requestPathPlugin: Plugin = {
+  name: "request-path",
+  setup: (build) => {
+    build.onLoad({ filter: requestPath }, ({ path }) => ({ contents: withPlainFields(readFileSync(path, "utf8")) }));
+    // esbuild initializes everything that a dynamic import reaches lazily, which turns its constants into variables.
+    // The client's dynamic imports only shorten etcdctl's startup.
+    build.onLoad({ filter: /\/dist\/src\/client\// }, ({ path }) => {
+      let imports = "";
+      const text = readFileSync(path, "utf8").replace(/\bimport\(("\.[^"]+")\)/g, (_, name: string, at: number) => {
+        imports += `\nimport * as module${at} from ${name};`;
+        return `Promise.resolve(module${at})`;
+      });
+      return { contents: text + imports };
+    });
+  },
+};
+const requestPathEntries = ["bin/etcd.js", "apply/apply.worker.js"].map((name) => join(compiled, name));
+
 /**
  * Returns the entry points: the commands in package.json, the server's preload script (process.js), the proxy that can
  * run in its place, the console, and the worker threads.
@@ -143,7 +167,6 @@ const common: BuildOptions = {
  * instead of `import()`, so that the bundle needs no module loader.
  */
 const bundles: BuildOptions = {
-  entryPoints: entryPoints(),
   outExtension: { ".js": ".code.js" },
   sourcemap: "linked",
   // With tsconfig.json, esbuild adds "use strict" to a module depending on which of its imports is resolved first. The
@@ -156,8 +179,12 @@ const bundles: BuildOptions = {
 };
 
 async function main(): Promise<void> {
-  const runBundle: BuildOptions = { entryPoints: [join(compiled, "bin", "run-bundle.js")] };
-  const built = await Promise.all([bundles, runBundle].map((one) => build({ ...common, ...one, write: false })));
+  const builds: BuildOptions[] = [
+    { ...bundles, entryPoints: requestPathEntries, plugins: [importsPlugin, requestPathPlugin] },
+    { ...bundles, entryPoints: entryPoints().filter((path) => !requestPathEntries.includes(path)) },
+    { entryPoints: [join(compiled, "bin", "run-bundle.js")] },
+  ];
+  const built = await Promise.all(builds.map((one) => build({ ...common, ...one, write: false })));
   const outputFiles = built.flatMap((one) => one.outputFiles);
   const stagingDir = `${target}.${process.pid}`;
   const texts = new Map(outputFiles.map(({ path, text }) => [path, text]));

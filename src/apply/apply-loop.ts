@@ -178,7 +178,7 @@ export class ApplyLoop {
       bytes += queued.length;
       this.#applyMessage(this.#message.reset(queued, 0));
     }
-    this.#queued.splice(0, done);
+    if (done > 0) this.#queued.splice(0, done);
   }
 
   /**

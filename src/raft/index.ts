@@ -52,3 +52,4 @@ export { type StepResult } from "./raft.js";
 export { RawNode, type Ready, type Status } from "./raw-node.js";
 export { Tracker } from "./tracker.js";
 export { none, Role, roleNames, type ReadState, type Snapshot, type SoftState } from "./types.js";
+export { decodeReadContext, encodeReadContext } from "./read-context.js";

@@ -233,7 +233,7 @@ export class RaftLog {
 
   /** Marks `entries` as being applied. */
   acceptApplying(entries: readonly EntryBatch[], allowUnstable: boolean): void {
-    const index = entries.at(-1)!.lastIndex;
+    const index = entries[entries.length - 1]!.lastIndex;
     if (index > this.#committed)
       fail("only committed entries are applied (§5.3)", { index, committed: this.#committed });
     this.#applying = index;

@@ -5,7 +5,8 @@
 import type { EntryBatch } from "../platform/base/index.js";
 import { MessageType, type Message } from "./message.js";
 import type { Raft } from "./raft.js";
-import { decodePosition, pendingReadsMax } from "./read-only.js";
+import { decodeReadContext } from "./read-context.js";
+import { pendingReadsMax } from "./read-only.js";
 import { broadcastHeartbeat } from "./replication.js";
 
 /** Handles a read request that this member made or that a follower forwarded. */
@@ -57,7 +58,7 @@ function isConfirmedByRequester(raft: Raft, m: Message): boolean {
  */
 export function readPosition(raft: Raft, m: Message): number {
   if (m.context === null || m.context.length === 0) return 0;
-  const position = decodePosition(m.context);
+  const position = decodeReadContext(m.context);
   return position > raft.readOnly.position ? -1 : position;
 }
 

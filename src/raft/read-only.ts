@@ -7,6 +7,7 @@
  */
 import type { EntryBatch } from "../platform/base/index.js";
 import { assert, fail } from "../platform/base/index.js";
+import { encodeReadContext } from "./read-context.js";
 
 /** A read that waits for confirmation. */
 interface PendingRead {
@@ -17,8 +18,6 @@ interface PendingRead {
   /** The commit index at the time of the request. */
   readonly index: number;
 }
-
-const contextLength = 8;
 
 /**
  * Maximum number of waiting reads. Further requests are dropped, and the requester retries as after any lost message.
@@ -77,22 +76,7 @@ export class ReadOnly {
 
   /** Returns the context for the next heartbeat: the newest position, or null if no read is waiting. */
   heartbeatContext(): Uint8Array | null {
-    return this.hasWaiting ? encodePosition(this.position) : null;
+    return this.hasWaiting ? encodeReadContext(this.position) : null;
   }
 }
 
-function encodePosition(position: number): Uint8Array {
-  const context = new Uint8Array(contextLength);
-  const view = new DataView(context.buffer);
-  view.setUint32(0, position % 0x1_0000_0000, true);
-  view.setUint32(4, Math.floor(position / 0x1_0000_0000), true);
-  return context;
-}
-
-/** Decodes the position in a heartbeat response. Returns -1 if the context is malformed. */
-export function decodePosition(context: Uint8Array): number {
-  if (context.length !== contextLength) return -1;
-  const view = new DataView(context.buffer, context.byteOffset, contextLength);
-  const position = view.getUint32(4, true) * 0x1_0000_0000 + view.getUint32(0, true);
-  return Number.isSafeInteger(position) ? position : -1;
-}

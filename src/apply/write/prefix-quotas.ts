@@ -104,6 +104,7 @@ export class PrefixQuotas implements ValueListener {
 
   /** Returns the error if the recorded puts exceed a quota, or null. Resets the state for the next request. */
   checkRequest(): EtcdErrorClass | null {
+    if (this.#affected.length === 0) return null;
     let error: EtcdErrorClass | null = null;
     for (const each of this.#affected) {
       if (error === null) {

@@ -48,13 +48,10 @@ export class EntryBatch {
 
   /** Creates a batch of one entry. */
   static single(fields: { term: number; index: number; type: EntryType; data: Uint8Array }): EntryBatch {
-    return new EntryBatch({
-      term: fields.term,
-      firstIndex: fields.index,
-      types: Uint8Array.of(fields.type),
-      ends: Uint32Array.of(fields.data.length),
-      bytes: fields.data,
-    });
+    const types = fields.type === EntryType.Normal ? normalEntryTypes(1) : Uint8Array.of(fields.type);
+    const ends = new Uint32Array(1);
+    ends[0] = fields.data.length;
+    return new EntryBatch({ term: fields.term, firstIndex: fields.index, types, ends, bytes: fields.data });
   }
 
   get count(): number {

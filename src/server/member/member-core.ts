@@ -10,6 +10,7 @@ import type { ActiveAlarm } from "../../apply/index.js";
 import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
 import { compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
 import {
+  decodeReadContext,
   MessageType,
   none,
   Role,
@@ -30,7 +31,6 @@ import { HeartbeatDelays } from "../raft/heartbeat-delays.js";
 import type { RaftListener, RaftLoop } from "../raft/raft-loop.js";
 import { applyConfChange, makeRaftLoop } from "../raft/raft-node.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
-import { contextNumber } from "../requests/read-index.js";
 import { highestOwnSequence } from "../requests/request-header.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
 import { Requests, requestTimeoutMs } from "../requests/requests.js";
@@ -327,7 +327,7 @@ export class MemberCore implements RaftListener {
   }
 
   readIndexConfirmed({ index, context }: ReadState): void {
-    this.requests.reads.confirmed(contextNumber(context), index, this.#dependencies.nowMs());
+    this.requests.reads.confirmed(decodeReadContext(context), index, this.#dependencies.nowMs());
   }
 
   /** Handles an event from the apply thread. */

@@ -41,7 +41,7 @@ export class PendingWork {
    * has completed.
    */
   holdUntil(until: number, responses: readonly Message[], startMs: number): void {
-    const last = this.#work[this.#work.length - 1];
+    const last = this.#work.at(-1);
     if (last === undefined || last.until !== until) {
       this.#work.push({ until, responses, startMs });
       return;

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { callHeaderBytes, callRecord } from "../../platform/native/index.js";
-import { contextNumber, ReadIndexQueue } from "./read-index.js";
+import { decodeReadContext } from "../../raft/index.js";
+import { ReadIndexQueue } from "./read-index.js";
 
 /** A call-batch record with no message. */
 function record(callId: number): Uint8Array {
@@ -24,7 +25,7 @@ function createHarness(timeoutMs = 7000, firstContext = 0) {
     released.push({ index, calls });
   };
   const queue = new ReadIndexQueue({
-    node: { readIndex: (context) => void requested.push(contextNumber(context)) },
+    node: { readIndex: (context) => void requested.push(decodeReadContext(context)) },
     calls: { send },
     replies: { error: (callId) => void timedOut.push(callId) },
     timeoutMs,

@@ -9,7 +9,7 @@
 import { bufferBytes } from "../../platform/base/index.js";
 import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { CallBatchReader, RecordBuffer } from "../../platform/native/index.js";
-import type { RawNode } from "../../raft/index.js";
+import { encodeReadContext, type RawNode } from "../../raft/index.js";
 import type { ApplyCalls } from "./apply-calls.js";
 import type { ErrorSink } from "./replies.js";
 
@@ -146,7 +146,7 @@ export class ReadIndexQueue {
 
   #sendReadIndex(nowMs: number): void {
     this.#lastSentMs = nowMs;
-    this.#options.node.readIndex(contextBytes(this.#context));
+    this.#options.node.readIndex(encodeReadContext(this.#context));
   }
 
   #timeOut(nowMs: number): void {
@@ -173,14 +173,3 @@ export class ReadIndexQueue {
   }
 }
 
-/** Encodes a context number as an 8-byte ReadIndex context. */
-function contextBytes(context: number): Uint8Array {
-  const bytes = new Uint8Array(8);
-  new DataView(bytes.buffer).setFloat64(0, context);
-  return bytes;
-}
-
-/** Decodes a context encoded by `contextBytes`. */
-export function contextNumber(bytes: Uint8Array): number {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getFloat64(0);
-}

@@ -44,7 +44,7 @@ export class Waiters {
    * above all earlier request sequence numbers.
    */
   registerGroup(firstSequence: number, callIds: Uint32Array, startMs: number, deadlineMs: number, bytes = 0): void {
-    const last = this.#groups[this.#groups.length - 1];
+    const last = this.#groups.at(-1);
     if (last !== undefined && firstSequence < last.firstSequence + last.callIds.length) {
       fail("waiters out of order", { firstSequence, last: last.firstSequence, lastCount: last.callIds.length });
     }
@@ -72,7 +72,7 @@ export class Waiters {
 
   /** A request sequence number above those of all pending proposals, or 0 if there are none. */
   get endSequence(): number {
-    const last = this.#groups[this.#groups.length - 1];
+    const last = this.#groups.at(-1);
     return last === undefined ? 0 : last.firstSequence + last.callIds.length;
   }
 

@@ -79,7 +79,7 @@ export class RecordWriter {
     this.#view.setUint32(start + 8, kind | (padding << 8) | (flags << 16), true);
     this.#view.setUint32(start + 12, 0, true);
     this.#u64(start + 16, index);
-    this.bytes.fill(0, end - padding, end);
+    for (let at = end - padding; at < end; at++) this.bytes[at] = 0;
     this.#length = end;
     return start + headerBytes;
   }
