@@ -2,6 +2,7 @@
  * Opens the client listeners and serves a member's API on them.
  * Thread: main.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { resolve } from "node:path";
 import {
   AlarmBoard,
@@ -14,7 +15,7 @@ import {
 } from "../platform/base/index.js";
 import { addressText, hasFeature, type Config, type EtcdUrl } from "../platform/config/index.js";
 import type { EtcdError } from "../proto/errors/index.js";
-import { addProcessMetrics, ProcessMetrics, registry } from "../platform/metrics/index.js";
+import { ProcessMetrics, registry } from "../platform/metrics/index.js";
 import { serverVersionText } from "../state/membership/index.js";
 import { auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../platform/native/index.js";
 import { requestTimeoutMs, type EtcdServer } from "../server/index.js";
@@ -262,7 +263,6 @@ class ClientApi implements Api {
       logger: this.#logger,
     });
     this.#grpcMetrics = new GrpcMetrics(this.#edge, { hasTimes: this.#config.metrics === "extensive" });
-    addProcessMetrics(registry);
     this.stateChanged();
     this.#dispatcher.wake();
     this.#logListeners();
@@ -394,7 +394,8 @@ class ClientApi implements Api {
   async #metricsTexts(counts: GatewayCounts): Promise<readonly string[]> {
     if (this.#grpcMetrics !== null) this.#grpcMetrics.gateway = counts;
     const apply = (await this.#server?.applyMetrics()) ?? "";
-    return [registry.text(), apply, await (this.#processMetrics ??= new ProcessMetrics()).text()];
+    const own = await registry.textInSlices(nextTurn);
+    return [own, apply, await (this.#processMetrics ??= new ProcessMetrics()).text()];
   }
 }
 

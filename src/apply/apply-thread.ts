@@ -246,9 +246,11 @@ export class ApplyThread {
   /** Handles a message from the main thread's port. Resolves to true if the thread has stopped. */
   async handle(message: ToApply): Promise<boolean> {
     switch (message.type) {
-      case "metrics":
-        this.#dependencies.post({ type: "metrics", id: message.id, text: this.#dependencies.registry.text() });
+      case "metrics": {
+        const text = await this.#dependencies.registry.textInSlices(yieldFunction(this.#dependencies));
+        this.#dependencies.post({ type: "metrics", id: message.id, text });
         return false;
+      }
       case "sizes":
         this.#dependencies.post({ type: "sizes", sizes: this.#backend.sizes() });
         return false;

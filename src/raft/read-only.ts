@@ -79,4 +79,3 @@ export class ReadOnly {
     return this.hasWaiting ? encodeReadContext(this.position) : null;
   }
 }
-

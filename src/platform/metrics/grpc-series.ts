@@ -2,7 +2,7 @@
  * Exports the grpc_server_* metrics of Go's gRPC middleware from counters that are maintained elsewhere (by the edge).
  * As in Go, every method's series exist from startup with a value of 0.
  */
-import type { Registry } from "./registry.js";
+import type { Histogram, Registry, Value } from "./registry.js";
 
 /** The properties of an RPC method that determine its labels. */
 interface GrpcMethod {
@@ -42,6 +42,16 @@ function typeOf({ clientStreams, serverStreams }: GrpcMethod): string {
   return serverStreams ? "server_stream" : "unary";
 }
 
+/** The series of one method. */
+interface MethodSeries {
+  readonly started: Value;
+  readonly received: Value;
+  readonly sent: Value;
+  /** Indexed by status code. */
+  readonly handled: readonly Value[];
+  readonly latency: Histogram | undefined;
+}
+
 export class GrpcSeries {
   readonly #options: GrpcSeriesOptions;
   readonly #started;
@@ -49,6 +59,8 @@ export class GrpcSeries {
   readonly #received;
   readonly #sent;
   readonly #latency;
+  /** Looked up at the first scrape, because there are about a thousand series. */
+  #byMethod: readonly MethodSeries[] | undefined;
 
   constructor(registry: Registry, options: GrpcSeriesOptions) {
     this.#options = options;
@@ -61,20 +73,30 @@ export class GrpcSeries {
 
   /** Updates all series from `counts`, which has one block per method in the order of `options.methods`. */
   load(counts: Float64Array): void {
-    const { methods, layout, codeNames, bounds } = this.#options;
-    methods.forEach((method, i) => {
-      const labels = { grpc_type: typeOf(method), grpc_service: method.service, grpc_method: method.name };
+    const { methods, layout } = this.#options;
+    this.#byMethod ??= methods.map((method) => this.#seriesOf(method));
+    this.#byMethod.forEach(({ started, received, sent, handled, latency }, i) => {
       const at = i * layout.perMethod;
-      this.#started.with(labels).value = counts[at + layout.started]!;
-      this.#received.with(labels).value = counts[at + layout.messagesReceived]!;
-      this.#sent.with(labels).value = counts[at + layout.messagesSent]!;
-      codeNames.forEach((name, code) => {
-        this.#handled.with({ ...labels, grpc_code: name }).value = counts[at + layout.ended + code]!;
-      });
-      if (bounds === null) return;
+      started.value = counts[at + layout.started]!;
+      received.value = counts[at + layout.messagesReceived]!;
+      sent.value = counts[at + layout.messagesSent]!;
+      for (let code = 0; code < handled.length; code++) handled[code]!.value = counts[at + layout.ended + code]!;
       const from = at + layout.handling;
-      const buckets = counts.subarray(from, from + bounds.length + 1);
-      this.#latency!.with(labels).load(buckets, counts[at + layout.handlingMicroseconds]! / 1e6);
+      latency?.load(
+        counts.subarray(from, from + latency.counts.length),
+        counts[at + layout.handlingMicroseconds]! / 1e6,
+      );
     });
+  }
+
+  #seriesOf(method: GrpcMethod): MethodSeries {
+    const labels = { grpc_type: typeOf(method), grpc_service: method.service, grpc_method: method.name };
+    return {
+      started: this.#started.with(labels),
+      received: this.#received.with(labels),
+      sent: this.#sent.with(labels),
+      handled: this.#options.codeNames.map((name) => this.#handled.with({ ...labels, grpc_code: name })),
+      latency: this.#latency?.with(labels),
+    };
   }
 }

@@ -2,7 +2,7 @@
  * Prometheus metrics, under etcd's names. Each directory has a `metrics.ts` that creates its metrics in the registry of
  * the thread that it runs on. Each registry renders its own text, and /metrics merges the texts of all threads.
  *
- * Invariants: every metric name is declared in `definitions`. Only one thread exports the process-wide metrics.
+ * Invariants: every metric name is declared in `definitions`. Only one thread exports each process-wide metric.
  *
  *   const slow = registry.counter("etcd_server_slow_apply_total");
  *   slow.inc();

@@ -1,8 +1,9 @@
 /**
  * Process-wide metrics: those of prom-client (`process_*`, `nodejs_*`), and those of Go's Prometheus client that
- * prom-client lacks. Only one thread exports them. Metrics read from /proc are absent on systems other than Linux.
+ * prom-client lacks. Each is exported by one thread. Metrics read from /proc are absent on systems other than Linux.
  */
 import { readdirSync, readFileSync } from "node:fs";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Registry as PromRegistry } from "prom-client";
 import { EventLoopLag, neverSampleMs } from "./event-loop-lag.js";
 import type { Registry } from "./registry.js";
@@ -47,14 +48,17 @@ function countOpenFiles(): number | undefined {
   }
 }
 
-/** Registers the process metrics that Go's Prometheus client has and prom-client lacks. */
+/**
+ * Registers the process metrics that `ProcessMetrics` lacks. Their cost grows with the number of connections and network
+ * interfaces, so a member collects them on its HTTP thread.
+ */
 export function addProcessMetrics(registry: Registry): void {
   const limit = openFilesMax();
   const network = networkBytes();
   if (limit !== undefined) registry.gauge("os_fd_limit").set(limit);
   if (countOpenFiles() !== undefined) {
-    const used = registry.gauge("os_fd_used");
-    registry.onCollect(() => used.set(countOpenFiles() ?? 0));
+    const [used, open] = [registry.gauge("os_fd_used"), registry.gauge("process_open_fds")];
+    registry.onCollect(() => (used.value = open.value = countOpenFiles() ?? 0));
   }
   if (network) {
     const received = registry.counter("process_network_receive_bytes_total");
@@ -78,7 +82,13 @@ export class ProcessMetrics {
   async text(): Promise<string> {
     const { register, lag } = await this.#registry;
     lag.endPeriod();
-    return register.metrics();
+    let text = "";
+    for (const { name } of register.getMetricsAsArray()) {
+      // Together they take milliseconds, for which requests would have to wait.
+      await nextTurn();
+      text += `${await register.getSingleMetricAsString(name)}\n`;
+    }
+    return text;
   }
 }
 
@@ -86,5 +96,6 @@ async function createDefaultRegistry(): Promise<{ register: PromRegistry; lag: E
   const { collectDefaultMetrics, Registry } = await import("prom-client");
   const register = new Registry();
   collectDefaultMetrics({ register, eventLoopMonitoringPrecision: neverSampleMs });
+  register.removeSingleMetric("process_open_fds");
   return { register, lag: new EventLoopLag(register) };
 }

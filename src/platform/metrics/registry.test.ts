@@ -85,3 +85,18 @@ test("merges the texts of several threads by metric", async () => {
     assert.match(all, new RegExp(`^${name} [0-9]`, "m"));
   }
 });
+
+test("renders a large registry in slices, between which histograms stay consistent", async () => {
+  const registry = new Registry();
+  const times = registry.histogramVector("etcd_network_peer_round_trip_time_seconds");
+  const series = Array.from({ length: 100 }, (_, i) => times.with({ To: String(i) }));
+  assert.equal(await registry.textInSlices(async () => {}), registry.text());
+  const text = await registry.textInSlices(async () => {
+    for (const each of series) each.observe(1);
+    times.clear();
+  });
+  const counts = [...text.matchAll(/le="\+Inf"\} (\d+)\n.*_sum\S* \1\n.*_count\S* \1\n/g)].map(([, count]) => count);
+  assert.equal(counts.length, series.length);
+  assert.ok(new Set(counts).size >= 10, counts.join());
+  assert.equal(registry.text(), "");
+});

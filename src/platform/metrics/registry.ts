@@ -15,6 +15,9 @@ import { definitions, type MetricDefinition, type MetricName, type NameOf } from
 /** Label values by label name. */
 type Labels = Readonly<Record<string, string>>;
 
+/** Length of the text that `textInSlices` renders in one slice, about 100 lines. */
+const sliceLength = 12 << 10;
+
 /** One series of a counter or gauge. */
 export class Value {
   value = 0;
@@ -80,7 +83,8 @@ export class Histogram {
 export class Metric<Series> {
   readonly name: MetricName;
   readonly definition: MetricDefinition;
-  readonly series = new Map<string, Series>();
+  readonly #series = new Map<string, Series>();
+  #sorted: [string, Series][] | null = null;
   readonly #createSeries: () => Series;
 
   constructor(name: MetricName, createSeries: () => Series) {
@@ -89,22 +93,32 @@ export class Metric<Series> {
     this.#createSeries = createSeries;
   }
 
+  /** All series with their formatted labels, sorted by those. Later changes do not affect the array. */
+  get sorted(): readonly (readonly [string, Series])[] {
+    return (this.#sorted ??= [...this.#series].sort((a, b) => (a[0] < b[0] ? -1 : 1)));
+  }
+
   /** Returns the series with these labels, creating it on first use. Hot paths should keep the result. */
   with(labels: Labels): Series {
     const key = this.#key(labels);
-    let series = this.series.get(key);
-    if (series === undefined) this.series.set(key, (series = this.#createSeries()));
+    let series = this.#series.get(key);
+    if (series === undefined) {
+      this.#series.set(key, (series = this.#createSeries()));
+      this.#sorted = null;
+    }
     return series;
   }
 
   /** Removes a series, so that it is no longer exported. */
   remove(labels: Labels): void {
-    this.series.delete(this.#key(labels));
+    this.#series.delete(this.#key(labels));
+    this.#sorted = null;
   }
 
   /** Drops all series. */
   clear(): void {
-    this.series.clear();
+    this.#series.clear();
+    this.#sorted = null;
   }
 
   /** Formats the labels, sorted by name as Go's client prints them. */
@@ -161,12 +175,35 @@ export class Registry {
 
   /** Renders all metrics in the Prometheus text format, sorted by name. */
   text(): string {
+    return [...this.#slices()].join("");
+  }
+
+  /** Like `text`, but awaits `pause` between slices, so that a scrape does not delay the thread's requests. */
+  async textInSlices(pause: () => Promise<void>): Promise<string> {
+    let text = "";
+    for (const slice of this.#slices()) {
+      text += slice;
+      await pause();
+    }
+    return text;
+  }
+
+  /** A slice never ends within a histogram, whose buckets, sum and count must agree. */
+  *#slices(): Generator<string> {
     for (const collect of this.#collectors) collect();
-    const metrics = [...this.#metrics.values()].filter((metric) => metric.series.size > 0);
-    return metrics
-      .toSorted((a, b) => (a.name < b.name ? -1 : 1))
-      .map(metricText)
-      .join("");
+    let text = "";
+    for (const name of [...this.#metrics.keys()].sort()) {
+      const { definition, sorted } = this.#metrics.get(name)!;
+      if (sorted.length > 0) text += `# HELP ${name} ${definition.help}\n# TYPE ${name} ${definition.kind}\n`;
+      for (const [labels, series] of sorted) {
+        text +=
+          series instanceof Histogram ? histogramText(name, labels, series) : sampleLine(name, labels, series.value);
+        if (text.length < sliceLength) continue;
+        yield text;
+        text = "";
+      }
+    }
+    yield text;
   }
 
   #add<M extends Metric<Value> | Metric<Histogram>>(metric: M): M {
@@ -174,18 +211,6 @@ export class Registry {
     this.#metrics.set(metric.name, metric);
     return metric;
   }
-}
-
-function metricText(metric: Metric<Value> | Metric<Histogram>): string {
-  const { help, kind } = metric.definition;
-  let text = `# HELP ${metric.name} ${help}\n# TYPE ${metric.name} ${kind}\n`;
-  for (const [labels, series] of [...metric.series].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
-    text +=
-      series instanceof Histogram
-        ? histogramText(metric.name, labels, series)
-        : sampleLine(metric.name, labels, series.value);
-  }
-  return text;
 }
 
 function histogramText(name: string, labels: string, histogram: Histogram): string {
@@ -208,10 +233,10 @@ function escapeLabelValue(value: string): string {
 
 /** Formats a number as Go's client does: in the shortest form, with an exponent below 1e-4 and from 1e6 upward. */
 function formatNumber(value: number): string {
+  if (value === 0 || (Math.abs(value) >= 1e-4 && Math.abs(value) < 1e6)) return String(value);
   if (!Number.isFinite(value)) return Number.isNaN(value) ? "NaN" : value > 0 ? "+Inf" : "-Inf";
   const [mantissa, exponent] = value.toExponential().split("e") as [string, string];
   const power = Number(exponent);
-  if (power >= -4 && power < 21 && (power < 6 || value === 0)) return String(value);
   const digits = String(Math.abs(power)).padStart(2, "0");
   return `${mantissa}e${power < 0 ? "-" : "+"}${digits}`;
 }

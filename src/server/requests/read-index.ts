@@ -172,4 +172,3 @@ export class ReadIndexQueue {
     for (const done of confirmations) done(isConfirmed);
   }
 }
-

@@ -4,7 +4,7 @@ import type { RootLogger } from "../../../platform/base/index.js";
 import { command, type Invocation, type Command } from "../../cli/index.js";
 import { clientText, EtcdClient, tlsOptionsError, type TlsOptions } from "../../../client/index.js";
 import { grpcCodeNames } from "../../../proto/errors/index.js";
-import { GrpcSeries, registry as metrics } from "../../../platform/metrics/index.js";
+import { addProcessMetrics, GrpcSeries, registry as metrics } from "../../../platform/metrics/index.js";
 import { edgeCounters, EdgeListenError, type EdgeListener } from "../../../platform/native/index.js";
 import { decodeMemberListResponse, encodeMemberListRequest } from "../../../proto/index.js";
 import { listenConfig, type TlsFiles } from "../../../platform/tls/index.js";
@@ -137,6 +137,7 @@ async function start(
   const served = servedMethods({ client, store, namespace, registration, registry, logger });
   const frontend = openFrontend(options, files, httpSocketPath, served);
   addGrpcMetrics(frontend, served);
+  addProcessMetrics(metrics);
   files?.onChange((material) => frontend.edge.setTls(listenConfig(files.settings, material)));
   const [clients = "", metricsAddress = ""] = frontend.edge.addresses;
   const address = withBoundPort(options["listen-addr"], clients);
