@@ -1,29 +1,49 @@
 /**
  * Compares the client library with the npm package etcd3 against one etcd-ts member, and the start of the test server
- * with that of etcd. Prints a Markdown table of medians.
- *
- *   npm run bench:client -- --turns 5
+ * with that of etcd.
  */
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { parseArgs, promisify } from "node:util";
+import { promisify } from "node:util";
 import { startEtcd, type StartOptions } from "../../src/testing/index.js";
 import { etcdBinaries } from "../../test/support/index.js";
+import { formatRatios, formatRuns, type Rows } from "../load/report.js";
 import { median, ratiosOf } from "../load/statistics.js";
 import type { CallsResult } from "./calls.js";
 
+const run = promisify(execFile);
 /** etcd's first election takes a random time of up to one second, so its median needs many starts. */
-const startsPerTurn = 5;
+const startsPerRun = 5;
 
-const { values } = parseArgs({ options: { turns: { type: "string", default: "5" } } });
-const turns = Number(values.turns);
-if (!Number.isInteger(turns) || turns < 1) throw new Error("--turns must be a positive integer");
+export async function clientTables(runCount: number): Promise<Rows[]> {
+  return [await callRows(runCount), await startRows(runCount)];
+}
 
 async function measureCalls(library: string): Promise<CallsResult> {
   await using server = await startEtcd();
   const script = fileURLToPath(new URL("calls.js", import.meta.url));
-  const { stdout } = await promisify(execFile)(process.execPath, [script, library, server.endpoints[0]!]);
+  const { stdout } = await run(process.execPath, [script, library, server.endpoints[0]!]);
   return JSON.parse(stdout) as CallsResult;
+}
+
+async function callRows(runCount: number): Promise<Rows> {
+  const runs = { "etcd-ts/client": [] as CallsResult[], etcd3: [] as CallsResult[] };
+  for (let i = 0; i < runCount; i++) {
+    const order = Object.entries(runs);
+    for (const [library, results] of i % 2 === 0 ? order : order.reverse()) results.push(await measureCalls(library));
+  }
+  const row = (title: string, pick: (result: CallsResult) => number): string[] => {
+    const [ours, theirs] = [runs["etcd-ts/client"].map(pick), runs.etcd3.map(pick)];
+    return [title, formatRuns(ours, 0), formatRuns(theirs, 0), formatRatios(ratiosOf(ours, theirs))];
+  };
+  return [
+    ["measurement", ...Object.keys(runs), "ratio"],
+    ...Object.keys(runs.etcd3[0]!.loads).flatMap((load) => [
+      row(`${load}: calls per second`, ({ loads }) => loads[load]!.perSecond),
+      row(`${load}: client CPU per call, µs`, ({ loads }) => loads[load]!.cpuMicroseconds),
+    ]),
+    row("import, ms", ({ importMs }) => importMs),
+  ];
 }
 
 async function measureStart(options: StartOptions): Promise<number> {
@@ -32,37 +52,32 @@ async function measureStart(options: StartOptions): Promise<number> {
   return performance.now() - startMs;
 }
 
-function printRow(
-  name: string,
-  ours: readonly number[],
-  theirs: readonly number[],
-  ratios = ratiosOf(ours, theirs),
-): void {
-  const text = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
-  const range = ratios.length > 1 ? ` (${text(Math.min(...ratios))}–${text(Math.max(...ratios))})` : "";
-  console.log(`| ${name} | ${text(median(ours))} | ${text(median(theirs))} | ${text(median(ratios))}${range} |`);
+/** Measures a process that only starts the two JavaScript threads that a member needs. */
+async function measureEmptyStart(): Promise<number> {
+  const code = 'new (require("node:worker_threads").Worker)("", { eval: true })';
+  const startMs = performance.now();
+  await run(process.execPath, ["--eval", code], { env: {} });
+  return performance.now() - startMs;
 }
 
-const runs = { "etcd-ts/client": [] as CallsResult[], etcd3: [] as CallsResult[] };
-for (let turn = 0; turn < turns; turn++) {
-  const order = Object.entries(runs);
-  for (const [library, results] of turn % 2 === 0 ? order : order.reverse()) results.push(await measureCalls(library));
+async function startRows(runCount: number): Promise<Rows> {
+  const etcd = await etcdBinaries();
+  if (etcd.kind !== "ready") throw new Error(etcd.reason);
+  const [ours, theirs, empty]: [number[], number[], number[]] = [[], [], []];
+  for (let i = 0; i < runCount * startsPerRun; i++) {
+    ours.push(await measureStart({}));
+    theirs.push(await measureStart({ program: etcd.binaries.etcd }));
+    empty.push(await measureEmptyStart());
+  }
+  const row = (title: string, times: readonly number[]): string[] => [
+    title,
+    formatRuns(times, 0),
+    formatRatios([median(times) / median(theirs)]),
+  ];
+  return [
+    ["`startEtcd()` until ready", "ms", "median relative to etcd"],
+    row("etcd-ts", ours),
+    row("etcd", theirs),
+    row("for comparison: Node.js with one empty worker thread", empty),
+  ];
 }
-const compare = (name: string, pick: (result: CallsResult) => number): void =>
-  printRow(name, runs["etcd-ts/client"].map(pick), runs.etcd3.map(pick));
-console.log("| | etcd-ts/client | etcd3 | ratio |\n|---|--:|--:|--:|");
-for (const load of Object.keys(runs.etcd3[0]!.loads)) {
-  compare(`${load}: calls per second`, ({ loads }) => loads[load]!.perSecond);
-  compare(`${load}: client CPU per call, µs`, ({ loads }) => loads[load]!.cpuMicroseconds);
-}
-compare("import, ms", ({ importMs }) => importMs);
-
-const etcd = await etcdBinaries();
-if (etcd.kind !== "ready") throw new Error(etcd.reason);
-const [ours, theirs]: [number[], number[]] = [[], []];
-for (let i = 0; i < turns * startsPerTurn; i++) {
-  ours.push(await measureStart({}));
-  theirs.push(await measureStart({ program: etcd.binaries.etcd }));
-}
-console.log("\n| | etcd-ts | etcd | ratio of the medians |\n|---|--:|--:|--:|");
-printRow("`startEtcd()` until ready, ms", ours, theirs, [median(ours) / median(theirs)]);

@@ -13,16 +13,17 @@ import { readMetric } from "../../test/support/index.js";
 import { InterferenceBench, interferenceMsMax } from "./interference.js";
 import type { Server } from "./server.js";
 
-/** A scrape costs CPU time, so it must be rare enough not to affect the p99. */
-const pollMs = 1000;
+/** Time for which the measurement continues after the defragmentation, while the member frees the old file. */
+const freeingMs = 1000;
 
-/** Waits for the first defragmentation to finish, and returns its duration in milliseconds. */
-async function defragmented({ port }: Server): Promise<number> {
-  for (const endMs = performance.now() + interferenceMsMax; performance.now() < endMs; await delay(pollMs)) {
-    const seconds = await readMetric(port, "etcd_disk_backend_defrag_duration_seconds_sum");
-    if (seconds > 0) return Math.round(1000 * seconds);
-  }
-  throw new Error("the member did not defragment: --revisions must be more than twice --keys, and free 100 MB");
+/** Waits for the log output instead of polling a metric, because the baseline has no scrapes either. */
+async function defragmented(server: Server): Promise<void> {
+  await server.waitForLog("finished automatic defragmentation", interferenceMsMax).catch((cause: unknown) => {
+    throw new Error("the member did not defragment: --revisions must be more than twice --keys, and free 100 MB", {
+      cause,
+    });
+  });
+  await delay(freeingMs);
 }
 
 const bench = new InterferenceBench();
@@ -31,13 +32,14 @@ await bench.run(
   async (fixture) => {
     const { server } = fixture;
     const revision = await bench.fill(fixture);
-    // The first scrape starts the HTTP thread.
-    await readMetric(server.port, "etcd_auto_maintenance_blocked");
     // The kernel is still writing back the filled database, which would inflate the baseline.
     await bench.puts(fixture, 8000);
     const undisturbed = await bench.puts(fixture, 10_000);
     await server.call("KV/Compact", { revision: String(await server.revision()), physical: true });
-    const [disturbed, defragMs] = await bench.putsWhile(fixture, () => defragmented(server));
+    const [disturbed] = await bench.putsWhile(fixture, () => defragmented(server));
+    const defragMs = Math.round(
+      1000 * (await readMetric(server.port, "etcd_disk_backend_defrag_duration_seconds_sum")),
+    );
     const p99Ratio = Number((disturbed.p99Ms / undisturbed.p99Ms).toFixed(2));
     return { revision, undisturbed, disturbed, p99Ratio, defragMs };
   },

@@ -17,7 +17,7 @@ const leadMs = 1500;
 
 const largeQuotaFlag = "--quota-backend-bytes=8589934592";
 
-interface PutLatency {
+export interface PutLatency {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;

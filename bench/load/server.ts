@@ -70,6 +70,11 @@ export class Server extends SystemUnderTest {
     return this.#member.options.dataDir;
   }
 
+  /** Waits for a log line that contains `text`. */
+  waitForLog(text: string, msMax: number): Promise<string> {
+    return this.#member.waitForLog(text, msMax);
+  }
+
   /** The server's TLS port, as a load target. */
   get secureTarget(): Target {
     if (this.#secureTarget === null) throw new Error(`${this.name} was started without TLS`);

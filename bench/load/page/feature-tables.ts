@@ -1,5 +1,6 @@
 /** Runs the benchmarks that compare etcd-ts with and without a feature, and formats their JSON output as tables. */
 import { fileURLToPath } from "node:url";
+import type { PutLatency } from "../interference.js";
 import type { BenchOptions } from "../options.js";
 import { buildPrograms, runForOutput } from "../programs.js";
 import { formatRatios, formatRuns, type Rows } from "../report.js";
@@ -95,5 +96,27 @@ export async function featureRows(options: BenchOptions): Promise<Rows> {
       1,
     ),
     row("the same, with that tenant limited to 1,000 requests/s, ms", alone, values("next to one with a rate"), 1),
+  ];
+}
+
+export async function autoMaintenanceRows(options: BenchOptions): Promise<Rows> {
+  type Run = { undisturbed: PutLatency; disturbed: PutLatency; defragMs: number };
+  // The sizes are not scaled, because a member does not defragment a smaller database.
+  const args = ["--revisions=450000", "--keys=150000", "--bytes=1000", "--servers=ours"];
+  const { results } = await runBenchmark<{ results: Run[] }>("auto-maintenance", options, ...args);
+  const latencyRow = (title: string, name: "p50Ms" | "p99Ms" | "maxMs"): string[] =>
+    row(
+      title,
+      results.map((run) => run.undisturbed[name]),
+      results.map((run) => run.disturbed[name]),
+      2,
+    );
+  const seconds = results.map(({ defragMs }) => defragMs / 1000);
+  return [
+    ["2,000 puts per second", "before", "during the defragmentation", "ratio"],
+    latencyRow("put p50, ms", "p50Ms"),
+    latencyRow("put p99, ms", "p99Ms"),
+    latencyRow("slowest put, ms", "maxMs"),
+    ["duration, s", "", formatRuns(seconds, 1), ""],
   ];
 }

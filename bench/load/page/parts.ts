@@ -1,8 +1,9 @@
 /** The parts of docs/benchmarks.md, and what each one measures. */
+import { clientTables } from "../../client/tables.js";
 import { compare, type Report } from "../compare.js";
 import type { BenchOptions } from "../options.js";
 import type { Selection } from "../selection.js";
-import { compressionRows, featureRows } from "./feature-tables.js";
+import { autoMaintenanceRows, compressionRows, featureRows } from "./feature-tables.js";
 
 export interface Part {
   readonly name: string;
@@ -52,6 +53,12 @@ export const parts: readonly Part[] = [
   comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]),
   mainLoads("mutual-tls", { mutualTls: true }),
   mainLoads("cold", { cold: true }),
+  {
+    name: "cold-minute",
+    runsMax: 3,
+    comparesWithEtcd: true,
+    measure: (options) => compare({ ...options, cold: true, measureMs: 10 * options.measureMs }, [cluster("put-200")]),
+  },
   mainLoads("after-idle", { idleMs: 45_000 }),
   comparison("more-loads", [
     server("put-1x1", "put-10k", "put-10x10", "get-linearizable"),
@@ -72,4 +79,11 @@ export const parts: readonly Part[] = [
   },
   feature("compression", 3, compressionRows),
   feature("features", 5, featureRows),
+  feature("auto-maintenance", 5, autoMaintenanceRows),
+  {
+    name: "client",
+    runsMax: 5,
+    comparesWithEtcd: true,
+    measure: async ({ turns }) => ({ tables: await clientTables(turns), noiseWarning: null }),
+  },
 ];
