@@ -64,7 +64,7 @@ function rewriteCommandLine(): void {
  * sets --heap-growing-percent again.
  */
 function resetV8(): void {
-  const defaults = ["--max-semi-space-size=0", "--initial-old-space-size=0", "--short-builtin-calls"];
+  const defaults = ["--max-semi-space-size=0", "--initial-old-space-size=0"];
   for (const flag of [...defaults, "--memory-reducer", "--heap-growing-percent=0"]) setFlagsFromString(flag);
 }
 
