@@ -70,7 +70,7 @@ class Run {
       preVote: seed % 3 !== 0,
       checkQuorum: seed % 5 !== 0,
       stepDownOnRemoval: seed % 7 < 3,
-      countReadRequester: seed % 2 === 0,
+      countReadRequester: seed % 11 < 8,
     };
     const voters = seed % 4 === 1 ? [1n, 2n, 3n, 4n, 5n] : [1n, 2n, 3n];
     this.cluster = new Cluster({ voters, seed, config });
