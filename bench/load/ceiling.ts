@@ -10,8 +10,8 @@ import { titleOf, type ScenarioSummary } from "./summary.js";
 
 const coreCounts = [8, 32];
 const shownThreadsMax = 4;
-/** Name of V8's background threads. They compile code and assist the garbage collector, and no request waits for them. */
-const v8Threads = "node";
+/** Names of V8's compiler and garbage collector threads in Node.js 20 and 24. No request waits for them. */
+const v8Threads = ["node", "V8Worker"];
 
 /** CPU time per request in µs. */
 interface Costs {
@@ -21,7 +21,7 @@ interface Costs {
   readonly member: number;
 }
 
-/** Node.js does not name the threads of libuv's pool, so they inherit the main thread's name. */
+/** Node.js 20 does not name the threads of libuv's pool, so they inherit the main thread's name. */
 function nameOf({ pid, id, name }: ThreadCpu): string {
   if (id === pid) return "main";
   return name === "etcd" ? "libuv pool" : name;
@@ -33,7 +33,7 @@ export function costsOf({ threads, completed }: Pick<LoadResult, "threads" | "co
   const members = [...new Set(threads.map(({ pid }) => pid))].map((pid) => threads.filter((each) => each.pid === pid));
   const highest = (name: string): number =>
     Math.max(...members.map((member) => usOf(member.filter((thread) => nameOf(thread) === name))));
-  const names = [...new Set(threads.map(nameOf))].filter((name) => name !== v8Threads);
+  const names = [...new Set(threads.map(nameOf))].filter((name) => !v8Threads.includes(name));
   return { threads: new Map(names.map((name) => [name, highest(name)])), member: Math.max(...members.map(usOf)) };
 }
 

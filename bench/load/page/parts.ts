@@ -46,6 +46,15 @@ function feature(name: string, runsMax: number, rows: (options: BenchOptions) =>
 export const parts: readonly Part[] = [
   mainLoads("loads", {}, "put-100x10-h2load"),
   {
+    name: "long-warm-up",
+    runsMax: Infinity,
+    comparesWithEtcd: true,
+    measure: (options) =>
+      compare({ ...options, warmupMs: 3 * options.warmupMs, measureMs: 2 * options.measureMs }, [
+        cluster("put-200", "put-2k"),
+      ]),
+  },
+  {
     ...comparison("offered-load", [cluster("offered-load")]),
     chart: { plot: "offered-load", file: "offered-load.svg", title: "Put latency by offered load" },
   },
