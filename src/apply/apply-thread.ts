@@ -165,7 +165,7 @@ export class ApplyThread {
     this.#compactor = compactor;
     const yieldNow = yieldFunction(dependencies);
     const slices = { send: reply, yield: yieldNow, fatal };
-    const applier = newApplier(init, dependencies, { ...shared, compactor });
+    const applier = newApplier(init, dependencies, { ...shared, compactor }, leaseEvents);
     this.#checkpointer = newCheckpointer(init, dependencies, { ...opened, compactor, isBusy });
     const { counts } = applier;
     const watches = newWatches(init, dependencies, { ...shared, counts }, wake);
@@ -401,10 +401,16 @@ function yieldFunction({ schedule }: ApplyDependencies): () => Promise<void> {
 
 function newApplier(
   { warningApplyDurationMs, leaseCheckpointPersist }: ApplyInit,
-  { reply, post }: ApplyDependencies,
+  { reply, post, toMain }: ApplyDependencies,
   parts: SharedParts & { readonly compactor: Compactor },
+  leaseEvents: LeaseEvents,
 ): Applier {
-  return new Applier({ ...parts, send: reply, warningApplyDurationMs, leaseCheckpointPersist, post });
+  // Responses that leave in the middle of a batch must not overtake the lease events of its earlier entries.
+  const send = (bytes: Uint8Array, length: number): void => {
+    leaseEvents.send(toMain);
+    reply(bytes, length);
+  };
+  return new Applier({ ...parts, send, warningApplyDurationMs, leaseCheckpointPersist, post });
 }
 
 function newInstaller(

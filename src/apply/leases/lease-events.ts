@@ -51,6 +51,7 @@ export class LeaseEvents implements LeaseObserver {
 
   /** Sends the buffered events. Returns false if the mailbox could not accept all of them. */
   send(to: Outbox): boolean {
+    if (this.#length === 0) return true;
     let sent = 0;
     while (sent < this.#length) {
       const bytes = Math.min(this.#length - sent, eventsMax * eventBytes);

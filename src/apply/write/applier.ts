@@ -71,7 +71,7 @@ interface ApplierOptions {
   readonly compactor: Compactions;
   /** Receives the responses. The caller of `apply` sends and clears it. */
   readonly replies: ReplyBatchWriter;
-  /** Sends a separate reply batch, so that a large response is not copied into `replies`. */
+  /** Sends responses before `apply` returns: a large one that is not copied into `replies`, or a part of `replies`. */
   readonly send: (bytes: Uint8Array, length: number) => void;
   readonly header: HeaderWriter;
   readonly localId: bigint;
