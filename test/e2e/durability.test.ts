@@ -370,3 +370,19 @@ const defragmentation = inTempDir(async (dir) => {
   }
 });
 test("a defragmentation syncs its copy only at the end, and later commits are synced", { skip }, defragmentation);
+
+const failingCopy = inTempDir(async (dir) => {
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"), longTimeoutFlags);
+  const inject = ["-e", "inject=sync_file_range:error=EIO"];
+  const traced = new TracedMember(options, join(dir, "trace"), ["sync_file_range"], inject);
+  try {
+    await traced.member.ready();
+    await callAt(options.clientPort, "KV/Put", { key: base64("key-1") });
+    await assert.rejects(callAt(options.clientPort, "Maintenance/Defragment", {}), /input\/output error/i);
+    await callAt(options.clientPort, "KV/Put", { key: base64("key-2") });
+  } finally {
+    await traced.kill();
+  }
+  assert.deepEqual(await keysOf(options), new Set(["key-1", "key-2"]));
+});
+test("a defragmentation whose copy cannot be written back fails, and loses nothing", { skip }, failingCopy);

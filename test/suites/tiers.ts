@@ -63,6 +63,7 @@ export const extendedFiles: readonly string[] = [
     "image",
     "kubeadm",
     "reproducible",
+    "systemd-unit",
   ]),
   // Long runs under faults or load.
   ...inDirectory("test/e2e", [

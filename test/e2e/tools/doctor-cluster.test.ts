@@ -80,6 +80,8 @@ testWithBoth("frequent leader changes, an isolated member and its lag", async (t
     await Promise.all(Array.from({ length: 50 }, () => first.callWithRetry("KV/Put", { key: base64("a") })));
   await expectFinding([endpointsOf(first)], "member-lagging", new RegExp(`^${isolated.name} has 1\\d{3} `));
   await expectFinding([endpointsOf(first)], "member-isolated", new RegExp(`^${isolated.name} has no leader$`));
+  const { severity } = await expectFinding([endpointsOf(first)], "voter-without-leader", /2 of 3 voters/);
+  assert.equal(severity, "critical");
 });
 
 test("a slow network, an even number of voters, and a single voter", async (t) => {
