@@ -63,7 +63,8 @@ interface LoopHarness {
 async function openLoop(toMainFull: { value: boolean } = { value: false }): Promise<LoopHarness> {
   const harness = await Harness.open();
   const inbox = new FakeMailbox();
-  const replies: Reply[] = [];
+  // The applier sends some responses itself.
+  const replies = harness.sent;
   const progress = emptyProgress();
   const failures: unknown[] = [];
   const leaseMessageIndexes: number[] = [];

@@ -61,13 +61,13 @@ export const parts: readonly Part[] = [
   comparison("stages", [server("stages"), cluster("stages")]),
   comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]),
   mainLoads("mutual-tls", { mutualTls: true }),
-  mainLoads("cold", { cold: true }),
   {
     name: "cold-minute",
     runsMax: 3,
     comparesWithEtcd: true,
     measure: (options) => compare({ ...options, cold: true, measureMs: 10 * options.measureMs }, [cluster("put-200")]),
   },
+  mainLoads("cold", { cold: true }),
   mainLoads("after-idle", { idleMs: 45_000 }),
   comparison("more-loads", [
     server("put-1x1", "put-10k", "put-10x10", "get-linearizable"),
