@@ -5,7 +5,7 @@
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { EtcdClientOptions } from "../../client/index.js";
-import type { MemberListResponse } from "../../proto/index.js";
+import type { MemberListResponse, StatusResponse } from "../../proto/index.js";
 import { UsageReader, weightOf, type UsageSummary } from "../usage/index.js";
 import { MemberProbe, observe, urlOf } from "./member-probe.js";
 import { probePort } from "./port-probe.js";
@@ -43,6 +43,12 @@ interface Contact extends Pick<MemberState, "status" | "metrics"> {
 
 /** A member and the endpoint that leads to it. */
 interface Located extends Contact, Pick<MemberState, "id" | "name" | "isLearner" | "ports"> {}
+
+/** The highest commit index and revision in the first responses. The entries up to that index produce that revision. */
+interface Position {
+  readonly commitIndex: number;
+  readonly revision: number;
+}
 
 const notRequested = { error: "not requested" };
 
@@ -88,10 +94,13 @@ class Collector {
     const located = isSameCluster ? locatedEarly : await locateAll(list);
     const responding = located.filter(({ status }) => status.value !== undefined);
     const statuses = responding.map(({ status }) => status.value!);
-    const commitIndex = Math.max(0, ...statuses.map(({ raftIndex }) => raftIndex));
+    const newest = {
+      commitIndex: Math.max(0, ...statuses.flatMap(({ raftIndex, raftAppliedIndex }) => [raftIndex, raftAppliedIndex])),
+      revision: Math.max(0, ...statuses.map(({ header }) => header?.revision ?? 0)),
+    };
     const hashRevision = hashRevisionOf(responding);
     const [members, hasQuorum, usage] = await Promise.all([
-      Promise.all(located.map((member) => this.#examine(member, commitIndex, hashRevision))),
+      Promise.all(located.map((member) => this.#examine(member, newest, hashRevision))),
       quorumAt(responding),
       this.#usage(responding),
     ]);
@@ -153,16 +162,18 @@ class Collector {
   }
 
   /** Makes the second round of requests to a member. */
-  async #examine({ probe, ...member }: Located, commitIndex: number, hashRevision: number): Promise<MemberState> {
+  async #examine({ probe, ...member }: Located, newest: Position, hashRevision: number): Promise<MemberState> {
     const endpoint = probe?.url ?? "";
     const slowWatchers = slowWatchersOf(member.metrics, probe);
     if (member.status.error !== undefined)
       return { ...member, endpoint, lag: member.status, hash: member.status, slowWatchers: await slowWatchers };
     const later = await probe!.status();
-    const lag = later.value === undefined ? later : { value: Math.max(0, commitIndex - later.value.raftAppliedIndex) };
+    const lag =
+      later.value === undefined ? later : { value: Math.max(0, newest.commitIndex - later.value.raftAppliedIndex) };
     const isHashed = this.#options.hashes !== false && !member.isLearner;
     const hash = later.value === undefined ? later : isHashed ? await probe!.hash(hashRevision) : notRequested;
-    return { ...member, endpoint, lag, hash, slowWatchers: await slowWatchers };
+    const revisionGap = later.value && (await revisionGapOf(probe!, later.value, newest));
+    return { ...member, endpoint, lag, revisionGap, hash, slowWatchers: await slowWatchers };
   }
 
   async #usage(responding: readonly Located[]): Promise<ClusterState["usage"]> {
@@ -217,6 +228,19 @@ function hashRevisionOf(responding: readonly Located[]): number {
     .filter(({ isLearner }) => !isLearner)
     .map(({ status }) => status.value!.header?.revision ?? 0);
   return revisions.length === 0 ? 0 : Math.min(...revisions);
+}
+
+/** Detects missing revisions, which the hashes do not show because they are compared at the lowest revision. */
+async function revisionGapOf(
+  probe: MemberProbe,
+  status: StatusResponse,
+  newest: Position,
+): Promise<MemberState["revisionGap"]> {
+  if (status.raftAppliedIndex < newest.commitIndex || (status.header?.revision ?? 0) >= newest.revision)
+    return undefined;
+  // etcd reads its revision before its applied index, so only a later response is conclusive.
+  const revision = (await probe.status()).value?.header?.revision ?? Infinity;
+  return revision < newest.revision ? { revision, expected: newest.revision } : undefined;
 }
 
 async function slowWatchersOf(first: MemberState["metrics"], probe: MemberProbe | null): Promise<Observed<number>> {

@@ -38,6 +38,8 @@ export interface MemberState {
   readonly status: Observed<StatusResponse>;
   /** Number of entries that were committed at the start of the collection, and that the member has yet to apply. */
   readonly lag: Observed<number>;
+  /** Set if the member has applied as much of the Raft log as a peer had, but is at a lower revision. */
+  readonly revisionGap?: { readonly revision: number; readonly expected: number } | undefined;
   readonly metrics: Observed<Metrics>;
   /** Number of watchers that were behind in each of two samples. */
   readonly slowWatchers: Observed<number>;

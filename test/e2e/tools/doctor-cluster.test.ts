@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import type { TestContext } from "node:test";
 import {
   base64,
   etcdRelease,
@@ -115,15 +116,16 @@ test("the first endpoint selects the cluster, and an endpoint that leads nowhere
   await expectFinding([endpointsOf(first, stranger)], "endpoint-unreachable", new RegExp(`:${stranger.clientPort}: `));
 });
 
-test("members that were restored from different data, and a CORRUPT alarm", async (t) => {
+/** Restores two members from separate snapshots, in which one key has had these values. Returns the first member. */
+async function restoreApart(t: TestContext, ...histories: [string[], string[]]): Promise<ClusterMember> {
   const directory = await temporaryDir();
   t.after(() => directory.remove());
   const cluster = await startCluster(t, [ourCommand(), ourCommand()]);
   const initialCluster = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
   for (const { member } of cluster.members) await member!.kill();
-  for (const { name, dataDir, peerUrl } of cluster.members) {
+  for (const [i, { name, dataDir, peerUrl }] of cluster.members.entries()) {
     const [source] = (await startCluster(t, [ourCommand()])).members as Three;
-    await source.call("KV/Put", { key: base64("a"), value: base64(name) });
+    for (const value of histories[i]!) await source.call("KV/Put", { key: base64("a"), value: base64(value) });
     const file = join(directory.path, name);
     assert.equal((await runOwnEtcdctl([endpointsOf(source), "snapshot", "save", file])).code, 0);
     await rm(dataDir, { recursive: true });
@@ -136,7 +138,18 @@ test("members that were restored from different data, and a CORRUPT alarm", asyn
     assert.equal((await runProgram(programPath("etcdutl"), ["snapshot", "restore", file, ...flags])).code, 0);
   }
   await Promise.all(cluster.members.map((member) => member.relaunch().ready()));
-  const [first] = cluster.members as Three;
+  return cluster.members[0]!;
+}
+
+test("a member that was restored from an older snapshot of the same history", async (t) => {
+  const first = await restoreApart(t, ["x", "y", "z"], ["x"]);
+  await expectFinding([endpointsOf(first)], "revision-mismatch", /is at revision 2, and a peer at 4/);
+  await first.callWithRetry("KV/Compact", { revision: "4" });
+  await expectFinding([endpointsOf(first)], "revision-mismatch", /is at revision 2, and a peer at 4/);
+});
+
+test("members that were restored from different data, and a CORRUPT alarm", async (t) => {
+  const first = await restoreApart(t, ["x"], ["y"]);
   await expectFinding([endpointsOf(first)], "hash-mismatch", /has hash \d+ at revision 2/);
   await first.callWithRetry("Maintenance/Alarm", { action: 1, alarm: 2, memberID: await first.id() });
   await expectFinding([endpointsOf(first)], "corrupt-alarm", new RegExp(first.name));

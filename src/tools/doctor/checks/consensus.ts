@@ -154,6 +154,15 @@ export const consistency: Check = (state, notes) => {
     evidence,
     fix,
   });
+  notes.reportIfAny({
+    id: "revision-mismatch",
+    severity: "critical",
+    summary: "The members are at different revisions after the same Raft entries",
+    evidence: state.members.flatMap(({ name, revisionGap: gap }) =>
+      gap === undefined ? [] : `${name} is at revision ${gap.revision}, and a peer at ${gap.expected}`,
+    ),
+    fix,
+  });
 
   const voters = state.members.filter(({ isLearner }) => !isLearner);
   if (voters.length === 1 && state.memberListError === null) {
