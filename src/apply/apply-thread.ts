@@ -251,9 +251,11 @@ export class ApplyThread {
         this.#dependencies.post({ type: "metrics", id: message.id, text });
         return false;
       }
-      case "sizes":
-        this.#dependencies.post({ type: "sizes", sizes: this.#backend.sizes() });
+      case "sizes": {
+        const compaction = { compactRevision: this.#store.compactRevision, isCompacting: this.#compactor.isRunning };
+        this.#dependencies.post({ type: "sizes", sizes: { ...this.#backend.sizes(), ...compaction } });
         return false;
+      }
       case "defragment":
         this.#defragmenter.enqueue(0, message.pace);
         return false;

@@ -43,6 +43,7 @@ export type {
   AuthState,
   TenantState,
   ApplyInit,
+  DatabaseSizes,
   FromApply,
   ProfileResponse,
   RebuildRequest,

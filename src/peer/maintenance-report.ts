@@ -16,7 +16,7 @@ export interface MaintenanceReport extends StorageSize {
   readonly isDiskLow: boolean;
   /** Whether --auto-maintenance is set. */
   readonly isEnabled: boolean;
-  /** Whether the member is waiting for its turn to defragment. */
+  /** Whether the member is waiting for its turn to defragment, or may be once it has finished a compaction. */
   readonly isDue: boolean;
   /** Whether the member is defragmenting, or about to. */
   readonly isActive: boolean;

@@ -97,6 +97,11 @@ export class Compactor {
     return rejection;
   }
 
+  /** Whether a compaction has yet to finish, or to be flushed. */
+  get isRunning(): boolean {
+    return this.#running;
+  }
+
   /** Starts running the pending compactions, unless they are already running. */
   #start(): void {
     if (this.#running || this.#stopped || this.#options.store.pendingCompactions.length === 0) return;

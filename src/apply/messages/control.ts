@@ -260,7 +260,7 @@ export type FromApply =
       readonly status: RevisionStatus;
       readonly hashes: readonly KeyValueHash[];
     }
-  | { readonly type: "sizes"; readonly sizes: BackendSizes }
+  | { readonly type: "sizes"; readonly sizes: DatabaseSizes }
   /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
   /**
@@ -307,3 +307,9 @@ export type ToApply =
   | { readonly type: "defragment"; readonly pace: CopyPace }
   /** Commits everything applied so far. The response is "flushed" with the same ID. */
   | { readonly type: "flush"; readonly id: number };
+
+/** The sizes of the database, and the last compaction, which they reflect unless it is still running. */
+export interface DatabaseSizes extends BackendSizes {
+  readonly compactRevision: number;
+  readonly isCompacting: boolean;
+}

@@ -6,19 +6,14 @@
  *
  * Thread: main.
  */
-import { defaultQuotaBytes } from "../../apply/index.js";
+import { defaultQuotaBytes, type DatabaseSizes } from "../../apply/index.js";
 import type { MaintenanceReport, PeerNetwork, PeerRpcResponse } from "../../peer/index.js";
 import { bytesText, durationText, type Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import {
-  freeBytesForRebuild,
-  volumeSpaceAsync,
-  type BackendSizes,
-  type CopyPace,
-} from "../../storage/backend/index.js";
+import { freeBytesForRebuild, volumeSpaceAsync, type BackendSizes } from "../../storage/backend/index.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import type { MemberCore } from "../member/member-core.js";
 import type { ApplyClient } from "../requests/apply-client.js";
@@ -27,10 +22,12 @@ import {
   copyPaceFor,
   decideDefragmentation,
   decideDisarm,
+  hasEnoughFreePages,
   isDefragmentationDue,
   retryDelayMs,
   type ClusterSurvey,
   type Decision,
+  type LocalState,
   type MemberView,
 } from "./maintenance-policy.js";
 import { MaintenanceMetrics } from "./metrics.js";
@@ -67,7 +64,9 @@ export class AutoMaintenance {
   #hasClaim = false;
   /** Whether any defragmentation is running, including one that a client requested. */
   #isDefragmenting = false;
-  #previousInUseBytes = Infinity;
+  /** Revisions of the last compaction that `#isDue` reflects, and of the last before a successful defragmentation. */
+  #checkedCompaction = 0;
+  #defragmentedCompaction = 0;
   #attemptMs = -Infinity;
   #failures = 0;
   #disarmMs = -Infinity;
@@ -90,7 +89,9 @@ export class AutoMaintenance {
   /** Returns this member's state, for its own decisions and those of its peers. */
   async report(): Promise<MaintenanceReport> {
     const { config, localId, core, apply } = this.#options;
-    const { total } = await apply.sizes();
+    const { total, compactRevision } = await apply.sizes();
+    // The members finish a compaction at different times. This one keeps its turn until it knows whether it is due.
+    const isUndecided = config.autoMaintenance && compactRevision > this.#checkedCompaction;
     return {
       memberId: localId,
       leaderId: core.leader,
@@ -99,7 +100,7 @@ export class AutoMaintenance {
       quotaBytes: this.#quotaBytes,
       isDiskLow: this.#isDiskLow,
       isEnabled: config.autoMaintenance,
-      isDue: this.#isDue,
+      isDue: this.#isDue || isUndecided,
       isActive: this.#hasClaim || this.#isDefragmenting,
     };
   }
@@ -132,7 +133,8 @@ export class AutoMaintenance {
     const local = {
       totalBytes: sizes.total,
       inUseBytes: sizes.inUse,
-      previousInUseBytes: this.#previousInUseBytes,
+      isCompacting: sizes.isCompacting,
+      hasCompacted: sizes.compactRevision > this.#defragmentedCompaction,
       quotaBytes: this.#quotaBytes,
       isDiskLow: this.#isDiskLow,
       hasNoSpaceAlarm,
@@ -140,16 +142,16 @@ export class AutoMaintenance {
       failures: this.#failures,
     };
     const isWanted = isDefragmentationDue(local);
-    this.#previousInUseBytes = sizes.inUse;
     // A member without room for the copy is not due, so that it does not hold up the members after it.
     const shortage = isWanted ? await this.#diskShortage(sizes) : null;
     const wasDue = this.#isDue;
     this.#isDue = isWanted && shortage === null;
+    if (!sizes.isCompacting) this.#checkedCompaction = sizes.compactRevision;
     const isRecent = this.#isDue === wasDue && performance.now() - this.#decidedMs < blockedIntervalMs;
     if (this.#blockedReason !== null && isRecent) return { kind: "blocked", reason: this.#blockedReason };
     this.#decidedMs = performance.now();
     if (this.#isDefragmenting) return { kind: "wait" };
-    if (this.#isDue) return this.#tryToDefragment(sizes, copyPaceFor(local));
+    if (this.#isDue) return this.#tryToDefragment(sizes, local);
     const mayDisarm = hasNoSpaceAlarm && performance.now() - this.#disarmMs >= disarmPauseMs;
     const decision: Decision = mayDisarm ? await this.#tryToDisarm() : { kind: "wait" };
     return shortage ?? decision;
@@ -161,7 +163,7 @@ export class AutoMaintenance {
     return { kind: "blocked", reason: "there is not enough free disk space for a copy of the database" };
   }
 
-  async #tryToDefragment(sizes: BackendSizes, pace: CopyPace): Promise<Decision> {
+  async #tryToDefragment(sizes: DatabaseSizes, local: LocalState): Promise<Decision> {
     // Ask once without a claim, because the claims of waiting members would obstruct the one whose turn it is.
     const outlook = decideDefragmentation(await this.#survey());
     if (outlook.kind !== "proceed") return outlook;
@@ -169,23 +171,25 @@ export class AutoMaintenance {
     try {
       const decision = decideDefragmentation(await this.#survey());
       if (decision.kind === "proceed" && !this.#isStopped && !this.#isDefragmenting)
-        await this.#defragment(sizes, pace);
+        await this.#defragment(sizes, local);
       return decision;
     } finally {
       this.#hasClaim = false;
     }
   }
 
-  async #defragment(before: BackendSizes, pace: CopyPace): Promise<void> {
+  async #defragment(before: DatabaseSizes, local: LocalState): Promise<void> {
     const { apply, defragmentations, logger } = this.#options;
+    const pace = copyPaceFor(local);
     const startMs = performance.now();
     this.#setBlocked(null);
     logger.info("starting automatic defragmentation", { ...sizeFields(before), pace });
     const failure = await defragmentations.runInternal(apply, pace);
     const after = await apply.sizes();
     // Repeating a defragmentation that has no effect would only wear the disk.
-    const isIneffective = after.total - after.inUse > (before.total - before.inUse) / 2;
+    const isIneffective = hasEnoughFreePages(local) && after.total - after.inUse > (before.total - before.inUse) / 2;
     const error = failure ?? (isIneffective ? "less than half of the free space was reclaimed" : null);
+    if (error === null) this.#defragmentedCompaction = before.compactRevision;
     this.#isDue = false;
     this.#attemptMs = performance.now();
     this.#failures = error === null ? 0 : this.#failures + 1;

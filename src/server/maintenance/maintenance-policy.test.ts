@@ -16,7 +16,7 @@ const quotaBytes = 2000e6;
 
 function isDue(totalMb: number, inUseMb: number, more: Partial<LocalState> = {}): boolean {
   const inUseBytes = inUseMb * 1e6;
-  const sizes = { totalBytes: totalMb * 1e6, inUseBytes, previousInUseBytes: inUseBytes, quotaBytes };
+  const sizes = { totalBytes: totalMb * 1e6, inUseBytes, quotaBytes, isCompacting: false, hasCompacted: false };
   const quiet = { isDiskLow: false, hasNoSpaceAlarm: false, sinceAttemptMs: Infinity, failures: 0 };
   return isDefragmentationDue({ ...sizes, ...quiet, ...more });
 }
@@ -42,6 +42,14 @@ test("a defragmentation is due at half of the file, and earlier when space is sh
   assert.equal(isDue(1700, 1500, { quotaBytes: -1 }), false);
 });
 
+test("a member that keeps NOSPACE active defragments after a compaction, even without free pages", () => {
+  const stuck = { hasNoSpaceAlarm: true, hasCompacted: true };
+  assert.equal(isDue(1900, 1900, stuck), true);
+  assert.equal(isDue(1700, 1700, stuck), false);
+  for (const change of [{ hasCompacted: false }, { hasNoSpaceAlarm: false }, { sinceAttemptMs: 0 }])
+    assert.equal(isDue(1900, 1900, { ...stuck, ...change }), false);
+});
+
 test("the copy is gentle unless space is short", () => {
   const roomy = { totalBytes: 1000e6, quotaBytes, isDiskLow: false };
   const states = [roomy, { ...roomy, totalBytes: 1700e6 }, { ...roomy, isDiskLow: true }];
@@ -49,7 +57,7 @@ test("the copy is gentle unless space is short", () => {
 });
 
 test("a defragmentation waits for a compaction, for its pause, and longer after each failure", () => {
-  assert.equal(isDue(1900, 100, { previousInUseBytes: 200e6 }), false);
+  assert.equal(isDue(1900, 100, { isCompacting: true }), false);
   assert.deepEqual(
     [3_599_000, 3_600_000].map((sinceAttemptMs) => isDue(1000, 1, { sinceAttemptMs })),
     [false, true],

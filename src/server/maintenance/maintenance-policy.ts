@@ -25,8 +25,9 @@ const lagEntriesMax = 5000;
 /** This member's database, and its past defragmentations. */
 export interface LocalState extends StorageSize {
   readonly inUseBytes: number;
-  /** Bytes in use at the previous check. They fall while a compaction is in progress. */
-  readonly previousInUseBytes: number;
+  readonly isCompacting: boolean;
+  /** Whether there has been a compaction since the last successful attempt or, without one, at all. */
+  readonly hasCompacted: boolean;
   readonly isDiskLow: boolean;
   readonly hasNoSpaceAlarm: boolean;
   /** Time since the last attempt ended, or Infinity. */
@@ -63,10 +64,11 @@ const exceeds = ({ totalBytes, quotaBytes }: StorageSize, share: number): boolea
 
 type Space = Pick<LocalState, "totalBytes" | "quotaBytes" | "isDiskLow">;
 
-const isUrgent = (local: Space): boolean => local.isDiskLow || exceeds(local, nearQuotaShare);
+const urgencyOf = (local: Space): "urgent" | "routine" =>
+  local.isDiskLow || exceeds(local, nearQuotaShare) ? "urgent" : "routine";
 
 /** When space is short, finishing soon matters more than the latency of requests. */
-export const copyPaceFor = (local: Space): CopyPace => (isUrgent(local) ? "normal" : "gentle");
+export const copyPaceFor = (local: Space): CopyPace => (urgencyOf(local) === "urgent" ? "normal" : "gentle");
 
 /** Returns how long to wait after this many consecutive failures. */
 export function retryDelayMs(failures: number): number {
@@ -75,11 +77,19 @@ export function retryDelayMs(failures: number): number {
 
 /** Returns whether the local database should be defragmented, if the cluster allows it. */
 export function isDefragmentationDue(local: LocalState): boolean {
-  const { totalBytes, inUseBytes, sinceAttemptMs, failures } = local;
+  const { sinceAttemptMs, failures } = local;
   // A defragmentation would suspend the compaction, and copy records that are about to be removed.
-  if (local.previousInUseBytes - inUseBytes > totalBytes / 1000) return false;
-  const urgency = isUrgent(local) ? "urgent" : "routine";
-  if (sinceAttemptMs < (failures > 0 ? retryDelayMs(failures) : pauseMs[urgency])) return false;
+  if (local.isCompacting) return false;
+  if (sinceAttemptMs < (failures > 0 ? retryDelayMs(failures) : pauseMs[urgencyOf(local)])) return false;
+  // A page that a compaction has left half empty still counts as in use, so only a copy shows how much can be gained.
+  const isLastResort = local.hasNoSpaceAlarm && local.hasCompacted && exceeds(local, safeQuotaShare);
+  return isLastResort || hasEnoughFreePages(local);
+}
+
+/** Returns whether the free pages alone justify a defragmentation. */
+export function hasEnoughFreePages(local: LocalState): boolean {
+  const { totalBytes, inUseBytes } = local;
+  const urgency = urgencyOf(local);
   const share = freeShareMin[urgency === "urgent" && local.hasNoSpaceAlarm ? "alarm" : urgency];
   return totalBytes - inUseBytes >= Math.max(share * totalBytes, freeBytesMin[urgency]);
 }

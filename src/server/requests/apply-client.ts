@@ -15,6 +15,7 @@ import {
   readProgress,
   type ApplyInit,
   type ApplyProgress,
+  type DatabaseSizes,
   type FromApply,
   type CallsHeader,
   type ProfileResponse,
@@ -33,7 +34,7 @@ import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/err
 import type { JobPool } from "../../jobs/index.js";
 import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
-import { StoreCorruptError, type BackendSizes, type CopyPace } from "../../storage/backend/index.js";
+import { StoreCorruptError, type CopyPace } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 
@@ -81,7 +82,7 @@ export class ApplyClient implements MemberHashes {
   readonly #pendingMetrics = new Map<number, (text: string) => void>();
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
-  readonly #pendingSizes: ((sizes: BackendSizes) => void)[] = [];
+  readonly #pendingSizes: ((sizes: DatabaseSizes) => void)[] = [];
   readonly #flushes = new Map<number, () => void>();
   readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
   #metricsId = 0;
@@ -244,7 +245,7 @@ export class ApplyClient implements MemberHashes {
   }
 
   /** Returns the current sizes of the database. Those in `progress` may predate the last commit of an idle member. */
-  sizes(): Promise<BackendSizes> {
+  sizes(): Promise<DatabaseSizes> {
     return new Promise((resolve) => {
       this.#pendingSizes.push(resolve);
       this.#worker.postMessage({ type: "sizes" });
