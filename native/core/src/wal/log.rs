@@ -265,7 +265,7 @@ fn first_segment(
             direct: options.direct,
             fills_new: !options.no_fsync,
             recycled: None,
-            stop: &|| false,
+            before_write: &|_| true,
             finish: &|open| {
                 let path = open.segment.path(&options.dir);
                 let mut head = head.borrow_mut();
@@ -292,7 +292,7 @@ fn zero_torn_tail(disk: &dyn Disk, options: &Options, cut: &TornTail) -> Result<
     let file = disk
         .open(&path, Access::Buffered)
         .map_err(WalError::io("open", &path))?;
-    write_zeros(file.as_ref(), cut.from, cut.to, &|| false)
+    write_zeros(file.as_ref(), cut.from, cut.to, &|_| true)
         .map_err(WalError::io("write", &path))?;
     file.sync_data().map_err(WalError::io("sync", &path))
 }

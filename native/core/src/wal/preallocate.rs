@@ -1,11 +1,15 @@
 //! The thread that preallocates segments. It keeps one zero-filled spare ready, so that the writer can roll over
 //! without any file operation. It also recycles or removes released segments.
+//!
+//! Zero-filling at full speed would occupy the disk and delay the writer's syncs, so it is throttled for as long as it
+//! stays well ahead of the writer.
 
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 
 use super::aligned::AlignedBuffer;
 use super::codec::BLOCK_BYTES;
@@ -15,7 +19,9 @@ use super::segment::{SegmentId, TEMPORARY_SUFFIX};
 use super::shared::{FLAG_SPACE_LOW, Shared, lock, wait};
 
 /// Size of each write of zeros. It is small so that a WAL fsync waits for at most one such write.
-const ZERO_BYTES: usize = 256 << 10;
+const ZERO_BYTES: usize = 128 << 10;
+/// Zero-filling is at least this many times as fast as the writer, so the spare is ready long before it is needed.
+const FILL_SPEED_FACTOR: u64 = 2;
 /// Maximum number of released segments kept for recycling. They are zeroed when a spare is needed.
 const POOL_MAX: usize = 1;
 
@@ -43,6 +49,9 @@ pub(crate) struct Spares {
     pub next_sequence: u64,
     /// The error of the last attempt, if it failed because the disk is full.
     no_space: Option<WalError>,
+    /// The total number of bytes written when the writer started its current segment. `None` disables throttling: the
+    /// writer is waiting for a spare, or is still in the segment that it opened, which may be nearly full.
+    written_at_rollover: Option<u64>,
     closing: bool,
 }
 
@@ -52,11 +61,15 @@ impl Shared {
         let mut spares = lock(&self.spares);
         loop {
             if let Some(spare) = spares.ready.pop_front() {
+                spares.written_at_rollover = Some(self.stats.bytes.load(Ordering::Relaxed));
                 self.spares_changed.notify_all();
                 return Ok(spare);
             }
             if let Some(error) = spares.no_space.clone().or_else(|| self.failure()) {
                 return Err(error);
+            }
+            if spares.written_at_rollover.take().is_some() {
+                self.spares_changed.notify_all();
             }
             spares = wait(&self.spares_changed, spares);
         }
@@ -73,8 +86,19 @@ impl Shared {
         self.spares_changed.notify_all();
     }
 
-    fn closing(&self) -> bool {
-        lock(&self.spares).closing
+    /// Pauses if the spare, of which `filled` bytes are zeroed, is far enough ahead of the writer. Returns false if the
+    /// WAL is closing.
+    fn throttle_fill(&self, filled: u64) -> bool {
+        let may_pause = |spares: &mut Spares| {
+            let written = self.stats.bytes.load(Ordering::Relaxed);
+            let is_ahead = |start| filled > (written - start) * FILL_SPEED_FACTOR;
+            !spares.closing && spares.written_at_rollover.is_some_and(is_ahead)
+        };
+        let (spares, _) = self
+            .spares_changed
+            .wait_timeout_while(lock(&self.spares), self.options.fill_pause, may_pause)
+            .unwrap_or_else(PoisonError::into_inner);
+        !spares.closing
     }
 }
 
@@ -166,7 +190,7 @@ fn prepare_spare(
             direct: shared.options.direct,
             fills_new: !shared.options.no_fsync,
             recycled,
-            stop: &|| shared.closing(),
+            before_write: &|filled| shared.throttle_fill(filled),
             finish: &|_| Ok(()),
         },
     );
@@ -203,8 +227,8 @@ pub(crate) struct SegmentPlan<'a> {
     pub fills_new: bool,
     /// A temporary file of the right size to reuse.
     pub recycled: Option<PathBuf>,
-    /// Polled between writes. Returning true cancels the creation.
-    pub stop: &'a dyn Fn() -> bool,
+    /// Called with the offset of each write of zeros. Returning false cancels the creation.
+    pub before_write: &'a dyn Fn(u64) -> bool,
     /// Runs just before the segment is renamed to its final name.
     pub finish: &'a dyn Fn(&OpenSegment) -> Result<(), WalError>,
 }
@@ -259,7 +283,7 @@ fn fill_temporary(
     } else {
         plan.size - BLOCK_BYTES as u64
     };
-    if !write_zeros(file.as_ref(), from, plan.size, plan.stop).map_err(step("write"))? {
+    if !write_zeros(file.as_ref(), from, plan.size, plan.before_write).map_err(step("write"))? {
         return Ok(None);
     }
     file.sync_data().map_err(step("sync"))?;
@@ -300,23 +324,23 @@ fn open_direct(disk: &dyn Disk, path: &Path, zero_at: u64) -> io::Result<Box<dyn
         file.as_ref(),
         zero_at,
         zero_at + BLOCK_BYTES as u64,
-        &|| false,
+        &|_| true,
     )?;
     Ok(file)
 }
 
-/// Writes zeros to `[from, to)`, both multiples of 4096. Returns false if canceled.
+/// Writes zeros to `[from, to)`, both multiples of 4096. Stops and returns false if `before_write` does.
 pub(crate) fn write_zeros(
     file: &dyn DiskFile,
     from: u64,
     to: u64,
-    stop: &dyn Fn() -> bool,
+    before_write: &dyn Fn(u64) -> bool,
 ) -> io::Result<bool> {
     let mut zeros = AlignedBuffer::new(ZERO_BYTES.min((to - from) as usize));
     zeros.set_len(zeros.capacity());
     let mut at = from;
     while at < to {
-        if stop() {
+        if !before_write(at) {
             return Ok(false);
         }
         let length = (zeros.len() as u64).min(to - at) as usize;

@@ -38,6 +38,8 @@ pub struct Options {
     pub spin: Duration,
     /// Interval between attempts to preallocate a segment on a full disk.
     pub space_retry: Duration,
+    /// Pause between the writes that zero-fill the next segment, unless the writer will need it soon.
+    pub fill_pause: Duration,
 }
 
 impl Options {
@@ -50,6 +52,7 @@ impl Options {
             direct: true,
             spin: Duration::ZERO,
             space_retry: Duration::from_secs(1),
+            fill_pause: Duration::from_millis(20),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::mem_disk::{Faults, MemDisk};
 use super::model::{Model, TestWal, create, model_of, normalized, open, options, read_log};
@@ -354,6 +355,24 @@ fn a_failed_sync_is_final() {
         ),
         "{failure}"
     );
+}
+
+/// The pause never expires, so only the writer or `close` can end it.
+#[test]
+fn throttled_preallocation_delays_neither_the_writer_nor_close() {
+    let disk = MemDisk::default();
+    let throttled = Options {
+        segment_bytes: 1 << 20,
+        fill_pause: Duration::from_secs(3600),
+        ..options()
+    };
+    let log = create(&disk, throttled).unwrap();
+    // A segment holds 127 of these entries, so the writer is at the start of the third.
+    append_each(&log, 1, 280);
+    log.wal.close();
+    assert_eq!(segments(&disk).len(), 3, "the spare was not throttled");
+    assert!(disk.names().iter().all(|name| !name.ends_with(".tmp")));
+    assert_eq!(read_log(&disk).unwrap().entries.len(), 280);
 }
 
 /// A writer waiting for a spare that cannot be created must see the failure, whichever thread runs first, and nothing
