@@ -40,7 +40,11 @@ import type { MemberHashes } from "../cluster/member-hashes.js";
 
 /** Capacity of the mailbox to the apply thread. When it is full, the main thread applies backpressure. */
 const toApplyBytesMax = bufferBytes(64 << 20);
-const toMainBytesMax = 1 << 20;
+/**
+ * The mailbox from the apply thread has no effective limit, because responses would overtake the lease events that it
+ * rejected. It cannot grow indefinitely: events come from entries, which this thread supplies.
+ */
+const toMainBytesMax = 2 ** 32 - 1;
 
 /** The state that the apply thread reports once it is ready. */
 export type ApplyReady = Extract<FromApply, { type: "ready" }>;
