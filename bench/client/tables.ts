@@ -7,6 +7,8 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { startEtcd, type StartOptions } from "../../src/testing/index.js";
 import { etcdBinaries } from "../../test/support/index.js";
+import { runLoad } from "../load/generators.js";
+import { buildPrograms } from "../load/programs.js";
 import { formatRatios, formatRuns, type Rows } from "../load/report.js";
 import { median, ratiosOf } from "../load/statistics.js";
 import type { CallsResult } from "./calls.js";
@@ -26,14 +28,33 @@ async function measureCalls(library: string): Promise<CallsResult> {
   return JSON.parse(stdout) as CallsResult;
 }
 
+/** Returns the sequential puts per second of the native load generator, as an upper bound for any client library. */
+async function measureServerLimit(generator: string): Promise<number> {
+  await using server = await startEtcd();
+  const { endpoint, pid, dataDir } = server.members[0]!;
+  const target = { address: new URL(endpoint).host, pids: [pid!] };
+  const load = { call: "put", connections: 1, rate: 0, keys: 100, valueBytes: 256, seed: 1, dir: dataDir } as const;
+  const times = { warmupMs: 1500, measureMs: 1500 };
+  // The libraries also warm the server up with concurrent calls.
+  await runLoad(generator, target, { ...load, ...times, streams: 100 });
+  return (await runLoad(generator, target, { ...load, ...times, streams: 1 })).requestsPerSecond;
+}
+
 async function callRows(runCount: number): Promise<Rows> {
   const runs = { "etcd-ts/client": [] as CallsResult[], etcd3: [] as CallsResult[] };
+  const [generator] = buildPrograms(["load"]);
+  const limits: number[] = [];
   for (let i = 0; i < runCount; i++) {
+    limits.push(await measureServerLimit(generator!));
     const order = Object.entries(runs);
     for (const [library, results] of i % 2 === 0 ? order : order.reverse()) results.push(await measureCalls(library));
   }
-  const row = (title: string, pick: (result: CallsResult) => number): string[] => {
-    const [ours, theirs] = [runs["etcd-ts/client"].map(pick), runs.etcd3.map(pick)];
+  const row = (
+    title: string,
+    pick: (result: CallsResult) => number,
+    ours = runs["etcd-ts/client"].map(pick),
+  ): string[] => {
+    const theirs = runs.etcd3.map(pick);
     return [title, formatRuns(ours, 0), formatRuns(theirs, 0), formatRatios(ratiosOf(ours, theirs))];
   };
   return [
@@ -43,6 +64,11 @@ async function callRows(runCount: number): Promise<Rows> {
       row(`${load}: client CPU per call, µs`, ({ loads }) => loads[load]!.cpuMicroseconds),
     ]),
     row("import, ms", ({ importMs }) => importMs),
+    row(
+      "for comparison: put, 1 in flight, from the native load generator",
+      ({ loads }) => loads["put, 1 in flight"]!.perSecond,
+      limits,
+    ),
   ];
 }
 

@@ -2,13 +2,13 @@
  * Runs the load generators, each as a separate process: our own `load` (native/loadgen), h2load if it is installed, and
  * autocannon for the JSON gateway.
  */
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Histogram } from "hdr-histogram-js";
 import { encodeMessage, frame } from "../../test/support/index.js";
 import { busySeconds, preciseCpuSeconds, processCpuSeconds } from "./machine.js";
 import { runForOutput, packageBin } from "./programs.js";
-import { newHistogram, recordFile, recordMs } from "./statistics.js";
+import { newHistogram, recordFile } from "./statistics.js";
 import { rangeKey, type Target } from "./system-under-test.js";
 
 /** CPU time of one server thread during the measurement. */
@@ -123,17 +123,15 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
  * Runs h2load. It has a single request body, so it puts only one key, and it determines success by the HTTP status alone.
  */
 export async function runH2load(target: Target, settings: LoadSettings): Promise<LoadResult> {
-  const log = join(settings.dir, "h2load.log");
   const body = join(settings.dir, "h2load.body");
   const request = { key: base64(rangeKey), value: Buffer.alloc(settings.valueBytes, 97).toString("base64") };
   writeFileSync(body, frame(encodeMessage("etcdserverpb.PutRequest", request)));
   const seconds = Math.max(1, Math.round(settings.measureMs / 1000));
   const headers = ["--header=content-type: application/grpc", "--header=te: trailers"];
   const shape = [`-c${settings.connections}`, `-m${settings.streams}`, "-t1", `-D${seconds}`, `-d${body}`];
-  rmSync(log, { force: true });
   const url = `http://${target.address}/etcdserverpb.KV/Put`;
   const before = cpuSecondsOf(target);
-  const text = await runForOutput("h2load", [...shape, ...headers, `--log-file=${log}`, url], seconds * 1000 + graceMs);
+  const text = await runForOutput("h2load", [...shape, ...headers, url], seconds * 1000 + graceMs);
   const cpu = cpuSecondsOf(target) - before;
   const counts = /requests: \d+ total, (\d+) started, \d+ done, (\d+) succeeded, (\d+) failed/.exec(text);
   if (counts === null) throw new Error(`unexpected h2load output:\n${text}`);
@@ -148,19 +146,18 @@ export async function runH2load(target: Target, settings: LoadSettings): Promise
     generatorCpuUs: Number.NaN,
     foreignCpu: Number.NaN,
     threads: [],
-    latency: h2loadLatency(log),
+    latency: null,
+    latencyMs: { mean: h2loadMeanMs(text), p50: Number.NaN, p99: Number.NaN },
   };
 }
 
-/** Reads h2load's log file, which has the start time, status and duration (µs) of each request. */
-function h2loadLatency(path: string): Histogram {
-  const histogram = newHistogram();
-  for (const line of readFileSync(path, "latin1").split("\n")) {
-    const [, status, duration] = line.split("\t");
-    if (status === "200" && duration !== undefined) recordMs(histogram, Number(duration) / 1000);
-  }
-  rmSync(path);
-  return histogram;
+/**
+ * Reads the mean latency from h2load's summary. Percentiles would need its log file, which costs one write per request
+ * on the cores that the servers use.
+ */
+function h2loadMeanMs(summary: string): number {
+  const [, mean, unit = ""] = /^(?:time for )?request\s*:.*\s([\d.]+)(us|ms|s)\s+\S+\s+\S+%$/m.exec(summary) ?? [];
+  return Number(mean) * ({ us: 0.001, ms: 1, s: 1000 }[unit] ?? Number.NaN);
 }
 
 interface AutocannonOutput {
