@@ -25,7 +25,7 @@ const inlined = ["lmdb", "pino", "prom-client"];
  * Modules of the inlined packages that are never used. Merely loading them costs 1.4 MiB, including Node's HTTPS
  * client.
  */
-const unused = /\/prom-client\/(lib\/)?(cluster|pushgateway|summary)$/;
+const unused = /\/(prom-client\/(lib\/)?(cluster|pushgateway|summary)|pino\/lib\/transport)$/;
 
 const root = packageRoot();
 const compiled = join(root, "dist", "src");
@@ -35,8 +35,17 @@ const consoleEntry = join(compiled, "tools", "console", "index.js");
 const builtins = new Set(builtinModules);
 const resolving = Symbol("resolving");
 
-/** Stubs for lmdb's dependencies, which took longer to load than everything else on the apply thread. */
+/** Substitutes for modules that are slow to load, and of which little or nothing is used. */
 const replacements: Readonly<Record<string, string>> = {
+  // The real module loads Node's ES module loader. The class of any CommonJS module has the same function.
+  "node:module": "export const { createRequire } = bundleModule.constructor;",
+  // pino writes to our own destination, and only checks whether that is an instance of this class.
+  "sonic-boom": "module.exports = class {};",
+  // prom-client needs it only for exemplars.
+  "@opentelemetry/api": "",
+  // lmdb, loaded on first use. It allocates a buffer of 16 MiB, which triggers a full garbage collection.
+  "lazy-lmdb": `export const open = (options) => require("lmdb").open(options);
+    export const nativeAddon = { getAddress: (buffer) => require("lmdb").nativeAddon.getAddress(buffer) };`,
   // The backend stores raw bytes, so it needs no encoder.
   msgpackr: "export const Encoder = undefined;",
   // The real package loads Node's child_process module to detect the C library.
@@ -59,8 +68,9 @@ const importsPlugin: Plugin = {
   setup: (build) => {
     build.onResolve({ filter: /^[^./]/ }, ({ path, importer }) => {
       const name = path.replace(/^node:/, "");
-      if (builtins.has(name)) return { path: `node:${name}`, external: true, sideEffects: false };
-      if (path in replacements) return { path, namespace: "replacement" };
+      const fullName = builtins.has(name) ? `node:${name}` : path;
+      if (fullName in replacements) return { path: fullName, namespace: "replacement" };
+      if (builtins.has(name)) return { path: fullName, external: true, sideEffects: false };
       if (path.startsWith("bun:")) return { path, external: true };
       if (importer.includes("/node_modules/") || inlined.includes(path)) return undefined;
       return { path, external: true };
@@ -108,15 +118,25 @@ const requestPathPlugin: Plugin = {
     });
   },
 };
-const requestPathEntries = ["bin/etcd.js", "apply/apply.worker.js"].map((name) => join(compiled, name));
+
+/** Plugin for the main thread, which opens a database only to convert or restore one. */
+const lazyLmdbPlugin: Plugin = {
+  name: "lazy-lmdb",
+  setup: (build) =>
+    build.onResolve({ filter: /^lmdb$/, namespace: "file" }, () => ({ path: "lazy-lmdb", namespace: "replacement" })),
+};
+const mainEntry = join(compiled, "bin", "etcd.js");
+const applyEntry = join(compiled, "apply", "apply.worker.js");
 
 /**
- * Returns the entry points: the commands in package.json, the server's preload script (process.js), the proxy that can
- * run in its place, the console, and the worker threads.
+ * Returns the entry points: the commands in package.json, the server's preload scripts, the proxy that can run in its
+ * place, the console, and the worker threads.
  */
 function entryPoints(): string[] {
   const { bin } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { bin: Record<string, string> };
-  const commands = [...Object.keys(bin), "process", "proxy"].map((name) => join(compiled, "bin", `${name}.js`));
+  const commands = [...Object.keys(bin), "reset-v8", "process", "proxy"].map((name) =>
+    join(compiled, "bin", `${name}.js`),
+  );
   const files = readdirSync(compiled, { recursive: true, encoding: "utf8" });
   const workers = files.filter((name) => name.endsWith(".worker.js") && !name.startsWith("testing/"));
   return [...commands, consoleEntry, ...workers.map((name) => join(compiled, name))];
@@ -174,14 +194,15 @@ const bundles: BuildOptions = {
   tsconfigRaw: {},
   define: { "import.meta.url": "bundleUrl" },
   supported: { "dynamic-import": false },
-  banner: { js: '(function (exports, require, module, bundleUrl) { "use strict";' },
+  banner: { js: '(function (exports, require, module, bundleUrl) { "use strict"; const bundleModule = module;' },
   footer: { js: "})" },
 };
 
 async function main(): Promise<void> {
   const builds: BuildOptions[] = [
-    { ...bundles, entryPoints: requestPathEntries, plugins: [importsPlugin, requestPathPlugin] },
-    { ...bundles, entryPoints: entryPoints().filter((path) => !requestPathEntries.includes(path)) },
+    { ...bundles, entryPoints: [mainEntry], plugins: [lazyLmdbPlugin, importsPlugin, requestPathPlugin] },
+    { ...bundles, entryPoints: [applyEntry], plugins: [importsPlugin, requestPathPlugin] },
+    { ...bundles, entryPoints: entryPoints().filter((path) => path !== mainEntry && path !== applyEntry) },
     { entryPoints: [join(compiled, "bin", "run-bundle.js")] },
   ];
   const built = await Promise.all(builds.map((one) => build({ ...common, ...one, write: false })));

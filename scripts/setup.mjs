@@ -400,7 +400,8 @@ function revision() {
 }
 
 /** The JavaScript part of dist/bin/etcd. The proxies are subcommands of `etcd`, but do not load the server. */
-const serverModules = `require("../bundle/bin/process.js");
+const serverModules = `require("../bundle/bin/reset-v8.js");
+require("../bundle/bin/process.js");
 const isProxy = ["gateway", "grpc-proxy"].includes(process.argv[2]);
 require(\`../bundle/bin/\${isProxy ? "proxy" : "etcd"}.js\`);`;
 

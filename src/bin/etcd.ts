@@ -203,7 +203,7 @@ class Member {
       stateChanged: () => api.stateChanged(),
       removed: () => void this.#handleRemoval(),
     });
-    // The apply thread has started, so V8 flags may differ from the defaults again (see process.ts).
+    // The apply thread has started, so V8 flags may differ from the defaults again (see reset-v8.ts).
     limitHeapGrowth(memoryBudget().heapGrowthPercent);
     this.#server = server;
     server.logLevel = this.#logger.level;

@@ -1,13 +1,13 @@
 /**
  * Makes the process look and behave like etcd to operators: its name, its command line and its signal handling.
  *
- * `dist/bin/etcd` loads this module first. Until then Node's defaults apply, under which SIGUSR2 terminates the
+ * `dist/bin/etcd` loads this module early. Until then Node's defaults apply, under which SIGUSR2 terminates the
  * process. The launcher (scripts/etcd.sh, or native/launcher in a release) does what must happen before Node starts: it
  * unsets environment variables that would affect Node, blocks the debugger port, and sets NOHUP if SIGHUP was ignored,
  * because Node resets ignored signals.
  */
-import { closeSync, createWriteStream, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
-import { setFlagsFromString } from "node:v8";
+import { closeSync, openSync, readFileSync, writeFile, writeFileSync, writeSync } from "node:fs";
+import { Writable } from "node:stream";
 import { cgroupMemoryLimit, prestartThread, setMemoryLimit } from "../platform/base/index.js";
 
 /**
@@ -59,16 +59,6 @@ function rewriteCommandLine(): void {
 }
 
 /**
- * Resets V8's flags to their defaults. This thread's heap keeps the settings from the launcher. With non-default flags,
- * Node recompiles its built-in modules for each thread, which costs a fifth of the startup time. src/bin/etcd.ts later
- * sets --heap-growing-percent again.
- */
-function resetV8(): void {
-  const defaults = ["--max-semi-space-size=0", "--initial-old-space-size=0"];
-  for (const flag of [...defaults, "--memory-reducer", "--heap-growing-percent=0"]) setFlagsFromString(flag);
-}
-
-/**
  * Replaces Node's stdout and stderr streams, which Node opens to forward each thread's output. Node's streams make a
  * pipe non-blocking for every process that shares it, so a script that started this process could lose its own output.
  * The replacements carry only output from Node or from libraries.
@@ -78,7 +68,7 @@ function keepStdioBlocking(): void {
     ["stdout", 1],
     ["stderr", 2],
   ] as const) {
-    const value = createWriteStream("", { fd, autoClose: false }).on("error", () => {});
+    const value = new Writable({ write: (chunk: Buffer, _encoding, done) => writeFile(fd, chunk, () => done()) });
     Object.defineProperty(process, name, { value });
   }
 }
@@ -86,7 +76,6 @@ function keepStdioBlocking(): void {
 /** Matches arguments that request help, the version or a subcommand instead of starting a member. */
 const nonServerArgument = /^(--?(h|help|version)|gateway|grpc-proxy)$/;
 
-resetV8();
 keepStdioBlocking();
 ignoreSignals();
 holdStopSignals();

@@ -7,7 +7,8 @@ import type { TestMember } from "./api.js";
 import { GuardedProcess } from "./guarded-process.js";
 import type { PortBlock } from "./port-block.js";
 
-const pollMs = 4;
+/** A member listens well before it is ready, so polling more often would only take CPU time from it. */
+const pollMs = 25;
 const quotedLogLines = 6;
 
 export class MemberProcess implements TestMember {

@@ -22,6 +22,12 @@ pub fn collect_garbage() {
     v8_heaps::collect();
 }
 
+/// Sets V8's flags. Returns false if this runtime does not export the function.
+#[napi]
+pub fn set_v8_flags(flags: String) -> bool {
+    v8_heaps::set_flags(&flags)
+}
+
 /// The task behind `release_memory`. It runs on libuv's thread pool because it takes a few milliseconds.
 pub struct ReleaseMemory {
     includes_program: bool,

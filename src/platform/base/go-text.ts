@@ -14,9 +14,9 @@ const shortEscapes: Readonly<Record<number, string>> = {
   92: "\\\\",
 };
 /**
- * Matches the characters that Go considers printable: letters, marks, numbers, punctuation, symbols and ASCII space.
+ * Returns whether Go considers a character printable: letters, marks, numbers, punctuation, symbols and ASCII space.
  */
-const printable = /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u;
+const isPrintable = (character: string): boolean => /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u.test(character);
 
 function hex(value: number, digits: number): string {
   return value.toString(16).padStart(digits, "0");
@@ -30,7 +30,7 @@ function escapeRune(rune: number, quote: number): string {
   if (rune < 0x20 || rune === 0x7f) return `\\x${hex(rune, 2)}`;
   const text = String.fromCodePoint(rune);
   // ASCII bypasses the regular expression, which takes 2 ms to compile. Every startup quotes some string.
-  if (rune < 0x7f || printable.test(text)) return text;
+  if (rune < 0x7f || isPrintable(text)) return text;
   return rune < 0x10000 ? `\\u${hex(rune, 4)}` : `\\U${hex(rune, 8)}`;
 }
 

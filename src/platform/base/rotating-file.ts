@@ -22,7 +22,6 @@ import {
 import { readdir, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, extname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { createGzip } from "node:zlib";
 
 /** Settings for when a file is rotated and which rotated files are kept. */
 export interface Rotation {
@@ -158,6 +157,7 @@ function timeInName(milliseconds: number, isLocal: boolean): string {
 async function compress(path: string): Promise<void> {
   const { mode } = await stat(path);
   const tempPath = `${path}${gzipSuffix}.tmp`;
+  const { createGzip } = process.getBuiltinModule("node:zlib");
   await pipeline(createReadStream(path), createGzip(), createWriteStream(tempPath, { mode: mode & 0o777 }));
   await rename(tempPath, path + gzipSuffix);
   await rm(path);

@@ -1,12 +1,21 @@
 /**
- * Returns unused memory to the operating system.
+ * Configures V8's heaps, and returns unused memory to the operating system.
  *
  * Thread: any.
  */
 import { addon } from "./addon.js";
 
 // The cast is safe because the addon is built from this tree or published with this version.
-const native = addon as { collectGarbage(): void; releaseMemory(includesProgram: boolean): Promise<void> };
+const native = addon as {
+  collectGarbage(): void;
+  releaseMemory(includesProgram: boolean): Promise<void>;
+  setV8Flags(flags: string): boolean;
+};
+
+/** Like `setFlagsFromString` of node:v8, but without first loading that module and the two dozen that it imports. */
+export function setV8Flags(flags: string): void {
+  if (!native.setV8Flags(flags)) process.getBuiltinModule("node:v8").setFlagsFromString(flags);
+}
 
 /**
  * Makes every thread that has loaded the addon run an incremental garbage collection, starting in its next event loop

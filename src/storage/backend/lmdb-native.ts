@@ -88,11 +88,12 @@ function findAddon(): LmdbAddon {
   return (lmdb as unknown as { nativeAddon: LmdbAddon }).nativeAddon;
 }
 
-const addon = findAddon();
+/** Looked up on first use, because the main thread rarely needs lmdb. */
+let addon: LmdbAddon | undefined;
 
 /** Returns the address of a buffer's memory, which is stable as long as the buffer is referenced. */
 export function addressOf(buffer: ArrayBuffer): number {
-  return addon.getAddress(buffer);
+  return (addon ??= findAddon()).getAddress(buffer);
 }
 
 const lmdbErrors: Readonly<Record<number, string>> = {

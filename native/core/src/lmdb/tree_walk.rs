@@ -175,9 +175,12 @@ impl<'f> TreeWalker<'f> {
 
     /// Computes the digest of a tree's entries. A tree with branches is read by one thread per core.
     pub fn digest(&mut self, name: &str, tree: &Tree, add: &Add) -> Result<Digest, LmdbError> {
-        let threads = thread::available_parallelism().map_or(1, usize::from);
+        let threads = match tree.depth {
+            0 | 1 => 1,
+            _ => thread::available_parallelism().map_or(1, usize::from),
+        };
         let mut digest = Digest::default();
-        let root = tree.root.filter(|_| tree.depth > 1 && threads > 1);
+        let root = tree.root.filter(|_| threads > 1);
         let Some(root) = root else {
             self.tree(name, tree, &mut |key, node| add(&mut digest, key, node))?;
             return Ok(digest);
