@@ -146,6 +146,7 @@ const repository = async (): Promise<string | null> => {
 };
 
 test("a git URL is built during install, and its etcd command works", within, async (t) => {
+  if (process.env["LONG"] !== "1") return t.skip("needs LONG=1");
   const source = await repository();
   if (source === null) return t.skip("skipped: this tree is not a git clone");
   // Stub out cargo. The previous test has built the addon from the same sources, and cargo would rebuild it in a new

@@ -176,7 +176,9 @@ const buildEtcd = async (dir: string, version: string): Promise<void> => {
     const modules = ["server", "etcdctl", "etcdutl"].map((name) => `go.etcd.io/etcd/${name}/v3`);
     await go(["get", ...modules.map((module) => `${module}@v${version}`)], work);
     const out = join(work, "out");
-    await go(["build", ...buildFlags, "-o", `${out}/`, ...modules], work);
+    // Only the current version is used in benchmarks.
+    const flags = version === etcdVersion ? buildFlags : fastCompileFlags;
+    await go(["build", ...flags, "-o", `${out}/`, ...modules], work);
     const { etcd, etcdctl, etcdutl } = binariesIn(dir);
     await install(join(out, "etcdctl"), etcdctl);
     await install(join(out, "etcdutl"), etcdutl);

@@ -38,6 +38,13 @@ export async function etcdRelease(version: string): Promise<CacheResult> {
 /** The last commit that stored the database in `member/db`. */
 export const previousRelease = "e226809";
 
+/** Cargo settings for a short build. Only the behavior of the previous release matters, not its speed. */
+const unoptimized = {
+  CARGO_PROFILE_RELEASE_OPT_LEVEL: "0",
+  CARGO_PROFILE_RELEASE_LTO: "off",
+  CARGO_PROFILE_RELEASE_DEBUG: "0",
+};
+
 /**
  * Builds `previousRelease` from this repository's history and returns its `etcd`, or null if the clone lacks that
  * commit.
@@ -49,7 +56,8 @@ export async function previousServer(): Promise<string | null> {
     await mkdir(directory);
     await run("git", ["archive", "--output", join(directory, "source.tar"), previousRelease], { cwd: packageRoot });
     await run("tar", ["-xf", "source.tar"], { cwd: directory });
-    await run(process.execPath, ["scripts/setup.mjs"], { cwd: directory, env: npmEnvironment(), maxBuffer: 64 << 20 });
+    const env = { ...npmEnvironment(), ...unoptimized };
+    await run(process.execPath, ["scripts/setup.mjs"], { cwd: directory, env, maxBuffer: 64 << 20 });
     await rm(join(directory, "native", "target"), { recursive: true, force: true });
   });
   return join(tree, "dist", "bin", "etcd");
