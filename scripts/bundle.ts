@@ -182,6 +182,8 @@ const common: BuildOptions = {
   plugins: [importsPlugin],
 };
 
+const prologue = '(function (exports, require, module, bundleUrl) { "use strict"; const bundleModule = module;';
+
 /**
  * Each bundle is wrapped in a function that src/bin/run-bundle.ts calls. External packages are loaded with `require`
  * instead of `import()`, so that the bundle needs no module loader.
@@ -194,14 +196,20 @@ const bundles: BuildOptions = {
   tsconfigRaw: {},
   define: { "import.meta.url": "bundleUrl" },
   supported: { "dynamic-import": false },
-  banner: { js: '(function (exports, require, module, bundleUrl) { "use strict"; const bundleModule = module;' },
+  banner: { js: prologue },
   footer: { js: "})" },
+};
+
+/** Node defines these globals with getters, which would run on every use. */
+const requestPathBundles: BuildOptions = {
+  ...bundles,
+  banner: { js: `${prologue} const { Buffer, performance, process } = globalThis;` },
 };
 
 async function main(): Promise<void> {
   const builds: BuildOptions[] = [
-    { ...bundles, entryPoints: [mainEntry], plugins: [lazyLmdbPlugin, importsPlugin, requestPathPlugin] },
-    { ...bundles, entryPoints: [applyEntry], plugins: [importsPlugin, requestPathPlugin] },
+    { ...requestPathBundles, entryPoints: [mainEntry], plugins: [lazyLmdbPlugin, importsPlugin, requestPathPlugin] },
+    { ...requestPathBundles, entryPoints: [applyEntry], plugins: [importsPlugin, requestPathPlugin] },
     { ...bundles, entryPoints: entryPoints().filter((path) => path !== mainEntry && path !== applyEntry) },
     { entryPoints: [join(compiled, "bin", "run-bundle.js")] },
   ];
