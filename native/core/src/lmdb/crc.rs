@@ -2,6 +2,7 @@
 //! records.
 
 /// From this length on, the `crc32c` crate is faster, because it processes three parts of the input in parallel.
+#[cfg(any(test, target_arch = "x86_64"))]
 const LONG_BYTES: usize = 768;
 
 /// Extends both CRCs with `bytes`.
