@@ -43,9 +43,6 @@ const replacements: Readonly<Record<string, string>> = {
   "sonic-boom": "module.exports = class {};",
   // prom-client needs it only for exemplars.
   "@opentelemetry/api": "",
-  // lmdb, loaded on first use. It allocates a buffer of 16 MiB, which triggers a full garbage collection.
-  "lazy-lmdb": `export const open = (options) => require("lmdb").open(options);
-    export const nativeAddon = { getAddress: (buffer) => require("lmdb").nativeAddon.getAddress(buffer) };`,
   // The backend stores raw bytes, so it needs no encoder.
   msgpackr: "export const Encoder = undefined;",
   // The real package loads Node's child_process module to detect the C library.
@@ -118,15 +115,7 @@ const requestPathPlugin: Plugin = {
     });
   },
 };
-
-/** Plugin for the main thread, which opens a database only to convert or restore one. */
-const lazyLmdbPlugin: Plugin = {
-  name: "lazy-lmdb",
-  setup: (build) =>
-    build.onResolve({ filter: /^lmdb$/, namespace: "file" }, () => ({ path: "lazy-lmdb", namespace: "replacement" })),
-};
-const mainEntry = join(compiled, "bin", "etcd.js");
-const applyEntry = join(compiled, "apply", "apply.worker.js");
+const requestPathEntries = ["bin/etcd.js", "apply/apply.worker.js"].map((name) => join(compiled, name));
 
 /**
  * Returns the entry points: the commands in package.json, the server's preload scripts, the proxy that can run in its
@@ -208,9 +197,8 @@ const requestPathBundles: BuildOptions = {
 
 async function main(): Promise<void> {
   const builds: BuildOptions[] = [
-    { ...requestPathBundles, entryPoints: [mainEntry], plugins: [lazyLmdbPlugin, importsPlugin, requestPathPlugin] },
-    { ...requestPathBundles, entryPoints: [applyEntry], plugins: [importsPlugin, requestPathPlugin] },
-    { ...bundles, entryPoints: entryPoints().filter((path) => path !== mainEntry && path !== applyEntry) },
+    { ...requestPathBundles, entryPoints: requestPathEntries, plugins: [importsPlugin, requestPathPlugin] },
+    { ...bundles, entryPoints: entryPoints().filter((path) => !requestPathEntries.includes(path)) },
     { entryPoints: [join(compiled, "bin", "run-bundle.js")] },
   ];
   const built = await Promise.all(builds.map((one) => build({ ...common, ...one, write: false })));

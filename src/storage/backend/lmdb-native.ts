@@ -88,12 +88,11 @@ function findAddon(): LmdbAddon {
   return (lmdb as unknown as { nativeAddon: LmdbAddon }).nativeAddon;
 }
 
-/** Looked up on first use, because the main thread rarely needs lmdb. */
-let addon: LmdbAddon | undefined;
+const addon = findAddon();
 
 /** Returns the address of a buffer's memory, which is stable as long as the buffer is referenced. */
 export function addressOf(buffer: ArrayBuffer): number {
-  return (addon ??= findAddon()).getAddress(buffer);
+  return addon.getAddress(buffer);
 }
 
 const lmdbErrors: Readonly<Record<number, string>> = {
