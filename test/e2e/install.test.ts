@@ -1,6 +1,6 @@
 /**
  * Runs `npm install` in an empty directory and checks that it yields a working `etcd` command. Covers the tarball from
- * `npm pack`, both on the platform of its prebuilt addon and on another one, and a git URL.
+ * `npm pack`, both on the platform of its prebuilt addon and on another one, and, with LONG=1, a git URL.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

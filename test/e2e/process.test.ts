@@ -184,8 +184,9 @@ const blockApplyThreadHook = (pipe: string): string => `
   const pipe = ${JSON.stringify(pipe)};
   const { dlopen } = process;
   process.dlopen = (module, file) => {
+    if (!/lmdb/.test(file)) return dlopen(module, file);
     if (isMainThread) openSync(pipe, "w");
-    else if (/lmdb/.test(file)) readSync(openSync(pipe), Buffer.alloc(1));
+    else readSync(openSync(pipe), Buffer.alloc(1));
     dlopen(module, file);
   };
 `;
