@@ -55,6 +55,16 @@ pub(crate) struct Spares {
     closing: bool,
 }
 
+impl Spares {
+    /// Returns whether zero-filling may pause after `filled` bytes, when the writer has written `written` in total. It
+    /// may not after the disk was full, because writes are rejected until the spare is ready.
+    fn may_pause(&self, filled: u64, written: u64) -> bool {
+        let is_ahead = |start| filled > (written - start) * FILL_SPEED_FACTOR;
+        let has_other_work = self.closing || !self.released.is_empty();
+        !has_other_work && self.no_space.is_none() && self.written_at_rollover.is_some_and(is_ahead)
+    }
+}
+
 impl Shared {
     /// Returns the next spare, waiting if it is still being prepared.
     pub fn take_spare(&self) -> Result<OpenSegment, WalError> {
@@ -84,21 +94,6 @@ impl Shared {
     pub fn close_spares(&self) {
         lock(&self.spares).closing = true;
         self.spares_changed.notify_all();
-    }
-
-    /// Pauses if the spare, of which `filled` bytes are zeroed, is far enough ahead of the writer. Returns false if the
-    /// WAL is closing.
-    fn throttle_fill(&self, filled: u64) -> bool {
-        let may_pause = |spares: &mut Spares| {
-            let written = self.stats.bytes.load(Ordering::Relaxed);
-            let is_ahead = |start| filled > (written - start) * FILL_SPEED_FACTOR;
-            !spares.closing && spares.written_at_rollover.is_some_and(is_ahead)
-        };
-        let (spares, _) = self
-            .spares_changed
-            .wait_timeout_while(lock(&self.spares), self.options.fill_pause, may_pause)
-            .unwrap_or_else(PoisonError::into_inner);
-        !spares.closing
     }
 }
 
@@ -176,6 +171,27 @@ fn retire(shared: &Shared, released: &Released) -> Result<(), WalError> {
     disk.sync_dir(dir).map_err(WalError::io("sync", dir))
 }
 
+/// Runs before each write to a spare. Pauses if there is time, and retires released segments, so that the pauses do not
+/// delay freeing their space. Returns false if the WAL is closing or has failed.
+fn throttle_fill(shared: &Shared, filled: u64) -> bool {
+    let written = || shared.stats.bytes.load(Ordering::Relaxed);
+    let (mut spares, _) = shared
+        .spares_changed
+        .wait_timeout_while(lock(&shared.spares), shared.options.fill_pause, |spares| {
+            spares.may_pause(filled, written())
+        })
+        .unwrap_or_else(PoisonError::into_inner);
+    while let Some(released) = spares.released.pop_front() {
+        drop(spares);
+        if let Err(error) = retire(shared, &released) {
+            shared.fail(error);
+            return false;
+        }
+        spares = lock(&shared.spares);
+    }
+    !spares.closing
+}
+
 fn prepare_spare(
     shared: &Shared,
     sequence: u64,
@@ -190,7 +206,7 @@ fn prepare_spare(
             direct: shared.options.direct,
             fills_new: !shared.options.no_fsync,
             recycled,
-            before_write: &|filled| shared.throttle_fill(filled),
+            before_write: &|filled| throttle_fill(shared, filled),
             finish: &|_| Ok(()),
         },
     );
@@ -348,4 +364,20 @@ pub(crate) fn write_zeros(
         at += length as u64;
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Spares;
+
+    #[test]
+    fn zero_filling_pauses_only_while_it_is_twice_as_far_as_the_writer() {
+        let spares = Spares {
+            written_at_rollover: Some(1000),
+            ..Spares::default()
+        };
+        assert!(spares.may_pause(201, 1100));
+        assert!(!spares.may_pause(200, 1100));
+        assert!(!Spares::default().may_pause(201, 0));
+    }
 }

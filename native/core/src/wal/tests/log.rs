@@ -357,17 +357,51 @@ fn a_failed_sync_is_final() {
     );
 }
 
-/// The pause never expires, so only the writer or `close` can end it.
-#[test]
-fn throttled_preallocation_delays_neither_the_writer_nor_close() {
-    let disk = MemDisk::default();
-    let throttled = Options {
+/// Options with which a pause in zero-filling never expires. A segment holds 127 entries of `append_each`.
+fn throttled() -> Options {
+    Options {
         segment_bytes: 1 << 20,
         fill_pause: Duration::from_secs(3600),
         ..options()
-    };
-    let log = create(&disk, throttled).unwrap();
-    // A segment holds 127 of these entries, so the writer is at the start of the third.
+    }
+}
+
+#[test]
+fn preallocation_is_not_throttled_after_the_disk_was_full() {
+    let disk = MemDisk::default();
+    let log = create(&disk, throttled()).unwrap();
+    wait_for_segments(&disk, 2);
+    disk.set_faults(Faults {
+        capacity: Some(2 << 20),
+        ..Faults::default()
+    });
+    append_each(&log, 1, 130);
+    log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
+    disk.set_faults(Faults::default());
+    log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
+    assert_eq!(segments(&disk).len(), 3);
+}
+
+#[test]
+fn segments_are_released_during_a_throttled_preallocation() {
+    let disk = MemDisk::default();
+    let log = create(&disk, throttled()).unwrap();
+    append_each(&log, 1, 140);
+    let mut records = Vec::new();
+    mark(&mut records, 140);
+    log.wal.append(&records, 141);
+    log.tracker.wait_durable(141);
+    log.wal.release(140);
+    wait_for_segments(&disk, 1);
+    append_each(&log, 141, 300);
+    log.wal.close();
+    assert_eq!(read_log(&disk).unwrap().entries.len(), 160);
+}
+
+#[test]
+fn a_rollover_or_close_ends_the_pause_of_a_throttled_preallocation() {
+    let disk = MemDisk::default();
+    let log = create(&disk, throttled()).unwrap();
     append_each(&log, 1, 280);
     log.wal.close();
     assert_eq!(segments(&disk).len(), 3, "the spare was not throttled");
