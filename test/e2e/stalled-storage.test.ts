@@ -62,6 +62,10 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
   assert.match(await get("/readyz"), /^503 \[-\]storage_progress failed/);
   assert.match(await get("/health?exclude=storage_progress"), /^200 /);
   assert.equal(await get("/livez"), "200 ok");
+  assert.match(
+    JSON.stringify(await callAt(member.port, "KV/Range", { key: base64("key") })),
+    new RegExp(base64("key")),
+  );
 
   disk.thaw();
   await until(isHealthy, "the member is healthy again");

@@ -59,6 +59,20 @@ export class ClientProxy {
     });
   }
 
+  /**
+   * Forwards the next request that contains `text`, and withholds what the member sends from then on. Resolves to a
+   * function that delivers it.
+   */
+  holdResponsesTo(text: string): Promise<() => void> {
+    return new Promise((resolve) => {
+      const fire = ({ client }: Pair): void => {
+        client.cork();
+        resolve(() => client.uncork());
+      };
+      this.#trigger = { text, fire };
+    });
+  }
+
   /** Closes all connections, except those with a withheld request. */
   cut(): void {
     for (const pair of this.#pairs) if (pair.held === null) this.#close(pair);

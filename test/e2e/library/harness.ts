@@ -4,7 +4,7 @@ import { once } from "node:events";
 import type { TestContext } from "node:test";
 import { connect, type Client, type ConnectOptions } from "../../../src/client/library/index.js";
 import { startEtcd, type StartOptions, type TestCluster, type TestMember } from "../../../src/testing/index.js";
-import { hangMs, testWithBoth, until, type EtcdBinaries } from "../../support/index.js";
+import { etcdTest, hangMs, ourCommand, testWithBoth, until, type EtcdBinaries } from "../../support/index.js";
 import { ClientProxy } from "./client-proxy.js";
 
 export class Fixture {
@@ -55,19 +55,36 @@ export class Fixture {
   }
 }
 
-export function libraryTest(name: string, options: StartOptions, body: (fixture: Fixture) => Promise<void>): void {
-  testWithBoth(name, async (t, programs) => {
-    const fixture = new Fixture(t, await startEtcd({ ...options, program: programs.etcd }), programs);
-    // The timer also keeps the process alive, so that a promise that never settles is reported as a timeout.
-    let timer: NodeJS.Timeout | undefined;
-    const hung = new Promise<never>((_, reject) => (timer = setTimeout(reject, hangMs, new Error("the test hangs"))));
-    try {
-      await Promise.race([body(fixture), hung]);
-    } finally {
-      clearTimeout(timer);
-      await fixture.close();
-    }
-  });
+type TestBody = (fixture: Fixture) => Promise<void>;
+
+export function libraryTest(name: string, options: StartOptions, body: TestBody): void {
+  testWithBoth(name, (t, programs) => runWithFixture(t, programs, options, body));
+}
+
+/** Like `libraryTest`, but also combines the etcd-ts server with etcd's etcdctl, which is built on clientv3. */
+export function etcdctlTest(name: string, body: TestBody): void {
+  libraryTest(name, {}, body);
+  etcdTest(`${name} (with etcd-ts and etcd's etcdctl)`, (t, programs) =>
+    runWithFixture(t, { ...programs, etcd: ourCommand()[0]! }, {}, body),
+  );
+}
+
+async function runWithFixture(
+  t: TestContext,
+  programs: EtcdBinaries,
+  options: StartOptions,
+  body: TestBody,
+): Promise<void> {
+  const fixture = new Fixture(t, await startEtcd({ ...options, program: programs.etcd }), programs);
+  // The timer also keeps the process alive, so that a promise that never settles is reported as a timeout.
+  let timer: NodeJS.Timeout | undefined;
+  const hung = new Promise<never>((_, reject) => (timer = setTimeout(reject, hangMs, new Error("the test hangs"))));
+  try {
+    await Promise.race([body(fixture), hung]);
+  } finally {
+    clearTimeout(timer);
+    await fixture.close();
+  }
 }
 
 /** Returns a function that reads the next item of `source`. */

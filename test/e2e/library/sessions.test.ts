@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { ClosedError, json, SessionLostError } from "../../../src/client/library/index.js";
 import { startEtcd } from "../../../src/testing/index.js";
 import { etcdTest, goProgram, packageRoot, until } from "../../support/index.js";
-import { abortOf, libraryTest, longTtl, range, reader, track, type Fixture } from "./harness.js";
+import { abortOf, etcdctlTest, libraryTest, longTtl, range, reader, track, type Fixture } from "./harness.js";
 
 function blockEventLoop(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -41,6 +42,19 @@ libraryTest(
     assert.ok(session.signal.reason instanceof SessionLostError);
   },
 );
+
+libraryTest("a late acknowledgment does not extend a session beyond the TTL from its request", {}, async (fixture) => {
+  const { client, proxy } = await fixture.proxied();
+  const session = await client.session({ ttl: 6 });
+  const deliver = await proxy.holdResponsesTo("LeaseKeepAlive");
+  // The extra 10 ms cover the rounding of timers.
+  const wasLostInTime = delay(6010).then(() => session.signal.aborted);
+  // This is short enough that the client does not give up on the stream.
+  await delay(300);
+  deliver();
+  proxy.silence();
+  assert.equal(await wasLostInTime, true);
+});
 
 libraryTest(
   "a holder that stalls past its TTL sees the loss at once, and the fence rejects its write",
@@ -138,7 +152,7 @@ libraryTest("a lost or delayed lock request leaves no orphan key", {}, async (fi
   assert.equal(session.signal.aborted, false);
 });
 
-libraryTest("there are never two holders, with cut connections and etcdctl as a competitor", {}, async (fixture) => {
+etcdctlTest("there are never two holders, with cut connections and etcdctl as a competitor", async (fixture) => {
   const { admin, programs, cluster } = fixture;
   const { client, proxy } = await fixture.proxied();
   const sessions = await Promise.all(range(3).map(() => client.session(longTtl)));
@@ -171,7 +185,7 @@ libraryTest("there are never two holders, with cut connections and etcdctl as a 
   assert.equal(await admin.count({ prefix: "l/" }), 0);
 });
 
-libraryTest("an election is shared with etcdctl elect", {}, async (fixture) => {
+etcdctlTest("an election is shared with etcdctl elect", async (fixture) => {
   const { admin } = fixture;
   const observed = reader(admin.observeLeader("e"));
   assert.equal(await observed(), undefined);

@@ -98,6 +98,7 @@ libraryTest(
     await added.ready;
     const session = await client.session({ ttl: 20 });
     await client.put("leased", "", { lease: session });
+    await until(() => proxy.recorded.includes("LeaseKeepAlive"), "the keep-alive stream is open");
     proxy.refuse();
     await delay(2500);
     const revision = await admin.put("a", "1");
