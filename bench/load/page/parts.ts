@@ -59,11 +59,11 @@ export const parts: readonly Part[] = [
     chart: { plot: "offered-load", file: "offered-load.svg", title: "Put latency by offered load" },
   },
   comparison("stages", [server("stages"), cluster("stages")]),
-  comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]),
+  { ...comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]), runsMax: Infinity },
   mainLoads("mutual-tls", { mutualTls: true }),
   {
     name: "cold-minute",
-    runsMax: 3,
+    runsMax: Infinity,
     comparesWithEtcd: true,
     measure: (options) => compare({ ...options, cold: true, measureMs: 10 * options.measureMs }, [cluster("put-200")]),
   },
