@@ -9,8 +9,8 @@ import { startEtcd, type StartOptions } from "../../src/testing/index.js";
 import { etcdBinaries } from "../../test/support/index.js";
 import { runLoad } from "../load/generators.js";
 import { buildPrograms } from "../load/programs.js";
-import { formatRatios, formatRuns, type Rows } from "../load/report.js";
-import { median, ratiosOf } from "../load/statistics.js";
+import { comparisonCells, formatRatios, formatRuns, type Rows } from "../load/report.js";
+import { median } from "../load/statistics.js";
 import type { CallsResult } from "./calls.js";
 
 const run = promisify(execFile);
@@ -49,14 +49,11 @@ async function callRows(runCount: number): Promise<Rows> {
     const order = Object.entries(runs);
     for (const [library, results] of i % 2 === 0 ? order : order.reverse()) results.push(await measureCalls(library));
   }
-  const row = (
-    title: string,
-    pick: (result: CallsResult) => number,
-    ours = runs["etcd-ts/client"].map(pick),
-  ): string[] => {
-    const theirs = runs.etcd3.map(pick);
-    return [title, formatRuns(ours, 0), formatRuns(theirs, 0), formatRatios(ratiosOf(ours, theirs))];
-  };
+  const row = (title: string, pick: (result: CallsResult) => number): string[] => [
+    title,
+    ...comparisonCells(runs["etcd-ts/client"].map(pick), runs.etcd3.map(pick), 0),
+  ];
+  const etcd3Puts = runs.etcd3.map(({ loads }) => loads["put, 1 in flight"]!.perSecond);
   return [
     ["measurement", ...Object.keys(runs), "ratio"],
     ...Object.keys(runs.etcd3[0]!.loads).flatMap((load) => [
@@ -64,11 +61,7 @@ async function callRows(runCount: number): Promise<Rows> {
       row(`${load}: client CPU per call, µs`, ({ loads }) => loads[load]!.cpuMicroseconds),
     ]),
     row("import, ms", ({ importMs }) => importMs),
-    row(
-      "for comparison: put, 1 in flight, from the native load generator",
-      ({ loads }) => loads["put, 1 in flight"]!.perSecond,
-      limits,
-    ),
+    ["for comparison: put, 1 in flight, from the native load generator", ...comparisonCells(limits, etcd3Puts, 0)],
   ];
 }
 
