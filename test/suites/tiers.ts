@@ -79,7 +79,9 @@ export const extendedFiles: readonly string[] = [
 
 /** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */
 export function isMixed(file: string): boolean {
-  return /^import \{[^}]*\b(extendedTest|etcdTest|testWithBoth|libraryTest)\b/m.test(readFileSync(file, "utf8"));
+  return /^import \{[^}]*\b(extendedTest|etcdTest|testWithBoth|libraryTest|etcdctlTest)\b/m.test(
+    readFileSync(file, "utf8"),
+  );
 }
 
 /** Returns whether the compiled test file has tests of `tier`. */

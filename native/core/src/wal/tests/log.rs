@@ -386,11 +386,12 @@ fn preallocation_is_not_throttled_after_the_disk_was_full() {
 fn segments_are_released_during_a_throttled_preallocation() {
     let disk = MemDisk::default();
     let log = create(&disk, throttled()).unwrap();
-    append_each(&log, 1, 140);
-    let mut records = Vec::new();
+    append_each(&log, 1, 139);
+    let mut records = entry(140, b"last");
+    commit(&mut records, 140);
     mark(&mut records, 140);
-    log.wal.append(&records, 141);
-    log.tracker.wait_durable(141);
+    log.wal.append(&records, 140);
+    log.tracker.wait_durable(140);
     log.wal.release(140);
     wait_for_segments(&disk, 1);
     append_each(&log, 141, 300);
