@@ -3,6 +3,14 @@ import type { EtcdError } from "../../proto/errors/index.js";
 import { canceled } from "./failures.js";
 import type { Call, CallListener } from "./http2/call.js";
 
+/** Copies a message that is a small part of its buffer. A slow consumer would otherwise retain the whole buffer. */
+function compacted(message: Uint8Array): Uint8Array {
+  if (2 * message.length >= message.buffer.byteLength) return message;
+  const copy = Buffer.allocUnsafeSlow(message.length);
+  copy.set(message);
+  return copy;
+}
+
 export class GrpcStream {
   readonly endpoint: string;
   readonly #call: Call;
@@ -15,7 +23,7 @@ export class GrpcStream {
     this.endpoint = endpoint;
     this.#call = start({
       message: (bytes) => {
-        this.#inbox.push(bytes);
+        this.#inbox.push(compacted(bytes));
         this.#call.setPaused(true);
         this.#wake?.();
       },

@@ -130,3 +130,14 @@ test("reassembles messages however they are split", () => {
   }
   assert.equal(new MessageReader(10).read(bytes, { message: () => {} })?.code, GrpcCode.ResourceExhausted);
 });
+
+test("a small message of a stream does not retain the data that arrived with it", async (t) => {
+  const lengths = [100, 10_000, 100];
+  const frames = Buffer.concat(lengths.map((length) => framed(Buffer.alloc(length))));
+  const connection = await serve(t, (stream) => respond(stream).end(frames));
+  for await (const message of open(connection).messages()) {
+    assert.equal(message.length, lengths.shift());
+    assert.ok(message.buffer.byteLength <= 2 * message.length);
+  }
+  assert.deepEqual(lengths, []);
+});
