@@ -35,6 +35,15 @@ export const WireType = { Varint: 0, Fixed64: 1, Bytes: 2, StartGroup: 3, EndGro
 let decoder: InstanceType<typeof TextDecoder> | undefined;
 const encoder = new TextEncoder();
 
+const scratch64 = new DataView(new ArrayBuffer(8));
+
+/** Returns a view of a 64-bit integer, valid until the next call. Shifting would allocate four bigints. */
+function joinHalves(hi: number, lo: number): DataView {
+  scratch64.setUint32(0, hi);
+  scratch64.setUint32(4, lo);
+  return scratch64;
+}
+
 function malformed(): never {
   throw new ProtoError(invalidWireFormat);
 }
@@ -115,12 +124,12 @@ export class WireReader {
 
   int64(end: number): bigint {
     this.varint(end);
-    return (this.hi | 0) === 0 ? BigInt(this.lo >>> 0) : (BigInt(this.hi | 0) << 32n) | BigInt(this.lo >>> 0);
+    return joinHalves(this.hi, this.lo).getBigInt64(0);
   }
 
   uint64(end: number): bigint {
     this.varint(end);
-    return this.hi === 0 ? BigInt(this.lo >>> 0) : (BigInt(this.hi >>> 0) << 32n) | BigInt(this.lo >>> 0);
+    return joinHalves(this.hi, this.lo).getBigUint64(0);
   }
 
   /** Reads a length prefix and returns the end offset of the value. Throws if that exceeds `end`. */
