@@ -43,6 +43,11 @@ const replacements: Readonly<Record<string, string>> = {
   "sonic-boom": "module.exports = class {};",
   // prom-client needs it only for exemplars.
   "@opentelemetry/api": "",
+  // lmdb, loaded on first use. It allocates a buffer of 16 MiB, which triggers a full garbage collection.
+  "lazy-lmdb": `export const open = (options) => require("lmdb-esm").open(options);
+    export const nativeAddon = { getAddress: (buffer) => require("lmdb-esm").nativeAddon.getAddress(buffer) };`,
+  // `require("lmdb")` would select the package's CommonJS build, which does not work in a bundle.
+  "lmdb-esm": 'export { nativeAddon, open } from "lmdb";',
   // The backend stores raw bytes, so it needs no encoder.
   msgpackr: "export const Encoder = undefined;",
   // The real package loads Node's child_process module to detect the C library.
@@ -80,6 +85,10 @@ const importsPlugin: Plugin = {
       contents: replacements[path]!,
       resolveDir: root,
     }));
+    // tsc removes comments, including the annotations that let esbuild drop unused message descriptors.
+    build.onLoad({ filter: /\/dist\/src\/proto\/gen\// }, ({ path }) => ({
+      contents: readFileSync(path, "utf8").replace(/\bdescribe(Message|Enum)\(/g, "/* @__PURE__ */ $&"),
+    }));
     build.onLoad({ filter: /\/node_modules\/lmdb\/[^/]+\.js$/ }, ({ path }) => {
       const text = readFileSync(path, "utf8");
       if (!text.includes("import.meta.url")) return undefined;
@@ -115,7 +124,15 @@ const requestPathPlugin: Plugin = {
     });
   },
 };
-const requestPathEntries = ["bin/etcd.js", "apply/apply.worker.js"].map((name) => join(compiled, name));
+
+/** Plugin for the main thread, which opens a database only to convert or restore one. */
+const lazyLmdbPlugin: Plugin = {
+  name: "lazy-lmdb",
+  setup: (build) =>
+    build.onResolve({ filter: /^lmdb$/, namespace: "file" }, () => ({ path: "lazy-lmdb", namespace: "replacement" })),
+};
+const mainEntry = join(compiled, "bin", "etcd.js");
+const applyEntry = join(compiled, "apply", "apply.worker.js");
 
 /**
  * Returns the entry points: the commands in package.json, the server's preload scripts, the proxy that can run in its
@@ -197,8 +214,9 @@ const requestPathBundles: BuildOptions = {
 
 async function main(): Promise<void> {
   const builds: BuildOptions[] = [
-    { ...requestPathBundles, entryPoints: requestPathEntries, plugins: [importsPlugin, requestPathPlugin] },
-    { ...bundles, entryPoints: entryPoints().filter((path) => !requestPathEntries.includes(path)) },
+    { ...requestPathBundles, entryPoints: [mainEntry], plugins: [lazyLmdbPlugin, importsPlugin, requestPathPlugin] },
+    { ...requestPathBundles, entryPoints: [applyEntry], plugins: [importsPlugin, requestPathPlugin] },
+    { ...bundles, entryPoints: entryPoints().filter((path) => path !== mainEntry && path !== applyEntry) },
     { entryPoints: [join(compiled, "bin", "run-bundle.js")] },
   ];
   const built = await Promise.all(builds.map((one) => build({ ...common, ...one, write: false })));

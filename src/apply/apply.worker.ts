@@ -3,6 +3,7 @@
  * the addon's functions.
  */
 import { parentPort } from "node:worker_threads";
+import { endLoadingMode, loadingModeMs } from "./loading-mode.js";
 import { registry } from "../platform/metrics/index.js";
 import {
   bulkReplyBatch,
@@ -26,6 +27,7 @@ import type {
 import { PortLogger } from "./messages/port-logger.js";
 
 nameThread("apply");
+setTimeout(endLoadingMode, loadingModeMs).unref();
 const port = parentPort!;
 const post = (message: FromApply): void => port.postMessage(message);
 

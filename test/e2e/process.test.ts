@@ -179,16 +179,16 @@ etcdTest(`invalid flags produce etcd's exit codes (${flagCases.length} cases)`, 
  * main thread wait until that has happened.
  */
 const blockApplyThreadHook = (pipe: string): string => `
+  const { subscribe } = require("node:diagnostics_channel");
   const { openSync, readSync } = require("node:fs");
   const { isMainThread } = require("node:worker_threads");
   const pipe = ${JSON.stringify(pipe)};
   const { dlopen } = process;
   process.dlopen = (module, file) => {
-    if (!/lmdb/.test(file)) return dlopen(module, file);
-    if (isMainThread) openSync(pipe, "w");
-    else readSync(openSync(pipe), Buffer.alloc(1));
+    if (/lmdb/.test(file)) readSync(openSync(pipe), Buffer.alloc(1));
     dlopen(module, file);
   };
+  if (isMainThread) subscribe("worker_threads", () => openSync(pipe, "w"));
 `;
 
 test("a rejected start does not terminate the apply thread, which would abort while lmdb is loading", async () => {

@@ -28,6 +28,12 @@ pub fn set_v8_flags(flags: String) -> bool {
     v8_heaps::set_flags(&flags)
 }
 
+/// Tells V8 whether the calling thread is loading its program.
+#[napi]
+pub fn set_v8_loading(is_loading: bool) {
+    v8_heaps::set_loading(is_loading);
+}
+
 /// The task behind `release_memory`. It runs on libuv's thread pool because it takes a few milliseconds.
 pub struct ReleaseMemory {
     includes_program: bool,

@@ -3,7 +3,7 @@
  * a known address. A block belongs to one write segment from `acquire` until LMDB has flushed that segment, and then
  * returns to the pool. Do not use SharedArrayBuffers: their values arrive corrupted in LMDB.
  */
-import { addressOf } from "./lmdb-native.js";
+import { addressOf } from "./lmdb-package.js";
 
 export class Block {
   readonly bytes: Uint8Array;

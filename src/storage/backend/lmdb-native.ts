@@ -21,11 +21,7 @@
  * multiple of 8. The value's length is in the preceding word. LMDB sets bits in the first word: "finished", and
  * "failed" if the put or delete had no effect.
  */
-import { createRequire } from "node:module";
 import { getSystemErrorName } from "node:util";
-import * as lmdb from "lmdb";
-
-const lmdbVersion = "3.5.9";
 
 export const Instruction = { Put: 15, Delete: 13, Pointer: 3, End: 0 } as const;
 /** Flag for Put: the key is greater than all others in its bucket, so LMDB can fill pages completely. */
@@ -72,27 +68,6 @@ export interface TreeStat {
   treeBranchPageCount: number;
   treeLeafPageCount: number;
   overflowPages: number;
-}
-
-interface LmdbAddon {
-  getAddress(buffer: ArrayBuffer): number;
-}
-
-function findAddon(): LmdbAddon {
-  const main = createRequire(import.meta.url).resolve("lmdb");
-  const { version } = createRequire(main)("../package.json") as { version: string };
-  if (version !== lmdbVersion) {
-    throw new Error(`backend: lmdb ${version} is installed, but exactly version ${lmdbVersion} is required`);
-  }
-  // lmdb exports this, but its type declarations omit it.
-  return (lmdb as unknown as { nativeAddon: LmdbAddon }).nativeAddon;
-}
-
-const addon = findAddon();
-
-/** Returns the address of a buffer's memory, which is stable as long as the buffer is referenced. */
-export function addressOf(buffer: ArrayBuffer): number {
-  return addon.getAddress(buffer);
 }
 
 const lmdbErrors: Readonly<Record<number, string>> = {

@@ -11,7 +11,7 @@
  *   ones. Scans request readahead explicitly (`RecordSnapshot.readAhead`).
  */
 import { resolve } from "node:path";
-import { open, type Database, type RootDatabase } from "lmdb";
+import type { Database, RootDatabase } from "lmdb";
 import { assert, memoryBudget } from "../../platform/base/index.js";
 import { entryChecksum, openRecordFile, type RecordFile } from "../../platform/native/index.js";
 import { checkAddressSpace } from "./address-space.js";
@@ -30,6 +30,7 @@ import {
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
 import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
+import { openLmdb } from "./lmdb-package.js";
 import { RecordUnpacker } from "./record-unpacker.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
 
@@ -165,7 +166,7 @@ export function environmentOptions(dbPath: string, quotaBytes: number): object {
 
 function openEnvironment(dbPath: string, options: object): RootDatabase & DatabaseInternals {
   try {
-    return open(options as Parameters<typeof open>[0]) as RootDatabase & DatabaseInternals;
+    return openLmdb(options) as RootDatabase & DatabaseInternals;
   } catch (error) {
     throw new Error(`backend: cannot open ${dbPath}: ${(error as Error).message}`, { cause: error });
   }

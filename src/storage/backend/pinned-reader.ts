@@ -3,7 +3,7 @@
  * shares it among the threads of a process) and holds a read transaction. While that is held, the pages it sees cannot
  * be reused and the file may grow, so callers must limit how long they keep a pin.
  */
-import { open, type Database, type RootDatabase } from "lmdb";
+import type { Database, RootDatabase } from "lmdb";
 import { copyOf } from "../../platform/base/index.js";
 import { dropMappedPages, openRecordFile, type RecordFile, type RecordSnapshot } from "../../platform/native/index.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
@@ -11,6 +11,7 @@ import { checksDatabase, checksKey, checkStored, corruptEntryError, keyText } fr
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
+import { openLmdb } from "./lmdb-package.js";
 import { PinnedFile } from "./pinned-file.js";
 import { plainBytesOf, RecordUnpacker } from "./record-unpacker.js";
 
@@ -108,7 +109,7 @@ export class PinnedReader {
   constructor(dbPath: string) {
     this.#dbPath = dbPath;
     this.#inode = environmentInode(dbPath);
-    this.#root = open(environmentOptions(dbPath, 0) as Parameters<typeof open>[0]);
+    this.#root = openLmdb(environmentOptions(dbPath, 0));
     const { decode, readKey, writeKey } = this.#view;
     for (const name of buckets) {
       const options = {

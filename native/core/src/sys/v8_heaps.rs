@@ -16,11 +16,14 @@ const CURRENT: &CStr = c"_ZN2v87Isolate10GetCurrentEv";
 const NOTIFY: &CStr = c"_ZN2v87Isolate26MemoryPressureNotificationENS_19MemoryPressureLevelE";
 /// `v8::V8::SetFlagsFromString(const char*, size_t)`.
 const SET_FLAGS: &CStr = c"_ZN2v82V818SetFlagsFromStringEPKcm";
+/// `v8::Isolate::SetIsLoading(bool)`.
+const SET_LOADING: &CStr = c"_ZN2v87Isolate12SetIsLoadingEb";
 /// `v8::MemoryPressureLevel::kModerate`: the heap is marked incrementally, then swept and shrunk.
 const MODERATE: c_int = 1;
 
 type Current = unsafe extern "C" fn() -> *mut c_void;
 type Notify = unsafe extern "C" fn(*mut c_void, c_int);
+type SetLoading = unsafe extern "C" fn(*mut c_void, bool);
 type SetFlags = unsafe extern "C" fn(*const c_char, usize);
 
 /// The address of a heap's `v8::Isolate`.
@@ -31,14 +34,29 @@ static HEAPS: Mutex<Vec<Heap>> = Mutex::new(Vec::new());
 
 /// Registers the calling thread's heap. Returns `None` if this is not a V8 thread.
 pub fn register() -> Option<Heap> {
+    let heap = current_heap()?;
+    heaps().push(heap);
+    Some(heap)
+}
+
+fn current_heap() -> Option<Heap> {
     let current = find_symbol(CURRENT)?;
     // SAFETY: the symbol is a V8 function with this signature.
     let current: Current = unsafe { std::mem::transmute(current) };
     // SAFETY: the function only reads a thread-local variable.
     let isolate = unsafe { current() };
-    let heap = (!isolate.is_null()).then_some(Heap(isolate as usize))?;
-    heaps().push(heap);
-    Some(heap)
+    (!isolate.is_null()).then_some(Heap(isolate as usize))
+}
+
+/// Tells V8 whether the calling thread is loading its program, during which it avoids full collections.
+pub fn set_loading(is_loading: bool) {
+    let (Some(set), Some(heap)) = (find_symbol(SET_LOADING), current_heap()) else {
+        return;
+    };
+    // SAFETY: the symbol is a V8 method with this signature, whose first argument is `this`.
+    let set: SetLoading = unsafe { std::mem::transmute(set) };
+    // SAFETY: the heap is alive, because it belongs to the calling thread.
+    unsafe { set(heap.0 as *mut c_void, is_loading) };
 }
 
 /// Unregisters a heap that is about to be destroyed. Waits for a `collect` in progress.
