@@ -46,6 +46,27 @@ const follower = async (cluster: Cluster): Promise<ClusterMember> => {
   return cluster.members.find((each) => each !== leader)!;
 };
 
+/** Starts a cluster whose first member is the leader. Returns the reason instead if no such disk can be mounted. */
+async function startWithFreezableLeader(
+  t: TestContext,
+  commands: (typeof ours)[],
+): Promise<{ cluster: Cluster; disk: FreezableDisk } | string> {
+  const disks: (FreezableDisk | string)[] = [];
+  const prepare = async ({ dataDir }: ClusterMember): Promise<void> => {
+    if (disks.length > 0) return;
+    await mkdir(dataDir);
+    disks.push(FreezableDisk.mount(dataDir, `${dataDir}.image`, 400));
+  };
+  const cluster = await Cluster.start(commands, [], { prepare });
+  const [disk] = disks;
+  cluster.onStop(() => typeof disk === "object" && disk.unmount());
+  t.after(() => cluster.stop());
+  if (typeof disk !== "object") return disk!;
+  const [member] = cluster.members as [ClusterMember];
+  await cluster.moveLeader(member);
+  return { cluster, disk };
+}
+
 describe("a cluster", () => {
   test("without a quorum rejects writes, serves serializable reads, and resumes when the quorum returns", async (t) => {
     const cluster = await startThree(t);
@@ -81,19 +102,9 @@ describe("a cluster", () => {
   });
 
   test("stays available while its leader's whole disk is frozen, and that member recovers afterwards", async (t) => {
-    const disks: (FreezableDisk | string)[] = [];
-    const prepare = async ({ dataDir }: ClusterMember): Promise<void> => {
-      if (disks.length > 0) return;
-      await mkdir(dataDir);
-      disks.push(FreezableDisk.mount(dataDir, `${dataDir}.image`, 400));
-    };
-    const cluster = await Cluster.start([ours, ours, ours], [], { prepare });
-    const [disk] = disks;
-    cluster.onStop(() => typeof disk === "object" && disk.unmount());
-    t.after(() => cluster.stop());
-    if (typeof disk !== "object") return t.skip(disk);
-    const [member] = cluster.members as [ClusterMember];
-    await cluster.moveLeader(member);
+    const started = await startWithFreezableLeader(t, [ours, ours, ours]);
+    if (typeof started === "string") return t.skip(started);
+    const { cluster, disk } = started;
     const checker = new ConsistencyChecker(cluster, load);
     await checker.load.progress(30, "before");
     disk.freeze();
@@ -107,6 +118,25 @@ describe("a cluster", () => {
     disk.thaw();
     await checker.load.progress(30, "after the disk is thawed");
     t.diagnostic(JSON.stringify(await checker.finish()));
+  });
+
+  test("of two keeps its leader and serves reads while that leader's disk is frozen", async (t) => {
+    const started = await startWithFreezableLeader(t, [ours, ours]);
+    if (typeof started === "string") return t.skip(started);
+    const { cluster, disk } = started;
+    const [leader, other] = cluster.members as [ClusterMember, ClusterMember];
+    const key = base64("key");
+    await other.callWithRetry("KV/Put", { key, value: base64("before") });
+    const campaigns = (): number => other.member!.log.filter((line) => line.includes("became pre-candidate")).length;
+    const campaignsBefore = campaigns();
+    disk.freeze();
+    // The request timeout exceeds two election timeouts, so the follower would campaign without heartbeats.
+    await assert.rejects(leader.call("KV/Put", { key, value: base64("after") }), /timed out|deadline exceeded/);
+    assert.equal(campaigns(), campaignsBefore);
+    for (const member of cluster.members)
+      assert.match(JSON.stringify(await member.call("KV/Range", { key })), new RegExp(base64("before")));
+    disk.thaw();
+    await other.callWithRetry("KV/Put", { key });
   });
 
   test("rejects writes while a member's disk is full, and resumes when there is space again", async (t) => {
