@@ -51,6 +51,7 @@ export const parts: readonly Part[] = [
     comparesWithEtcd: true,
     measure: (options) =>
       compare({ ...options, warmupMs: 3 * options.warmupMs, measureMs: 2 * options.measureMs }, [
+        server("put-200"),
         cluster("put-200", "put-2k"),
       ]),
   },
@@ -61,6 +62,7 @@ export const parts: readonly Part[] = [
   comparison("stages", [server("stages"), cluster("stages")]),
   { ...comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]), runsMax: Infinity },
   mainLoads("mutual-tls", { mutualTls: true }),
+  { ...comparison("idle-tls", [cluster("idle")], { mutualTls: true, idleMs: 45_000 }), runsMax: Infinity },
   {
     name: "cold-minute",
     runsMax: Infinity,
