@@ -9,7 +9,6 @@ import { rm } from "node:fs/promises";
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setImmediate } from "node:timers/promises";
 
 /** `$$` is the outer shell, which `exec` turns into the program. */
 const runScript = '(read -r _ <&3 || kill -9 $$) & exec "$@" 3<&-';
@@ -69,11 +68,10 @@ export class GuardedProcess {
 
 export class GuardedDirectory {
   readonly path = mkdtempSync(join(tmpdir(), "etcd-ts-testing-"));
-  /** Spawning blocks this thread for a few milliseconds, so the first member is spawned before the guard. */
-  readonly #dismiss = setImmediate().then(() => spawnGuard(removeScript, [this.path], "ignore")[1]);
+  readonly #dismiss = spawnGuard(removeScript, [this.path], "ignore")[1];
 
   async remove(): Promise<void> {
     await rm(this.path, { recursive: true, force: true });
-    (await this.#dismiss)();
+    this.#dismiss();
   }
 }
