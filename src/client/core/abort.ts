@@ -78,13 +78,18 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Calls `interrupt` at the deadline or when the signal is aborted. Returns a function that cancels this. */
+/**
+ * Calls `interrupt` at the deadline or when the signal is aborted. Returns a function that cancels this. A timer that
+ * does not keep the process alive is cheaper, because Node reuses its timer list for the next one.
+ */
 export function onInterrupt(
   { deadline = Infinity, signal }: WaitOptions,
   interrupt: (cause: "deadline" | "signal") => void,
+  keepsProcessAlive = true,
 ): () => void {
-  const timer = deadline === Infinity ? undefined : setTimeout(interrupt, msUntil(deadline), "deadline");
   const detach = signal === undefined ? doNothing : onAbort(signal, () => interrupt("signal"));
+  const timer = deadline === Infinity ? undefined : setTimeout(interrupt, msUntil(deadline), "deadline");
+  if (!keepsProcessAlive) timer?.unref();
   return () => {
     clearTimeout(timer);
     detach();

@@ -1,9 +1,8 @@
 /** An established connection to one endpoint, on which it starts gRPC calls. */
 import type { EtcdError } from "../../proto/errors/index.js";
-import { msUntil, onAbort, type WaitOptions } from "./abort.js";
+import { msUntil, onInterrupt, type WaitOptions } from "./abort.js";
 import { grpcHeaders, type Address } from "./address.js";
 import type { Connected } from "./connector.js";
-import { Deadlines } from "./deadlines.js";
 import { canceled, DeadlineError } from "./failures.js";
 import { noResponse } from "./grpc-messages.js";
 import { GrpcStream } from "./grpc-stream.js";
@@ -47,7 +46,6 @@ export class Link {
   timeouts = 0;
   readonly #address: Address;
   readonly #keepAlive: KeepAlive;
-  readonly #deadlines = new Deadlines();
   readonly #responseBytesMax: number;
   /** The last header block of each method. Consecutive calls nearly always have the same. */
   readonly #blocks = new Map<string, Metadata & { readonly block: Uint8Array }>();
@@ -67,20 +65,18 @@ export class Link {
       const listener = {
         message: (bytes: Uint8Array) => void (response = bytes),
         end: (error: EtcdError | null) => {
-          this.#deadlines.delete(timeout);
-          detach();
+          stopWaiting();
           if (error !== null || response === undefined) return reject(error ?? noResponse());
           this.timeouts = 0;
           resolve(response);
         },
       };
-      const interrupt = (error: EtcdError): void => {
+      const interrupt = (cause: "deadline" | "signal"): void => {
         this.#keepAlive.probe();
-        call.cancel(error);
+        call.cancel(cause === "deadline" ? new DeadlineError() : canceled());
       };
-      const timeout = { deadline: wait.deadline ?? Infinity, expire: () => interrupt(new DeadlineError()) };
-      this.#deadlines.add(timeout);
-      const detach = onAbort(wait.signal, () => interrupt(canceled()));
+      // The connection keeps the process alive while it has calls.
+      const stopWaiting = onInterrupt(wait, interrupt, false);
       const call = this.connection.call(this.#headerBlock(method, metadata), listener, this.#responseBytesMax);
       call.send(request, true);
     });
