@@ -29,10 +29,19 @@ export function checkLease(lease: bigint | { readonly id: bigint } | undefined):
   return checkId("the lease, or the ID of the awaited session,", typeof lease === "object" ? lease?.id : lease);
 }
 
-/** Throws if `options` has a property that is not in `known`. */
+/** Returns the `signal` option. Throws if it is not a signal, or if a signal was passed in place of the options. */
+export function signalOf(options: { readonly signal?: AbortSignal | undefined } = {}): AbortSignal | undefined {
+  if ("aborted" in options) throw new TypeError("a signal must be passed as { signal }");
+  const { signal } = options;
+  if (signal === undefined || typeof signal?.addEventListener === "function") return signal;
+  throw new TypeError(`signal must be an AbortSignal, not ${describe(signal)}`);
+}
+
+/** Throws if `options` has an invalid signal, or a property that is not in `known`. */
 export function checkNames(what: string, options: object, known: readonly string[]): void {
   if (typeof options !== "object" || options === null)
     throw new TypeError(`the ${what} options must be an object, not ${describe(options)}`);
+  signalOf(options);
   for (const name of Object.keys(options))
     if (!known.includes(name)) throw new TypeError(`unknown ${what} option "${name}"; expected ${known.join(", ")}`);
 }

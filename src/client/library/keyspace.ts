@@ -2,7 +2,7 @@
 import type { Abortable, CallOptions, Codec, KeyRange, Subscription } from "./api/common.js";
 import type { Barrier, Leader, Queue, ServiceEndpoint, Session, SessionOptions } from "./api/coordination.js";
 import type * as api from "./api/keyspace.js";
-import { callNames, checkCallOptions, checkInteger, checkNames } from "./arguments.js";
+import { callNames, checkCallOptions, checkInteger, checkNames, signalOf } from "./arguments.js";
 import { text } from "./codecs.js";
 import type { Context } from "./context.js";
 import { PagedListing } from "./listing.js";
@@ -129,7 +129,8 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
     return readLeader(this.#context, this.#scope.named(election, text), options);
   }
 
-  observeLeader(election: string, { signal }: Abortable = {}): Subscription<Leader | undefined> {
+  observeLeader(election: string, options?: Abortable): Subscription<Leader | undefined> {
+    const signal = signalOf(options);
     const contenders = this.#scope.named(election, text);
     return subscribe([signal], (ended) => observeLeader(this.#context, contenders, ended));
   }

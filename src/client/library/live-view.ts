@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { LinkedAbortController, onAbort } from "../core/index.js";
 import type { Abortable, CallOptions, Subscription } from "./api/common.js";
 import type { Change, Entry, LiveView } from "./api/keyspace.js";
+import { signalOf } from "./arguments.js";
 import type { Context } from "./context.js";
 import { ClosedError } from "./errors.js";
 import { follow, type Update } from "./follow.js";
@@ -72,7 +73,8 @@ export class MapView<T> implements LiveView<T> {
     for (const { key, value } of this.#current.values()) yield [key, value];
   }
 
-  changes({ signal }: Abortable = {}): Subscription<readonly Change<T>[]> {
+  changes(options?: Abortable): Subscription<readonly Change<T>[]> {
+    const signal = signalOf(options);
     return subscribe([signal, this.#ended.signal], (ended) => {
       // Subscribe now: the body of a generator would not run until the first iteration.
       const subscriber: Subscriber<T> = { unread: new Map() };

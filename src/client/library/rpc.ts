@@ -4,7 +4,7 @@ import { errorOf, GrpcCode } from "../../proto/errors/index.js";
 import * as proto from "../../proto/index.js";
 import type { Channel } from "../core/index.js";
 import type { CallOptions } from "./api/common.js";
-import { checkDuration } from "./arguments.js";
+import { checkDuration, signalOf } from "./arguments.js";
 import type { HistoryMonitor } from "./history-monitor.js";
 import { publicError } from "./public-error.js";
 
@@ -88,7 +88,7 @@ export class Rpc {
     kind: CallKind,
     options: CallOptions = {},
   ): Promise<Response> {
-    const { signal } = options;
+    const signal = signalOf(options);
     const { isWrite, needsLeader } = callKinds[kind];
     const history = this.monitor.current;
     const hasCurrentRevision = kind === "currentRead" || (kind === "write" && path.startsWith("/etcdserverpb.KV/"));

@@ -6,6 +6,7 @@ import type { KeyValue, PutRequestInit } from "../../proto/index.js";
 import type { Codec, KeyRange } from "./api/common.js";
 import type { Entry, KeyInfo, PutOptions } from "./api/keyspace.js";
 import { checkLease, checkNames, checkString } from "./arguments.js";
+import { text } from "./codecs.js";
 import { DecodeError } from "./errors.js";
 import { keyToBytes, keyToString } from "./keys.js";
 
@@ -117,7 +118,8 @@ export class Scope<T> {
     const encoded = this.codec.encode(value);
     // Anything else with a length, such as a string, would be stored as zeros.
     if (!isUint8Array(encoded)) throw new TypeError("the codec's encode function must return a Uint8Array");
-    return encoded;
+    // A transaction holds the bytes until it commits, and the caller or the codec may reuse their buffer before then.
+    return (this.codec as Codec<unknown>) === text ? encoded : Buffer.from(encoded);
   }
 
   putRequest(key: string, value: T, { lease }: PutOptions = {}): PutRequestInit {

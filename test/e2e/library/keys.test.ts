@@ -87,11 +87,25 @@ libraryTest("rejects mistaken arguments instead of widening a request", { seed: 
         .check({ key: "a", revision: 9 } as never)
         .delete("a")
         .commit(),
+    () => admin.put("a", "2", AbortSignal.abort() as never),
+    () => admin.put("a", "2", { signal: new AbortController(), timeoutMs: 1 } as never),
+    () => admin.barrier("b").wait(AbortSignal.abort() as never),
+    () => admin.cluster.members(AbortSignal.abort() as never),
     () => admin.get("a", { revision: 0 }),
     async () => admin.watch({ from: Number.NaN }),
   ];
   for (const mistake of mistakes) await assert.rejects(mistake, /TypeError|RangeError/, String(mistake));
   assert.equal((await admin.get("a"))?.value, "1");
+});
+
+libraryTest("a transaction stores the bytes that a buffer held when it was put", {}, async ({ admin }) => {
+  const raw = admin.prefix("", bytes);
+  const buffer = Buffer.alloc(1);
+  await raw.atomic().put("a", buffer.fill("a")).put("b", buffer.fill("b")).commit();
+  await raw.transact(async (transaction) => {
+    for (const key of "cd") transaction.put(key, buffer.fill(key));
+  });
+  for (const key of "abcd") assert.equal((await admin.get(key))?.value, key);
 });
 
 test("connect reports bad options at once, and an unreachable cluster after its timeout", async () => {

@@ -3,7 +3,7 @@ import * as proto from "../../../proto/index.js";
 import { Channel, onAbort, SnapshotDigest, type ChannelOptions } from "../../core/index.js";
 import type { Alarm, HistoryHash, Maintenance, MemberStatus } from "../api/admin.js";
 import type { Abortable, CallOptions } from "../api/common.js";
-import { checkId, checkInteger } from "../arguments.js";
+import { checkId, checkInteger, signalOf } from "../arguments.js";
 import { checkEndpoint } from "../channel-options.js";
 import { ClosedError, EtcdError } from "../errors.js";
 import { HistoryMonitor } from "../history-monitor.js";
@@ -55,11 +55,11 @@ export class MaintenanceCalls implements Maintenance {
   ): Promise<void> {
     const request = { revision: checkInteger("revision", revision ?? 0, 1), physical: options.physical };
     const timeoutMs = options.timeoutMs ?? (options.physical === true ? Infinity : undefined);
-    await this.#rpc.call(compact, request, "write", { signal: options.signal, timeoutMs });
+    await this.#rpc.call(compact, request, "write", { signal: signalOf(options), timeoutMs });
   }
 
   async defragment(endpoint: string, options: CallOptions = {}): Promise<void> {
-    const patient = { signal: options.signal, timeoutMs: options.timeoutMs ?? Infinity };
+    const patient = { signal: signalOf(options), timeoutMs: options.timeoutMs ?? Infinity };
     await this.#at(endpoint, options, (rpc) => rpc.call(defragment, {}, "localWrite", patient));
   }
 
@@ -102,7 +102,8 @@ export class MaintenanceCalls implements Maintenance {
     await this.#rpc.call(downgrade, { action: downgradeActions[action], version }, "write", options);
   }
 
-  async *snapshot({ signal }: Abortable = {}): AsyncGenerator<Uint8Array> {
+  async *snapshot(options?: Abortable): AsyncGenerator<Uint8Array> {
+    const signal = signalOf(options);
     const digest = new SnapshotDigest((await import("node:crypto")).createHash);
     for await (const message of this.#stream("/etcdserverpb.Maintenance/Snapshot", signal)) {
       const { blob } = proto.decodeSnapshotResponse(message);

@@ -5,7 +5,7 @@
 import { LinkedAbortController } from "../../core/index.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import type { Barrier, BarrierParticipant, Session } from "../api/coordination.js";
-import { callNames, checkInteger, checkLease, checkNames } from "../arguments.js";
+import { callNames, checkInteger, checkLease, checkNames, signalOf } from "../arguments.js";
 import type { Context } from "../context.js";
 import { untilCount } from "../follow.js";
 import { kv } from "../rpc.js";
@@ -34,7 +34,8 @@ export class KeyBarrier implements Barrier {
     await this.#context.rpc.call(kv.deleteRange, { key: this.#key }, "write", options);
   }
 
-  wait({ signal }: Abortable = {}): Promise<void> {
+  async wait(options?: Abortable): Promise<void> {
+    const signal = signalOf(options);
     return untilCount(this.#context, { key: this.#key }, (count) => count === 0, { signal });
   }
 }
@@ -47,13 +48,15 @@ export async function enterBarrier(
   options: Abortable,
 ): Promise<BarrierParticipant> {
   checkInteger("count", count ?? 0, 1);
+  signalOf(options);
   const span = waiters.range();
   const own = new SessionKey(context, lease, waiters.prefix);
   await own.createAndWait(new Uint8Array(), options.signal, (signal) =>
     untilCount(context, span, (entered) => entered >= count, { signal, revision: own.revision }),
   );
   const close = async (): Promise<void> => void (await own.close());
-  const leave = async ({ signal }: Abortable = {}): Promise<void> => {
+  const leave = async (leaveOptions?: Abortable): Promise<void> => {
+    const signal = signalOf(leaveOptions);
     const revision = await own.close();
     const interrupted = new LinkedAbortController(signal, lease.signal);
     try {
