@@ -78,18 +78,13 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/**
- * Calls `interrupt` at the deadline or when the signal is aborted. Returns a function that cancels this. A timer that
- * does not keep the process alive is cheaper, because Node reuses its timer list for the next one.
- */
+/** Calls `interrupt` at the deadline or when the signal is aborted. Returns a function that cancels this. */
 export function onInterrupt(
   { deadline = Infinity, signal }: WaitOptions,
   interrupt: (cause: "deadline" | "signal") => void,
-  keepsProcessAlive = true,
 ): () => void {
-  const detach = signal === undefined ? doNothing : onAbort(signal, () => interrupt("signal"));
   const timer = deadline === Infinity ? undefined : setTimeout(interrupt, msUntil(deadline), "deadline");
-  if (!keepsProcessAlive) timer?.unref();
+  const detach = signal === undefined ? doNothing : onAbort(signal, () => interrupt("signal"));
   return () => {
     clearTimeout(timer);
     detach();

@@ -1,6 +1,5 @@
 /** Parses endpoints, and opens plaintext connections to them. */
 import type { Socket } from "node:net";
-import { withDirectReads } from "./socket-reads.js";
 
 export interface Address {
   /** An http:// or https:// URL. */
@@ -32,7 +31,7 @@ export async function dial(address: Address, dialSecure: SecureDialer): Promise<
   if (/^https:/i.test(address.url)) return dialSecure(address);
   // Loaded lazily, because loading it takes longer than many commands take to run.
   const { connect } = await import("node:net");
-  return withDirectReads((reads) => connect({ ...socketTarget(address), ...reads })).setNoDelay(true);
+  return connect(socketTarget(address)).setNoDelay(true);
 }
 
 /** Returns the headers with which every gRPC request to `address` begins. */

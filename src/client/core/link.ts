@@ -71,12 +71,10 @@ export class Link {
           resolve(response);
         },
       };
-      const interrupt = (cause: "deadline" | "signal"): void => {
+      const stopWaiting = onInterrupt(wait, (cause) => {
         this.#keepAlive.probe();
         call.cancel(cause === "deadline" ? new DeadlineError() : canceled());
-      };
-      // The connection keeps the process alive while it has calls.
-      const stopWaiting = onInterrupt(wait, interrupt, false);
+      });
       const call = this.connection.call(this.#headerBlock(method, metadata), listener, this.#responseBytesMax);
       call.send(request, true);
     });

@@ -83,18 +83,14 @@ export class Connection implements CallOwner, FrameHandler {
   }
 
   get hasCalls(): boolean {
-    return this.#calls.size > 0 || this.#queued.size > 0;
+    return this.#calls.size > 0;
   }
 
   /** Starts a call with an encoded header block. The listener is not called before this returns. */
   call(headers: Uint8Array, listener: CallListener, responseBytesMax: number): Call {
     const call = new Call(this, headers, listener, responseBytesMax);
-    if (!this.isUsable) {
-      queueMicrotask(() => call.fail(draining()));
-      return call;
-    }
-    if (!this.hasCalls) this.#socket.ref();
-    if (this.#calls.size < this.#streamsMax) this.#start(call);
+    if (!this.isUsable) queueMicrotask(() => call.fail(draining()));
+    else if (this.#calls.size < this.#streamsMax) this.#start(call);
     else this.#queued.add(call);
     return call;
   }
@@ -124,11 +120,11 @@ export class Connection implements CallOwner, FrameHandler {
   }
 
   remove(call: Call): void {
-    if (call.id === 0) this.#queued.delete(call);
-    else this.#calls.delete(call.id);
+    if (call.id === 0) return void this.#queued.delete(call);
+    this.#calls.delete(call.id);
     if (this.blocked.size > 0) this.blocked.delete(call);
     if (this.#queued.size > 0) this.#startQueued();
-    if (this.hasCalls) return;
+    if (this.#calls.size > 0) return;
     // An idle connection does not keep the process alive.
     this.#socket.unref();
     this.#closeIfDrained();
@@ -196,6 +192,7 @@ export class Connection implements CallOwner, FrameHandler {
   #start(call: Call): void {
     const id = this.#nextStreamId;
     this.#nextStreamId += 2;
+    if (this.#calls.size === 0) this.#socket.ref();
     this.#calls.set(id, call);
     call.start(id, this.#streamWindowBytes);
     if (this.#nextStreamId > streamIdMax) this.drain();
