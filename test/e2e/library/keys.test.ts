@@ -90,6 +90,7 @@ libraryTest("rejects mistaken arguments instead of widening a request", { seed: 
     () => admin.put("a", "2", AbortSignal.abort() as never),
     () => admin.put("a", "2", { signal: new AbortController(), timeoutMs: 1 } as never),
     () => admin.barrier("b").wait(AbortSignal.abort() as never),
+    () => admin.maintenance.status(admin.endpoints[0]!, { signal: new AbortController(), timeoutMs: 1 } as never),
     () => admin.cluster.members(AbortSignal.abort() as never),
     () => admin.get("a", { revision: 0 }),
     async () => admin.watch({ from: Number.NaN }),

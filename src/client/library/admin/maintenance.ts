@@ -143,7 +143,7 @@ export class MaintenanceCalls implements Maintenance {
     const rpc = new Rpc(channel, new HistoryMonitor(() => {}), this.#rpc.timeoutMs);
     const detach = onAbort(closed, () => channel.close());
     try {
-      await channel.connect({ deadline: rpc.deadline(options), signal: options.signal });
+      await channel.connect({ deadline: rpc.deadline(options), signal: signalOf(options) });
       return await use(rpc);
     } catch (error) {
       throw rpc.publicError(error, options.signal);
