@@ -36,9 +36,13 @@ class Member {
   readonly checkpointer: Checkpointer;
   /** Runs whenever the checkpointer yields. By default it applies entries, which change the index being written. */
   onYield = (): void => this.apply(this.prng.below(4));
+  onSleep = (): void => {};
+  /** Settles when the latest checkpoint has been written. */
+  written: Promise<unknown> = Promise.resolve();
   /** Completes the revoke in progress, if any. */
   #finishRevoke: (() => void) | null = null;
   #index: number;
+  #now = 0;
 
   static async start(dbPath: string, prng: SeededPrng): Promise<Member> {
     const backend = openBackend(dbPath);
@@ -55,15 +59,16 @@ class Member {
       path: `${dbPath}.key-index`,
       store: opened.store,
       backend,
-      compactor: { withoutCompaction: <T>(work: () => Promise<T>) => work() },
+      compactor: { withoutCompaction: <T>(work: () => Promise<T>) => (this.written = work()) },
       crc32c,
       recordsMin: 1,
       revisionsMin: 1,
       pauseMsMin: 0,
       isBusy: () => this.#finishRevoke !== null,
       yield: () => this.#yield(),
-      sleep: tick,
-      clock: performance,
+      sleep: () => tick().then(() => this.onSleep()),
+      // Every step uses up its time slice.
+      clock: { now: () => this.#now++ },
       logger: silentLogger,
     };
     this.checkpointer = new Checkpointer(options, opened.checkpointRevision);
@@ -94,6 +99,17 @@ class Member {
       const leased = leases.has(low, 0) ? low : 0;
       if (choice < 15) store.put(key, 0, key.length, key, 0, prng.below(key.length), leased, 0);
       else store.deleteKey(key, 0, key.length);
+    }
+    store.end();
+    this.endEntry();
+  }
+
+  putKeys(count: number): void {
+    const { store } = this.opened;
+    store.begin();
+    for (let i = 0; i < count; i++) {
+      const key = Buffer.from(`key/${i}/child`);
+      store.put(key, 0, key.length, key, 0, 1, 0, 0);
     }
     store.end();
     this.endEntry();
@@ -246,4 +262,40 @@ test("writes a checkpoint only after changes, and abandons it if a snapshot repl
   assert.equal(statSync(path).ino, ino, "the store was replaced");
   assert.equal(existsSync(`${path}.new`), false);
   await Promise.all([member.backend.close(), other.backend.close()]);
+});
+
+test("a checkpoint of a running member sleeps between slices, and is correct despite writes during them", async (t) => {
+  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  member.putKeys(3000);
+  const { currentRevision } = member.opened.store;
+  const onSleep = (member.onSleep = t.mock.fn(() => member.apply(10)));
+  member.checkpointer.committed();
+  await member.written;
+  assert.ok(onSleep.mock.callCount() >= 30, `${onSleep.mock.callCount()} sleeps`);
+  await member.backend.close();
+  const restarted = await Member.start(member.dbPath, member.prng);
+  assert.equal(restarted.opened.checkpointRevision, currentRevision);
+  await restarted.backend.close();
+});
+
+test("a checkpoint does not sleep while the shutdown or a compaction is waiting for it", async (t) => {
+  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  member.onYield = () => {};
+  const onSleep = (member.onSleep = t.mock.fn());
+  member.putKeys(3000);
+  await member.checkpointer.end();
+  assert.equal(onSleep.mock.callCount(), 0);
+  await member.backend.close();
+
+  const running = await Member.start(member.dbPath, member.prng);
+  running.onYield = () => {};
+  const compact = (running.onSleep = t.mock.fn(() => {
+    running.opened.store.compact(2);
+    running.endEntry();
+  }));
+  running.putKeys(3000);
+  running.checkpointer.committed();
+  await running.written;
+  assert.equal(compact.mock.callCount(), 1);
+  await running.backend.close();
 });

@@ -17,7 +17,13 @@ import type { Compactor } from "./compactor.js";
  */
 const flushBytes = 2 << 20;
 const throttleFactor = 2;
-/** The pause after a key index checkpoint is at least this many times as long as writing it took. */
+/**
+ * While the member runs, the key index is serialized in slices of `sliceMs`, with a sleep of `sliceSleepMs` after each.
+ * All members write a checkpoint after the same compaction, so at full speed it would delay every client's requests.
+ */
+const sliceMs = 0.25;
+const sliceSleepMs = 3;
+/** The pause after a key index checkpoint is at least this many times as long as writing it took, without those sleeps. */
 const pauseFactor = 20;
 
 /** Thresholds that decide when a key index checkpoint is worth writing. */
@@ -61,6 +67,8 @@ export class Checkpointer {
   #notBefore: number;
   #writing: Promise<void> | null = null;
   #isEnding = false;
+  /** Time slept between the slices of the current checkpoint. */
+  #sleptMs = 0;
 
   /** `loaded` is the revision of the key index checkpoint from which the store was opened, or 0 if there was none. */
   constructor(options: CheckpointerOptions, loaded: number) {
@@ -102,16 +110,17 @@ export class Checkpointer {
   async #write(): Promise<void> {
     const { clock, compactor, logger, pauseMsMin } = this.#options;
     const startedAt = clock.now();
+    this.#sleptMs = 0;
     try {
       await compactor.withoutCompaction(() => this.#writeFile());
     } catch (error) {
       logger.warn("failed to write a checkpoint of the key index; a start will read all records", { error });
     }
-    this.#notBefore = clock.now() + Math.max(pauseMsMin, pauseFactor * (clock.now() - startedAt));
+    this.#notBefore = clock.now() + Math.max(pauseMsMin, pauseFactor * (clock.now() - startedAt - this.#sleptMs));
   }
 
   async #writeFile(): Promise<void> {
-    const { store, backend, path, crc32c, logger } = this.#options;
+    const { store, backend, path, crc32c, clock, logger } = this.#options;
     await this.#checkSpace();
     await this.#waitForEntryEnd();
     const { currentRevision: revision, compactRevision, epoch } = store;
@@ -120,10 +129,14 @@ export class Checkpointer {
     const isObsolete = (): boolean => store.epoch !== epoch || (this.#isEnding && this.#writing !== null);
     try {
       for (const part of store.checkpointParts(revision)) {
+        let sliceEnd = clock.now() + sliceMs;
         for (const chunk of part) {
+          if (chunk.length === 0 && clock.now() < sliceEnd) continue;
           await writer.add(chunk);
-          await this.#throttle(writer);
+          await this.#throttleCpu();
+          await this.#throttleDisk(writer);
           if (isObsolete()) return await writer.abandon();
+          sliceEnd = clock.now() + sliceMs;
         }
         await writer.endPart();
       }
@@ -154,10 +167,18 @@ export class Checkpointer {
     if (freeBytes < store.indexBytes + volumeShares(volumeBytes).resumeBytes) throw new Error("not enough disk space");
   }
 
-  /** Yields and throttles between chunks. There is no throttling at shutdown, when nothing else needs the disk. */
-  async #throttle(writer: CheckpointWriter): Promise<void> {
-    const { clock, sleep, yield: yieldNow } = this.#options;
-    await yieldNow();
+  /** Sleeps after a slice. It only yields if the shutdown or a compaction is waiting for the checkpoint. */
+  async #throttleCpu(): Promise<void> {
+    const { clock, sleep, store, yield: yieldNow } = this.#options;
+    if (this.#isEnding || store.pendingCompactions.length > 0) return await yieldNow();
+    const startedAt = clock.now();
+    await sleep(sliceSleepMs);
+    this.#sleptMs += clock.now() - startedAt;
+  }
+
+  /** Flushes and sleeps if enough was written, except at shutdown, when nothing else needs the disk. */
+  async #throttleDisk(writer: CheckpointWriter): Promise<void> {
+    const { clock, sleep } = this.#options;
     if (this.#isEnding || writer.unflushedBytes < flushBytes) return;
     const startedAt = clock.now();
     await writer.flush();

@@ -19,9 +19,11 @@ import { WordList } from "./word-list.js";
 const headWords = 7;
 const revisionWords = 3;
 const two32 = 4294967296;
-/** Limits for one chunk of the serialized key index, chosen so that producing it takes well under a millisecond. */
+/** Limits for one chunk of the serialized key index. */
 const imageChunkKeys = 2_000;
 const imageChunkWords = 64 << 10;
+/** Number of keys between yields. This code runs rarely, so a step must be short even before V8 has optimized it. */
+const stepKeys = 100;
 const nothing = new Uint8Array(0);
 
 /**
@@ -39,6 +41,10 @@ export function* imageOf(index: KeyIndexParts, atRevision: number): Generator<Ui
     blocks.clear();
     chunk.allocate(1);
     for (let keys = 0; keys < imageChunkKeys && chunk.length + blocks.length < imageChunkWords; keys++) {
+      if (keys > 0 && keys % stepKeys === 0) {
+        cursor.pause();
+        yield nothing;
+      }
       const record = cursor.nextRecord();
       if (record === 0) break;
       addKey(index, record, atRevision, chunk, blocks);

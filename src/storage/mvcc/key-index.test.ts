@@ -452,10 +452,13 @@ test("an image taken during concurrent writes reflects its revision, and loads i
   const revision = main - 1;
   const atOnce = bytes(imageOf(index, revision));
   const chunks: Uint8Array[] = [];
+  let steps = 0;
   for (const chunk of imageOf(index, revision)) {
-    chunks.push(Uint8Array.from(chunk));
-    change(500);
+    if (chunk.length > 0) chunks.push(Uint8Array.from(chunk));
+    steps++;
+    change(50);
   }
+  assert.ok(steps > 10 * chunks.length, "a chunk is produced in many steps");
   assert.ok(chunks.length > 3);
   const loaded = new KeyIndex();
   const loader = new KeyIndexLoader(loaded);
@@ -478,7 +481,7 @@ test("an index loaded from an image has correct live key and byte counts", () =>
   for (let main = 2; main < 600; main++) randomTxn(index, model, main, random);
   const loaded = new KeyIndex();
   const loader = new KeyIndexLoader(loaded);
-  for (const chunk of imageOf(index, Infinity)) loader.add(Uint8Array.from(chunk));
+  for (const chunk of imageOf(index, Infinity)) if (chunk.length > 0) loader.add(Uint8Array.from(chunk));
   loader.end();
   assertSame(loaded, model, [600]);
 });
