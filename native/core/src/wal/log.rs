@@ -89,6 +89,7 @@ impl Wal {
         };
         let mut spares = Spares::default();
         spares.next_sequence = current.segment.sequence + 1;
+        spares.start_segment(0, current.size - offset);
         let shared = Arc::new(Shared::new(disk, options, spares, notify));
         let older = VecDeque::new();
         let writer = Writer {
@@ -265,7 +266,7 @@ fn first_segment(
             direct: options.direct,
             fills_new: !options.no_fsync,
             recycled: None,
-            before_write: &|_| true,
+            before_write: &|_, _| Ok(true),
             finish: &|open| {
                 let path = open.segment.path(&options.dir);
                 let mut head = head.borrow_mut();
@@ -292,7 +293,7 @@ fn zero_torn_tail(disk: &dyn Disk, options: &Options, cut: &TornTail) -> Result<
     let file = disk
         .open(&path, Access::Buffered)
         .map_err(WalError::io("open", &path))?;
-    write_zeros(file.as_ref(), cut.from, cut.to, &|_| true)
+    write_zeros(file.as_ref(), cut.from, cut.to, &|_, _| Ok(true))
         .map_err(WalError::io("write", &path))?;
     file.sync_data().map_err(WalError::io("sync", &path))
 }

@@ -20,8 +20,8 @@ use super::shared::{FLAG_SPACE_LOW, Shared, lock, wait};
 
 /// Size of each write of zeros. It is small so that a WAL fsync waits for at most one such write.
 const ZERO_BYTES: usize = 128 << 10;
-/// Zero-filling is at least this many times as fast as the writer, so the spare is ready long before it is needed.
-const FILL_SPEED_FACTOR: u64 = 2;
+/// The spare is ready by the time the writer has used this share of the free space in its segment.
+const READY_AT_SHARE: f64 = 0.5;
 /// Maximum number of released segments kept for recycling. They are zeroed when a spare is needed.
 const POOL_MAX: usize = 1;
 
@@ -39,6 +39,14 @@ pub(crate) struct Released {
     pub size: u64,
 }
 
+/// The writer's position when it started to use its current segment.
+#[derive(Clone, Copy)]
+struct WriterStart {
+    /// Total bytes written to all segments.
+    written: u64,
+    free_bytes: u64,
+}
+
 /// State shared by the writer and the preallocation thread.
 #[derive(Default)]
 pub(crate) struct Spares {
@@ -49,19 +57,30 @@ pub(crate) struct Spares {
     pub next_sequence: u64,
     /// The error of the last attempt, if it failed because the disk is full.
     no_space: Option<WalError>,
-    /// The total number of bytes written when the writer started its current segment. `None` disables throttling: the
-    /// writer is waiting for a spare, or is still in the segment that it opened, which may be nearly full.
-    written_at_rollover: Option<u64>,
+    /// `None` disables throttling: the writer is waiting for a spare, or is still in the segment of a reopened WAL,
+    /// which may be nearly full.
+    writer_start: Option<WriterStart>,
     closing: bool,
 }
 
 impl Spares {
-    /// Returns whether zero-filling may pause after `filled` bytes, when the writer has written `written` in total. It
-    /// may not after the disk was full, because writes are rejected until the spare is ready.
-    fn may_pause(&self, filled: u64, written: u64) -> bool {
-        let is_ahead = |start| filled > (written - start) * FILL_SPEED_FACTOR;
+    /// Records that the writer, having written `written` bytes in total, starts to use a segment.
+    pub fn start_segment(&mut self, written: u64, free_bytes: u64) {
+        self.writer_start = Some(WriterStart {
+            written,
+            free_bytes,
+        });
+    }
+
+    /// Returns whether zero-filling may pause after `filled_share` of the spare, when the writer has written `written`
+    /// bytes in total. It may not after the disk was full, because writes are rejected until the spare is ready.
+    fn may_pause(&self, filled_share: f64, written: u64) -> bool {
+        let is_ahead = |start: WriterStart| {
+            filled_share * READY_AT_SHARE * start.free_bytes as f64
+                > (written - start.written) as f64
+        };
         let has_other_work = self.closing || !self.released.is_empty();
-        !has_other_work && self.no_space.is_none() && self.written_at_rollover.is_some_and(is_ahead)
+        !has_other_work && self.no_space.is_none() && self.writer_start.is_some_and(is_ahead)
     }
 }
 
@@ -71,14 +90,14 @@ impl Shared {
         let mut spares = lock(&self.spares);
         loop {
             if let Some(spare) = spares.ready.pop_front() {
-                spares.written_at_rollover = Some(self.stats.bytes.load(Ordering::Relaxed));
+                spares.start_segment(self.stats.bytes.load(Ordering::Relaxed), spare.size);
                 self.spares_changed.notify_all();
                 return Ok(spare);
             }
             if let Some(error) = spares.no_space.clone().or_else(|| self.failure()) {
                 return Err(error);
             }
-            if spares.written_at_rollover.take().is_some() {
+            if spares.writer_start.take().is_some() {
                 self.spares_changed.notify_all();
             }
             spares = wait(&self.spares_changed, spares);
@@ -173,23 +192,29 @@ fn retire(shared: &Shared, released: &Released) -> Result<(), WalError> {
 
 /// Runs before each write to a spare. Pauses if there is time, and retires released segments, so that the pauses do not
 /// delay freeing their space. Returns false if the WAL is closing or has failed.
-fn throttle_fill(shared: &Shared, filled: u64) -> bool {
+fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Result<bool> {
+    let filled_share = filled as f64 / shared.options.segment_bytes as f64;
     let written = || shared.stats.bytes.load(Ordering::Relaxed);
+    // A sync flushes the disk's whole write cache, so the writer's next one would otherwise wait for these zeros.
+    let will_pause = lock(&shared.spares).may_pause(filled_share, written());
+    if will_pause && !shared.options.no_fsync {
+        file.sync_data()?;
+    }
     let (mut spares, _) = shared
         .spares_changed
         .wait_timeout_while(lock(&shared.spares), shared.options.fill_pause, |spares| {
-            spares.may_pause(filled, written())
+            spares.may_pause(filled_share, written())
         })
         .unwrap_or_else(PoisonError::into_inner);
     while let Some(released) = spares.released.pop_front() {
         drop(spares);
         if let Err(error) = retire(shared, &released) {
             shared.fail(error);
-            return false;
+            return Ok(false);
         }
         spares = lock(&shared.spares);
     }
-    !spares.closing
+    Ok(!spares.closing)
 }
 
 fn prepare_spare(
@@ -206,7 +231,7 @@ fn prepare_spare(
             direct: shared.options.direct,
             fills_new: !shared.options.no_fsync,
             recycled,
-            before_write: &|filled| throttle_fill(shared, filled),
+            before_write: &|file, filled| throttle_fill(shared, file, filled),
             finish: &|_| Ok(()),
         },
     );
@@ -233,6 +258,9 @@ fn temporary_path(dir: &Path, segment: SegmentId) -> PathBuf {
     dir.join(segment.file_name() + TEMPORARY_SUFFIX)
 }
 
+/// Called with the file and the offset of each write of zeros. Returning false cancels the remaining writes.
+type BeforeWrite<'a> = &'a dyn Fn(&dyn DiskFile, u64) -> io::Result<bool>;
+
 /// Parameters for creating a segment.
 pub(crate) struct SegmentPlan<'a> {
     pub dir: &'a Path,
@@ -243,8 +271,7 @@ pub(crate) struct SegmentPlan<'a> {
     pub fills_new: bool,
     /// A temporary file of the right size to reuse.
     pub recycled: Option<PathBuf>,
-    /// Called with the offset of each write of zeros. Returning false cancels the creation.
-    pub before_write: &'a dyn Fn(u64) -> bool,
+    pub before_write: BeforeWrite<'a>,
     /// Runs just before the segment is renamed to its final name.
     pub finish: &'a dyn Fn(&OpenSegment) -> Result<(), WalError>,
 }
@@ -340,7 +367,7 @@ fn open_direct(disk: &dyn Disk, path: &Path, zero_at: u64) -> io::Result<Box<dyn
         file.as_ref(),
         zero_at,
         zero_at + BLOCK_BYTES as u64,
-        &|_| true,
+        &|_, _| Ok(true),
     )?;
     Ok(file)
 }
@@ -350,13 +377,13 @@ pub(crate) fn write_zeros(
     file: &dyn DiskFile,
     from: u64,
     to: u64,
-    before_write: &dyn Fn(u64) -> bool,
+    before_write: BeforeWrite<'_>,
 ) -> io::Result<bool> {
     let mut zeros = AlignedBuffer::new(ZERO_BYTES.min((to - from) as usize));
     zeros.set_len(zeros.capacity());
     let mut at = from;
     while at < to {
-        if !before_write(at) {
+        if !before_write(file, at)? {
             return Ok(false);
         }
         let length = (zeros.len() as u64).min(to - at) as usize;
@@ -372,12 +399,10 @@ mod tests {
 
     #[test]
     fn zero_filling_pauses_only_while_it_is_twice_as_far_as_the_writer() {
-        let spares = Spares {
-            written_at_rollover: Some(1000),
-            ..Spares::default()
-        };
-        assert!(spares.may_pause(201, 1100));
-        assert!(!spares.may_pause(200, 1100));
-        assert!(!Spares::default().may_pause(201, 0));
+        let mut spares = Spares::default();
+        assert!(!spares.may_pause(0.5, 0));
+        spares.start_segment(1000, 400);
+        assert!(spares.may_pause(0.5, 1099));
+        assert!(!spares.may_pause(0.5, 1100));
     }
 }

@@ -150,7 +150,7 @@ impl Writer {
             .file
             .allocate(size)
             .map_err(WalError::io("allocate", &path))?;
-        write_zeros(spare.file.as_ref(), spare.size, size, &|_| true)
+        write_zeros(spare.file.as_ref(), spare.size, size, &|_, _| Ok(true))
             .map_err(WalError::io("write", &path))?;
         spare
             .file

@@ -367,10 +367,25 @@ fn throttled() -> Options {
 }
 
 #[test]
+fn a_new_log_throttles_its_first_spare_and_syncs_it_before_pausing() {
+    let disk = MemDisk::default();
+    let log = create(&disk, throttled()).unwrap();
+    let started = std::time::Instant::now();
+    while disk.synced_temporary_bytes() != 128 << 10 {
+        assert!(
+            started.elapsed().as_secs() < 30,
+            "no sync after the first write"
+        );
+        std::thread::yield_now();
+    }
+    log.wal.close();
+    assert_eq!(segments(&disk).len(), 1);
+}
+
+#[test]
 fn preallocation_is_not_throttled_after_the_disk_was_full() {
     let disk = MemDisk::default();
     let log = create(&disk, throttled()).unwrap();
-    wait_for_segments(&disk, 2);
     disk.set_faults(Faults {
         capacity: Some(2 << 20),
         ..Faults::default()

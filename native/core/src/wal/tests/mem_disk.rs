@@ -154,6 +154,20 @@ impl MemDisk {
         (state.writes, state.syncs)
     }
 
+    /// Returns how many bytes were written to temporary files that have been synced since.
+    pub fn synced_temporary_bytes(&self) -> usize {
+        let state = lock(&self.state);
+        let temporary = state
+            .names
+            .iter()
+            .filter(|(name, _)| name.ends_with(".tmp"));
+        temporary
+            .map(|(_, inode)| &state.inodes[inode])
+            .filter(|inode| inode.pending.is_empty())
+            .map(|inode| inode.written.len() * SECTOR_BYTES)
+            .sum()
+    }
+
     pub fn operations(&self) -> u64 {
         lock(&self.state).operations
     }
