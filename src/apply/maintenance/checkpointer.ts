@@ -167,7 +167,7 @@ export class Checkpointer {
     if (freeBytes < store.indexBytes + volumeShares(volumeBytes).resumeBytes) throw new Error("not enough disk space");
   }
 
-  /** Sleeps after a slice. It only yields if the shutdown or a compaction is waiting for the checkpoint. */
+  /** Sleeps after a slice, or yields without sleeping if the shutdown or a compaction is waiting for the checkpoint. */
   async #throttleCpu(): Promise<void> {
     const { clock, sleep, store, yield: yieldNow } = this.#options;
     if (this.#isEnding || store.pendingCompactions.length > 0) return await yieldNow();
