@@ -89,7 +89,6 @@ impl Wal {
         };
         let mut spares = Spares::default();
         spares.next_sequence = current.segment.sequence + 1;
-        spares.start_segment(0, current.size - offset);
         let shared = Arc::new(Shared::new(disk, options, spares, notify));
         let older = VecDeque::new();
         let writer = Writer {
@@ -149,6 +148,7 @@ impl Wal {
         writer: Writer,
         guard: Box<dyn Send + Sync>,
     ) -> Result<Self, WalError> {
+        shared.set_writer_position(writer.offset, writer.current.size);
         let dir = shared.options.dir.clone();
         let spawn = |name: &str| thread::Builder::new().name(name.to_owned());
         let for_preallocator = shared.clone();

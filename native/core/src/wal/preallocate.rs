@@ -9,7 +9,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::PoisonError;
-use std::sync::atomic::Ordering;
 
 use super::aligned::AlignedBuffer;
 use super::codec::BLOCK_BYTES;
@@ -20,7 +19,7 @@ use super::shared::{FLAG_SPACE_LOW, Shared, lock, wait};
 
 /// Size of each write of zeros. It is small so that a WAL fsync waits for at most one such write.
 const ZERO_BYTES: usize = 128 << 10;
-/// The spare is ready by the time the writer has used this share of the free space in its segment.
+/// The spare is ready by the time the writer has used this share of its segment.
 const READY_AT_SHARE: f64 = 0.5;
 /// Maximum number of released segments kept for recycling. They are zeroed when a spare is needed.
 const POOL_MAX: usize = 1;
@@ -39,14 +38,6 @@ pub(crate) struct Released {
     pub size: u64,
 }
 
-/// The writer's position when it started to use its current segment.
-#[derive(Clone, Copy)]
-struct WriterStart {
-    /// Total bytes written to all segments.
-    written: u64,
-    free_bytes: u64,
-}
-
 /// State shared by the writer and the preallocation thread.
 #[derive(Default)]
 pub(crate) struct Spares {
@@ -57,49 +48,41 @@ pub(crate) struct Spares {
     pub next_sequence: u64,
     /// The error of the last attempt, if it failed because the disk is full.
     no_space: Option<WalError>,
-    /// `None` disables throttling: the writer is waiting for a spare, or is still in the segment of a reopened WAL,
-    /// which may be nearly full.
-    writer_start: Option<WriterStart>,
+    /// Share of its segment that the writer has used.
+    used_share: f64,
     closing: bool,
 }
 
 impl Spares {
-    /// Records that the writer, having written `written` bytes in total, starts to use a segment.
-    pub fn start_segment(&mut self, written: u64, free_bytes: u64) {
-        self.writer_start = Some(WriterStart {
-            written,
-            free_bytes,
-        });
-    }
-
-    /// Returns whether zero-filling may pause after `filled_share` of the spare, when the writer has written `written`
-    /// bytes in total. It may not after the disk was full, because writes are rejected until the spare is ready.
-    fn may_pause(&self, filled_share: f64, written: u64) -> bool {
-        let is_ahead = |start: WriterStart| {
-            filled_share * READY_AT_SHARE * start.free_bytes as f64
-                > (written - start.written) as f64
-        };
+    /// Returns whether zero-filling may pause after `filled_share` of the spare. It may not after the disk was full,
+    /// because writes are rejected until the spare is ready.
+    fn may_pause(&self, filled_share: f64) -> bool {
+        let is_ahead = filled_share * READY_AT_SHARE > self.used_share;
         let has_other_work = self.closing || !self.released.is_empty();
-        !has_other_work && self.no_space.is_none() && self.writer_start.is_some_and(is_ahead)
+        is_ahead && !has_other_work && self.no_space.is_none()
     }
 }
 
 impl Shared {
+    /// Records the writer's offset in its segment of `size` bytes.
+    pub fn set_writer_position(&self, offset: u64, size: u64) {
+        lock(&self.spares).used_share = offset as f64 / size as f64;
+    }
+
     /// Returns the next spare, waiting if it is still being prepared.
     pub fn take_spare(&self) -> Result<OpenSegment, WalError> {
         let mut spares = lock(&self.spares);
         loop {
             if let Some(spare) = spares.ready.pop_front() {
-                spares.start_segment(self.stats.bytes.load(Ordering::Relaxed), spare.size);
+                spares.used_share = 0.0;
                 self.spares_changed.notify_all();
                 return Ok(spare);
             }
             if let Some(error) = spares.no_space.clone().or_else(|| self.failure()) {
                 return Err(error);
             }
-            if spares.writer_start.take().is_some() {
-                self.spares_changed.notify_all();
-            }
+            spares.used_share = 1.0;
+            self.spares_changed.notify_all();
             spares = wait(&self.spares_changed, spares);
         }
     }
@@ -194,16 +177,15 @@ fn retire(shared: &Shared, released: &Released) -> Result<(), WalError> {
 /// delay freeing their space. Returns false if the WAL is closing or has failed.
 fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Result<bool> {
     let filled_share = filled as f64 / shared.options.segment_bytes as f64;
-    let written = || shared.stats.bytes.load(Ordering::Relaxed);
     // A sync flushes the disk's whole write cache, so the writer's next one would otherwise wait for these zeros.
-    let will_pause = lock(&shared.spares).may_pause(filled_share, written());
+    let will_pause = lock(&shared.spares).may_pause(filled_share);
     if will_pause && !shared.options.no_fsync {
         file.sync_data()?;
     }
     let (mut spares, _) = shared
         .spares_changed
         .wait_timeout_while(lock(&shared.spares), shared.options.fill_pause, |spares| {
-            spares.may_pause(filled_share, written())
+            spares.may_pause(filled_share)
         })
         .unwrap_or_else(PoisonError::into_inner);
     while let Some(released) = spares.released.pop_front() {
@@ -399,10 +381,11 @@ mod tests {
 
     #[test]
     fn zero_filling_pauses_only_while_it_is_twice_as_far_as_the_writer() {
-        let mut spares = Spares::default();
-        assert!(!spares.may_pause(0.5, 0));
-        spares.start_segment(1000, 400);
-        assert!(spares.may_pause(0.5, 1099));
-        assert!(!spares.may_pause(0.5, 1100));
+        let at = |used_share| Spares {
+            used_share,
+            ..Spares::default()
+        };
+        assert!(at(0.24).may_pause(0.5));
+        assert!(!at(0.25).may_pause(0.5));
     }
 }

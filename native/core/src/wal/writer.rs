@@ -116,6 +116,8 @@ impl Writer {
         }
         self.chain = chain;
         self.offset += buffer.len() as u64;
+        self.shared
+            .set_writer_position(self.offset, self.current.size);
         Ok(())
     }
 

@@ -366,18 +366,24 @@ fn throttled() -> Options {
     }
 }
 
-#[test]
-fn a_new_log_throttles_its_first_spare_and_syncs_it_before_pausing() {
-    let disk = MemDisk::default();
-    let log = create(&disk, throttled()).unwrap();
+/// Waits until zero-filling has synced exactly `bytes` of the spare, which it does before it pauses.
+fn wait_for_fill_pause(disk: &MemDisk, bytes: usize) {
     let started = std::time::Instant::now();
-    while disk.synced_temporary_bytes() != 128 << 10 {
-        assert!(
-            started.elapsed().as_secs() < 30,
-            "no sync after the first write"
-        );
+    while disk.synced_temporary_bytes() != bytes {
+        assert!(started.elapsed().as_secs() < 30, "no pause at {bytes}");
         std::thread::yield_now();
     }
+}
+
+#[test]
+fn a_new_or_reopened_log_fills_its_spare_until_it_is_ahead_and_syncs_before_pausing() {
+    let disk = MemDisk::default();
+    let log = create(&disk, throttled()).unwrap();
+    wait_for_fill_pause(&disk, 128 << 10);
+    append_each(&log, 1, 20);
+    log.wal.close();
+    let (log, ..) = open(&disk, throttled()).unwrap();
+    wait_for_fill_pause(&disk, 384 << 10);
     log.wal.close();
     assert_eq!(segments(&disk).len(), 1);
 }
