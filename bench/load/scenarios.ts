@@ -189,7 +189,8 @@ export async function measureChecked(
   return result;
 }
 
-async function measure(
+/** Runs a scenario without checking the store's revision. */
+export async function measure(
   system: SystemUnderTest,
   each: Scenario,
   options: BenchOptions,

@@ -1,6 +1,7 @@
 /** The parts of docs/benchmarks.md, and what each one measures. */
 import { clientTables } from "../../client/tables.js";
 import { compare, type Report } from "../compare.js";
+import { emptyPipelineTables } from "../empty-pipeline/index.js";
 import type { BenchOptions } from "../options.js";
 import type { Selection } from "../selection.js";
 import { autoMaintenanceRows, compressionRows, featureRows } from "./feature-tables.js";
@@ -60,6 +61,12 @@ export const parts: readonly Part[] = [
     chart: { plot: "offered-load", file: "offered-load.svg", title: "Put latency by offered load" },
   },
   comparison("stages", [server("stages"), cluster("stages")]),
+  {
+    name: "empty-pipeline",
+    runsMax: Infinity,
+    comparesWithEtcd: true,
+    measure: async (options) => ({ tables: await emptyPipelineTables(options), noiseWarning: null }),
+  },
   { ...comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]), runsMax: Infinity },
   mainLoads("mutual-tls", { mutualTls: true }),
   { ...comparison("idle-tls", [cluster("idle")], { mutualTls: true, idleMs: 45_000 }), runsMax: Infinity },
