@@ -36,13 +36,13 @@ class Member {
   readonly checkpointer: Checkpointer;
   /** Runs whenever the checkpointer yields. By default it applies entries, which change the index being written. */
   onYield = (): void => this.apply(this.prng.below(4));
+  now = 0;
   onSleep = (): void => {};
   /** Settles when the latest checkpoint has been written. */
   written: Promise<unknown> = Promise.resolve();
   /** Completes the revoke in progress, if any. */
   #finishRevoke: (() => void) | null = null;
   #index: number;
-  #now = 0;
 
   static async start(dbPath: string, prng: SeededPrng): Promise<Member> {
     const backend = openBackend(dbPath);
@@ -68,7 +68,7 @@ class Member {
       yield: () => this.#yield(),
       sleep: () => tick().then(() => this.onSleep()),
       // Every step uses up its time slice.
-      clock: { now: () => this.#now++ },
+      clock: { now: () => this.now++ },
       logger: silentLogger,
     };
     this.checkpointer = new Checkpointer(options, opened.checkpointRevision);
@@ -104,12 +104,12 @@ class Member {
     this.endEntry();
   }
 
-  putKeys(count: number): void {
+  putKeys(count: number, lease = 0): void {
     const { store } = this.opened;
     store.begin();
     for (let i = 0; i < count; i++) {
       const key = Buffer.from(`key/${i}/child`);
-      store.put(key, 0, key.length, key, 0, 1, 0, 0);
+      store.put(key, 0, key.length, key, 0, 1, lease, 0);
     }
     store.end();
     this.endEntry();
@@ -266,16 +266,35 @@ test("writes a checkpoint only after changes, and abandons it if a snapshot repl
 
 test("a checkpoint of a running member sleeps between slices, and is correct despite writes during them", async (t) => {
   const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
-  member.putKeys(3000);
+  member.opened.leases.grant(9, 0, 100);
+  member.putKeys(3000, 9);
   const { currentRevision } = member.opened.store;
   const onSleep = (member.onSleep = t.mock.fn(() => member.apply(10)));
   member.checkpointer.committed();
   await member.written;
-  assert.ok(onSleep.mock.callCount() >= 30, `${onSleep.mock.callCount()} sleeps`);
+  // Each key is written twice: in the key index, and with its lease.
+  assert.ok(onSleep.mock.callCount() >= 60, `${onSleep.mock.callCount()} sleeps`);
   await member.backend.close();
   const restarted = await Member.start(member.dbPath, member.prng);
   assert.equal(restarted.opened.checkpointRevision, currentRevision);
   await restarted.backend.close();
+});
+
+test("the pause after a checkpoint depends on its work, not on its sleeps", async (t) => {
+  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const startsCheckpoint = async (): Promise<boolean> => {
+    const previous = member.written;
+    member.putKeys(300);
+    member.checkpointer.committed();
+    await member.written.then(tick);
+    return member.written !== previous;
+  };
+  member.onSleep = () => void (member.now += 10_000);
+  assert.equal(await startsCheckpoint(), true);
+  assert.equal(await startsCheckpoint(), false);
+  member.now += 10_000;
+  assert.equal(await startsCheckpoint(), true);
+  await member.backend.close();
 });
 
 test("a checkpoint does not sleep while the shutdown or a compaction is waiting for it", async (t) => {

@@ -27,7 +27,7 @@ import { closeSync, existsSync, fstatSync, openSync, readSync, renameSync, rmSyn
 import { open, type FileHandle } from "node:fs/promises";
 import type { RecordsDigest } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
-import { KeyIndexLoader } from "./key-index-image.js";
+import { KeyIndexLoader, stepKeys } from "./key-index-image.js";
 import { LivenessLog } from "./key-index-liveness-log.js";
 import { KeyIndex } from "./key-index.js";
 import { WordList } from "./word-list.js";
@@ -237,7 +237,10 @@ export class IndexCheckpoint implements CheckpointState {
   }
 }
 
-/** Serializes the keys that have leases, in chunks. Keys may be attached and detached between chunks. */
+/**
+ * Serializes the keys that have leases, in chunks. An empty chunk lets the caller yield. Keys may be attached and
+ * detached between chunks.
+ */
 export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> {
   const chunk = new WordList();
   let keys = 0;
@@ -245,7 +248,8 @@ export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> 
     const at = chunk.allocate(leaseWords);
     chunk.words.set([low, high, key.length], at);
     chunk.addBytes(key, 0, key.length);
-    if (++keys % attachedKeysPerChunk > 0) continue;
+    if (++keys % stepKeys === 0) yield new Uint8Array(0);
+    if (keys % attachedKeysPerChunk > 0) continue;
     yield chunk.written;
     chunk.clear();
   }

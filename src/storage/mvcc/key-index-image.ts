@@ -23,7 +23,7 @@ const two32 = 4294967296;
 const imageChunkKeys = 2_000;
 const imageChunkWords = 64 << 10;
 /** Number of keys between yields. This code runs rarely, so a step must be short even before V8 has optimized it. */
-const stepKeys = 100;
+export const stepKeys = 100;
 const nothing = new Uint8Array(0);
 
 /**
