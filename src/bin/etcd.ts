@@ -41,6 +41,7 @@ import {
   installCrashHandler,
   exitNow,
   notifyServiceManager,
+  scheduleV8AsBatch,
   sendDatagram,
   WalError,
   writeBounded,
@@ -313,6 +314,7 @@ async function main(): Promise<void> {
     member.fail("unexpected error", { error: error.message, stack: error.stack }),
   );
   installCrashHandler();
+  scheduleV8AsBatch();
   for (const signal of ["SIGTERM", "SIGINT"] as const) process.on(signal, () => void member.stop(signal));
   exitOnFatalSignalsAsInit();
   const { level: levelAtStart } = logger;

@@ -3,6 +3,7 @@
  * and the HTTP server must work on each.
  */
 import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
 import { delimiter } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import {
@@ -72,6 +73,17 @@ const watchedByJson = async (port: number): Promise<string[]> => {
   return seen;
 };
 
+/** Returns the names of the threads with the policy SCHED_BATCH, which is 3 in field 41 of proc_pid_stat(5). */
+const batchThreads = ({ pid }: Member): string[] =>
+  readdirSync(`/proc/${pid}/task`).flatMap((id) => {
+    try {
+      return /\((.*)\)(?: \S+){38} 3 /.exec(readFileSync(`/proc/${pid}/task/${id}/stat`, "latin1"))?.[1] ?? [];
+    } catch {
+      // The thread has exited.
+      return [];
+    }
+  });
+
 for (const version of nodeVersions) {
   test(`Node ${version}: puts, watches, SIGKILL, restart, maintenance and shutdown`, async (t) => {
     const node = await nodeBinDir(version);
@@ -83,6 +95,7 @@ for (const version of nodeVersions) {
     assert.match(await first.waitForLog("starting an etcd server"), new RegExp(`Node\\.js v${version}`));
     const names = Array.from({ length: keys }, (_, index) => `k${String(index).padStart(4, "0")}`);
     await Promise.all(names.map((name) => put(first.port, name)));
+    if (Number.parseInt(version, 10) >= 24) assert.match(batchThreads(first).join(), /^(node-)?V8Worker$/);
     await first.kill();
 
     const { port } = await start(options);

@@ -20,6 +20,7 @@ mod memory;
 mod memory_lock;
 mod password;
 mod peer_sockets;
+mod priority;
 mod reads;
 mod timer;
 mod tls_sockets;

@@ -80,6 +80,7 @@ export { memoryLockOf, type MemoryLock } from "./memory-lock.js";
 export { writeBounded } from "./bounded-write.js";
 export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";
 export { PeerSockets, type PeerSocket, type PeerSocketListener } from "./peer-sockets.js";
+export { scheduleV8AsBatch } from "./priority.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
   newFramedRecords,

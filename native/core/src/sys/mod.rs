@@ -23,5 +23,5 @@ pub mod fd_socket;
 pub mod large_files;
 pub mod memory;
 pub mod memory_lock;
-pub(crate) mod priority;
+pub mod priority;
 pub mod v8_heaps;

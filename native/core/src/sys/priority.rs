@@ -15,6 +15,27 @@ pub fn niceness() -> i32 {
     unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) }
 }
 
+/// Time slice of a batch thread. It is longer than the kernel's default, which is at most 3 ms.
+const BATCH_SLICE: Duration = Duration::from_millis(10);
+
+/// Lets other threads run ahead of the given one, without reducing its share of the CPU. With `SCHED_BATCH`, it preempts
+/// no thread when it wakes. Since Linux 6.12, its long time slice also lets waking threads preempt it.
+///
+/// The niceness is kept, as is any policy that the operator has set. If the kernel refuses, nothing changes.
+pub fn schedule_as_batch(thread_id: i32) {
+    let size = size_of::<libc::sched_attr>();
+    // SAFETY: `sched_attr` consists of integers.
+    let mut attr: libc::sched_attr = unsafe { std::mem::zeroed() };
+    // SAFETY: the call writes at most `size` bytes of `attr`.
+    let read = unsafe { libc::syscall(libc::SYS_sched_getattr, thread_id, &raw mut attr, size, 0) };
+    if read == 0 && attr.sched_policy == libc::SCHED_OTHER as u32 {
+        attr.sched_policy = libc::SCHED_BATCH as u32;
+        attr.sched_runtime = BATCH_SLICE.as_nanos() as u64;
+        // SAFETY: the call only reads `attr`, whose size the previous one has stored in it.
+        unsafe { libc::syscall(libc::SYS_sched_setattr, thread_id, &raw const attr, 0) };
+    }
+}
+
 /// Amount of time with pending work over which a thread's share of a CPU is measured.
 const WINDOW: Duration = Duration::from_millis(200);
 /// A thread is starved if it gets less than one part in this many of a CPU.
@@ -53,6 +74,27 @@ fn thread_cpu_time() -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn batch_scheduling_keeps_the_niceness_and_any_other_policy() {
+        for (initial, expected) in [
+            (libc::SCHED_OTHER, libc::SCHED_BATCH),
+            (libc::SCHED_IDLE, libc::SCHED_IDLE),
+        ] {
+            let check = move || {
+                lower_priority(1);
+                let before = niceness();
+                let parameters = libc::sched_param { sched_priority: 0 };
+                // SAFETY: `parameters` outlives the call.
+                unsafe { libc::sched_setscheduler(0, initial, &raw const parameters) };
+                schedule_as_batch(0);
+                // SAFETY: the argument is an integer.
+                assert_eq!(unsafe { libc::sched_getscheduler(0) }, expected);
+                assert_eq!(niceness(), before);
+            };
+            std::thread::spawn(check).join().unwrap();
+        }
+    }
 
     #[test]
     fn a_thread_is_starved_if_it_used_little_of_its_busy_time() {
