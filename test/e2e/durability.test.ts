@@ -49,10 +49,10 @@ const descriptorPath = (call: SystemCall): string => /^\d+<([^>]*)>/.exec(call.a
 const createsFile = ({ name, args }: SystemCall): boolean => name.startsWith("open") && args.includes("O_CREAT");
 
 /**
- * Returns whether a crash may safely lose this file. Lock files hold no data. The spare WAL segment is created in the
- * background, and nothing is written to it before it has been synced.
+ * Returns whether a crash may safely lose this file. Lock files and sockets hold no data. The spare WAL segment is
+ * created in the background, and nothing is written to it before it has been synced.
  */
-const mayBeLost = (path: string): boolean => /\/(lock(\.mdb)?|0{15}2-[^/]*)$/.test(path);
+const mayBeLost = (path: string): boolean => /\/(lock(\.mdb)?|http\.sock(-.)?|0{15}2-[^/]*)$/.test(path);
 
 /** Tracks which directory entries and which file contents would survive a crash. */
 class DurabilityModel {

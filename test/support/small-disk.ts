@@ -2,6 +2,8 @@
 import { spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { statfsSync } from "node:fs";
 
+const resizeAttemptsMax = 20;
+
 const mount = (...args: string[]) => spawnSync("mount", args, { encoding: "utf8" });
 
 /** A tmpfs whose size a test can change. */
@@ -26,8 +28,15 @@ export class SmallDisk {
 
   /** Resizes the disk so that only `freeMegabytes` remain free. */
   setFreeSpace(freeMegabytes: number): void {
-    const { blocks, bfree, bsize } = statfsSync(this.path);
-    this.resize(Math.ceil(((blocks - bfree) * bsize) / 2 ** 20) + freeMegabytes);
+    for (let attempt = 1; ; attempt++) {
+      const { blocks, bfree, bsize } = statfsSync(this.path);
+      try {
+        return this.resize(Math.ceil(((blocks - bfree) * bsize) / 2 ** 20) + freeMegabytes);
+      } catch (error) {
+        // The kernel rejects the size if a running process has exceeded it in the meantime.
+        if (attempt === resizeAttemptsMax) throw error;
+      }
+    }
   }
 
   /** Unmounts the disk, even if files on it are still open. */
