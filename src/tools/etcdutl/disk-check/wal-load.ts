@@ -50,9 +50,12 @@ export class WalLoad {
       },
       new Uint8Array(0),
     );
-    // A new WAL prepares its second segment at once, which would distort the first samples.
-    supervisor.activity("wal", "preallocating a WAL segment");
-    while (readdirSync(dir).filter((name) => name.endsWith(".seg")).length < 2) await delay(10);
+    // A new WAL zero-fills its second segment, which would distort the first samples. That is throttled and can take
+    // longer than the stall timeout, so appends show that the disk still responds.
+    while (readdirSync(dir).filter((name) => name.endsWith(".seg")).length < 2) {
+      await load.#append();
+      await delay(reportIntervalMs);
+    }
     return load;
   }
 
