@@ -314,12 +314,12 @@ async function main(): Promise<void> {
     member.fail("unexpected error", { error: error.message, stack: error.stack }),
   );
   installCrashHandler();
-  scheduleV8AsBatch();
   for (const signal of ["SIGTERM", "SIGINT"] as const) process.on(signal, () => void member.stop(signal));
   exitOnFatalSignalsAsInit();
   const { level: levelAtStart } = logger;
   process.on("SIGUSR1", () => member.setLogLevel("debug"));
   process.on("SIGUSR2", () => member.setLogLevel(levelAtStart));
+  scheduleV8AsBatch();
   if (config.enablePprof) await sampleHeap();
   try {
     await member.start(config);
