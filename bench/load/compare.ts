@@ -7,7 +7,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { packageRoot } from "../../src/platform/base/index.js";
-import { etcdBinaries, etcdVersion, ourCommand } from "../../test/support/index.js";
+import { etcdVersion } from "../../test/support/index.js";
 import { ceilingTables } from "./ceiling.js";
 import { describeMachine, isMemoryFileSystem, type Machine } from "./machine.js";
 import type { BenchOptions } from "./options.js";
@@ -23,7 +23,7 @@ import { hasConditions, planOf, selectionsOf, type Plan } from "./selection.js";
 import { medianLatency, type Latency } from "./statistics.js";
 import { Server } from "./server.js";
 import { ServerCluster } from "./server-cluster.js";
-import type { Implementation, SystemUnderTest } from "./system-under-test.js";
+import { findImplementations, type SystemUnderTest } from "./system-under-test.js";
 import {
   mergedLatency,
   summarize,
@@ -115,12 +115,7 @@ function printHeader(options: BenchOptions, machine: Machine, h2load: string | n
 export async function compare(options: BenchOptions, selections = selectionsOf(options)): Promise<Report> {
   const h2load = toolVersion("h2load");
   const plans = selections.map((selection) => planOf(selection, options, h2load !== null));
-  const cached = await etcdBinaries();
-  if (cached.kind === "skipped") throw new Error(`cannot build etcd: ${cached.reason}`);
-  const implementations: Record<ServerKind, Implementation> = {
-    ours: { name: "ours", command: ourCommand() },
-    etcd: { name: "etcd", command: [cached.binaries.etcd] },
-  };
+  const implementations = await findImplementations();
   const [load, walBench, lowerBound] = buildPrograms(["load", "wal_bench", "lower_bound"]) as [string, string, string];
   const machine = describeMachine(options.folder);
   printHeader(options, machine, h2load);

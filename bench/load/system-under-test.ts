@@ -7,8 +7,10 @@ import {
   base64,
   decodeMessage,
   encodeMessage,
+  etcdBinaries,
   frame,
   GrpcClient,
+  ourCommand,
   rpcTypes,
   type JsonObject,
 } from "../../test/support/index.js";
@@ -17,6 +19,16 @@ import {
 export interface Implementation {
   readonly name: "ours" | "etcd";
   readonly command: readonly string[];
+}
+
+/** Returns both implementations, building etcd if necessary. */
+export async function findImplementations(): Promise<Record<Implementation["name"], Implementation>> {
+  const cached = await etcdBinaries();
+  if (cached.kind === "skipped") throw new Error(`cannot build etcd: ${cached.reason}`);
+  return {
+    ours: { name: "ours", command: ourCommand() },
+    etcd: { name: "etcd", command: [cached.binaries.etcd] },
+  };
 }
 
 /** Where requests go in a cluster: to the leader, to one follower, or to all members. */

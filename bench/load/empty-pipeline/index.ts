@@ -5,14 +5,13 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { etcdBinaries, ourCommand } from "../../../test/support/index.js";
 import type { BenchOptions } from "../options.js";
 import { buildPrograms } from "../programs.js";
 import { formatRatios, formatRuns, type Rows } from "../report.js";
 import { measure, scenariosFor, warmUp, type Tools } from "../scenarios.js";
 import { Server } from "../server.js";
 import { latencyOf, ratiosOf, type Latency } from "../statistics.js";
-import type { Implementation } from "../system-under-test.js";
+import { findImplementations, type Implementation } from "../system-under-test.js";
 
 const phases = { cold: "first seconds after a start", warm: "after a warm-up" };
 type Phase = keyof typeof phases;
@@ -52,13 +51,12 @@ function rowsOf(phase: Phase, candidates: readonly Candidate[], etcd: Candidate)
 }
 
 export async function emptyPipelineTables(options: BenchOptions): Promise<Rows[]> {
-  const cached = await etcdBinaries();
-  if (cached.kind === "skipped") throw new Error(`cannot build etcd: ${cached.reason}`);
+  const implementations = await findImplementations();
   const empty = [process.execPath, fileURLToPath(new URL("server.js", import.meta.url))];
-  const etcd: Candidate = { title: "etcd", name: "etcd", command: [cached.binaries.etcd], runs: [] };
+  const etcd: Candidate = { title: "etcd", ...implementations.etcd, runs: [] };
   const candidates: Candidate[] = [
     etcd,
-    { title: "etcd-ts", name: "ours", command: ourCommand(), runs: [] },
+    { title: "etcd-ts", ...implementations.ours, runs: [] },
     { title: "empty pipeline", name: "ours", command: empty, runs: [] },
     { title: "empty pipeline, no apply thread", name: "ours", command: [...empty, "--one-thread"], runs: [] },
   ];
