@@ -3,14 +3,16 @@
  * through storage/wal. wal.ts runs it as a separate process: `node wal-append.js <new directory> <milliseconds>`.
  * Prints JSON with times in µs.
  */
+import { readdirSync } from "node:fs";
 import { performance } from "node:perf_hooks";
+import { setTimeout as delay } from "node:timers/promises";
 import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
 import { Wal } from "../../src/storage/wal/index.js";
 import { latencyOf, newHistogram, recordMs } from "./statistics.js";
 
 /** With the record header and the batch padding, this fills one 4 KiB block, as in wal_bench. */
 const entryBytes = 3900;
-const settleMs = 300;
+const pollMs = 50;
 
 const [dir, milliseconds] = process.argv.slice(2);
 if (dir === undefined || milliseconds === undefined)
@@ -47,11 +49,13 @@ const wal = await Wal.create(
     onFatal: (error) => {
       throw error;
     },
+    onSpace: () => {
+      throw new Error(`write ${dir}: no space left on device`);
+    },
   },
   new Uint8Array(0),
 );
-// Wait until the first spare segment has been prepared.
-setTimeout(() => {
-  endMs = performance.now() + Number(milliseconds);
-  append();
-}, settleMs);
+// A new WAL zero-fills its second segment, which would distort the first samples.
+while (readdirSync(dir).filter((name) => name.endsWith(".seg")).length < 2) await delay(pollMs);
+endMs = performance.now() + Number(milliseconds);
+append();

@@ -48,6 +48,23 @@ struct Settings {
     outstanding: usize,
 }
 
+/// Waits until the WAL has zero-filled its second segment, which would distort the first samples.
+fn wait_for_spare(dir: &Path) {
+    let started = Instant::now();
+    let is_segment = |entry: &std::fs::DirEntry| entry.path().extension() == Some("seg".as_ref());
+    while dir
+        .read_dir()
+        .expect("list WAL")
+        .flatten()
+        .filter(is_segment)
+        .count()
+        < 2
+    {
+        assert!(started.elapsed().as_secs() < 60, "no spare segment");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
 fn main() {
     let args: Vec<String> = std::env::args().collect();
     let number = |i: usize, default: u64| {
@@ -83,8 +100,7 @@ fn main() {
         latencies: Vec::new(),
     };
     let mut floor = Baseline::new(&dir);
-    // Give the WAL time to preallocate its first spare segment.
-    std::thread::sleep(Duration::from_millis(300));
+    wait_for_spare(&dir);
     let begin = Instant::now();
     while begin.elapsed() < Duration::from_secs(settings.seconds) {
         floor.run_round();

@@ -161,10 +161,10 @@ test("does not start on a nearly full disk, and cleans up if the disk fills up l
   assert.deepEqual([code, readdirSync(disk.path)], [6, []]);
 });
 
-test("does not report a disk as hung while the WAL slowly zero-fills a segment", async (t) => {
+test("does not report a disk as hung while the WAL zero-fills a full-size segment", async (t) => {
   const disk = await newTmpfs(t, 16_384);
   if (disk === null) return;
-  // On a volume of this size, zero-filling takes more than ten seconds.
+  // On a volume of this size, throttled zero-filling would take more than ten seconds.
   const { stdout } = await check(disk.path, "--stall-timeout=8s", "-w", "json");
   assert.equal((JSON.parse(stdout) as DiskCheckReport).verdict, "not-durable");
 });

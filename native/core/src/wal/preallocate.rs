@@ -1,14 +1,15 @@
 //! The thread that preallocates segments. It keeps one zero-filled spare ready, so that the writer can roll over
 //! without any file operation. It also recycles or removes released segments.
 //!
-//! Zero-filling at full speed would occupy the disk and delay the writer's syncs, so it is throttled for as long as it
-//! stays well ahead of the writer.
+//! Zero-filling at full speed would occupy the disk and delay the writer's syncs, so it is throttled for as long as the
+//! writer is active and far behind it.
 
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::PoisonError;
+use std::time::{Duration, Instant};
 
 use super::aligned::AlignedBuffer;
 use super::codec::BLOCK_BYTES;
@@ -50,6 +51,8 @@ pub(crate) struct Spares {
     no_space: Option<WalError>,
     /// Share of its segment that the writer has used.
     used_share: f64,
+    /// When the writer started or last wrote.
+    written_at: Option<Instant>,
     closing: bool,
 }
 
@@ -61,12 +64,18 @@ impl Spares {
         let has_other_work = self.closing || !self.released.is_empty();
         is_ahead && !has_other_work && self.no_space.is_none()
     }
+
+    fn was_written_within(&self, period: Duration) -> bool {
+        self.written_at.is_some_and(|at| at.elapsed() < period)
+    }
 }
 
 impl Shared {
     /// Records the writer's offset in its segment of `size` bytes.
     pub fn set_writer_position(&self, offset: u64, size: u64) {
-        lock(&self.spares).used_share = offset as f64 / size as f64;
+        let mut spares = lock(&self.spares);
+        spares.used_share = offset as f64 / size as f64;
+        spares.written_at = Some(Instant::now());
     }
 
     /// Returns the next spare, waiting if it is still being prepared.
@@ -178,14 +187,14 @@ fn retire(shared: &Shared, released: &Released) -> Result<(), WalError> {
 fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Result<bool> {
     let filled_share = filled as f64 / shared.options.segment_bytes as f64;
     // A sync flushes the disk's whole write cache, so the writer's next one would otherwise wait for these zeros.
-    let will_pause = lock(&shared.spares).may_pause(filled_share);
-    if will_pause && !shared.options.no_fsync {
+    let has_time = lock(&shared.spares).may_pause(filled_share);
+    if has_time && !shared.options.no_fsync {
         file.sync_data()?;
     }
     let (mut spares, _) = shared
         .spares_changed
         .wait_timeout_while(lock(&shared.spares), shared.options.fill_pause, |spares| {
-            spares.may_pause(filled_share)
+            spares.may_pause(filled_share) && spares.was_written_within(shared.options.idle_after)
         })
         .unwrap_or_else(PoisonError::into_inner);
     while let Some(released) = spares.released.pop_front() {
@@ -308,7 +317,7 @@ fn fill_temporary(
     } else {
         plan.size - BLOCK_BYTES as u64
     };
-    if !write_zeros(file.as_ref(), from, plan.size, plan.before_write).map_err(step("write"))? {
+    if !write_zeros(file.as_ref(), from, plan.size, plan.before_write).map_err(step("zero-fill"))? {
         return Ok(None);
     }
     file.sync_data().map_err(step("sync"))?;

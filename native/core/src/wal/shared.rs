@@ -40,6 +40,8 @@ pub struct Options {
     pub space_retry: Duration,
     /// Pause between the writes that zero-fill the next segment, unless the writer will need it soon.
     pub fill_pause: Duration,
+    /// Time without writes after which zero-filling no longer pauses.
+    pub idle_after: Duration,
 }
 
 impl Options {
@@ -53,6 +55,7 @@ impl Options {
             spin: Duration::ZERO,
             space_retry: Duration::from_secs(1),
             fill_pause: Duration::from_millis(20),
+            idle_after: Duration::from_millis(100),
         }
     }
 

@@ -15,6 +15,8 @@ const entryBytes = 3900;
  */
 const intervalMs = 1;
 const reportIntervalMs = 100;
+/** Interval between appends during zero-filling. It is long enough for the WAL to count as idle and fill at full speed. */
+const fillProbeIntervalMs = 400;
 /** Number of entries between truncations, which let the WAL reuse its segments. */
 const truncationEntries = 100;
 const confState = { voters: [1n], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
@@ -50,11 +52,12 @@ export class WalLoad {
       },
       new Uint8Array(0),
     );
-    // A new WAL zero-fills its second segment, which would distort the first samples. That is throttled and can take
+    // A new WAL zero-fills its second segment, which would distort the first samples. On a slow disk, that can take
     // longer than the stall timeout, so appends show that the disk still responds.
     while (readdirSync(dir).filter((name) => name.endsWith(".seg")).length < 2) {
       await load.#append();
-      await delay(reportIntervalMs);
+      supervisor.activity("wal", null);
+      await delay(fillProbeIntervalMs);
     }
     return load;
   }

@@ -362,6 +362,7 @@ fn throttled() -> Options {
     Options {
         segment_bytes: 1 << 20,
         fill_pause: Duration::from_secs(3600),
+        idle_after: Duration::MAX,
         ..options()
     }
 }
@@ -386,6 +387,17 @@ fn a_new_or_reopened_log_fills_its_spare_until_it_is_ahead_and_syncs_before_paus
     wait_for_fill_pause(&disk, 384 << 10);
     log.wal.close();
     assert_eq!(segments(&disk).len(), 1);
+}
+
+#[test]
+fn preallocation_is_not_throttled_while_the_writer_is_idle() {
+    let disk = MemDisk::default();
+    let options = Options {
+        idle_after: Duration::ZERO,
+        ..throttled()
+    };
+    let _log = create(&disk, options).unwrap();
+    wait_for_segments(&disk, 2);
 }
 
 #[test]
