@@ -378,7 +378,7 @@ function newCheckpointer(
   parts: OpenedState & { readonly compactor: Compactor; readonly isBusy: () => boolean },
 ): Checkpointer | null {
   if (parts.backend.recordsDigest === undefined) return null;
-  const { sleep, clock, logger } = dependencies;
+  const { sleep, after, clock, logger } = dependencies;
   const mvcc = mvccDependencies(dependencies);
   const options = {
     ...parts,
@@ -386,6 +386,7 @@ function newCheckpointer(
     ...mvcc,
     path: checkpointPathOf(init),
     sleep: sleep ?? mvcc.yield,
+    after,
     clock,
     logger,
   };

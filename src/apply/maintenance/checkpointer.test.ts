@@ -2,7 +2,16 @@
  * Tests key index checkpoints that are written while entries are applied, paired with databases from any other time.
  */
 import assert from "node:assert/strict";
-import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -27,6 +36,12 @@ async function open(backend: LmdbBackend, dbPath: string): Promise<OpenedStore> 
   return openStore({ backend, mvcc, leaseTtlMin: 2, hashBasis: 1, checkpoint, verifies: true, logger: silentLogger });
 }
 
+interface MemberOptions {
+  readonly dbPath: string;
+  readonly prng: SeededPrng;
+  readonly pauseMsMin: number;
+}
+
 /** A store in a directory, with a generator of random entries. */
 class Member {
   readonly dbPath: string;
@@ -43,13 +58,14 @@ class Member {
   /** Completes the revoke in progress, if any. */
   #finishRevoke: (() => void) | null = null;
   #index: number;
+  readonly #timers: { at: number; run: () => void }[] = [];
 
-  static async start(dbPath: string, prng: SeededPrng): Promise<Member> {
+  static async start(dbPath: string, prng: SeededPrng, pauseMsMin = 0): Promise<Member> {
     const backend = openBackend(dbPath);
-    return new Member(dbPath, prng, backend, await open(backend, dbPath));
+    return new Member({ dbPath, prng, pauseMsMin }, backend, await open(backend, dbPath));
   }
 
-  private constructor(dbPath: string, prng: SeededPrng, backend: LmdbBackend, opened: OpenedStore) {
+  private constructor({ dbPath, prng, pauseMsMin }: MemberOptions, backend: LmdbBackend, opened: OpenedStore) {
     this.dbPath = dbPath;
     this.prng = prng;
     this.backend = backend;
@@ -63,7 +79,8 @@ class Member {
       crc32c,
       recordsMin: 1,
       revisionsMin: 1,
-      pauseMsMin: 0,
+      pauseMsMin,
+      after: (milliseconds: number, run: () => void) => void this.#timers.push({ at: this.now + milliseconds, run }),
       isBusy: () => this.#finishRevoke !== null,
       yield: () => this.#yield(),
       sleep: () => tick().then(() => this.onSleep()),
@@ -77,6 +94,19 @@ class Member {
   async #yield(): Promise<void> {
     await tick();
     this.onYield();
+  }
+
+  /** Writes keys and then lets time pass. Returns whether that started a checkpoint, once it has ended. */
+  async writeAndWait(milliseconds: number, { flushes } = { flushes: true }): Promise<boolean> {
+    const previous = this.written;
+    this.putKeys(300);
+    if (flushes) await this.backend.flush();
+    this.checkpointer.committed();
+    assert.ok(this.#timers.length <= 1);
+    this.now += milliseconds;
+    if (this.#timers.some(({ at }) => at <= this.now)) this.#timers.pop()!.run();
+    await this.written.then(tick, tick);
+    return this.written !== previous;
   }
 
   apply(entries: number): void {
@@ -282,18 +312,11 @@ test("a checkpoint of a running member sleeps between slices, and is correct des
 
 test("the pause after a checkpoint depends on its work, not on its sleeps", async (t) => {
   const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
-  const startsCheckpoint = async (): Promise<boolean> => {
-    const previous = member.written;
-    member.putKeys(300);
-    member.checkpointer.committed();
-    await member.written.then(tick);
-    return member.written !== previous;
-  };
   member.onSleep = () => void (member.now += 10_000);
-  assert.equal(await startsCheckpoint(), true);
-  assert.equal(await startsCheckpoint(), false);
+  assert.equal(await member.writeAndWait(0), true);
+  assert.equal(await member.writeAndWait(0), false);
   member.now += 10_000;
-  assert.equal(await startsCheckpoint(), true);
+  assert.equal(await member.writeAndWait(0), true);
   await member.backend.close();
 });
 
@@ -317,4 +340,18 @@ test("a checkpoint does not sleep while the shutdown or a compaction is waiting 
   await running.written;
   assert.equal(compact.mock.callCount(), 1);
   await running.backend.close();
+});
+
+test("an idle member writes a checkpoint before the minimum pause has passed, except after a failure", async (t) => {
+  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed), 60_000);
+  const path = `${member.dbPath}.key-index`;
+  for (let i = 0; i < 10; i++) assert.equal(await member.writeAndWait(600), false);
+  assert.equal(await member.writeAndWait(1100, { flushes: false }), false);
+  assert.equal(await member.writeAndWait(1100), true);
+  assert.ok(existsSync(path));
+  mkdirSync(`${path}.new`);
+  assert.equal(await member.writeAndWait(10_000), true);
+  assert.equal(await member.writeAndWait(10_000), false, "the previous attempt failed");
+  assert.equal(await member.writeAndWait(50_000), true);
+  await member.backend.close();
 });

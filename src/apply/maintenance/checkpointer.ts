@@ -1,6 +1,6 @@
 /**
  * Writes checkpoints of the key index, so that startup does not have to read all records. A checkpoint is written at
- * shutdown, and periodically while the member runs if enough has changed. Only compaction is blocked during the write.
+ * shutdown, periodically, and when writes stop, if enough has changed. Only compaction is blocked during the write.
  *
  * Thread: apply.
  */
@@ -25,6 +25,8 @@ const sliceMs = 0.25;
 const sliceSleepMs = 3;
 /** The pause after a key index checkpoint is at least this many times as long as writing it took, without those sleeps. */
 const pauseFactor = 20;
+/** A member is idle if its backend has had nothing to flush for this long. */
+const idleMs = 1000;
 
 /** Thresholds that decide when a key index checkpoint is worth writing. */
 interface CheckpointLimits {
@@ -38,7 +40,7 @@ interface CheckpointLimits {
    * checkpoint.
    */
   readonly revisionsMin: number;
-  /** Minimum time between two key index checkpoints. */
+  /** Minimum time between two key index checkpoints, unless the member is idle. */
   readonly pauseMsMin: number;
 }
 
@@ -55,6 +57,8 @@ interface CheckpointerOptions extends CheckpointLimits {
   /** Yields to the other tasks queued on this thread. */
   readonly yield: () => Promise<void>;
   readonly sleep: (milliseconds: number) => Promise<void>;
+  /** Runs a function once after the given time. If omitted, only a flush or the shutdown starts a checkpoint. */
+  readonly after?: ((milliseconds: number, run: () => void) => void) | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -64,7 +68,10 @@ export class Checkpointer {
   /** Revision and compact revision of the key index checkpoint on disk. */
   #revision: number;
   #compactRevision: number;
+  /** Earliest start of the next checkpoint under load, and on an idle member. */
   #notBefore: number;
+  #idleNotBefore = 0;
+  #hasTimer = false;
   #writing: Promise<void> | null = null;
   #isEnding = false;
   /** Time slept between the slices of the current checkpoint. */
@@ -78,16 +85,10 @@ export class Checkpointer {
     this.#notBefore = options.clock.now() + options.pauseMsMin;
   }
 
-  /**
-   * Called when the backend has flushed. Starts writing a key index checkpoint if enough time has passed, and enough
-   * has changed, since the last one.
-   */
+  /** Called when the backend has flushed. */
   committed(): void {
-    const { clock, store } = this.#options;
-    if (this.#writing !== null || this.#isEnding || clock.now() < this.#notBefore) return;
-    // A pending compaction would invalidate the key index checkpoint immediately.
-    if (store.pendingCompactions.length > 0 || !this.#isDue) return;
-    this.#writing = this.#write().finally(() => (this.#writing = null));
+    this.#idleNotBefore = Math.max(this.#idleNotBefore, this.#options.clock.now() + idleMs);
+    this.#schedule();
   }
 
   /**
@@ -98,6 +99,25 @@ export class Checkpointer {
     this.#isEnding = true;
     await this.#writing;
     if (this.#isDue) await this.#write();
+  }
+
+  /** Starts a checkpoint if enough has changed, or sets a timer if it is too early for one. */
+  #schedule(): void {
+    const { after, backend, clock, store } = this.#options;
+    // A pending compaction would invalidate the key index checkpoint immediately.
+    if (this.#writing !== null || this.#isEnding || store.pendingCompactions.length > 0 || !this.#isDue) return;
+    const waitMs = Math.min(this.#notBefore, this.#idleNotBefore) - clock.now();
+    if (waitMs <= 0) {
+      // With unflushed writes, the member is not idle, and another flush will follow.
+      if (clock.now() < this.#notBefore && backend.overlayBytes > 0) return;
+      this.#writing = this.#write().finally(() => (this.#writing = null));
+    } else if (!this.#hasTimer) {
+      this.#hasTimer = true;
+      after?.(waitMs, () => {
+        this.#hasTimer = false;
+        this.#schedule();
+      });
+    }
   }
 
   get #isDue(): boolean {
@@ -115,8 +135,12 @@ export class Checkpointer {
       await compactor.withoutCompaction(() => this.#writeFile());
     } catch (error) {
       logger.warn("failed to write a checkpoint of the key index; a start will read all records", { error });
+      this.#idleNotBefore = clock.now() + pauseMsMin;
     }
-    this.#notBefore = clock.now() + Math.max(pauseMsMin, pauseFactor * (clock.now() - startedAt - this.#sleptMs));
+    const endedAt = clock.now();
+    const pauseMs = pauseFactor * (endedAt - startedAt - this.#sleptMs);
+    this.#notBefore = endedAt + Math.max(pauseMsMin, pauseMs);
+    this.#idleNotBefore = Math.max(this.#idleNotBefore, endedAt + pauseMs);
   }
 
   async #writeFile(): Promise<void> {
