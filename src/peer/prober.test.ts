@@ -1,4 +1,4 @@
-/** Tests of probing a peer whose URL leads to another kind of server. */
+/** Tests of the timing of probes, and of a peer whose URL leads to another kind of server. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -45,4 +45,20 @@ test("reports a peer as unhealthy if another server responds at its URL", async 
   server.close();
   assert.equal(warnings[0]!["error"], `got unexpected HTTP status code 404 Not Found from ${url}/raft/probing`);
   assert.equal(warnings.at(-1)!["error"], "unhealthy");
+});
+
+test("probers that start together probe at different times, within etcd's interval", (t) => {
+  t.mock.timers.enable({ apis: ["setInterval", "setTimeout"] });
+  const urls = new PeerUrls([], new PeerDialer(new PeerTls(null, silentLogger)));
+  const probesMs: number[] = [];
+  let nowMs = 0;
+  urls.request = () => {
+    probesMs.push(nowMs);
+    throw new Error("unreachable");
+  };
+  const probers = Array.from({ length: 10 }, () => new Prober(2n, urls, silentLogger, new Histogram([1])));
+  while (++nowMs <= 4000) t.mock.timers.tick(1);
+  for (const prober of probers) prober.stop();
+  assert.equal(probesMs.length, probers.length);
+  assert.ok(new Set(probesMs).size > 1);
 });

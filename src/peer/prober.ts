@@ -10,6 +10,11 @@ import { wholeBody, type PeerRequest, type PeerUrls } from "./peer-client.js";
 const probeMs = 4000;
 const healthyMs = 30_000;
 const unhealthyMs = 5000;
+/**
+ * Each prober shortens its interval by a random time of up to this. Probes would otherwise all be sent together, which
+ * delays requests by milliseconds and adds each probe's CPU time to the round-trip times of the others.
+ */
+const jitterMsMax = 200;
 /** Weight of a new sample in the smoothed round-trip time. */
 const weight = 0.125;
 const driftMsMax = 1000;
@@ -40,7 +45,7 @@ export class Prober {
     this.#urls = urls;
     this.#logger = logger;
     this.#times = times;
-    this.#probes = setInterval(() => void this.#probe(), probeMs).unref();
+    this.#probes = setInterval(() => void this.#probe(), probeMs - Math.random() * jitterMsMax).unref();
     this.#reports = setTimeout(() => this.#report(), unhealthyMs).unref();
   }
 
