@@ -46,8 +46,11 @@ interface StartedJob extends Job {
 
 /** Measurement time that fits into the first minute, together with the checks between the scenarios. */
 const firstMinuteMs = 55_000;
-/** With --after-idle, the time allowed for the background work of servers that have just been warmed up. */
-const settleMs = 2000;
+/**
+ * With --after-idle, the time allowed for the background work of servers that have just been warmed up: a key index
+ * checkpoint and a garbage collection. It would otherwise slow down the servers that are being measured.
+ */
+const settleMs = 6000;
 
 /** Returns whether the scenarios must run in the first minute after a start or an idle period, without any warm-up. */
 export const isFirstMinute = ({ cold, idleMs }: BenchOptions): boolean => cold || idleMs > 0;

@@ -1,5 +1,6 @@
-/** Runs short scenarios of `npm run bench` on three-member clusters of both servers. */
+/** Runs short scenarios of `npm run bench` on both servers. */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { etcdBinaries, packageRoot } from "../support/index.js";
@@ -12,10 +13,10 @@ interface ScenarioJson {
   readonly lowerBound: { readonly p50: number } | null;
 }
 
+const main = join(packageRoot, "dist", "bench", "load", "main.js");
 const skip = (await etcdBinaries()).kind === "skipped" && "Go is missing";
 
 async function bench(...args: string[]): Promise<{ scenarios: ScenarioJson[]; stdout: string; stderr: string }> {
-  const main = join(packageRoot, "dist", "bench", "load", "main.js");
   const short = ["--members=3", "--turns=1", "--seconds=0.3", "--warmup=0.05"];
   const { code, stdout, stderr } = await runProgram(process.execPath, [main, ...short, ...args]);
   assert.equal(code, 0, stderr);
@@ -41,4 +42,13 @@ test("loads a cold cluster over mutual TLS", { skip }, async () => {
 test("starts both clusters before it measures one, so that their idle periods overlap", { skip }, async () => {
   const { stderr } = await bench("--only=put-200", "--after-idle=1");
   assert.match(stderr, /ours × 3: warm-up.*etcd × 3: warm-up.*ours × 3: put.*etcd × 3: put/s);
+});
+
+test("the empty pipeline serves puts with and without an apply thread", { skip }, async () => {
+  const args = [main, "--page", "--quick", "--only=empty-pipeline", "--turns=1", "--seconds=0.1", "--warmup=0.05"];
+  const { code, stderr } = await runProgram(process.execPath, args);
+  assert.equal(code, 0, stderr);
+  const page = readFileSync(join(packageRoot, "bench", "results", "benchmarks.md"), "utf8");
+  // Unlike the published results, those of a single run have no range.
+  assert.equal(page.match(/^\| empty pipeline[a-z, ]* \| [\d.]+ \| [\d.]+ × \|/gm)?.length, 4);
 });

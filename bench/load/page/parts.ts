@@ -74,7 +74,11 @@ export const parts: readonly Part[] = [
     name: "cold-minute",
     runsMax: Infinity,
     comparesWithEtcd: true,
-    measure: (options) => compare({ ...options, cold: true, measureMs: 10 * options.measureMs }, [cluster("put-200")]),
+    measure: (options) =>
+      compare({ ...options, cold: true, measureMs: 10 * options.measureMs }, [
+        server("put-200"),
+        cluster("idle", "put-200"),
+      ]),
   },
   mainLoads("cold", { cold: true }),
   mainLoads("after-idle", { idleMs: 45_000 }),
