@@ -148,7 +148,7 @@ impl Wal {
         writer: Writer,
         guard: Box<dyn Send + Sync>,
     ) -> Result<Self, WalError> {
-        shared.set_writer_position(writer.offset, writer.current.size);
+        shared.set_writer_idle(writer.offset, writer.current.size);
         let dir = shared.options.dir.clone();
         let spawn = |name: &str| thread::Builder::new().name(name.to_owned());
         let for_preallocator = shared.clone();

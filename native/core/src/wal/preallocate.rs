@@ -51,8 +51,8 @@ pub(crate) struct Spares {
     no_space: Option<WalError>,
     /// Share of its segment that the writer has used.
     used_share: f64,
-    /// When the writer started or last wrote.
-    written_at: Option<Instant>,
+    /// When the writer started or completed its last write. `None` during a write.
+    idle_since: Option<Instant>,
     closing: bool,
 }
 
@@ -65,17 +65,23 @@ impl Spares {
         is_ahead && !has_other_work && self.no_space.is_none()
     }
 
-    fn was_written_within(&self, period: Duration) -> bool {
-        self.written_at.is_some_and(|at| at.elapsed() < period)
+    fn has_been_idle_for(&self, period: Duration) -> bool {
+        self.idle_since
+            .is_some_and(|since| since.elapsed() >= period)
     }
 }
 
 impl Shared {
-    /// Records the writer's offset in its segment of `size` bytes.
-    pub fn set_writer_position(&self, offset: u64, size: u64) {
+    /// Records that the writer is not idle, however long its write takes.
+    pub fn set_writer_busy(&self) {
+        lock(&self.spares).idle_since = None;
+    }
+
+    /// Records that the writer is idle at `offset` in its segment of `size` bytes.
+    pub fn set_writer_idle(&self, offset: u64, size: u64) {
         let mut spares = lock(&self.spares);
         spares.used_share = offset as f64 / size as f64;
-        spares.written_at = Some(Instant::now());
+        spares.idle_since = Some(Instant::now());
     }
 
     /// Returns the next spare, waiting if it is still being prepared.
@@ -194,7 +200,7 @@ fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Resul
     let (mut spares, _) = shared
         .spares_changed
         .wait_timeout_while(lock(&shared.spares), shared.options.fill_pause, |spares| {
-            spares.may_pause(filled_share) && spares.was_written_within(shared.options.idle_after)
+            spares.may_pause(filled_share) && !spares.has_been_idle_for(shared.options.idle_after)
         })
         .unwrap_or_else(PoisonError::into_inner);
     while let Some(released) = spares.released.pop_front() {
@@ -386,7 +392,24 @@ pub(crate) fn write_zeros(
 
 #[cfg(test)]
 mod tests {
-    use super::Spares;
+    use super::*;
+    use crate::wal::{Options, OsDisk};
+
+    #[test]
+    fn the_writer_is_not_idle_during_or_shortly_after_a_write() {
+        let shared = Shared::new(
+            Arc::new(OsDisk),
+            Options::new(""),
+            Spares::default(),
+            Box::new(|| {}),
+        );
+        let is_idle_for =
+            |seconds| lock(&shared.spares).has_been_idle_for(Duration::from_secs(seconds));
+        shared.set_writer_idle(0, 1);
+        assert!(is_idle_for(0) && !is_idle_for(3600));
+        shared.set_writer_busy();
+        assert!(!is_idle_for(0));
+    }
 
     #[test]
     fn zero_filling_pauses_only_while_it_is_twice_as_far_as_the_writer() {

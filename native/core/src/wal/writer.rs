@@ -96,6 +96,7 @@ impl Writer {
         buffer.set_len(padded(used));
         let location = self.current.segment.location(self.offset);
         let chain = seal(buffer.as_mut(), used, location, self.chain);
+        self.shared.set_writer_busy();
         let stats = &self.shared.stats;
         let start = Instant::now();
         self.current
@@ -116,8 +117,7 @@ impl Writer {
         }
         self.chain = chain;
         self.offset += buffer.len() as u64;
-        self.shared
-            .set_writer_position(self.offset, self.current.size);
+        self.shared.set_writer_idle(self.offset, self.current.size);
         Ok(())
     }
 
