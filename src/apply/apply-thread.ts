@@ -325,6 +325,7 @@ export class ApplyThread {
     this.#failed = true;
     this.#loop.end();
     this.#compactor.stop();
+    this.#checkpointer?.stop();
     postFatal(this.#dependencies, error, kill);
   }
 }

@@ -5,11 +5,11 @@ import assert from "node:assert/strict";
 import {
   copyFileSync,
   existsSync,
-  mkdirSync,
   mkdtempSync,
   readFileSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
@@ -102,6 +102,10 @@ class Member {
     this.putKeys(300);
     if (flushes) await this.backend.flush();
     this.checkpointer.committed();
+    return await this.wait(milliseconds, previous);
+  }
+
+  async wait(milliseconds: number, previous = this.written): Promise<boolean> {
     assert.ok(this.#timers.length <= 1);
     this.now += milliseconds;
     if (this.#timers.some(({ at }) => at <= this.now)) this.#timers.pop()!.run();
@@ -349,9 +353,13 @@ test("an idle member writes a checkpoint before the minimum pause has passed, ex
   assert.equal(await member.writeAndWait(1100, { flushes: false }), false);
   assert.equal(await member.writeAndWait(1100), true);
   assert.ok(existsSync(path));
-  mkdirSync(`${path}.new`);
+  symlinkSync("/dev/full", `${path}.new`);
   assert.equal(await member.writeAndWait(10_000), true);
-  assert.equal(await member.writeAndWait(10_000), false, "the previous attempt failed");
-  assert.equal(await member.writeAndWait(50_000), true);
+  assert.equal(existsSync(`${path}.new`), false);
+  assert.equal(await member.wait(10_000), false, "the previous attempt failed");
+  assert.equal(await member.wait(50_000), true);
+  assert.equal(await member.writeAndWait(0), false);
+  member.checkpointer.stop();
+  assert.equal(await member.wait(100_000), false);
   await member.backend.close();
 });

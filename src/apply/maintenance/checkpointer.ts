@@ -57,8 +57,8 @@ interface CheckpointerOptions extends CheckpointLimits {
   /** Yields to the other tasks queued on this thread. */
   readonly yield: () => Promise<void>;
   readonly sleep: (milliseconds: number) => Promise<void>;
-  /** Runs a function once after the given time. If omitted, only a flush or the shutdown starts a checkpoint. */
-  readonly after?: ((milliseconds: number, run: () => void) => void) | undefined;
+  /** Runs a function once after the given time. If undefined, only a flush or the shutdown starts a checkpoint. */
+  readonly after: ((milliseconds: number, run: () => void) => void) | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -91,12 +91,17 @@ export class Checkpointer {
     this.#schedule();
   }
 
+  /** Abandons the checkpoint in progress, and schedules no further ones. */
+  stop(): void {
+    this.#isEnding = true;
+  }
+
   /**
    * Writes the final key index checkpoint at shutdown, if enough has changed since the last one. The applier and the
    * compactor must have stopped.
    */
   async end(): Promise<void> {
-    this.#isEnding = true;
+    this.stop();
     await this.#writing;
     if (this.#isDue) await this.#write();
   }
@@ -110,7 +115,10 @@ export class Checkpointer {
     if (waitMs <= 0) {
       // With unflushed writes, the member is not idle, and another flush will follow.
       if (clock.now() < this.#notBefore && backend.overlayBytes > 0) return;
-      this.#writing = this.#write().finally(() => (this.#writing = null));
+      this.#writing = this.#write().finally(() => {
+        this.#writing = null;
+        this.#schedule();
+      });
     } else if (!this.#hasTimer) {
       this.#hasTimer = true;
       after?.(waitMs, () => {

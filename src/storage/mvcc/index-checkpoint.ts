@@ -78,8 +78,14 @@ export class CheckpointWriter {
 
   static async begin(path: string, crc32c: Crc32c): Promise<CheckpointWriter> {
     const file = await open(path + unfinishedSuffix, "w", 0o600);
-    await file.writeFile(new Uint8Array(headBytes));
-    return new CheckpointWriter(path, file, crc32c);
+    const writer = new CheckpointWriter(path, file, crc32c);
+    try {
+      await file.writeFile(new Uint8Array(headBytes));
+    } catch (error) {
+      await writer.abandon();
+      throw error;
+    }
+    return writer;
   }
 
   private constructor(path: string, file: FileHandle, crc32c: Crc32c) {
