@@ -25,3 +25,7 @@ test("rejects invalid options with an error that names them", () => {
   assertRejected(/--turns: 1.5 is not a whole number/, "--turns", "1.5");
   assertRejected(/nosuch/, "--nosuch");
 });
+
+test("does not print a stray argument, which may be a password", () => {
+  assert.throws(() => readOptions(["--endpoints", "a:1", "--user", "bench", "secret"]), /without a flag; see --help$/);
+});

@@ -74,7 +74,7 @@ ${connectionUsage}
                     slow (one run, under 10 minutes)
   --page            measure the results of docs/benchmarks.md and update it (about 3 hours); --only selects parts
   --turns N         number of runs of each server (default 3; with --page 5, and at most 3 for the longer parts)
-  --seconds S       measurement time per scenario (default 4; with --page 2)
+  --seconds S       measurement time per scenario (default 4; with --page 2); idle and put-200 take 2 and 2.75 times that
   --warmup S        warm-up time per scenario (default 1; with --page 0.5)
   --keys N          number of distinct keys to put (default 500000)
   --content N       number of puts before startup time and memory are compared (default 100000)
@@ -92,7 +92,8 @@ const quick = { turns: 1, seconds: 1.5, warmup: 0.5, content: 20_000, scale: 0.1
 /** Parses the arguments. Returns undefined for --help. Throws if an argument is invalid. */
 export function readOptions(args: readonly string[]): BenchOptions | undefined {
   const text = { type: "string" } as const;
-  const { values } = parseArgs({
+  const { values, positionals } = parseArgs({
+    allowPositionals: true,
     args: [...args],
     options: {
       quick: { type: "boolean" },
@@ -123,6 +124,8 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       only: text,
     },
   });
+  // The argument is not quoted, because it may be a password.
+  if (positionals.length > 0) throw new Error("unexpected argument without a flag; see --help");
   if (values.help === true) return undefined;
   if (values.endpoints === "") throw new Error("--endpoints must not be empty");
   if (values.endpoints !== undefined && values.members !== undefined) {

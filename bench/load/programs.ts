@@ -3,7 +3,7 @@
  * external tools.
  */
 import { execFile, execFileSync, spawnSync } from "node:child_process";
-import { delimiter, join } from "node:path";
+import { basename, delimiter, join } from "node:path";
 import { homedir } from "node:os";
 import { existsSync } from "node:fs";
 import { promisify } from "node:util";
@@ -18,7 +18,7 @@ export function buildPrograms(names: readonly string[]): string[] {
   const target = process.env["CARGO_TARGET_DIR"] ?? join(native, "target");
   const cargoBin = join(process.env["CARGO_HOME"] ?? join(homedir(), ".cargo"), "bin");
   // Selecting both packages unifies their features, so that AWS-LC is not compiled a second time.
-  const args = ["build", "--release", "--locked", "--quiet", "-p", "etcd-core", "-p", "etcd-loadgen"];
+  const args = ["build", "--release", "--locked", "-p", "etcd-core", "-p", "etcd-loadgen"];
   const targets = names.flatMap((name) => [name === "load" ? "--bin" : "--example", name]);
   const { status, error } = spawnSync("cargo", [...args, ...targets], {
     cwd: native,
@@ -61,16 +61,20 @@ export async function runForOutput(
     maxBuffer: outputBytesMax,
     killSignal: "SIGKILL",
   });
-  if (input === undefined) return (await running).stdout;
+  const output = running.catch((error: Error & { stderr?: string }) => {
+    // Node's own message repeats the whole command line.
+    throw error.stderr ? new Error(`${basename(program)} failed: ${error.stderr.trim()}`, { cause: error }) : error;
+  });
+  if (input === undefined) return (await output).stdout;
   const exited = new AbortController();
   // A write fails if the program has exited, which `running` reports.
   const stdin = running.child.stdin!.on("error", () => {});
   const feed = async (): Promise<Awaited<typeof running>> => {
     for await (const line of input(exited.signal)) stdin.write(`${line}\n`);
-    return running;
+    return output;
   };
   try {
-    return (await Promise.race([running, feed()])).stdout;
+    return (await Promise.race([output, feed()])).stdout;
   } finally {
     exited.abort();
     running.child.kill("SIGKILL");

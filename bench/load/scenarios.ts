@@ -182,8 +182,9 @@ export async function measureChecked(
     (system.isOnlyWriter && revisionIncrease > (isPut ? result.succeededMax : 0))
   ) {
     const counted = `${result.succeededMin} … ${result.succeededMax}`;
+    const hint = revisionIncrease > (isPut ? result.succeededMax : 0) ? "; is another client writing?" : "";
     throw new Error(
-      `${system.name}, ${each.title}: counted ${counted} successful requests, but the revision increased by ${revisionIncrease}`,
+      `${system.name}, ${each.title}: counted ${counted} successful requests, but the revision increased by ${revisionIncrease}${hint}`,
     );
   }
   return result;

@@ -1,9 +1,9 @@
-/** Tests `npm run bench -- --endpoints` against a cluster that holds other applications' data. */
+/** Tests `npm run bench -- --endpoints` against a cluster that other applications use. */
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
-import { after, before, describe, test } from "node:test";
+import { afterEach, beforeEach, describe, test } from "node:test";
 import { base64, Cluster, ourCommand, packageRoot, until, type ClusterMember } from "../support/index.js";
 
 const bench = join(packageRoot, "dist", "bench", "load", "main.js");
@@ -12,12 +12,11 @@ const prefix = "etcd-ts-bench/";
 let cluster: Cluster;
 let member: ClusterMember;
 
-before(async () => {
+beforeEach(async () => {
   cluster = await Cluster.start([ourCommand()]);
   [member] = cluster.members as [ClusterMember];
-  await member.call("KV/Put", { key: base64("mine"), value: base64("kept") });
 });
-after(() => cluster.stop());
+afterEach(() => cluster.stop());
 
 interface Run {
   readonly child: ChildProcess;
@@ -39,7 +38,47 @@ const count = async (key: string, end: string): Promise<number> =>
   Number((await member.call("KV/Range", { key: base64(key), range_end: base64(end), count_only: true }))["count"] ?? 0);
 const written = (): Promise<number> => count(prefix, "etcd-ts-bench0");
 
+const put = (key: string): Promise<unknown> => member.call("KV/Put", { key: base64(key), value: base64("kept") });
+const readFirstRevision = (): Promise<unknown> => member.call("KV/Range", { key: base64("mine"), revision: "1" });
+
+describe("an empty cluster", () => {
+  test("is compacted after the run", async () => {
+    const { exited, output } = load("--seconds=0.1");
+    assert.deepEqual(await exited, [0, null], output());
+    await assert.rejects(readFirstRevision(), /compacted/);
+  });
+
+  test("keeps its history if another client writes during the run", async () => {
+    const { exited, output } = load("--only=put-200", "--seconds=2");
+    await until(async () => (await written()) > 1, "the load has started");
+    await put("mine");
+    assert.deepEqual(await exited, [1, null], output());
+    assert.match(output(), /history remains.*another client/s);
+    await readFirstRevision();
+  });
+
+  test("causes a short error, and is cleaned up, if it restarts during the run", async () => {
+    const { exited, output } = load("--only=put-200", "--seconds=600");
+    await until(async () => (await written()) > 1, "the load has started");
+    await member.member!.kill();
+    await member.relaunch().ready();
+    assert.deepEqual(await exited, [1, null], output());
+    assert.doesNotMatch(output(), /panicked|measure-ms/);
+    assert.equal(await written(), 0);
+  });
+});
+
 describe("a running cluster", () => {
+  beforeEach(() => put("mine"));
+
+  test("keeps another client's key under the benchmark's prefix", async () => {
+    await put(`${prefix}mine`);
+    const { exited, output } = load("--yes", "--seconds=0.1");
+    assert.deepEqual(await exited, [0, null], output());
+    assert.match(output(), /holds 2 keys/);
+    assert.equal(await written(), 1);
+  });
+
   test("is not benchmarked without --yes if it holds other data", async () => {
     const { exited, output } = load();
     assert.deepEqual(await exited, [1, null], output());
@@ -49,7 +88,7 @@ describe("a running cluster", () => {
   test("is benchmarked, gets a diagnosis, and keeps only its original data", async () => {
     const { exited, output } = load("--yes", "--seconds=0.5");
     assert.deepEqual(await exited, [0, null], output());
-    assert.match(output(), /WAL fsync, p99.*Put throughput is limited by/s);
+    assert.match(output(), /WAL fsync, p99.*failed requests\W+0\W+0\W+met.*Put throughput is limited by/s);
     assert.equal(await written(), 0);
     assert.equal(await count("\0", "\0"), 1);
   });

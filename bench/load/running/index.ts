@@ -14,7 +14,7 @@ import { takeConnectionSettings } from "./flags.js";
 import { Interruption } from "./interruption.js";
 import { isNearlyFull, runMonitored } from "./monitor.js";
 import { memberTable, reportRun, type ScenarioMeasurement } from "./report.js";
-import { prefix, RunningCluster } from "./running-cluster.js";
+import { ownKeys, prefix, RunningCluster } from "./running-cluster.js";
 
 /**
  * Loads the cluster and prints the results. Returns false if the user declined. `loadGenerator` returns the path of
@@ -45,11 +45,15 @@ async function benchCluster(
   const load = loadGenerator();
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bench-"));
   const interruption = new Interruption(join(dir, "load"));
+  const measured: ScenarioMeasurement[] = [];
+  let mayCompact = false;
   try {
-    const measured = await measureAll(cluster, chosen, { options, load, dir, interruption });
-    if (measured.length > 0) reportRun(cluster, measured);
+    for await (const each of measureAll(cluster, chosen, { options, load, dir, interruption })) measured.push(each);
+    // Only a complete run has checked that no other client wrote during the load.
+    mayCompact = cluster.isOnlyWriter && interruption.signal === null;
   } finally {
-    await clean(cluster, options.keys);
+    await clean(cluster, options, mayCompact);
+    if (measured.length > 0) reportRun(cluster, measured);
     rmSync(dir, { recursive: true, force: true });
     interruption.end();
   }
@@ -76,14 +80,13 @@ interface RunContext {
 }
 
 /** Runs the scenarios in order. Stops early on an interrupt or if the database is nearly full. */
-async function measureAll(
+async function* measureAll(
   cluster: RunningCluster,
   chosen: readonly Scenario[],
   { options, load, dir, interruption }: RunContext,
-): Promise<ScenarioMeasurement[]> {
+): AsyncGenerator<ScenarioMeasurement> {
   const { whileFile } = interruption;
   const tools = { load, h2load: false, dir, settings: { prefix, whileFile } };
-  const measured: ScenarioMeasurement[] = [];
   try {
     await cluster.put(`${prefix}000000000000`, new Uint8Array(options.valueBytes).fill(97));
     for (const scenario of chosen) {
@@ -96,24 +99,25 @@ async function measureAll(
         measureChecked(cluster, scenario, options, tools),
       );
       if (interruption.signal !== null) break;
-      measured.push({ scenario, result, readings });
+      yield { scenario, result, readings };
     }
     if (interruption.signal === null && cluster.isOnlyWriter) await cluster.check();
   } catch (error) {
     // The load generator receives the signal too and exits, so an error is expected after an interrupt.
     if (interruption.signal === null) throw error;
   }
-  return measured;
 }
 
-async function clean(cluster: RunningCluster, keys: number): Promise<void> {
+async function clean(cluster: RunningCluster, { keys, endpoints }: BenchOptions, mayCompact: boolean): Promise<void> {
   try {
+    console.error(`bench: deleting its keys under ${prefix}`);
     await cluster.clean(keys);
-    // Do not compact a cluster that holds other data: its users may need the history.
-    if (cluster.isOnlyWriter) await cluster.compact();
-    console.error(`bench: deleted all keys under ${prefix}`);
+    const isCompacted = mayCompact && (await cluster.compactIfEmpty());
+    const history = isCompacted ? " and compacted the history" : "; their history remains until the next compaction";
+    console.error(`bench: deleted its keys${history}`);
   } catch (error) {
-    console.error(`bench: failed to delete the keys (${(error as Error).message}); run etcdctl del --prefix ${prefix}`);
+    const command = `etcdctl --endpoints ${endpoints.join()} del ${ownKeys.join(" ")}`;
+    console.error(`bench: failed to delete its keys (${(error as Error).message}); run ${command}`);
     process.exitCode = 1;
   }
 }

@@ -65,6 +65,8 @@ export function reportRun(cluster: RunningCluster, measured: readonly ScenarioMe
     measured.flatMap(({ readings }) => readings),
     offered ? latencyOf(offered).p99 : Number.NaN,
   );
+  const failed = measured.reduce((sum, { result }) => sum + result.failed, 0);
+  budgets.push({ what: "failed requests", value: failed, max: 0, unit: "", met: failed === 0 });
   console.log(`${budgetTable(budgets)}\n`);
   const single = measurementOf("put-1x1");
   const latency = single && latencyBottleneck(single.readings, latencyOf(single.result.latency!).mean);

@@ -11,6 +11,8 @@ import { renewedTokens } from "./tokens.js";
 
 /** Prefix of all keys that the benchmark writes. */
 export const prefix = "etcd-ts-bench/";
+/** The range of those keys, in which a digit follows the prefix. */
+export const ownKeys = [`${prefix}0`, `${prefix}:`] as const;
 
 export interface RunningMember extends Endpoint {
   readonly id: string;
@@ -137,14 +139,14 @@ export class RunningCluster extends SystemUnderTest {
     );
   }
 
-  /** Counts the keys outside the benchmark's prefix. Returns null if the user may not read them all. */
+  /** Counts the keys outside `ownKeys`. Returns null if the user may not read them all. */
   async countOtherKeys(): Promise<number | null> {
     const count = async (from: string, to: string): Promise<number> => {
       const request = { key: base64(from), range_end: base64(to), count_only: true };
       return Number((await this.call("KV/Range", request))["count"] ?? 0);
     };
     const all = await ifPermitted(count("\0", "\0"));
-    return all === null ? null : all - (await count(prefix, endOf(prefix)));
+    return all === null ? null : all - (await count(...ownKeys));
   }
 
   /**
@@ -162,17 +164,21 @@ export class RunningCluster extends SystemUnderTest {
       throw new Error(`members differ at revision ${revision}`);
   }
 
-  /** Discards the history of all keys. */
-  async compact(): Promise<void> {
-    const compacted = await ifPermitted(this.call("KV/Compact", { revision: String(await this.revision()) }));
+  /** Discards the history, unless the cluster holds other keys, whose users may need it. Returns whether it did. */
+  async compactIfEmpty(): Promise<boolean> {
+    // Read first, so that a key that is written after the count is not affected.
+    const revision = String(await this.revision());
+    if ((await this.countOtherKeys()) !== 0) return false;
+    const compacted = await ifPermitted(this.call("KV/Compact", { revision }));
     if (compacted === null) console.error("bench: skipped the compaction, which requires the root role");
+    return compacted !== null;
   }
 
-  /** Deletes the benchmark's keys: those numbered below `keys` in batches, then anything else under `prefix`. */
+  /** Deletes the benchmark's keys: those numbered below `keys` in batches, then any from earlier runs. */
   async clean(keys: number): Promise<void> {
     const key = (number: number): string => `${prefix}${String(number).padStart(12, "0")}`;
     for (let from = 0; from < keys; from += deleteBatchKeys) await this.#delete(key(from), key(from + deleteBatchKeys));
-    await this.#delete(prefix, endOf(prefix));
+    await this.#delete(...ownKeys);
   }
 
   async #delete(from: string, to: string): Promise<void> {

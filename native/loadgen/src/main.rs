@@ -74,6 +74,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 fn main() {
+    // Expected failures, such as a closed connection, panic too. Their message is all that a user needs.
+    std::panic::set_hook(Box::new(|panic| {
+        let payload = panic.payload();
+        let formatted = payload.downcast_ref::<String>().map(String::as_str);
+        let message = formatted.or(payload.downcast_ref::<&str>().copied());
+        eprintln!("{}", message.unwrap_or("unexpected error"));
+    }));
     let arguments = Arguments::read();
     let addresses = arguments.addresses();
     let address = addresses[0];
