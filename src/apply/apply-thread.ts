@@ -234,6 +234,7 @@ export class ApplyThread {
 
   /** See `ApplyLoop.runNow`. */
   runNow(): void {
+    this.#checkpointer?.markActive();
     this.#loop.runNow();
   }
 

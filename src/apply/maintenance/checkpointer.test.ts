@@ -350,6 +350,8 @@ test("an idle member writes a checkpoint before the minimum pause has passed, ex
   const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed), 60_000);
   const path = `${member.dbPath}.key-index`;
   for (let i = 0; i < 10; i++) assert.equal(await member.writeAndWait(600), false);
+  member.checkpointer.markActive();
+  assert.equal(await member.wait(1100), false, "the member is serving reads");
   assert.equal(await member.writeAndWait(1100, { flushes: false }), false);
   assert.equal(await member.writeAndWait(1100), true);
   assert.ok(existsSync(path));

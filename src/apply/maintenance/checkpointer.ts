@@ -1,6 +1,6 @@
 /**
  * Writes checkpoints of the key index, so that startup does not have to read all records. A checkpoint is written at
- * shutdown, periodically, and when writes stop, if enough has changed. Only compaction is blocked during the write.
+ * shutdown, periodically, and when requests stop, if enough has changed. Only compaction is blocked during the write.
  *
  * Thread: apply.
  */
@@ -25,7 +25,7 @@ const sliceMs = 0.25;
 const sliceSleepMs = 3;
 /** The pause after a key index checkpoint is at least this many times as long as writing it took, without those sleeps. */
 const pauseFactor = 20;
-/** A member is idle if its backend has had nothing to flush for this long. */
+/** A member is idle if it has had no requests and nothing to flush for this long. */
 const idleMs = 1000;
 
 /** Thresholds that decide when a key index checkpoint is worth writing. */
@@ -72,6 +72,7 @@ export class Checkpointer {
   #notBefore: number;
   #idleNotBefore = 0;
   #hasTimer = false;
+  #wasActive = false;
   #writing: Promise<void> | null = null;
   #isEnding = false;
   /** Time slept between the slices of the current checkpoint. */
@@ -87,8 +88,13 @@ export class Checkpointer {
 
   /** Called when the backend has flushed. */
   committed(): void {
-    this.#idleNotBefore = Math.max(this.#idleNotBefore, this.#options.clock.now() + idleMs);
+    this.markActive();
     this.#schedule();
+  }
+
+  /** Records that the member is not idle. It is called for each batch of requests, so it does not read the clock. */
+  markActive(): void {
+    this.#wasActive = true;
   }
 
   /** Abandons the checkpoint in progress, and schedules no further ones. */
@@ -111,6 +117,8 @@ export class Checkpointer {
     const { after, backend, clock, store } = this.#options;
     // A pending compaction would invalidate the key index checkpoint immediately.
     if (this.#writing !== null || this.#isEnding || store.pendingCompactions.length > 0 || !this.#isDue) return;
+    if (this.#wasActive) this.#idleNotBefore = Math.max(this.#idleNotBefore, clock.now() + idleMs);
+    this.#wasActive = false;
     const waitMs = Math.min(this.#notBefore, this.#idleNotBefore) - clock.now();
     if (waitMs <= 0) {
       // With unflushed writes, the member is not idle, and another flush will follow.
