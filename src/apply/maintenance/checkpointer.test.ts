@@ -109,8 +109,13 @@ class Member {
     assert.ok(this.#timers.length <= 1);
     this.now += milliseconds;
     if (this.#timers.some(({ at }) => at <= this.now)) this.#timers.pop()!.run();
-    await this.written.then(tick, tick);
-    return this.written !== previous;
+    if (this.written === previous) return false;
+    try {
+      await this.written;
+    } finally {
+      await tick();
+    }
+    return true;
   }
 
   apply(entries: number): void {
@@ -356,7 +361,7 @@ test("an idle member writes a checkpoint before the minimum pause has passed, ex
   assert.equal(await member.writeAndWait(1100), true);
   assert.ok(existsSync(path));
   symlinkSync("/dev/full", `${path}.new`);
-  assert.equal(await member.writeAndWait(10_000), true);
+  await assert.rejects(member.writeAndWait(10_000), { code: "ENOSPC" });
   assert.equal(existsSync(`${path}.new`), false);
   assert.equal(await member.wait(10_000), false, "the previous attempt failed");
   assert.equal(await member.wait(50_000), true);
