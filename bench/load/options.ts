@@ -72,7 +72,7 @@ ${connectionUsage}
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
                     slow (one run, under 10 minutes)
-  --page            measure the results of docs/benchmarks.md and update it (about 3 hours); --only selects parts
+  --page            measure the results of docs/benchmarks.md and update it (takes hours); --only selects parts
   --turns N         number of runs of each server (default 3; with --page 5, and at most 3 for the longer parts)
   --seconds S       measurement time per scenario (default 4; with --page 2); idle and put-200 take 2 and 2.75 times that
   --warmup S        warm-up time per scenario (default 1; with --page 0.5)
