@@ -177,12 +177,10 @@ export async function measureChecked(
   if (result.completed === 0) throw new Error(`${system.name}, ${each.title}: no request succeeded`);
   const revisionIncrease = (await system.settledRevision()) - before;
   const isPut = each.call === "put";
-  if (
-    revisionIncrease < (isPut ? result.succeededMin : 0) ||
-    (system.isOnlyWriter && revisionIncrease > (isPut ? result.succeededMax : 0))
-  ) {
+  const hasExtraWrites = revisionIncrease > (isPut ? result.succeededMax : 0);
+  if (revisionIncrease < (isPut ? result.succeededMin : 0) || (system.isOnlyWriter && hasExtraWrites)) {
     const counted = `${result.succeededMin} … ${result.succeededMax}`;
-    const hint = revisionIncrease > (isPut ? result.succeededMax : 0) ? "; is another client writing?" : "";
+    const hint = hasExtraWrites ? "; is another client writing?" : "";
     throw new Error(
       `${system.name}, ${each.title}: counted ${counted} successful requests, but the revision increased by ${revisionIncrease}${hint}`,
     );

@@ -3,11 +3,10 @@
  * through storage/wal. wal.ts runs it as a separate process: `node wal-append.js <new directory> <milliseconds>`.
  * Prints JSON with times in µs.
  */
-import { readdirSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
 import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
-import { Wal } from "../../src/storage/wal/index.js";
+import { countSegments, Wal } from "../../src/storage/wal/index.js";
 import { latencyOf, newHistogram, recordMs } from "./statistics.js";
 
 /** With the record header and the batch padding, this fills one 4 KiB block, as in wal_bench. */
@@ -56,6 +55,6 @@ const wal = await Wal.create(
   new Uint8Array(0),
 );
 // A new WAL zero-fills its second segment, which would distort the first samples.
-while (readdirSync(dir).filter((name) => name.endsWith(".seg")).length < 2) await delay(pollMs);
+while (countSegments(dir) < 2) await delay(pollMs);
 endMs = performance.now() + Number(milliseconds);
 append();

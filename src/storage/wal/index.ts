@@ -21,6 +21,7 @@ export {
   type WalHandleFactory,
   type WalOptions,
 } from "./wal.js";
+export { countSegments } from "./segments.js";
 export { type WalStats } from "./stats.js";
 export {
   walBuckets,

@@ -1,9 +1,8 @@
 /** Appends to a real WAL, one record at a time, and collects the times that its writer thread measures. */
 import { randomBytes } from "node:crypto";
-import { readdirSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { EntryBatch, EntryType } from "../../../platform/base/index.js";
-import { Wal } from "../../../storage/wal/index.js";
+import { countSegments, Wal } from "../../../storage/wal/index.js";
 import { latencyOf } from "./latency.js";
 import type { PhaseLatency, Supervisor } from "./messages.js";
 
@@ -54,7 +53,7 @@ export class WalLoad {
     );
     // A new WAL zero-fills its second segment, which would distort the first samples. On a slow disk, that can take
     // longer than the stall timeout, so appends show that the disk still responds.
-    while (readdirSync(dir).filter((name) => name.endsWith(".seg")).length < 2) {
+    while (countSegments(dir) < 2) {
       await load.#append();
       supervisor.activity("wal", null);
       await delay(fillProbeIntervalMs);
