@@ -93,6 +93,11 @@ export function leaderExited(raft: Raft): void {
 /**
  * Becomes a candidate or pre-candidate and requests a vote from every voter. The member's own vote, like any other,
  * counts only once it is durable.
+ *
+ * Vote requests wait until the term, the vote and the log that they describe are durable. A candidate that won before
+ * then could lose them in a crash, win the same term again, and write different entries at the same indexes. It is not
+ * enough to wait before leading: a vote that was granted for the lost log could arrive in the second campaign. A
+ * pre-vote changes no state, so it need not wait.
  */
 export function campaign(raft: Raft, type: CampaignType): void {
   const pre = type === CampaignType.PreElection;
@@ -105,8 +110,10 @@ export function campaign(raft: Raft, type: CampaignType): void {
   for (const to of raft.tracker.voterIds()) {
     if (to === raft.id) {
       raft.sendAfterAppend({ type: pre ? MessageType.PreVoteResp : MessageType.VoteResp, to, term });
+    } else if (pre) {
+      raft.send({ type: MessageType.PreVote, to, term, index, logTerm });
     } else {
-      raft.send({ type: pre ? MessageType.PreVote : MessageType.Vote, to, term, index, logTerm, context });
+      raft.sendAfterAppend({ type: MessageType.Vote, to, term, index, logTerm, context });
     }
   }
 }

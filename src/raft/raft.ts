@@ -280,9 +280,9 @@ export class Raft {
   }
 
   /**
-   * Queues a vote or acknowledgment. It promises state that must survive a crash, so it is sent only after that state
-   * is durable (paper §5.1; thesis §3.8). Rejections wait too, because they may depend on state that is not durable
-   * yet. The recipient may be this member.
+   * Queues a vote request, vote or acknowledgment. It promises state that must survive a crash, so it is sent only after
+   * that state is durable (paper §5.1; thesis §3.8). Rejections wait too, because they may depend on state that is not
+   * durable yet. The recipient may be this member.
    */
   sendAfterAppend(fields: MessageFields): void {
     this.messagesAfterAppend.push(messageFrom(this.id, this.#term, fields));

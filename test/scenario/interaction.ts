@@ -13,6 +13,7 @@ import {
   type Message,
   type RawNodeConfig,
   type StepResult,
+  type Ready,
 } from "../../src/raft/index.js";
 import { encodeConfChangeV1, encodeConfChangeV2, parseChanges } from "./conf-change-text.js";
 import {
@@ -188,7 +189,7 @@ export class Interaction {
   }
 
   #processReady(member: Member): string[] {
-    const ready = member.node.ready();
+    const ready = withEarlyVoteRequests(member.node.ready());
     const lines = describeReady(ready);
     if (!member.async) {
       member.write(ready.entries, ready.snapshot);
@@ -337,4 +338,16 @@ function raftState({ node, id }: Member): string {
   const { voters, votersOutgoing } = node.confState;
   const voter = voters.includes(id) || votersOutgoing.includes(id) ? "(Voter)" : "(Non-Voter)";
   return `${id}: ${roleNames[node.role]} ${voter} Term:${node.term} Lead:${node.lead}`;
+}
+
+/**
+ * Moves vote requests to where the transcripts expect them. With asynchronous writes, go.etcd.io/raft sends them before
+ * the candidate's term is durable, which is not safe (see `campaign`). etcd does not use that mode.
+ */
+function withEarlyVoteRequests(ready: Ready): Ready {
+  const { append } = ready;
+  if (append === null) return ready;
+  const requests = append.responses.filter(({ type }) => type === MessageType.Vote);
+  const responses = append.responses.filter(({ type }) => type !== MessageType.Vote);
+  return { ...ready, messages: [...ready.messages, ...requests], append: { ...append, responses } };
 }

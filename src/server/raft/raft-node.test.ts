@@ -32,16 +32,18 @@ class Harness extends MemberHarness {
   }
 
   /** Ticks until the member campaigns, and returns the type of its vote request. */
-  tickUntilCampaign(): MessageType {
+  async tickUntilCampaign(): Promise<MessageType> {
     const isVoteRequest = ({ type }: Message): boolean => type === MessageType.PreVote || type === MessageType.Vote;
-    for (let i = 0; i < 20 && !this.sent.some(isVoteRequest); i++) this.core.tick();
+    for (let i = 0; i < 20 && !this.sent.some(isVoteRequest); i++) {
+      this.core.tick();
+      await settled();
+    }
     return this.sent.find(isVoteRequest)!.type;
   }
 
   /** Wins an election with member 2's vote, and replicates the whole Raft log to member 2. */
   async becomeLeader(): Promise<void> {
-    this.tickUntilCampaign();
-    await settled();
+    await this.tickUntilCampaign();
     this.receive({ type: MessageType.PreVoteResp, term: this.core.term + 1 });
     await settled();
     this.receive({ type: MessageType.VoteResp });
@@ -121,9 +123,25 @@ test("--pre-vote: a campaign starts with a pre-vote unless disabled (thesis §9.
     [["--pre-vote=false"], MessageType.Vote],
   ] as const) {
     const harness = new Harness(flags);
-    assert.equal(harness.tickUntilCampaign(), type);
-    await settled();
+    assert.equal(await harness.tickUntilCampaign(), type);
   }
+});
+
+test("a candidate requests votes only once its term and vote are durable (figure 2)", () => {
+  const { dependencies, state, sent, appends } = new MemberHarness(3);
+  const core = new MemberCore(dependencies, state);
+  core.start();
+  core.receiveAll([message({ type: MessageType.TimeoutNow, from: 2n, to: 1n, term: 1 })]);
+  assert.deepEqual(appends.at(-1)!.hardState, { term: 2, vote: 1n, commit: 3 });
+  assert.equal(sent.length, 0);
+  core.onDurable(appends.at(-1)!.token);
+  assert.deepEqual(
+    sent.map(({ type, to }) => [type, to]),
+    [
+      [MessageType.Vote, 2n],
+      [MessageType.Vote, 3n],
+    ],
+  );
 });
 
 test("a leader steps down after two election timeouts without responses (thesis §6.2)", async () => {
