@@ -73,7 +73,7 @@ test("ignores a response with a stale context", () => {
   assert.equal(queue.slowCount, 1);
 });
 
-test("resends an unanswered ReadIndex with the same context, then times the calls out", () => {
+test("resends an unanswered ReadIndex with a new context, then times the calls out", () => {
   const { queue, add, requested, released, timedOut } = createHarness(1200);
   add(4);
   queue.flush(0);
@@ -81,15 +81,15 @@ test("resends an unanswered ReadIndex with the same context, then times the call
   assert.deepEqual(requested, [1]);
   queue.tick(500);
   queue.tick(999);
-  assert.deepEqual(requested, [1, 1]);
+  assert.deepEqual(requested, [1, 2]);
   add(5);
   queue.tick(1200);
   assert.deepEqual(timedOut, [4]);
   assert.equal(queue.failedCount, 1);
-  assert.deepEqual(requested, [1, 1, 2], "reads that arrived in the meantime get the next ReadIndex");
-  queue.confirmed(1, 9, 1201);
+  assert.deepEqual(requested, [1, 2, 3], "reads that arrived in the meantime get the next ReadIndex");
+  queue.confirmed(2, 9, 1201);
   assert.deepEqual(released, []);
-  queue.confirmed(2, 9, 1202);
+  queue.confirmed(3, 9, 1202);
   assert.deepEqual(released, [{ index: 9, calls: [5] }]);
 });
 
@@ -126,4 +126,15 @@ test("confirms leadership with a ReadIndex that starts after the request, withou
   assert.deepEqual(requested, [1, 2, 3, 4], "the next ReadIndex starts at once");
   queue.confirmed(4, 12, 7011);
   assert.deepEqual(results, ["a true", "b false", "c true"]);
+});
+
+test("accepts a late response to the first request after a retry, but only for the same reads", () => {
+  const { queue, add, released } = createHarness();
+  add(1);
+  queue.flush(0);
+  queue.tick(500);
+  add(2);
+  queue.confirmed(1, 9, 600);
+  queue.confirmed(2, 9, 601);
+  assert.deepEqual(released, [{ index: 9, calls: [1] }]);
 });

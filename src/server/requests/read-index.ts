@@ -67,9 +67,13 @@ export class ReadIndexQueue {
   /** Reads whose ReadIndex is in flight. */
   #inFlightGroup = new Group();
   /**
-   * Request context that identifies the in-flight ReadIndex. Incremented for each new ReadIndex, but not for a resend.
+   * Context of the last ReadIndex request. A retry gets a new one, because an etcd 3.6 leader identifies heartbeat
+   * responses by the context alone. It would count a delayed response for the first request as one for the retry, and
+   * release all reads queued before the retry without a quorum.
    */
   #context: number;
+  /** Context of the in-flight group's first request. The response to any of its requests confirms the group. */
+  #groupContext = 0;
   #isInFlight = false;
   #lastSentMs = 0;
   /** Number of late or stale ReadIndex responses (etcd_server_slow_read_indexes_total). */
@@ -117,13 +121,13 @@ export class ReadIndexQueue {
     this.#inFlightGroup = records;
     records.startMs = nowMs;
     this.#isInFlight = true;
-    this.#context++;
+    this.#groupContext = this.#context + 1;
     this.#sendReadIndex(nowMs);
   }
 
   /** Called when Raft has confirmed that reads may be served at `index`. */
   confirmed(context: number, index: number, nowMs: number): void {
-    if (!this.#isInFlight || context !== this.#context) {
+    if (!this.#isInFlight || context < this.#groupContext || context > this.#context) {
       this.slowCount++;
       return;
     }
@@ -146,7 +150,7 @@ export class ReadIndexQueue {
 
   #sendReadIndex(nowMs: number): void {
     this.#lastSentMs = nowMs;
-    this.#options.node.readIndex(encodeReadContext(this.#context));
+    this.#options.node.readIndex(encodeReadContext(++this.#context));
   }
 
   #timeOut(nowMs: number): void {
