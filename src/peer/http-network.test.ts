@@ -236,6 +236,19 @@ describe("members on real sockets", () => {
     await a.exitedIds.until((all) => all.length > 0);
   });
 
+  test("does not report an etcd member as exited, because it may still be confirming lease renewals", async () => {
+    const etcd = createHttpServer((_request, response) => response.writeHead(200, etcdHeaders).flushHeaders());
+    await once(etcd.listen(0, host), "listening");
+    const a = await start(1n);
+    a.network.setMembers([
+      { ...a.member, id: 2n, peerURLs: [`http://${host}:${(etcd.address() as AddressInfo).port}`] },
+    ]);
+    await a.lines.until(() => a.lines.count("established TCP streaming connection with remote peer") === 2);
+    etcd.close().closeAllConnections();
+    await a.lines.until(() => a.lines.count("peer deactivated again") >= 4);
+    assert.deepEqual(a.exitedIds.all, []);
+  });
+
   test("streams work through a proxy that speaks HTTP/1.0", async (t) => {
     const [a, b] = [await start(1n), await start(2n)];
     const proxy = await proxyTo(a.port, (head) => head.replace("HTTP/1.1", "HTTP/1.0"));

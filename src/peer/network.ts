@@ -77,7 +77,7 @@ export interface PeerHandler {
   openStore(): Promise<SnapshotBytes>;
   /** Called when messages to `id` were lost, because the peer is unreachable or its send buffer is full. */
   unreachable(id: bigint): void;
-  /** Called when the process of peer `id` has exited: its connections are closed, and connecting to its port fails. */
+  /** Called when etcd-ts peer `id` appears to have exited: its connections and its port are closed. */
   peerExited(id: bigint): void;
   /**
    * Returns whether `id` was removed from the cluster. The network rejects such a peer's requests and notifies it of

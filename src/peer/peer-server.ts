@@ -355,6 +355,7 @@ export class PeerServer {
 const streamHeaders = ({ clusterId }: PeerHandler) => ({
   "X-Server-Version": serverVersionText,
   "X-Etcd-Cluster-Id": memberIdText(clusterId),
+  ...extensionHeaders,
   // Without this header, nginx would hold messages back until its buffer is full.
   "X-Accel-Buffering": "no",
 });

@@ -10,7 +10,7 @@ import { messageName, MessageType, type Message } from "../raft/index.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
 import { CommitIndexCoalescer, withCommitCanWait } from "./commit-index-coalescer.js";
-import { identityHeaders, PeerUrls, type LocalMember } from "./peer-client.js";
+import { advertisesTenants, identityHeaders, PeerUrls, type LocalMember } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import { PeerStatus } from "./peer-status.js";
 import { Pipeline, RemovedError } from "./pipeline.js";
@@ -58,7 +58,11 @@ export class RemotePeer {
   readonly #readers: readonly StreamReader[];
   readonly #prober: Prober | null;
   #advertisesLmdb = false;
-  /** Whether a stream from the peer has opened since the last call of `PeerHandler.peerExited`. */
+  /**
+   * Whether the peer runs etcd-ts, and a stream from it has opened since the last call of `PeerHandler.peerExited`. An
+   * etcd member is never reported, because a report can be false. An etcd leader that has only lost its peers confirms
+   * lease renewals for up to two election timeouts, and a successor that was elected early would expire those leases.
+   */
   #mayReportExit = false;
   /** Time of the last ECONNREFUSED from the peer's port. */
   #refusedAtMs = Number.NEGATIVE_INFINITY;
@@ -226,7 +230,7 @@ export class RemotePeer {
       },
       received: (bytes) => receivedBytes.inc(bytes),
       removed: () => handler.removed(),
-      opened: () => (this.#mayReportExit = true),
+      opened: ({ headers }) => (this.#mayReportExit = advertisesTenants(headers)),
       connectionRefused: () => {
         this.#refusedAtMs = performance.now();
         this.#checkExited();

@@ -28,7 +28,7 @@ interface StreamReaderOptions {
   readonly logger: Logger;
   readonly onMessage: (message: Message) => void;
   readonly received: (bytes: number) => void;
-  readonly opened: () => void;
+  readonly opened: (head: ResponseHead) => void;
   /** Called when the peer reports that this member was removed. */
   readonly removed: () => void;
   /** Called when dialing fails with ECONNREFUSED. */
@@ -140,7 +140,7 @@ export class StreamReader {
     if (response.isEnded) this.#socket!.destroy();
     if (wasOpen || !response.isOpen) return;
     this.#isOpen = true;
-    opened();
+    opened(response.head!);
     status.activate();
     logger.info("established TCP streaming connection with remote peer", this.#fields);
   }
