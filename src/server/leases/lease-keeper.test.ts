@@ -301,3 +301,30 @@ test("a partitioned leader renews for half an election timeout after requesting 
   harness.isLeader = true;
   assert.equal(renews(), false);
 });
+
+test("renewals that arrive in time succeed even if the quorum responds only after the leases' expiry", () => {
+  const harness = new LeaseHarness();
+  for (const id of [1, 2, 3]) harness.event(id, 5);
+  harness.advance(4600);
+  harness.isPartitioned = true;
+  const stream = [1, 2];
+  harness.onLeasesChanged = () => {
+    while (stream.length > 0 && harness.keeper.keepAlive(5, stream[0]!, 0)) stream.shift();
+  };
+  harness.onLeasesChanged();
+  harness.advance(800);
+  harness.isPartitioned = false;
+  harness.confirmations.at(-1)!(true);
+  harness.advance(100);
+  assert.deepEqual(stream, []);
+  assert.deepEqual(harness.proposed, [Uint8Array.of(0x08, 3)], "only the lease without a renewal expires");
+});
+
+test("a checkpointed lease does not expire while its renewal waits for the checkpoint to be cleared", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 600, 5);
+  harness.advance(4600);
+  assert.equal(harness.keeper.keepAlive(5, 1, 0), false);
+  harness.advance(800);
+  assert.deepEqual([harness.checkpoints, harness.proposed], [[[1, 0]], []]);
+});

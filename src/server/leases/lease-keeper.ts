@@ -446,6 +446,9 @@ export class LeaseKeeper {
   #revokeExpired(): void {
     const { raft, requests } = this.#options;
     if (!raft.isLeader || !this.#isCaughtUp) return;
+    // The waiting renewal, or one that is queued after it on its stream, may have arrived in time. No revoke could be
+    // committed before a quorum responds anyway.
+    if (this.#isRenewalWaiting) return;
     let any = false;
     this.#clock.takeExpired(revokesMax, (low, high) => {
       any = true;

@@ -160,7 +160,11 @@ export class LeaseClock implements LeaseObserver {
     const slot = this.#ids.find(low, high);
     if (slot === -1) return Renewal.Unknown;
     if (!this.#isLeader || this.#retries.has(slot)) return Renewal.Ending;
-    if (this.#remainingTtl[slot]! > 0 || this.#checkpoints.isInFlight(slot)) return Renewal.Checkpointed;
+    if (this.#remainingTtl[slot]! > 0 || this.#checkpoints.isInFlight(slot)) {
+      // The lease must not expire while the renewal waits for its checkpoint to be cleared.
+      if (this.remainingMs(low, high) < this.#effectiveTtlMs(slot)) this.#refresh(slot, this.#nowMs(), 0);
+      return Renewal.Checkpointed;
+    }
     const now = this.#uniqueTimestamp();
     const extendedUntil = Math.min(this.#expiry[slot]! - this.#effectiveTtlMs(slot), this.#previousLeaderUntilMs);
     this.#refresh(slot, now, Math.max(0, extendedUntil - now));
