@@ -132,6 +132,23 @@ describe("client TLS", () => {
     watch.kill();
   });
 
+  test("accepts a server name that is not a host name, and still verifies the client", async () => {
+    const handshakes: readonly ConnectionOptions[] = [
+      { minVersion: "TLSv1.3" },
+      { maxVersion: "TLSv1.2" },
+      // The server does not support the first group, so it requests a second ClientHello.
+      { ecdhCurve: "X448:X25519" },
+      { ecdhCurve: "P-384" },
+    ];
+    for (const servername of [`localhost:${port}`, "[::1]", "[::1]:2379", "outbound|2379||etcd", "a".repeat(255)]) {
+      for (const handshake of handshakes) {
+        const options = { ...handshake, servername, checkServerIdentity: () => undefined };
+        assert.equal(await isServed(tlsOptions(client, options)), true, JSON.stringify(options));
+        if (servername === "[::1]") assert.equal(await isServed(tlsOptions(revoked, options)), false);
+      }
+    }
+  });
+
   test("our etcdctl puts and gets", async () => {
     const own = (scheme: string, ...args: string[]): Promise<ProgramResult> =>
       runOwnEtcdctl([`--endpoints=${scheme}127.0.0.1:${port}`, ...certificates(), ...args]);

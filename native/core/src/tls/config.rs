@@ -1,5 +1,6 @@
 //! The TLS configuration of listeners, built from the files and options that JavaScript passes.
 
+use super::masked_hello::TranscriptHash;
 use super::signatures::certified_key;
 use super::verifier::Verifier;
 use rustls::crypto::aws_lc_rs::kx_group::{
@@ -10,28 +11,35 @@ use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{
     CipherSuiteCommon, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
-    Tls12CipherSuite, version,
+    Tls12CipherSuite, Tls13CipherSuite, version,
 };
 use std::cell::RefCell;
 use std::sync::{Arc, LazyLock};
 
 /// rustls' default suites, without its limit of 2^24 records per key. TLS 1.2 cannot update keys, so the limit would
-/// close connections that stay busy for hours. Go has no such limit either.
+/// close connections that stay busy for hours. Go has no such limit either. All suites use `TranscriptHash`.
 static CIPHER_SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
-    let unlimited = |suite: &SupportedCipherSuite| match suite {
+    let with_transcript_hash = |common: &CipherSuiteCommon| CipherSuiteCommon {
+        hash_provider: Box::leak(Box::new(TranscriptHash(common.hash_provider))),
+        ..*common
+    };
+    let adapted = |suite: &SupportedCipherSuite| match suite {
         SupportedCipherSuite::Tls12(known) => {
             let common = CipherSuiteCommon {
                 confidentiality_limit: u64::MAX,
-                ..known.common
+                ..with_transcript_hash(&known.common)
             };
             SupportedCipherSuite::Tls12(Box::leak(Box::new(Tls12CipherSuite { common, ..**known })))
         }
         // TLS 1.3 renews its keys at the limit.
-        SupportedCipherSuite::Tls13(_) => *suite,
+        SupportedCipherSuite::Tls13(known) => {
+            let common = with_transcript_hash(&known.common);
+            SupportedCipherSuite::Tls13(Box::leak(Box::new(Tls13CipherSuite { common, ..**known })))
+        }
     };
     aws_lc_rs::DEFAULT_CIPHER_SUITES
         .iter()
-        .map(unlimited)
+        .map(adapted)
         .collect()
 });
 

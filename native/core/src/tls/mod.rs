@@ -6,6 +6,7 @@
 //! - `handshake_pool.rs`: runs server handshakes on dedicated threads, so that they do not delay established
 //!   connections.
 //! - `stream.rs`: a nonblocking socket with TLS. `client_hello.rs` helps it choose a key exchange group.
+//! - `masked_hello.rs`: lets rustls accept a server name with a port or brackets.
 //! - `config.rs` and `client_config.rs`: the configuration of listeners and dialers.
 //! - `verifier.rs` and `signatures.rs`: adapters from rustls to `x509/`.
 //! - `host_check.rs` and `reverse_dns.rs`: etcd's check of a peer's address against its certificate.
@@ -21,6 +22,7 @@ mod config;
 mod error_text;
 mod handshake_pool;
 mod host_check;
+mod masked_hello;
 mod reverse_dns;
 mod signatures;
 pub mod sockets;

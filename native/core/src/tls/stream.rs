@@ -8,6 +8,7 @@ use super::client_config::DialConfig;
 use super::client_hello;
 use super::config::TlsConfig;
 use super::error_text::describe_error;
+use super::masked_hello::{self, MaskedHello};
 use super::verifier::{CertificateRejection, take_rejection};
 use crate::edge::socket::Socket;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
@@ -46,6 +47,8 @@ pub struct TlsStream {
     /// Fallback configuration for clients that support only slow key exchange groups. Kept until the ClientHello has
     /// arrived.
     slow_config: Option<Arc<ServerConfig>>,
+    /// The latest ClientHello whose server name was masked. Kept until the handshake ends.
+    masked_hello: Option<Box<MaskedHello>>,
     /// The start of a record that has not been received completely.
     received: Vec<u8>,
     /// Decrypted bytes. Those from `plaintext_start` on have not been read yet.
@@ -142,6 +145,7 @@ impl TlsStream {
             socket,
             connection,
             slow_config: None,
+            masked_hello: None,
             received: Vec::new(),
             plaintext: Vec::new(),
             plaintext_start: 0,
@@ -172,12 +176,14 @@ impl TlsStream {
                 filled: 0,
                 rest: &mut self.plaintext,
             };
-            let (consumed, processed) = process(
-                &mut self.connection,
-                &mut received,
-                &mut plaintext,
-                &mut self.ciphertext,
-            );
+            let (consumed, processed) = masked_hello::unmasking(&mut self.masked_hello, || {
+                process(
+                    &mut self.connection,
+                    &mut received,
+                    &mut plaintext,
+                    &mut self.ciphertext,
+                )
+            });
             received.drain(..consumed);
             self.received = received;
             let flushed = self.flush_ciphertext();
@@ -187,6 +193,7 @@ impl TlsStream {
             })?;
             if flushed.map_err(HandshakeError::Socket)? && !self.connection.state().is_handshaking()
             {
+                self.masked_hello = None;
                 return Ok(HandshakeProgress::Done);
             }
             if self.peer_closed {
@@ -196,6 +203,11 @@ impl TlsStream {
                 Ok(0) => return Err(HandshakeError::Eof),
                 Ok(count) => {
                     self.received.extend_from_slice(&buffer[..count]);
+                    if matches!(self.connection, Connection::Accepted(_))
+                        && let Some(hello) = masked_hello::mask(&mut self.received)
+                    {
+                        self.masked_hello = Some(hello);
+                    }
                     // rustls consumes nothing until the record is complete, so the connection can still be replaced.
                     if client_hello::is_complete(&self.received)
                         && let Some(config) = self.slow_config.take()

@@ -1,6 +1,7 @@
 //! Verifies the other side's certificates, for listeners and dialers alike: first the chain, then etcd's options.
 
 use super::config::TlsSettings;
+use super::masked_hello::unmask;
 use super::signatures::{self, Version};
 use crate::tls::x509::{Certificate, ChainError, Purpose, RevokedSerials, Roots, parse_presented};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -145,7 +146,7 @@ macro_rules! signature_methods {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            signatures::verify(Version::Tls12, message, certificate, signed)
+            signatures::verify(Version::Tls12, &unmask(message), certificate, signed)
         }
 
         fn verify_tls13_signature(
