@@ -1,11 +1,12 @@
 /**
  * Checks the invariants that must hold at every step of a run, under any fault: Raft's safety properties (figure 3 of
- * the paper), durability before any vote or acknowledgment, and equal state at equal applied indexes. The first
+ * the paper), durability before any message that needs it, and equal state at equal applied indexes. The first
  * violation ends the run.
  */
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
-import { MessageType, type Message } from "../../src/raft/index.js";
+import { lastIndexOf, messageName, MessageType, type Message } from "../../src/raft/index.js";
 import type { LogDisk } from "./log-disk.js";
+import { durabilityViolation } from "./message-durability.js";
 import { Oracle } from "./oracle.js";
 import type { ConfState, HardState } from "../../src/proto/index.js";
 
@@ -27,6 +28,14 @@ export interface CheckedMember {
   readonly id: bigint;
   readonly disk: LogDisk;
   readonly appliedIndex: number;
+  /** Number of times that the member has started. */
+  readonly starts: number;
+}
+
+/** The process that leads a term. */
+interface Leader extends Pick<CheckedMember, "id" | "starts"> {
+  /** The term of the last entry of each append or snapshot that it has sent, by index. */
+  readonly entryTerms: Map<number, number>;
 }
 
 interface CommittedEntry {
@@ -52,7 +61,7 @@ export class Checker {
   readonly #members: () => readonly CheckedMember[];
   /** Committed entries by index. Element 0 is a placeholder. */
   readonly #committed: CommittedEntry[] = [{ term: 0, digest: "" }];
-  readonly #leaders = new Map<number, bigint>();
+  readonly #leaders = new Map<number, Leader>();
   readonly #votes = new Map<string, bigint>();
   readonly #logs = new Map<string, string>();
   /** Digest of the changes made by each entry, by index. */
@@ -82,7 +91,7 @@ export class Checker {
   }
 
   leaderOf(term: number): bigint | undefined {
-    return this.#leaders.get(term);
+    return this.#leaders.get(term)?.id;
   }
 
   #fail(kind: string, detail: string): never {
@@ -244,7 +253,7 @@ export class Checker {
     const hasRegressed =
       before !== null && (term < before.term || (term === before.term && before.vote !== 0n && vote !== before.vote));
     if (hasRegressed) this.#fail("term and vote persist", `${member.name} forgets its vote in term ${before.term}`);
-    if (this.#leaders.get(term) === member.id) this.#checkCommitsOwnTerm(member, term, commit);
+    if (this.leaderOf(term) === member.id) this.#checkCommitsOwnTerm(member, term, commit);
     else this.#observedCommit = Math.max(this.#observedCommit, commit);
   }
 
@@ -262,65 +271,66 @@ export class Checker {
       );
   }
 
-  /** Called when a member sends a message. */
+  /** Called when a member sends a message, from any thread. */
   sent(member: CheckedMember, m: Message): void {
+    const { id, disk, name } = member;
+    const violation = durabilityViolation(m, { id, disk, leaderEntryTerm: this.#leaderEntryTerm });
+    if (violation !== null) this.#fail(`${messageName(m.type)} after durable`, `${name} ${violation}`);
     switch (m.type) {
       case MessageType.App:
-        this.#checkSingleLeader(member, m.term);
+        this.leads(member, m.term);
+        this.#noteReplicated(m);
         this.#checkCommitsOwnTerm(member, m.term, m.commit);
         break;
       case MessageType.Heartbeat:
-        this.#checkSingleLeader(member, m.term);
+        this.leads(member, m.term);
         // A heartbeat's commit index is capped at the follower's match index, so it may refer to an entry of any term.
         this.#observedCommit = Math.max(this.#observedCommit, m.commit);
         break;
       case MessageType.Snap:
-        this.#checkSingleLeader(member, m.term);
+        this.leads(member, m.term);
+        this.#leaders.get(m.term)!.entryTerms.set(m.snapshot!.index, m.snapshot!.term);
+        break;
+      case MessageType.Vote:
+        this.#checkSingleVote(member, m.term, id);
         break;
       case MessageType.VoteResp:
-        if (!m.reject) this.#checkVote(member, m);
-        break;
-      case MessageType.AppResp:
-        if (!m.reject && m.index > 0) this.#checkAcknowledgment(member, m);
+        if (!m.reject) this.#checkSingleVote(member, m.term, m.to);
         break;
       default:
         break;
     }
   }
 
-  #checkSingleLeader(member: CheckedMember, term: number): void {
+  /**
+   * Called when a member becomes leader or acts as one. A restarted member counts as a different leader, because it may
+   * have lost entries that it has already replicated.
+   */
+  leads({ id, name, disk, starts }: CheckedMember, term: number): void {
     const known = this.#leaders.get(term);
     if (known === undefined) {
-      this.#leaders.set(term, member.id);
+      if (disk.hardState.term < term)
+        this.#fail("lead after durable", `${name} leads term ${term}, which is not durable`);
+      this.#leaders.set(term, { id, starts, entryTerms: new Map() });
       this.elections++;
-    } else if (known !== member.id)
-      this.#fail("one leader per term", `${member.name} is the second leader in term ${term}`);
+    } else if (known.id !== id) this.#fail("one leader per term", `${name} is the second leader in term ${term}`);
+    else if (known.starts !== starts)
+      this.#fail("one leader per term", `${name} leads term ${term} again after a restart`);
   }
 
-  #checkVote(member: CheckedMember, m: Message): void {
-    const { hardState } = member.disk.durable;
-    if (hardState === null || hardState.term < m.term || (hardState.term === m.term && hardState.vote !== m.to)) {
-      this.#fail(
-        "vote after durable",
-        `${member.name} votes for ${m.to.toString(16)} in term ${m.term}, but that vote is not in its WAL`,
-      );
-    }
-    const key = `${member.id}:${m.term}`;
+  #noteReplicated(append: Message): void {
+    const entryTerm = append.entries.at(-1)?.term ?? append.logTerm;
+    this.#leaders.get(append.term)!.entryTerms.set(lastIndexOf(append), entryTerm);
+  }
+
+  readonly #leaderEntryTerm = (term: number, index: number): number | undefined =>
+    this.#leaders.get(term)?.entryTerms.get(index);
+
+  #checkSingleVote(member: CheckedMember, term: number, candidate: bigint): void {
+    const key = `${member.id}:${term}`;
     const known = this.#votes.get(key);
-    this.#votes.set(key, m.to);
-    if (known !== undefined && known !== m.to)
-      this.#fail("one vote per term", `${member.name} votes twice in term ${m.term}`);
-  }
-
-  /**
-   * Checks that acknowledged entries are durable on this member, or have been replaced by a later leader's entries. One
-   * sync may cover both writes, after which the response to the previous leader is still sent. That is harmless: the
-   * previous leader has been deposed, and a candidate needs the later entries to get this member's vote.
-   */
-  #checkAcknowledgment({ disk, name }: CheckedMember, m: Message): void {
-    const { lastIndex, lastTerm } = disk.durable;
-    if (m.index <= Math.max(lastIndex, disk.installedIndex) || m.term < lastTerm) return;
-    const detail = `${name} acknowledges entry ${m.index} in term ${m.term}, but its WAL ends at entry ${lastIndex} of term ${lastTerm}`;
-    this.#fail("acknowledge after durable", detail);
+    this.#votes.set(key, candidate);
+    if (known !== undefined && known !== candidate)
+      this.#fail("one vote per term", `${member.name} votes twice in term ${term}`);
   }
 }

@@ -11,6 +11,7 @@ import { crc32c } from "../../src/platform/native/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { Random } from "./random.js";
 import { LogState, readRecords, type LogRecord } from "./log-records.js";
+import type { DurableLog } from "./message-durability.js";
 
 /** Much smaller than a real sector, so that the simulation's small batches span several and a crash can tear them. */
 const sectorBytes = 64;
@@ -58,7 +59,7 @@ interface Recovered {
   readonly truncated: boolean;
 }
 
-export class LogDisk {
+export class LogDisk implements DurableLog {
   /** Cluster and member ID, once durable. */
   metadata: Uint8Array | null = null;
   /** The state that a correct reader would recover, ignoring injected corruption. */
@@ -73,6 +74,8 @@ export class LogDisk {
   misdirectNext = false;
   /** Whether the stored sectors differ from what was written, in which case recovery must fail. */
   isCorrupt = false;
+  /** Entries that were durable and have been overwritten, as "index:term". */
+  readonly #replaced = new Set<string>();
   readonly #sectors = new Map<number, Uint8Array>();
   #batches: Batch[] = [];
   /** The state before the first retained batch. `#first` is that batch's position. */
@@ -123,14 +126,31 @@ export class LogDisk {
       this.durable.apply(record);
       if (record.kind === "entries") {
         const { firstIndex, lastIndex, term } = record.entries;
-        this.terms.length = Math.max(firstIndex, this.installedIndex + 1);
+        this.#replaceFrom(Math.max(firstIndex, this.installedIndex + 1));
         for (let i = firstIndex; i <= lastIndex; i++) this.terms[i] = term;
       } else if (record.kind === "mark" && record.mark.install) {
         this.installedIndex = record.mark.index;
-        this.terms.length = record.mark.index;
+        this.#replaceFrom(record.mark.index);
         this.terms[record.mark.index] = record.mark.term;
       }
     }
+  }
+
+  #replaceFrom(index: number): void {
+    for (let i = index; i < this.terms.length; i++) this.#replaced.add(`${i}:${this.terms[i]}`);
+    this.terms.length = index;
+  }
+
+  get hardState(): DurableLog["hardState"] {
+    return this.durable.hardState ?? { term: 0, vote: 0n };
+  }
+
+  get lastIndex(): number {
+    return this.durable.lastIndex;
+  }
+
+  hasHeld(index: number, term: number): boolean {
+    return this.holds(index, term) || this.#replaced.has(`${index}:${term}`);
   }
 
   /** Returns whether entry `index` of `term` is durable on this disk, or is covered by a snapshot. */

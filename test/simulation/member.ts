@@ -59,6 +59,7 @@ export class SimulatedMember implements CheckedMember {
   /** Whether the member's bootstrap entries are durable. */
   bootstrapped = false;
   process: MemberProcess | null = null;
+  starts = 0;
   /** Whether the member has stopped permanently because it detected corruption. */
   stoppedOnCorruption = false;
   /** Describes the corruption injected into the backend, or null if there is none. */
@@ -93,6 +94,7 @@ export class SimulatedMember implements CheckedMember {
 
   start(): void {
     if (this.process !== null || this.stoppedOnCorruption || this.removed) return;
+    this.starts++;
     this.process = new MemberProcess(this);
   }
 

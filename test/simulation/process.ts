@@ -357,7 +357,9 @@ export class MemberProcess {
   #leaderChanged(): void {
     const { world } = this.member;
     const core = this.#core;
-    if (core?.isLeader === true) world.leaseChecks.promoted(this.member, core.term, this.appliedIndex);
+    if (core?.isLeader !== true) return;
+    world.checker.leads(this.member, core.raft.node.term);
+    world.leaseChecks.promoted(this.member, core.term, this.appliedIndex);
   }
 
   #tick(): void {
