@@ -135,14 +135,12 @@ const mainEntry = join(compiled, "bin", "etcd.js");
 const applyEntry = join(compiled, "apply", "apply.worker.js");
 
 /**
- * Returns the entry points: the commands in package.json, the server's preload scripts, the proxy that can run in its
+ * Returns the entry points: the commands in package.json, the server's preload script, the proxy that can run in its
  * place, the console, and the worker threads.
  */
 function entryPoints(): string[] {
   const { bin } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { bin: Record<string, string> };
-  const commands = [...Object.keys(bin), "reset-v8", "process", "proxy"].map((name) =>
-    join(compiled, "bin", `${name}.js`),
-  );
+  const commands = [...Object.keys(bin), "process", "proxy"].map((name) => join(compiled, "bin", `${name}.js`));
   const files = readdirSync(compiled, { recursive: true, encoding: "utf8" });
   const workers = files.filter((name) => name.endsWith(".worker.js") && !name.startsWith("testing/"));
   return [...commands, consoleEntry, ...workers.map((name) => join(compiled, name))];

@@ -311,8 +311,11 @@ export function compileBundles() {
   const directory = join(root, "dist", "bundle");
   const stamp = join(directory, "compiled-for");
   if (existsSync(stamp) && readFileSync(stamp, "utf8") === process.version) return;
-  const code = `require("./dist/bundle/bin/run-bundle.js").compileBundles(${JSON.stringify(directory)})`;
-  run("compiling the bundles", process.execPath, ["--input-type=commonjs", "--eval", code], {});
+  const code = 'require("./dist/bundle/bin/run-bundle.js").compileBundles(...process.argv.slice(1))';
+  for (const [group, flags] of Object.entries({ member: nodeSettings("member-flag"), tools: [] })) {
+    const args = [...flags, "--input-type=commonjs", "--eval", code, group, directory];
+    run(`compiling the bundles of the ${group}`, process.execPath, args, {});
+  }
   replaceFile(stamp, process.version);
 }
 
@@ -400,8 +403,7 @@ function revision() {
 }
 
 /** The JavaScript part of dist/bin/etcd. The proxies are subcommands of `etcd`, but do not load the server. */
-const serverModules = `require("../bundle/bin/reset-v8.js");
-require("../bundle/bin/process.js");
+const serverModules = `require("../bundle/bin/process.js");
 const isProxy = ["gateway", "grpc-proxy"].includes(process.argv[2]);
 require(\`../bundle/bin/\${isProxy ? "proxy" : "etcd"}.js\`);`;
 

@@ -156,6 +156,14 @@ const examples: Readonly<Record<string, Example>> = {
       file("src/low/a.test.ts", 'assert(a === b, "gap");'),
     ],
   },
+  "V8's flags do not change at run time": {
+    rule: rules.v8FlagFindings,
+    bad: [
+      file(path, 'import { setFlagsFromString as set } from "node:v8";'),
+      file("src/bin/run-bundle.ts", 'v8.setFlagsFromString("--memory-reducer");'),
+    ],
+    good: [file("src/bin/run-bundle.ts", 'v8.setFlagsFromString("--no-lazy");')],
+  },
   "the environment is read only in bin/": {
     rule: rules.environmentFindings,
     bad: [file(path, "const a = process.env.A;")],

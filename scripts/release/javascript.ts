@@ -44,9 +44,15 @@ export async function bundles(release: Release, architecture: Architecture, node
   const staging = release.stagingDirectory(`bundles-${architecture.name}`);
   const directory = join(staging, "dist", "bundle");
   cpSync(bundleDirectory, directory, { recursive: true, filter: (path) => !path.endsWith(".cache") });
-  const code = "require(process.argv[1] + '/bin/run-bundle.js').compileBundles(...process.argv.slice(1))";
-  // A fixed seed makes the caches reproducible. V8 does not require it of the process that uses them.
-  await runOn(architecture, node, ["--random-seed=1", "--eval", code, directory, `${embeddedRoot}/dist/bundle`]);
+  const code = "require(process.argv[2] + '/bin/run-bundle.js').compileBundles(...process.argv.slice(1))";
+  const memberFlags = readFileSync(join(root, "scripts", "node-settings.conf"), "utf8").match(
+    /(?<=^member-flag ).*/gm,
+  )!;
+  for (const [group, flags] of Object.entries({ member: memberFlags, tools: [] })) {
+    // A fixed seed makes the caches reproducible. V8 does not require it of the process that uses them.
+    const args = [...flags, "--random-seed=1", "--eval", code, group, directory, `${embeddedRoot}/dist/bundle`];
+    await runOn(architecture, node, args);
+  }
   const sources = filesBelow(bundleDirectory, /\.map$/).flatMap((map) =>
     readJson<{ sources: string[] }>(map).sources.map((source) => relative(root, resolve(dirname(map), source))),
   );

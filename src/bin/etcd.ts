@@ -13,7 +13,6 @@ import { DescriptorLimitError, startApi, type Api } from "../api/index.js";
 import {
   createLogger,
   isLogLevel,
-  limitHeapGrowth,
   LogOutputError,
   memoryBudget,
   memoryLimitBytesMin,
@@ -204,8 +203,6 @@ class Member {
       stateChanged: () => api.stateChanged(),
       removed: () => void this.#handleRemoval(),
     });
-    // The apply thread has started, so V8 flags may differ from the defaults again (see reset-v8.ts).
-    limitHeapGrowth(memoryBudget().heapGrowthPercent);
     this.#server = server;
     server.logLevel = this.#logger.level;
     addServerMetrics(server);

@@ -30,7 +30,7 @@ const cacheFile = (): string =>
 
 test("runs a bundle with and without a code cache", () => {
   assert.equal(load().add(2, 3), 5);
-  compileBundles(dir);
+  compileBundles("tools", dir);
   const cachedData = readFileSync(cacheFile());
   assert.equal(new Script(readFileSync(file, "latin1"), { cachedData }).cachedDataRejected, false);
   assert.equal(load().add(2, 3), 5);

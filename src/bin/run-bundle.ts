@@ -39,21 +39,24 @@ export function runBundle(module: NodeJS.Module, require: NodeJS.Require): void 
   run(module.exports, require, module, pathToFileURL(file).href);
 }
 
+/** Matches the bundles that run in a member's process, under the member flags of scripts/node-settings.conf. */
+const memberBundle = /^(bin\/(etcd|process)\.|api\/|apply\/|jobs\/)/;
+
 /**
- * Writes code caches with all functions of the bundles in `dir`. scripts/setup.mjs runs this in a separate process. A
- * cache records its bundle's path for stack traces, so `runtimeDir` must be the directory from which they will run.
+ * Writes code caches with all functions of one group of the bundles in `dir`. The build runs this in a separate process,
+ * which has that group's V8 flags and no worker threads. A cache records its bundle's path for stack traces, so
+ * `runtimeDir` must be the directory from which the bundles will run.
  */
-export function compileBundles(dir: string, runtimeDir = dir): void {
+export function compileBundles(group: "member" | "tools", dir: string, runtimeDir = dir): void {
   // Loaded lazily, because it pulls in Node's streams, which most commands do not need.
-  const { setFlagsFromString } = process.getBuiltinModule("node:v8");
+  const v8 = process.getBuiltinModule("node:v8");
   for (const name of readdirSync(dir, { recursive: true, encoding: "utf8" })) {
-    if (!name.endsWith(".code.js")) continue;
+    if (!name.endsWith(".code.js") || memberBundle.test(name) !== (group === "member")) continue;
     const file = join(dir, name);
-    setFlagsFromString("--no-lazy");
+    v8.setFlagsFromString("--no-lazy");
     const script = compile(file, undefined, join(runtimeDir, name));
-    // The cache records the V8 flags in effect when it is written. They must match those at startup, which are the
-    // defaults.
-    setFlagsFromString("--lazy");
+    // The cache records the V8 flags in effect when it is written. They must match those at startup.
+    v8.setFlagsFromString("--lazy");
     // Flush before renaming, because V8 would execute a cache that a power failure has left corrupt.
     writeFileSync(`${cacheOf(file)}.new`, script.createCachedData(), { flush: true });
     renameSync(`${cacheOf(file)}.new`, cacheOf(file));

@@ -3,9 +3,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { getPriority } from "node:os";
 import { test, type TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { cachedDataVersionTag } from "node:v8";
 import { MessageChannel } from "node:worker_threads";
-import { limitHeapGrowth, silentLogger } from "../platform/base/index.js";
+import { silentLogger } from "../platform/base/index.js";
 import { SnapshotFileError } from "../storage/snap/index.js";
 import { JobPool } from "./job-pool.js";
 
@@ -73,23 +72,4 @@ test("the death of a job that has the database open is fatal", async (t) => {
   port1.postMessage({ type: "file", job: 1 });
   assert.match(await death, /a database job failed: snapshots .*ENOENT/);
   port1.close();
-});
-
-test("threads start with valid code caches, and the heap limit returns while their job runs", async (t) => {
-  limitHeapGrowth(0);
-  const valid = cachedDataVersionTag();
-  limitHeapGrowth(60);
-  t.after(() => limitHeapGrowth(0));
-  const { jobs } = poolOf(t);
-  const [snapshots, rebuild] = [new MessageChannel(), new MessageChannel()];
-  for (const start of [
-    () => jobs.snapshots("/nowhere", snapshots.port2),
-    () => jobs.rebuild({ dbPath: "/nowhere", quotaBytes: 1, bytesInUse: 0, compresses: false }, rebuild.port2),
-  ]) {
-    start();
-    assert.equal(cachedDataVersionTag(), valid);
-    while (cachedDataVersionTag() === valid) await delay(5);
-  }
-  snapshots.port1.postMessage({ type: "stop" });
-  rebuild.port1.postMessage({ type: "end" });
 });

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { Worker, type MessagePort } from "node:worker_threads";
 import type { Piscina } from "piscina";
-import { heapLimits, threadFile, type Logger, withCodeCache } from "../platform/base/index.js";
+import { heapLimits, threadFile, type Logger } from "../platform/base/index.js";
 import { hashPassword, verifyPassword } from "../platform/native/index.js";
 import type { StartRebuild } from "../storage/backend/index.js";
 import { SnapshotFileError, type SnapshotPosition } from "../storage/snap/index.js";
@@ -19,8 +19,6 @@ const defaultIdleMs = 10_000;
 
 /** A task for `job.worker.ts`. */
 export type Job =
-  /** Does nothing. Its completion shows that a thread has loaded its code. */
-  | { readonly kind: "load" }
   /** `dbPath` is the path of the LMDB environment, which the apply thread has open. */
   | { readonly kind: "snapshots"; readonly dbPath: string; readonly port: MessagePort }
   | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition };
@@ -76,13 +74,7 @@ export class JobPool {
     const workerData: RebuildTask = { init, port };
     const run = async (): Promise<unknown> => {
       const options = { workerData, transferList: [port], resourceLimits: heapLimits() };
-      const { exited } = await withCodeCache(async () => {
-        const worker = new Worker(threadFile("jobs/rebuild.worker.js"), options);
-        const exited = once(worker, "exit");
-        await Promise.race([once(worker, "message"), exited]);
-        return { exited };
-      });
-      return exited;
+      return once(new Worker(threadFile("jobs/rebuild.worker.js"), options), "exit");
     };
     void this.#fatalOnFailure("rebuild", this.#track(run()));
   }
@@ -142,11 +134,7 @@ export class JobPool {
   #run(job: Job, ...transferList: MessagePort[]): Promise<unknown> {
     const options = { filename: fileOf("jobs/job.worker.js"), name: "work" };
     const run = async (): Promise<unknown> => {
-      const pool = await withCodeCache(async () => {
-        const pool = await (this.#pool ??= this.#start(threadsMax));
-        await pool.run({ kind: "load" } satisfies Job, options);
-        return pool;
-      });
+      const pool = await (this.#pool ??= this.#start(threadsMax));
       return pool.run(job, { ...options, transferList });
     };
     return this.#track(run());

@@ -14,8 +14,6 @@ enterJobThread(Niceness.Normal);
 /** Runs a job. Called by the pool. */
 export async function work(job: Job): Promise<void> {
   switch (job.kind) {
-    case "load":
-      return;
     case "check":
       return checkSnapshotFile(job.file, job.position);
     case "snapshots":

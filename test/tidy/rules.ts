@@ -98,6 +98,21 @@ export function assertionFindings(tree: Tree): string[] {
   );
 }
 
+/** The build switches lazy compilation off and on in the process that writes the code caches. */
+const codeCacheFlags = /setFlagsFromString\("--(no-)?lazy"\)/g;
+
+/** V8 can crash if a flag changes while it runs, so flags belong on the command line (scripts/node-settings.conf). */
+export function v8FlagFindings(tree: Tree): string[] {
+  return findInFiles(
+    tree,
+    (path) => /\.(tsx?|mjs)$/.test(path) && !path.startsWith("test/tidy"),
+    (path, text) => {
+      const checked = path === "src/bin/run-bundle.ts" ? text.replace(codeCacheFlags, "") : text;
+      return /setFlagsFrom(String|CommandLine)/i.test(checked) ? ["changes V8's flags at run time"] : [];
+    },
+  );
+}
+
 /** The test server runs inside an application's process, and passes its environment on. */
 const environmentReaders = ["src/bin/", "src/testing/"];
 

@@ -7,7 +7,7 @@
  * Thread: main.
  */
 import { Worker } from "node:worker_threads";
-import { heapLimits, threadFile, type Logger, type ProfileRequest, withCodeCache } from "../../platform/base/index.js";
+import { heapLimits, threadFile, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ProbeResult } from "./health-checks.js";
 import type { ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
@@ -52,14 +52,13 @@ export class HttpThread {
   /** Starts the worker. Messages sent before it is listening are queued. */
   constructor(options: HttpThreadOptions) {
     this.#options = options;
-    const listening = new Promise<void>((resolve, reject) => {
+    this.listening = new Promise<void>((resolve, reject) => {
       this.#onFailure = reject;
       this.#onListening = () => {
         this.#onFailure = options.onFailure;
         resolve();
       };
     });
-    this.listening = withCodeCache(() => listening);
     this.#worker = new Worker(threadFile("api/http/http.worker.js"), {
       workerData: options.data,
       resourceLimits: { ...heapLimits(), stackSizeMb },

@@ -1,8 +1,7 @@
 /** Tests authorization of entries and reads, especially the cases that etcd once wrongly allowed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
+import { collectAllGarbage } from "../../platform/base/collect-garbage.test-support.js";
 import {
   encodeRangeRequest,
   encodeRequestHeader,
@@ -125,18 +124,16 @@ test("authorizes reads by caller number, and treats an unknown number as an inva
 });
 
 test("memory stays bounded however many users alternate", async () => {
-  setFlagsFromString("--expose-gc");
-  const collect = runInNewContext("gc") as () => void;
   const { authorizer } = (await harnessWithUsers()).harness;
   const headers = Array.from({ length: 4096 }, (_, i) => encodeRequestHeader({ ID: 1n, username: `user ${i}` }));
-  const heapAfter = (turns: number): number => {
+  const heapAfter = async (turns: number): Promise<number> => {
     for (let turn = 0; turn < turns; turn++)
       for (const header of headers) authorizer.setCallerFromEntry(header, 0, header.length);
-    collect();
+    await collectAllGarbage();
     return process.memoryUsage().heapUsed;
   };
-  const before = heapAfter(2);
-  assert.ok(heapAfter(25) < before + (4 << 20));
+  const before = await heapAfter(2);
+  assert.ok((await heapAfter(25)) < before + (4 << 20));
 });
 
 test("as in etcd, a denied range counts as a failed request but not as a range", async () => {

@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { test } from "node:test";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
+import { collectAllGarbage } from "../../platform/base/collect-garbage.test-support.js";
 import { PendingDeliveries } from "./pending-deliveries.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
@@ -51,18 +50,16 @@ test("slots return what was stored in them, however many there are", () => {
 });
 
 test("frees the memory of a million slots when they are cleared", { timeout: 600_000 }, async () => {
-  setFlagsFromString("--expose-gc");
-  const collect = runInNewContext("gc") as () => void;
   const { pending } = open();
   const count = 1_000_000;
-  collect();
+  await collectAllGarbage();
   const others = process.memoryUsage().arrayBuffers;
   for (let watcher = 0; watcher < count; watcher++) pending.release(pending.slotOf(watcher));
   assert.ok(process.memoryUsage().arrayBuffers >= 64 * count);
   pending.clear();
   // Array buffers are freed shortly after the collection that finds them unreachable.
   while (process.memoryUsage().arrayBuffers > others + (8 << 20)) {
-    collect();
+    await collectAllGarbage();
     await nextTurn();
   }
   assert.equal(pending.count, 0);

@@ -51,6 +51,5 @@ export { openErrorText, systemErrorText, systemReason, withGoSystemErrors } from
 export { isTypoOf, suggestionText } from "./typo.js";
 export { lineTable, sourceLocation, sourceStack, type SourceLocation } from "./source-lines.js";
 export { cpuIntervalMs, profileThread, sampleHeap, type ProfileRequest, type ThreadProfile } from "./thread-profile.js";
-export { limitHeapGrowth, withCodeCache } from "./heap-growth.js";
 export { prestartThread, heapLimits, nameThread, acquireThread, threadFile, threadTask } from "./threads.js";
 export { writeChunks } from "./write-chunks.js";

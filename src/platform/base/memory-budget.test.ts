@@ -13,7 +13,6 @@ test("without a limit, every size has its full value", () => {
     responseBytesMax: 2 ** 31 - 1,
     largeResponsesMax: Infinity,
     heapBytesMax: Infinity,
-    heapGrowthPercent: 60,
     garbageBytesMax: Infinity,
     allowsReadAhead: true,
   });

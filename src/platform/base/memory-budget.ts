@@ -39,8 +39,6 @@ export class MemoryBudget {
   readonly largeResponsesMax: number;
   /** Maximum size of a worker thread's JavaScript heap. Infinity leaves it to V8. */
   readonly heapBytesMax: number;
-  /** Percentage by which a JavaScript heap may grow between collections. */
-  readonly heapGrowthPercent: number;
   /** Growth of the process after which all heaps are collected. Infinity leaves it to V8. */
   readonly garbageBytesMax: number;
   /** Whether ranges may use the kernel's read-ahead. In a small page cache, it evicts more than it loads usefully. */
@@ -57,7 +55,6 @@ export class MemoryBudget {
     this.responseBytesMax = Math.min(grpcMessageBytesMax, Math.floor(spareBytes / 4));
     this.largeResponsesMax = isSmall ? 1 : Math.floor(spareBytes / 2 / this.responseBytesMax);
     this.heapBytesMax = this.bufferShare < 1 ? usableBytes / 2 : Infinity;
-    this.heapGrowthPercent = isSmall ? 30 : 60;
     this.garbageBytesMax = isSmall ? usableBytes / 16 : Infinity;
     this.allowsReadAhead = !isSmall;
   }

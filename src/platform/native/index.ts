@@ -75,7 +75,7 @@ export { pinSocketToFd } from "./held-socket.js";
 export { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
 export { dropMappedPages, holdForRemoval, removeLargeFile, writeBack, writeThrough } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
-export { collectGarbage, releaseHeap, releaseMemory, setV8Flags, setV8Loading } from "./memory.js";
+export { collectGarbage, releaseHeap, releaseMemory, setV8Loading } from "./memory.js";
 export { memoryLockOf, type MemoryLock } from "./memory-lock.js";
 export { writeBounded } from "./bounded-write.js";
 export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";

@@ -9,14 +9,8 @@ import { addon } from "./addon.js";
 const native = addon as {
   collectGarbage(): void;
   releaseMemory(includesProgram: boolean): Promise<void>;
-  setV8Flags(flags: string): boolean;
   setV8Loading(isLoading: boolean): void;
 };
-
-/** Like `setFlagsFromString` of node:v8, but without first loading that module and the two dozen that it imports. */
-export function setV8Flags(flags: string): void {
-  if (!native.setV8Flags(flags)) process.getBuiltinModule("node:v8").setFlagsFromString(flags);
-}
 
 /** While a thread is loading, V8 grows its heap instead of collecting it. Has no effect before Node.js 24. */
 export const setV8Loading: (isLoading: boolean) => void = native.setV8Loading;
