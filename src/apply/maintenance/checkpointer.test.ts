@@ -175,10 +175,10 @@ class Member {
   }
 
   /** Runs a compaction for up to `steps` steps, as if the member had crashed there. */
-  async compact(steps: number): Promise<void> {
+  async compact(steps: number, retained?: number): Promise<void> {
     const { store } = this.opened;
     if (this.#finishRevoke !== null) this.#finishRevoke();
-    store.compact(store.currentRevision - this.prng.below(10));
+    store.compact(store.currentRevision - (retained ?? this.prng.below(10)));
     this.endEntry();
     const compaction = store.beginCompaction();
     if (compaction === undefined || steps === 0) return;
@@ -260,6 +260,54 @@ test("keys deleted by an in-progress revoke stay attached when the database pred
   const opened = await open(backend, join(dir, "before"));
   assert.equal(opened.leases.keyCountOf(9, 0), 4);
   await Promise.all([backend.close(), member.backend.close()]);
+});
+
+test("a key that is attached during a checkpoint, then deleted and compacted, stays detached", async (t) => {
+  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const { store, leases } = member.opened;
+  const key = Buffer.from("lock");
+  const write = (change: () => void): void => {
+    store.begin();
+    change();
+    store.end();
+    member.endEntry();
+  };
+  leases.grant(9, 0, 100);
+  member.putKeys(3, 9);
+  member.onYield = () => write(() => store.put(key, 0, key.length, key, 0, 1, 9, 0));
+  await member.checkpointer.end();
+  write(() => store.deleteKey(key, 0, key.length));
+  write(() => store.put(key, 0, 1, key, 0, 1, 0, 0));
+  await member.compact(Infinity, 0);
+  await member.backend.close();
+  const { backend, opened } = await Member.start(member.dbPath, member.prng);
+  assert.deepEqual([opened.checkpointRevision, opened.leases.keyCountOf(9, 0)], [2, 3]);
+  await backend.close();
+});
+
+test("ignores the attachment of a deleted key, which earlier versions carried into later checkpoints", async (t) => {
+  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  member.onYield = () => {};
+  member.opened.leases.grant(9, 0, 100);
+  member.putKeys(3, 9);
+  member.opened.leases.keyPut(Buffer.from("lock"), 0, 4, 9, 0);
+  await member.checkpointer.end();
+  await member.backend.close();
+  const { backend, opened } = await Member.start(member.dbPath, member.prng);
+  assert.deepEqual([opened.checkpointRevision, opened.leases.keyCountOf(9, 0)], [2, 3]);
+  await backend.close();
+});
+
+test("abandons a checkpoint if a snapshot replaces the store during its final flush", async (t) => {
+  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const other = await Member.start(`${member.dbPath}-other`, member.prng);
+  member.onYield = () => {};
+  member.putKeys(3);
+  const install = (): Promise<void> => Promise.resolve(member.opened.store.adopt(other.opened.store));
+  t.mock.method(member.backend, "flush", install, { times: 1 });
+  await member.checkpointer.end();
+  await Promise.all([member.backend.close(), other.backend.close()]);
+  assert.equal(existsSync(`${member.dbPath}.key-index`), false);
 });
 
 test("a corrupt or truncated checkpoint is not used", async (t) => {

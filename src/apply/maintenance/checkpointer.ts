@@ -185,6 +185,7 @@ export class Checkpointer {
       await this.#waitForEntryEnd();
       const { consistentIndex } = backend;
       await backend.flush();
+      if (store.epoch !== epoch) return await writer.abandon();
       const previousFile = holdForRemoval(path);
       await writer.end({ revision, records }, consistentIndex).finally(() => previousFile.free());
     } catch (error) {

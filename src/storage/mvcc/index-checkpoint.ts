@@ -17,7 +17,9 @@
  * later.
  *
  * Lease attachments are captured while entries are being applied, so they may be newer than the revision. Replaying the
- * newer records corrects them, which requires the database to have reached the entry `consistentIndex`.
+ * newer records corrects them, which requires the database to have reached the entry `consistentIndex`. Attachments
+ * of keys that did not exist at the revision are ignored: a compaction can remove all records of such a key without
+ * affecting the digest, which leaves nothing to replay.
  *
  * Layout, in native byte order: a header of a few doubles; the index image (`key-index-image.ts`); and the attached
  * keys, each as the two halves of its lease ID, its length and its bytes. The last two parts consist of chunks, each
@@ -200,10 +202,10 @@ export class IndexCheckpoint implements CheckpointState {
     this.index.livenessLog = new LivenessLog(this.revision);
   }
 
-  /** Reports each key's lease to `keyLeases`. Must be called after `load`. */
-  async attach(keyLeases: KeyLeases, yieldNow: () => Promise<void>): Promise<void> {
+  /** Reports the lease of each key that exists in `index`, which must hold the result of `load`, to `keyLeases`. */
+  async attach(index: KeyIndex, keyLeases: KeyLeases, yieldNow: () => Promise<void>): Promise<void> {
     for (const chunk of this.#readPart()) {
-      attachKeys(chunk, keyLeases);
+      attachKeys(chunk, index, keyLeases);
       await yieldNow();
     }
   }
@@ -262,12 +264,13 @@ export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> 
   yield chunk.written;
 }
 
-function attachKeys(chunk: Uint8Array, keyLeases: KeyLeases): void {
+function attachKeys(chunk: Uint8Array, index: KeyIndex, keyLeases: KeyLeases): void {
   const words = new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
   for (let at = 0; at < words.length;) {
     const [low, high, length] = [words[at]!, words[at + 1]!, words[at + 2]!];
     at += leaseWords;
-    keyLeases.keyPut(chunk, at * 4, at * 4 + length, low, high);
+    const start = at * 4;
+    if (index.get(chunk, start, start + length, Infinity)) keyLeases.keyPut(chunk, start, start + length, low, high);
     at += (length + 3) >>> 2;
   }
 }

@@ -73,7 +73,7 @@ export async function restoreFrom(
   if (backend.consistentIndex < checkpoint.consistentIndex)
     throw new CheckpointError("the database is older than the checkpoint");
   index.adopt(checkpoint.index);
-  if (keyLeases !== undefined) await checkpoint.attach(keyLeases, yieldNow);
+  if (keyLeases !== undefined) await checkpoint.attach(index, keyLeases, yieldNow);
   const { revision, records } = checkpoint;
   const { count, sum, lastMain } = await addRecords(index, options, revision);
   const all = backend.recordsDigest?.();
