@@ -2,7 +2,7 @@
 import { command, CommandError, ExitCode, print, printable, printError } from "../cli/index.js";
 import { KeyValueDescriptor } from "../../proto/index.js";
 import { messageJson } from "./display.js";
-import { failedExportField } from "./import-records.js";
+import { ExportMarker } from "./export-markers.js";
 import { RangeReader } from "./range-reader.js";
 import { keyRange } from "./range.js";
 import { Session } from "./session.js";
@@ -22,24 +22,31 @@ export const exportCommand = command({
       if (count === 0) printError(`Warning: no keys begin with ${printable(JSON.stringify(prefix))}\n`);
     } catch (error) {
       // A pipeline hides the exit code, so the output itself must show that it is incomplete.
-      print(`${JSON.stringify({ [failedExportField]: true })}\n`);
+      print(`${JSON.stringify({ [ExportMarker.Failed]: true })}\n`);
       throw error;
     }
   },
 });
+
+/** Appends a field to a serialized, non-empty JSON object. */
+const withField = (json: string, name: string, value: number | boolean): string =>
+  `${json.slice(0, -1)},"${name}":${value}}`;
 
 /** Returns the number of keys. */
 async function printKeys(session: Session, prefix: string): Promise<number> {
   const reader = await RangeReader.open(session);
   let count = 0;
   let lines = "";
+  // Each record is held back until it is known whether it is the last.
+  let record = "";
   for await (const kv of reader.keys(keyRange(prefix, undefined, { prefix: true, "from-key": false }))) {
-    count++;
-    lines += `${messageJson(KeyValueDescriptor, kv)}\n`;
+    if (count > 0) lines += `${record}\n`;
+    record = messageJson(KeyValueDescriptor, kv);
+    if (++count === 1) record = withField(record, ExportMarker.Start, true);
     if (lines.length < bufferLengthMax) continue;
     print(lines);
     lines = "";
   }
-  print(lines);
+  if (count > 0) print(`${lines}${withField(record, ExportMarker.Count, count)}\n`);
   return count;
 }

@@ -4,6 +4,7 @@
  * Invariant: a record whose encoding is in doubt is rejected, never guessed.
  */
 import { isUtf8 } from "node:buffer";
+import { ExportMarker, ExportTally } from "./export-markers.js";
 import { InputError, type JsonValue } from "./json-values.js";
 
 export const encodings = ["auto", "base64", "text"] as const;
@@ -16,10 +17,17 @@ export interface Pair {
 
 type JsonObject = Readonly<Record<string, unknown>>;
 
-const knownFields = new Set(["key", "value", "flags", "create_revision", "mod_revision", "version", "lease"]);
-
-/** The only field of the line with which a failed export ends. */
-export const failedExportField = "export_failed";
+const knownFields = new Set([
+  "key",
+  "value",
+  "flags",
+  "create_revision",
+  "mod_revision",
+  "version",
+  "lease",
+  ExportMarker.Start,
+  ExportMarker.Count,
+]);
 
 /** Only etcd writes this field, so key and value are known to be base64. */
 const isFromEtcd = (record: JsonObject): boolean => "mod_revision" in record;
@@ -37,6 +45,8 @@ const isText = (bytes: Buffer): boolean => isUtf8(bytes) && !/[^\P{Cc}\t\r\n]/u.
 
 export class RecordReader {
   readonly #encoding: Encoding;
+  readonly #allowsPartial: boolean;
+  readonly #tally = new ExportTally();
   #line = 0;
   #leasedCount = 0;
   #flaggedCount = 0;
@@ -44,7 +54,8 @@ export class RecordReader {
   #recordCount = 0;
   #hasValues = false;
 
-  constructor(encoding: Encoding) {
+  constructor(encoding: Encoding, allowsPartial = false) {
+    this.#allowsPartial = allowsPartial;
     this.#encoding = encoding;
   }
 
@@ -53,6 +64,7 @@ export class RecordReader {
     return [
       this.#leasedCount > 0 && `${this.#leasedCount} keys had a lease; they are imported without one and never expire`,
       this.#flaggedCount > 0 && `${this.#flaggedCount} keys have Consul flags, which are not imported`,
+      this.#tally.problem !== null && this.#tally.problem,
       this.#isPartial && 'the input is an incomplete result of get ("more": true)',
       this.#recordCount > 0 &&
         !this.#hasValues &&
@@ -60,9 +72,20 @@ export class RecordReader {
     ].filter((warning) => warning !== false);
   }
 
+  /** Called at the end of the input. Throws InputError if it is an incomplete export. */
+  end(): void {
+    const { problem } = this.#tally;
+    if (problem !== null && !this.#allowsPartial)
+      throw new InputError(`${problem}; to import it anyway, pass --allow-partial`);
+  }
+
   /** Throws InputError. */
   pairsOf({ value, line }: JsonValue): readonly Pair[] {
     this.#line = line;
+    if (isObject(value) && ExportMarker.Failed in value) {
+      this.#tally.add(value);
+      return this.#allowsPartial ? [] : this.#reject(this.#tally.problem!);
+    }
     if (!isObject(value) || !("header" in value || "kvs" in value)) return [this.#pairOf(value)];
     const { kvs = [], more, count } = value;
     if (!Array.isArray(kvs) || Object.keys(value).some((name) => !["header", "kvs", "more", "count"].includes(name)))
@@ -76,7 +99,7 @@ export class RecordReader {
 
   #pairOf(record: unknown): Pair {
     if (!isObject(record)) return this.#reject('expected an object with "key" and "value"');
-    if (failedExportField in record) this.#reject("the export that wrote this input failed, so it is incomplete");
+    this.#tally.add(record);
     const unknown = Object.keys(record).find((name) => !knownFields.has(name));
     if (unknown !== undefined) this.#reject(`unknown field ${JSON.stringify(unknown)}; expected "key" and "value"`);
     const { key, value = "" } = record;

@@ -3,7 +3,7 @@ import { closeSync, openSync } from "node:fs";
 import { quoteBytes, systemErrorText } from "../../platform/base/index.js";
 import { clientText } from "../../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, printable, printError, readChunks } from "../cli/index.js";
-import { standardFiles, stringFlag, uintFlag } from "../cli/index.js";
+import { boolFlag, standardFiles, stringFlag, uintFlag } from "../cli/index.js";
 import { BatchWriter } from "./batch-writer.js";
 import { encodings, RecordReader } from "./import-records.js";
 import { InputError, jsonValues } from "./json-values.js";
@@ -31,6 +31,7 @@ async function validate(path: string, reader: RecordReader, skip: number, spool:
   try {
     for await (const value of jsonValues(chunksOf(path)))
       for (const pair of reader.pairsOf(value)) if (++count > skip) spool.add(pair);
+    reader.end();
   } catch (error) {
     if (error instanceof InputError)
       throw new CommandError(ExitCode.InvalidInput, `${printable(error.message)} (no keys were written)`);
@@ -79,6 +80,7 @@ The input is the output of "etcdctl export", "etcdctl get -w json" or "consul kv
 with "key" and "value". It may be gzipped. All of it is validated before the first key is written.`,
   isExtension: true,
   flags: {
+    "allow-partial": boolFlag("Import an export from which records are missing, such as a filtered one"),
     encoding: stringFlag("Encoding of keys and values: auto, base64 or text", "auto", { choices: encodings }),
     skip: uintFlag("Number of keys to skip at the start of the input, to resume a failed import"),
   },
@@ -90,7 +92,7 @@ with "key" and "value". It may be gzipped. All of it is validated before the fir
     const session = await Session.of(invocation);
     const spool = new PairSpool();
     invocation.cleanups.push(() => spool.close());
-    const reader = new RecordReader(encoding);
+    const reader = new RecordReader(encoding, flags["allow-partial"]);
     const total = await validate(args[0] ?? "-", reader, flags.skip, spool);
     for (const warning of reader.warnings) printError(`Warning: ${warning}\n`);
     if (total === 0)

@@ -26,13 +26,33 @@ const records = (prefix: string, count: number, value = "v"): string =>
 
 /** Returns the keys and values under a prefix, in the format of `records`. */
 const exported = async (prefix: string): Promise<string> =>
-  (await harness.ctl("export", prefix)).replace(/"(create_revision|mod_revision|version)":\d+,/g, "");
+  (await harness.ctl("export", prefix)).replace(/"(create_revision|mod_revision|version)":\d+,|,"export_\w+":\w+/g, "");
 
 test("imports a gzipped file in transactions that fit --max-txn-ops", async () => {
   const file = join(harness.directory, "keys.jsonl.gz");
   writeFileSync(file, gzipSync(records("/file/", 300)));
   assert.deepEqual(await harness.run(["import", file]), { stdout: "", stderr: "imported 300 keys\n", code: 0 });
   assert.equal(await exported("/file/"), records("/file/", 300));
+});
+
+test("rejects an export that lacks any line, unless --allow-partial is set", async () => {
+  await harness.run(["import"], records("/partial/", 3));
+  const lines = (await harness.ctl("export", "/partial/")).split(/(?<=\n)/);
+  assert.equal(lines.length, 3);
+  const select = (indexes: readonly number[]): string => indexes.map((index) => lines[index]).join("");
+  await harness.ctl("del", "/partial/", "--prefix");
+  for (const indexes of [[0], [0, 1], [0, 2], [1, 2], [0, 1, 0, 1, 2], [0, 1, 2, 0]]) {
+    const { code, stderr } = await harness.run(["import"], select(indexes));
+    assert.equal(code, 3, indexes.join());
+    assert.match(stderr, /the export is incomplete.*--allow-partial/);
+  }
+  assert.equal(await exported("/partial/"), "");
+  const partial = await harness.run(["import", "--allow-partial"], select([0, 1]));
+  assert.match(partial.stderr, /^Warning: the export is incomplete.*\nimported 2 keys/);
+  const unmarked = select([0, 1]).replace(',"export_start":true', "");
+  for (const input of [select([2, 0, 1]), select([0, 1, 2, 0, 1, 2]), unmarked])
+    assert.match((await harness.run(["import"], input)).stderr, /^imported/);
+  assert.equal(await exported("/partial/"), records("/partial/", 3));
 });
 
 test("the output of export and of get -w json restores binary keys and values", async () => {
