@@ -320,6 +320,12 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "src/server/cluster/cluster-versions.test.ts",
     "downgradeCheckMs",
   ],
+  "force-new-cluster-keep-wal": [
+    "has no such option",
+    "test/e2e/force-new-cluster.test.ts",
+    "--force-new-cluster-keep-wal",
+  ],
+  "discard-v2-data": ["has no such option", "test/e2e/data-dir/v2-data.test.ts", "--discard-v2-data"],
   "force-new-cluster": ["creates a single-member cluster", "test/e2e/membership.test.ts", "--force-new-cluster"],
   "unsafe-no-fsync": ["skips fsync", "src/storage/wal/wal.test.ts", "unsafeNoFsync"],
 };

@@ -85,6 +85,8 @@ function validateConfig(config: Config, given: OptionValues): void {
   checkAdvertised(config);
   checkDiscovery(config, given);
   checkWaitForPeers(config);
+  if (config.forceNewClusterKeepWal && !config.forceNewCluster)
+    throw new ConfigError("--force-new-cluster-keep-wal requires --force-new-cluster");
   checkTicks(config);
   if (config.advertiseClientUrls.length === 0)
     throw new ConfigError("--advertise-client-urls is required when --listen-client-urls is set explicitly");

@@ -767,6 +767,16 @@ export const options = {
     default: false,
     help: "Force the creation of a new one-member cluster from this member's data. Stop all other members first.",
   }),
+  "force-new-cluster-keep-wal": boolean({
+    section: "unsafe",
+    default: false,
+    help: "With --force-new-cluster, also keep the WAL entries that this member does not know to be committed. (etcd-ts extension)",
+  }),
+  "discard-v2-data": boolean({
+    section: "unsafe",
+    default: false,
+    help: "Adopt a data directory of etcd even if it has data in the v2 store, which is not converted. (etcd-ts extension)",
+  }),
   "unsafe-no-fsync": boolean({
     section: "unsafe",
     default: false,

@@ -201,7 +201,11 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     throw error;
   }
   if (config.forceNewCluster) {
-    const entries = forceNewCluster(log, ready, identity.memberId);
+    const entries = forceNewCluster(log, ready, {
+      localId: identity.memberId,
+      keepsWal: config.forceNewClusterKeepWal,
+      logger,
+    });
     const work = { batches: entries === null ? [] : [entries], hardState: log.hardState, token: 0 };
     await write(() => wal.append(work));
     logger.info("forcing restart member", { ...identityFields(identity), "commit-index": log.lastIndex });

@@ -27,7 +27,7 @@ import { boltCopyOf } from "./to-etcd.js";
 
 export type AdoptionConfig = Pick<
   Config,
-  "adoptEtcdDataDir" | "forceNewCluster" | "name" | "initialCluster" | "initialClusterToken"
+  "adoptEtcdDataDir" | "discardV2Data" | "forceNewCluster" | "name" | "initialCluster" | "initialClusterToken"
 >;
 
 const progressIntervalMs = 5000;
@@ -47,7 +47,7 @@ export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, lo
   if (!isMember && !(config.forceNewCluster && hasOnlyDatabase(paths))) return;
   if (!config.adoptEtcdDataDir && contentsOf(paths).database === "bbolt") throw adoptionDisabled(paths, isMember);
   try {
-    await (isMember ? adoptMember(held, logger) : adoptDatabase(paths, config, logger));
+    await (isMember ? adoptMember(held, config, logger) : adoptDatabase(paths, config, logger));
   } catch (error) {
     if (!inputErrors.some((kind) => error instanceof kind)) throw error;
     throw new DataDirError(`cannot adopt ${paths.dataDir}: ${(error as Error).message}. Its data is unchanged.`, {
@@ -74,13 +74,14 @@ function adoptionDisabled(paths: MemberPaths, isMember: boolean): DataDirError {
   );
 }
 
-async function adoptMember(held: HeldDataDir, logger: Logger): Promise<void> {
+async function adoptMember(held: HeldDataDir, config: AdoptionConfig, logger: Logger): Promise<void> {
   const { paths } = held;
   logger.info("adopting the data directory of an etcd member", { "data-dir": paths.dataDir, "wal-dir": paths.walDir });
   const startMs = performance.now();
-  const adopted = await switchFromEtcd(held, loggedProgress(logger));
+  const adopted = await switchFromEtcd(held, loggedProgress(logger), config);
   if (adopted.torn !== null)
     logger.warn("ignored an unacknowledged torn write at the end of etcd's WAL", { ...adopted.torn });
+  if (adopted.discardedV2Data !== undefined) logger.warn("discarded the v2 store", { found: adopted.discardedV2Data });
   if (adopted.endsTenants) logger.warn("dropped tenant settings, which etcd did not enforce");
   logger.warn("adopted the data directory of an etcd member; etcd no longer starts on it", {
     "local-member-id": memberIdText(adopted.memberId),

@@ -16,11 +16,12 @@ import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "..
 import { createDataDir, RestoreError } from "../disk/new-data-dir.js";
 import { lockStoppedMember, checkNoBootstrapOrRepair } from "./stopped-member.js";
 import { stageForEtcd } from "./to-etcd.js";
+import type { V2DataPolicy } from "./v2-data.js";
 
 /** The server whose format a data directory has. */
 type DataFormat = "etcd" | "etcd-ts";
 
-export interface Conversion {
+export interface Conversion extends V2DataPolicy {
   readonly from: DataDirs;
   readonly format: DataFormat;
   readonly onProgress: ProgressListener;
@@ -36,11 +37,14 @@ interface ConvertedInPlace extends Converted {
  * Converts into a new directory and leaves the source unchanged. Throws RestoreError, DataDirError or the error of a
  * corrupt file, in which case no output remains.
  */
-export async function convertInto(to: DataDirs, { from, format, onProgress }: Conversion): Promise<Converted> {
+export async function convertInto(
+  to: DataDirs,
+  { from, format, onProgress, ...policy }: Conversion,
+): Promise<Converted> {
   if (format === "etcd-ts") {
     const paths = memberPaths(from.dataDir, from.walDir);
     requireEtcdDataDir(paths);
-    return createDataDir(to, (staging) => stageFromEtcd(paths, staging, { onProgress }));
+    return createDataDir(to, (staging) => stageFromEtcd(paths, staging, { onProgress }, policy));
   }
   const held = lockStoppedMember(from);
   try {
@@ -54,7 +58,12 @@ export async function convertInto(to: DataDirs, { from, format, onProgress }: Co
  * Converts in place. Returns null if the directory already has that format. Throws like `convertInto`, in which case
  * nothing has changed.
  */
-export async function convertInPlace({ from, format, onProgress }: Conversion): Promise<ConvertedInPlace | null> {
+export async function convertInPlace({
+  from,
+  format,
+  onProgress,
+  ...policy
+}: Conversion): Promise<ConvertedInPlace | null> {
   const paths = memberPaths(from.dataDir, from.walDir);
   checkNotUnfinished(paths);
   if (!existsSync(locateDatabase(paths).dbPath))
@@ -63,7 +72,7 @@ export async function convertInPlace({ from, format, onProgress }: Conversion): 
   const held = holdDataDir(from, silentLogger);
   try {
     recoverDataDir(held, silentLogger);
-    if (isEtcdMember(paths)) return format === "etcd" ? null : await switchFromEtcd(held, { onProgress });
+    if (isEtcdMember(paths)) return format === "etcd" ? null : await switchFromEtcd(held, { onProgress }, policy);
     checkDataDirComplete(paths);
     return format === "etcd-ts" ? null : await switchToEtcd(held, onProgress);
   } finally {
@@ -78,12 +87,16 @@ export function isEtcdMember(paths: MemberPaths): boolean {
 }
 
 /** Converts the etcd member in a locked directory. Throws DataDirError if etcd is still running. */
-export async function switchFromEtcd({ paths }: HeldDataDir, copying: CopyProgress): Promise<ConvertedInPlace> {
+export async function switchFromEtcd(
+  { paths }: HeldDataDir,
+  copying: CopyProgress,
+  policy: V2DataPolicy,
+): Promise<ConvertedInPlace> {
   const lock = lockEtcdDatabase(paths);
   try {
     removeOwnMarkers(paths);
     const keptAs = keepName("etcd");
-    const converted = await switchFiles(paths, keptAs, (staging) => stageFromEtcd(paths, staging, copying));
+    const converted = await switchFiles(paths, keptAs, (staging) => stageFromEtcd(paths, staging, copying, policy));
     noteWalDir(paths);
     return { ...converted, keptAs };
   } finally {

@@ -15,6 +15,8 @@ export interface Converted extends MemberIdentity {
   readonly torn: TornEnd | null;
   /** Whether there were tenant settings. They are no longer in force, because etcd does not enforce them. */
   readonly endsTenants: boolean;
+  /** Describes the v2 data that was left out, if any. */
+  readonly discardedV2Data?: string | undefined;
 }
 
 /** Receives how many bytes of the database have been copied. */

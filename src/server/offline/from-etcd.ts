@@ -31,6 +31,7 @@ import type { DataDirs, MemberPaths } from "../disk/member-paths.js";
 import { createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-data-dir.js";
 import { writeNewCluster } from "../recovery/restore.js";
 import { estimatedBytes, requireSpaceToConvert } from "../disk/staging-space.js";
+import { checkV2Data, type V2DataPolicy } from "./v2-data.js";
 
 /** The files of the etcd member. */
 interface Source {
@@ -44,7 +45,12 @@ interface Source {
  * Builds an etcd-ts member in `staging` from etcd's files. Throws RestoreError, EtcdLogError, SnapshotFileError or
  * BoltError.
  */
-export async function stageFromEtcd(from: MemberPaths, staging: DataDirs, progress: CopyProgress): Promise<Converted> {
+export async function stageFromEtcd(
+  from: MemberPaths,
+  staging: DataDirs,
+  progress: CopyProgress,
+  policy: V2DataPolicy,
+): Promise<Converted> {
   const { walDir } = from;
   const head = readEtcdLog(walDir);
   const path = databasePath(from, head);
@@ -53,6 +59,7 @@ export async function stageFromEtcd(from: MemberPaths, staging: DataDirs, progre
     const source = { file, fileBytes: databaseBytes(path), walDir, head };
     const { index } = positionOf(file);
     checkLog(source, index);
+    const discardedV2Data = checkV2Data(from, head, index, policy) ?? undefined;
     requireSpaceToConvert(staging, estimatedBytes(file, source.fileBytes, staging));
     const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };
     const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
@@ -65,7 +72,7 @@ export async function stageFromEtcd(from: MemberPaths, staging: DataDirs, progre
     const version = valueOf(file, Bucket.Cluster, clusterVersionKey);
     const clusterVersion = version === undefined ? null : Buffer.from(version).toString();
     const endsTenants = restored === null && hasTenantSettings(file);
-    return { memberId, clusterId, hardState, index, lastIndex, clusterVersion, torn, endsTenants };
+    return { memberId, clusterId, hardState, index, lastIndex, clusterVersion, torn, endsTenants, discardedV2Data };
   } finally {
     file.close();
   }

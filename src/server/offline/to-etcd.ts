@@ -150,8 +150,13 @@ async function writeFile(
 /** Writes the `.snap` file from which etcd before 3.7 starts. */
 function writeSnapshotFile(snapDir: string, state: SnapshotState): void {
   const data = encodeRaftSnapshot({ data: v2StoreOf(state), metadata: markOf(state) });
-  const hex = (value: number): string => value.toString(16).padStart(16, "0");
   const bytes = encodeSnapFile({ crc: crc32c(0, data) >>> 0, data });
-  writeFileSync(join(snapDir, `${hex(state.term)}-${hex(state.index)}.snap`), bytes, { mode: 0o600, flush: true });
+  writeFileSync(snapFilePath(snapDir, state), bytes, { mode: 0o600, flush: true });
   syncPath(snapDir);
+}
+
+/** Returns the path of etcd's `.snap` file for a snapshot. */
+export function snapFilePath(snapDir: string, { term, index }: Pick<SnapshotMark, "term" | "index">): string {
+  const hex = (value: number): string => value.toString(16).padStart(16, "0");
+  return join(snapDir, `${hex(term)}-${hex(index)}.snap`);
 }

@@ -1,14 +1,30 @@
 /**
  * Implements --force-new-cluster, which turns a member's data into a single-member cluster (etcd's bootstrap.go and
- * storage/util.go). Entries known to be committed are kept and later ones are discarded. Conf changes that remove the
- * other members are then appended and marked committed without a quorum. Thread: main, at startup.
+ * storage/util.go). Conf changes that remove the other members are appended and marked committed without a quorum.
+ *
+ * The stored commit index lags behind the acknowledged writes. A sole voter commits an entry by writing it, so it keeps
+ * its whole WAL. Any other member cannot tell which later entries were committed: it discards them, as etcd does, unless
+ * --force-new-cluster-keep-wal is set. Thread: main, at startup.
  */
-import { EntryType, type EntryBatch } from "../../platform/base/index.js";
+import { EntryType, type EntryBatch, type Logger } from "../../platform/base/index.js";
 import { applyConfChange, formatPromoteContext } from "../../state/membership/index.js";
 import { ConfChangeType, decodeRaftConfChange, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
 import { confChangeEntries, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { DataDirError } from "../disk/data-access.js";
+
+const discardHint =
+  "the cluster may have acknowledged some of them; to keep them, start from a copy of the data directory " +
+  "made before this start, with --force-new-cluster-keep-wal";
+
+const isMember = ({ voters, learners }: ConfState, id: bigint): boolean => voters.includes(id) || learners.includes(id);
+
+interface ForceOptions {
+  readonly localId: bigint;
+  /** Whether to keep the entries that are not known to be committed. */
+  readonly keepsWal: boolean;
+  readonly logger: Logger;
+}
 
 /**
  * Rewrites `log` for a cluster whose only member is `localId`. Returns the entries to append to the WAL, or null if
@@ -17,7 +33,7 @@ import { DataDirError } from "../disk/data-access.js";
 export function forceNewCluster(
   log: ReplayedLog,
   { confState, consistentIndex }: Pick<ApplyReady, "confState" | "consistentIndex">,
-  localId: bigint,
+  { localId, keepsWal, logger }: ForceOptions,
 ): EntryBatch | null {
   const { term, vote, commit } = log.hardState ?? { term: 0, vote: 0n, commit: 0 };
   // A commit index change alone is written lazily, so the store may be ahead of it.
@@ -28,9 +44,21 @@ export function forceNewCluster(
     );
   }
   const members = confStateAt(log, committed, { confState: confState ?? log.mark.confState, index: consistentIndex });
-  const changes = changesForSingleMember(members, localId);
-  log.truncateAfter(committed);
-  const entries = changes.length === 0 ? null : confChangeEntries({ term, firstIndex: committed + 1 }, changes);
+  const isSoleVoter = members.voters.length === 1 && members.voters[0] === localId;
+  const kept = keepsWal || isSoleVoter ? log.lastIndex : committed;
+  const keptMembers = confStateAt(log, kept, { confState: members, index: committed });
+  if (!isSoleVoter && isMember(members, localId) && !isMember(keptMembers, localId)) {
+    throw new DataDirError(
+      "cannot keep the whole WAL, because an entry that is not known to be committed removes this member: " +
+        "recover from another member, or omit --force-new-cluster-keep-wal. Nothing was changed.",
+    );
+  }
+  const changes = changesForSingleMember(keptMembers, localId);
+  const tail = { "first-index": committed + 1, "last-index": log.lastIndex, entries: log.lastIndex - committed };
+  if (kept > committed) logger.info("keeping WAL entries beyond the stored commit index", tail);
+  if (kept < log.lastIndex) logger.warn("discarding uncommitted WAL entries", { ...tail, hint: discardHint });
+  log.truncateAfter(kept);
+  const entries = changes.length === 0 ? null : confChangeEntries({ term, firstIndex: kept + 1 }, changes);
   if (entries !== null) log.entriesRecord(entries);
   log.hardStateRecord({ term, vote, commit: log.lastIndex });
   return entries;
@@ -58,8 +86,9 @@ function confStateAt(
   return confState;
 }
 
-function changesForSingleMember({ voters, learners }: ConfState, localId: bigint): readonly Uint8Array[] {
-  if (!voters.includes(localId) && !learners.includes(localId)) {
+function changesForSingleMember(members: ConfState, localId: bigint): readonly Uint8Array[] {
+  const { voters, learners } = members;
+  if (!isMember(members, localId)) {
     throw new DataDirError(
       "this member was removed from its cluster, and its ID cannot be reused: restore a snapshot of its database " +
         "into a new data directory instead (docs/backup.md). Nothing was changed.",

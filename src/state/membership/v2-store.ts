@@ -2,6 +2,7 @@
  * Serializes the membership in the JSON format of etcd's legacy v2store, for the data field of a Raft snapshot. etcd
  * 3.7 reads everything from the accompanying database, but older versions read this field and panic if it is not a
  * valid store. The watcher history that etcd includes is omitted, so the reader starts with an empty one.
+ * Also finds user data in a store that etcd wrote.
  */
 import { memberIdText, type Member } from "./member.js";
 import { formatAttributes, formatRaftAttributes } from "./member-json.js";
@@ -55,4 +56,21 @@ export function formatV2Store({ members, removed, clusterVersion }: V2StoreConte
   if (clusterVersion !== null) cluster.push(valueNode("/0/version", clusterVersion));
   const Root = dirNode("/", [dirNode("/0", cluster), dirNode("/1", [])]);
   return new TextEncoder().encode(JSON.stringify({ Root, CurrentIndex: index, CurrentVersion: formatVersion }));
+}
+
+/** Paths that exist without user data: the membership, and the roots of the keys and of the v2 auth store. */
+const builtInPath = /^\/(0(\/.*)?|1|2(\/(users|roles|enabled))?)?\/?$/;
+
+export const isV2DataPath = (path: string): boolean => !builtInPath.test(path);
+
+/** Returns the path of one key, user or role in a serialized v2store, or null if it has none. Throws SyntaxError. */
+export function findV2Data(bytes: Uint8Array): string | null {
+  const { Root } = JSON.parse(new TextDecoder().decode(bytes)) as { readonly Root?: Node };
+  const pending = [Root];
+  for (let node = pending.pop(); node !== undefined; node = pending.pop()) {
+    const children = Object.values(node.Children ?? {});
+    if (children.length === 0 && isV2DataPath(node.Path)) return node.Path;
+    for (const child of children) pending.push(child);
+  }
+  return null;
 }

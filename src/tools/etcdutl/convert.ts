@@ -3,7 +3,7 @@
  * and unrelated to etcd's `migrate`, which changes the storage version.
  */
 import { join } from "node:path";
-import { command, CommandError, ExitCode, log, stringFlag } from "../cli/index.js";
+import { boolFlag, command, CommandError, ExitCode, log, stringFlag } from "../cli/index.js";
 import {
   convertInPlace,
   convertInto,
@@ -28,6 +28,7 @@ export const convertCommand = command({
       "Write a new data directory here and leave the original unchanged (default: convert in place)",
     ),
     "output-wal-dir": stringFlag("WAL directory to create (use --output-dir if none given)"),
+    "discard-v2-data": boolFlag("Convert a member of etcd even if it has data in the v2 store, which is left out"),
     to: stringFlag("Format to convert to: etcd-ts or etcd", "etcd-ts", { choices: ["etcd-ts", "etcd"] }),
   },
   required: ["data-dir"],
@@ -43,7 +44,12 @@ export const convertCommand = command({
     const logFields = { "data-dir": from.dataDir, "output-dir": to.dataDir || from.dataDir, to: format };
     log("info", "converting a member's data", logFields);
     const progress = new Progress("converting the database");
-    const conversion: Conversion = { from, format, onProgress: progress.update };
+    const conversion: Conversion = {
+      from,
+      format,
+      onProgress: progress.update,
+      discardV2Data: flags["discard-v2-data"],
+    };
     const startMs = performance.now();
     try {
       const done = await (to.dataDir === ""
@@ -81,6 +87,7 @@ async function runIntoDirectory(to: DataDirs, conversion: Conversion, timeoutMs:
 
 function logConversion(done: Converted, logFields: Readonly<Record<string, string>>): void {
   if (done.torn !== null) log("warn", "ignored an unacknowledged torn write at the end of the WAL", { ...done.torn });
+  if (done.discardedV2Data !== undefined) log("warn", "discarded the v2 store", { found: done.discardedV2Data });
   if (done.endsTenants)
     log("warn", "tenant settings, such as quotas, are no longer in force: etcd does not enforce them", logFields);
   log("info", "converted a member's data", {

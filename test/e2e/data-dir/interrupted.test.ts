@@ -39,7 +39,7 @@ interface Scenario {
 /** Does in this process what the server does to its directory at startup. */
 async function prepareAsServer({ dataDir, walDir }: Site, forceNewCluster = false): Promise<void> {
   const cluster = { name: "default", initialCluster: `default=${peerUrl}`, initialClusterToken: "etcd-cluster" };
-  const config = { ...cluster, dataDir, walDir, forceNewCluster, adoptEtcdDataDir: true };
+  const config = { ...cluster, dataDir, walDir, forceNewCluster, adoptEtcdDataDir: true, discardV2Data: false };
   (await prepareDataDir(config, silentLogger)).held.release();
 }
 

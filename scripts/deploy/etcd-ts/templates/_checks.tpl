@@ -41,7 +41,7 @@
 {{- end -}}
 
 {{- /* A configuration file would replace all flags, and a WAL directory would separate the WAL from the volume. */ -}}
-{{- $managed := "name|data-dir|wal-dir|config-file|force-new-cluster|initial-cluster|initial-cluster-state|initial-advertise-peer-urls|rejoin-after-loss|wait-for-peers" -}}
+{{- $managed := "name|data-dir|wal-dir|config-file|force-new-cluster|force-new-cluster-keep-wal|initial-cluster|initial-cluster-state|initial-advertise-peer-urls|rejoin-after-loss|wait-for-peers" -}}
 {{- range $values.extraArgs -}}
 {{- if regexMatch (printf "^--?(%s)(=|$)" $managed) . -}}
 {{- fail (printf "extraArgs must not contain %s, because the chart manages the membership and the storage" .) -}}

@@ -20,6 +20,7 @@
 {{- end }}
 {{- if and .Values.recovery.enabled (not .Values.recovery.restoreFrom) }}
 - --force-new-cluster
+- --force-new-cluster-keep-wal
 {{- end }}
 {{- if .Values.tls.client.enabled }}
 - --cert-file=/etc/etcd/client/tls.crt
