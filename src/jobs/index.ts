@@ -15,7 +15,7 @@
  *
  *   const jobs = new JobPool({ logger, fatal });
  *   const snapshots = new SnapshotClient({ dbPath, flush, logger, jobs });
- *   if (!snapshots.start(callId)) reject(callId);               // the job runs while any snapshot is in progress
+ *   if (!snapshots.start(callId, call)) reject(callId);         // the job runs while any snapshot is in progress
  *   await jobs.checkSnapshot(file, { index, term });
  *   await snapshots.stop();
  *   await jobs.close();

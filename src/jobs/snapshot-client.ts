@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import type { Logger } from "../platform/base/index.js";
+import type { SnapshotFreshness } from "../proto/index.js";
 import type { SnapshotState } from "../storage/snap/index.js";
 import type { JobPool } from "./job-pool.js";
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
@@ -23,6 +24,14 @@ interface SnapshotClientOptions {
   readonly flush: () => Promise<void>;
   readonly logger: Logger;
   readonly jobs: Pick<JobPool, "snapshots">;
+}
+
+/** The steps of a client's snapshot that its caller provides. */
+interface SnapshotCall {
+  /** Brings the database file up to date. `flush` commits everything that has been applied. Must settle in bounded time. */
+  prepare(flush: () => Promise<void>): Promise<SnapshotFreshness>;
+  /** Ends the call with the error of `prepare`. */
+  fail(callId: number, error: unknown): void;
 }
 
 /** A pending `openFile` request. `outgoing` is set once the job has opened the file. */
@@ -86,15 +95,17 @@ export class SnapshotClient {
    * Starts streaming a snapshot as the response to a call. Returns false if too many are in flight or the member is
    * stopping.
    */
-  start(callId: number): boolean {
+  start(callId: number, call: SnapshotCall): boolean {
     if (this.#transfers.size >= transfersMax || this.#stopping) return false;
     const transfer = this.#nextTransfer++;
     this.#transfers.add(transfer);
     this.#transferOfCall.set(callId, transfer);
-    this.#options.flush().then(
-      () => this.#send(transfer, callId),
-      // The backend has failed, so the process is about to exit.
-      () => this.#ended(transfer),
+    call.prepare(this.#options.flush).then(
+      (freshness) => this.#send(transfer, callId, freshness),
+      (error: unknown) => {
+        if (this.#isWanted(transfer, callId)) call.fail(callId, error);
+        this.#ended(transfer);
+      },
     );
     return true;
   }
@@ -120,11 +131,15 @@ export class SnapshotClient {
     await this.#portClosed;
   }
 
-  #send(transfer: number, callId: number): void {
-    // The call may have been canceled during the flush, and its ID reused for another call.
-    if (this.#stopping || this.#transferOfCall.get(callId) !== transfer) return this.#ended(transfer);
+  /** Returns false if the call was canceled while it waited. Its ID may then belong to another call. */
+  #isWanted(transfer: number, callId: number): boolean {
+    return !this.#stopping && this.#transferOfCall.get(callId) === transfer;
+  }
+
+  #send(transfer: number, callId: number, freshness: SnapshotFreshness): void {
+    if (!this.#isWanted(transfer, callId)) return this.#ended(transfer);
     this.#startedMs.set(transfer, performance.now());
-    this.#submit({ type: "start", transfer, callId });
+    this.#submit({ type: "start", transfer, callId, freshness });
   }
 
   #submit(message: Extract<ToSnapshots, { type: "start" | "file" }>): void {

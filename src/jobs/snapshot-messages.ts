@@ -1,4 +1,5 @@
 /** Messages between the main thread and the snapshot job, sent over the job's port by structured clone. */
+import type { SnapshotFreshness } from "../proto/index.js";
 import type { SnapshotState } from "../storage/snap/index.js";
 
 /**
@@ -6,7 +7,12 @@ import type { SnapshotState } from "../storage/snap/index.js";
  * call ID as soon as the call has ended.
  */
 export type ToSnapshots =
-  | { readonly type: "start"; readonly transfer: number; readonly callId: number }
+  | {
+      readonly type: "start";
+      readonly transfer: number;
+      readonly callId: number;
+      readonly freshness?: SnapshotFreshness;
+    }
   /** Requests a file for the main thread to forward to a peer or a backup, in bbolt or LMDB format. */
   | { readonly type: "file"; readonly transfer: number; readonly isLmdb: boolean }
   /** The client has consumed nearly all data sent so far, or the file's consumer has processed one chunk. */

@@ -9,6 +9,7 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ReplyBatchWriter } from "../platform/native/index.js";
+import type { SnapshotFreshness } from "../proto/index.js";
 import type { BoltLayout } from "../storage/bolt/index.js";
 import type { PinnedFile, PinnedRead, PinnedReader } from "../storage/backend/index.js";
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
@@ -67,6 +68,7 @@ class Transfer {
   readonly callId: number | null;
   /** Whether to send the LMDB file itself instead of converting it to bbolt. */
   readonly isLmdb: boolean;
+  readonly freshness: SnapshotFreshness | undefined;
   readonly startMs = performance.now();
   readonly replies = new ReplyBatchWriter();
   canceled = false;
@@ -75,10 +77,15 @@ class Transfer {
   readonly #creditsMax: number;
   wake: () => void = () => {};
 
-  constructor(id: number, callId: number | null, isLmdb = false) {
+  constructor(
+    id: number,
+    callId: number | null,
+    { isLmdb = false, freshness }: { isLmdb?: boolean; freshness?: SnapshotFreshness },
+  ) {
     this.id = id;
     this.callId = callId;
     this.isLmdb = isLmdb;
+    this.freshness = freshness;
     this.#creditsMax = callId === null ? chunksAheadMax : 1;
     this.credits = this.#creditsMax;
   }
@@ -108,8 +115,8 @@ export class SnapshotsJob {
       await this.#stop();
       return true;
     }
-    if (message.type === "start") this.#start(new Transfer(message.transfer, message.callId));
-    else if (message.type === "file") this.#start(new Transfer(message.transfer, null, message.isLmdb));
+    if (message.type === "start") this.#start(new Transfer(message.transfer, message.callId, message));
+    else if (message.type === "file") this.#start(new Transfer(message.transfer, null, message));
     else this.#notifyTransfer(message);
     return false;
   }
@@ -182,7 +189,7 @@ export class SnapshotsJob {
   }
 
   async #send(transfer: Transfer, callId: number, read: PinnedRead): Promise<void> {
-    const writer = new SnapshotWriter(read, callId);
+    const writer = new SnapshotWriter(read, callId, transfer.freshness);
     const layout = await this.#size(transfer, writer.size());
     const sizeFields = { "total-bytes": layout.fileBytes, size: humanSize(layout.fileBytes) };
     const version = { "storage-version": writer.version };

@@ -35,6 +35,13 @@ export { isMembershipUpdate, readLegacyRequest, type LegacyRequest } from "./leg
 export { RaftRequestFields, RequestField, RequestHeaderTag } from "./raft-request.js";
 export { ConfChangeType, emptyConfState, type ConfState, type HardState, type SnapshotMark } from "./raft-state.js";
 export { isMalformed, loggedRequest, requestText, setFields, txnKinds, txnOpBytes } from "./request-text.js";
+export {
+  readSnapshotFreshness,
+  SnapshotFreshness,
+  snapshotFreshnessRequest,
+  snapshotFreshnessTag,
+  staleSnapshotText,
+} from "./snapshot-freshness.js";
 export { CursorStack, mergeVariants, nextField, OpKind, OpReader, TxnTag } from "./txn-walk.js";
 export { validate, validatedDepth } from "./validate.js";
 export {

@@ -18,6 +18,9 @@ export const legacyMetrics: readonly string[] = [
   "etcd_wal_fsync_duration_seconds",
 ];
 
+/** Metrics of etcd-ts extensions that are exported with the default options. */
+export const extensionMetrics: readonly string[] = ["etcd_server_stale_snapshots_total"];
+
 const slow = "increases only when the machine is briefly slow";
 
 /** Series that may be nonzero on etcd in this test and zero on etcd-ts, with the reason. */

@@ -18,7 +18,7 @@ import {
   type Decoded,
   type JsonObject,
 } from "../support/index.js";
-import { absent, equalPrefixes, legacyMetrics, mayStayZero } from "./metrics-expected.js";
+import { absent, equalPrefixes, extensionMetrics, legacyMetrics, mayStayZero } from "./metrics-expected.js";
 import { startPair, type PairMember } from "./pair.js";
 
 interface Family {
@@ -193,7 +193,7 @@ const compareFamilies = (etcd: Exposition, other: Exposition): string[] => {
     const theirs = etcd.families.get(name);
     if (theirs !== undefined && theirs.help !== family.help)
       problems.push(`${name}: help "${family.help}", etcd "${theirs.help}"`);
-    if (!isEtcds(name) || legacyMetrics.includes(name)) continue;
+    if (!isEtcds(name) || legacyMetrics.includes(name) || extensionMetrics.includes(name)) continue;
     if (theirs === undefined) problems.push(`${name}: etcd has none`);
     else if (theirs.kind !== family.kind) problems.push(`${name}: ${family.kind}, etcd ${theirs.kind}`);
     else if (theirs.labels.size > 0 && family.labels.size > 0) {

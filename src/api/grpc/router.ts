@@ -68,6 +68,7 @@ import { KvHandlers } from "./kv-handlers.js";
 import { LeaderStreams } from "./leader-streams.js";
 import { highOf, LeaseService, lowOf, renewedLease } from "./lease-service.js";
 import { type HandedOverPath, servedMethods, type ServedPath } from "./methods.js";
+import { SnapshotCatchUp } from "./snapshot-catch-up.js";
 
 /** A service that receives the later events of the calls it has started. */
 interface CallOwner {
@@ -108,6 +109,7 @@ export class Router {
   readonly #leases: LeaseService;
   readonly #cluster: ClusterService;
   readonly #auth: AuthService;
+  readonly #logger: Logger;
   readonly #leaderStreams: LeaderStreams;
   /** Indexed by method number. */
   readonly #handlers: readonly Handler[];
@@ -126,6 +128,7 @@ export class Router {
     this.#leases = new LeaseService(server);
     this.#auth = new AuthService(server, options.logger);
     this.#cluster = new ClusterService(server);
+    this.#logger = options.logger;
     this.#leaderStreams = new LeaderStreams({
       electionTimeoutMs: server.config.electionTimeout,
       hasLeader: () => server.core.leader !== 0n,
@@ -369,7 +372,9 @@ export class Router {
   #snapshot(): void {
     if (!this.#call.requireWellFormed(SnapshotRequestDescriptor)) return;
     this.#authorizer.ifAdministrator(() => {
-      if (!this.#server.snapshots.start(this.#call.record.callId)) this.#call.fail(new ErrTooManyRequests());
+      const [callId, bytes, start, end] = this.#call.idAndRequest();
+      const catchUp = new SnapshotCatchUp(this.#server, bytes.subarray(start, end), this.#logger);
+      if (!this.#server.snapshots.start(callId, catchUp)) this.#call.fail(new ErrTooManyRequests());
     });
   }
 

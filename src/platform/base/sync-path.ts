@@ -2,7 +2,7 @@
 import { closeSync, fsyncSync, openSync } from "node:fs";
 
 /** Calls fsync on a file or directory. Throws the system error on failure. */
-export function syncPath(path: string): void {
+export function syncPath(path: string | Buffer): void {
   const fd = openSync(path, "r");
   try {
     fsyncSync(fd);

@@ -450,6 +450,10 @@ export const definitions = {
     kind: "gauge",
     help: "1 if the server is applying the incoming snapshot. 0 if none.",
   },
+  etcd_server_stale_snapshots_total: {
+    kind: "counter",
+    help: "The total number of snapshots for clients that may be stale, because this member could not reach a quorum.",
+  },
   etcd_server_version: {
     kind: "gauge",
     help: "Which version is running. 1 for 'server_version' label with current version.",

@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { PageOutput, sizeBuckets, writeBuckets, type BoltLayout, type BucketSource } from "../bolt/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
-import { writeVarint } from "../../proto/index.js";
+import { SnapshotFreshness, snapshotFreshnessTag, writeVarint } from "../../proto/index.js";
 import { Bucket, metaKey, type PinnedRead } from "../backend/index.js";
 import { bucketSources } from "./snapshot-file-writer.js";
 
@@ -27,12 +27,14 @@ const fieldBytesMax = 32;
 export class SnapshotWriter {
   readonly #sources: readonly BucketSource[];
   readonly #callId: number;
+  readonly #freshness: SnapshotFreshness;
   readonly #version: Uint8Array;
   readonly #output = new PageOutput();
   readonly #hash = createHash("sha256");
   #remaining = 0;
 
-  constructor(read: PinnedRead, callId: number) {
+  constructor(read: PinnedRead, callId: number, freshness: SnapshotFreshness = SnapshotFreshness.Unknown) {
+    this.#freshness = freshness;
     this.#callId = callId;
     this.#sources = bucketSources(read);
     this.#version = read.get(Bucket.Meta, metaKey.storageVersion) ?? new Uint8Array(0);
@@ -61,7 +63,7 @@ export class SnapshotWriter {
     }
     yield* this.#windows(replies);
     this.#blobs(this.#output.length, replies, false);
-    this.#message(this.#hash.digest(), replies, false);
+    this.#message(this.#hash.digest(), replies, false, this.#freshness);
     replies.status(this.#callId, 0, "");
   }
 
@@ -89,7 +91,12 @@ export class SnapshotWriter {
     }
   }
 
-  #message(blob: Uint8Array, replies: ReplyBatchWriter, notifyWhenSent: boolean): void {
+  #message(
+    blob: Uint8Array,
+    replies: ReplyBatchWriter,
+    notifyWhenSent: boolean,
+    freshness: SnapshotFreshness = SnapshotFreshness.Unknown,
+  ): void {
     const version = this.#version;
     let at = replies.begin(this.#callId, ReplyKind.Message, blob.length + version.length + fieldBytesMax);
     const { bytes } = replies;
@@ -99,6 +106,10 @@ export class SnapshotWriter {
     }
     at = writeBytes(blobTag, blob, bytes, at);
     if (version.length > 0) at = writeBytes(versionTag, version, bytes, at);
+    if (freshness !== SnapshotFreshness.Unknown) {
+      at = writeVarint(snapshotFreshnessTag, bytes, at);
+      bytes[at++] = freshness;
+    }
     replies.finish(at, notifyWhenSent);
   }
 }

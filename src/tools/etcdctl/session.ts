@@ -157,7 +157,7 @@ function variableLine(name: string, flags: Readonly<Record<string, unknown>>): s
 }
 
 /** Logs a failed attempt. Otherwise its cause would be lost when a retry or the deadline replaces the error. */
-function logFailure({ method, endpoint, attempt, error }: Failure): void {
+export function logFailure({ method, endpoint, attempt, error }: Failure): void {
   const fields = { logger: "etcd-client", peer: endpoint, method, attempt, error: rpcText(error) };
   log("warn", "retrying of unary invoker failed", fields);
 }

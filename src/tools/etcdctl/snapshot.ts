@@ -1,14 +1,31 @@
 /** etcdctl snapshot save, and the deprecated status and restore subcommands, which run etcdutl. */
 import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
-import { join } from "node:path";
-import { bytesText, durationText, openErrorText, packageRoot } from "../../platform/base/index.js";
+import { dirname, join } from "node:path";
+import { bytesText, durationText, openErrorText, packageRoot, syncPath } from "../../platform/base/index.js";
 import { clientText, SnapshotDigest, snapshotDigestBytes, type EtcdClient } from "../../client/index.js";
-import { bytesOf, command, CommandError, ExitCode, log, print, printError, standardFiles } from "../cli/index.js";
+import {
+  boolFlag,
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  log,
+  print,
+  printError,
+  standardFiles,
+} from "../cli/index.js";
 import type { Command, FlagSet } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
-import { decodeSnapshotResponse } from "../../proto/index.js";
+import {
+  decodeSnapshotResponse,
+  encodeRangeRequest,
+  readSnapshotFreshness,
+  SnapshotFreshness,
+  snapshotFreshnessRequest,
+  staleSnapshotText,
+} from "../../proto/index.js";
 import { globalFlags } from "./global-flags.js";
-import { Session } from "./session.js";
+import { logFailure, Session } from "./session.js";
 
 const example = `  # Save snapshot to a given file
   etcdctl snapshot save /backup/etcd-snapshot.db
@@ -32,12 +49,35 @@ interface SavedSnapshot {
   readonly bytes: number;
   /** Storage version. Empty for servers before 3.6, which do not report it. */
   readonly version: string;
+  readonly mayBeStale: boolean;
+}
+
+const staleFlag = { "fail-if-stale": boolFlag("Fail instead of warning if the snapshot may lack acknowledged writes") };
+
+const rangeMethod = "/etcdserverpb.KV/Range";
+const catchUpMsMax = 3000;
+
+/**
+ * Returns whether a linearizable read succeeded, after which the member has every acknowledged write. etcd does not catch
+ * up before a snapshot by itself. Most of the time until `deadline` is left for the snapshot.
+ */
+async function catchUp(client: EtcdClient, deadline: number): Promise<boolean> {
+  const now = performance.now();
+  const options = { deadline: now + Math.min(catchUpMsMax, (deadline - now) / 5), isRepeatable: true };
+  try {
+    await client.call(rangeMethod, encodeRangeRequest({ key: Uint8Array.of(0), countOnly: true }), options);
+    return true;
+  } catch (error) {
+    if (!(error instanceof EtcdError)) throw error;
+    return false;
+  }
 }
 
 /** Streams the member's snapshot into an open file and verifies its trailing SHA-256 digest. */
 async function receive(client: EtcdClient, file: number, deadline: number): Promise<SavedSnapshot> {
+  let mayBeStale = !(await catchUp(client, deadline));
   const stream = await client.open("/etcdserverpb.Maintenance/Snapshot", { deadline });
-  stream.send(new Uint8Array());
+  stream.send(snapshotFreshnessRequest);
   stream.end();
   log("info", "opened snapshot stream; downloading", { logger: "client" });
   log("info", "fetching snapshot", { endpoint: stream.endpoint });
@@ -46,6 +86,8 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   let version = "";
   for await (const message of stream.messages()) {
     const chunk = decodeSnapshotResponse(message);
+    const freshness = readSnapshotFreshness(message);
+    if (freshness !== SnapshotFreshness.Unknown) mayBeStale = freshness === SnapshotFreshness.MaybeStale;
     version ||= chunk.version;
     bytes += chunk.blob.length;
     for (let at = 0; at < chunk.blob.length;) at += writeSync(file, chunk.blob, at);
@@ -54,18 +96,22 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   log("info", "completed snapshot read; closing", { logger: "client" });
   if (bytes % 512 !== snapshotDigestBytes) throw new Error(`sha256 checksum not found [bytes: ${bytes}]`);
   if (!digest.matches()) throw new Error("the snapshot's sha256 checksum does not match the received data");
-  return { bytes, version };
+  return { bytes, version, mayBeStale };
 }
 
 /**
  * Saves a snapshot. The file has a temporary name until it is complete and synced, so that a partial file is never
  * mistaken for a backup.
  */
-async function save(session: Session, path: string): Promise<SavedSnapshot> {
+async function save(session: Session, path: string, failsIfStale: boolean): Promise<SavedSnapshot> {
   const { endpoints } = session;
   if (endpoints.length !== 1)
     throw new Error(`snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`);
-  const client = await session.connect();
+  const client = await session.connect(endpoints, session.security, {
+    onFailure: (failure) => {
+      if (failure.method !== rangeMethod) logFailure(failure);
+    },
+  });
   const partPath = `${path}.part`;
   const part = bytesOf(partPath);
   const file = openForWriting(partPath);
@@ -74,16 +120,28 @@ async function save(session: Session, path: string): Promise<SavedSnapshot> {
     const startMs = performance.now();
     const deadline = session.isTimeoutGiven ? session.deadline : Infinity;
     const saved = await receive(client, file, deadline);
+    if (saved.mayBeStale && failsIfStale) throw new Error(`${staleSnapshotText}; it was not saved`);
     fsyncSync(file);
     const took = durationText(performance.now() - startMs);
     const fields = { endpoint: endpoints[0], size: bytesText(saved.bytes), took, "etcd-version": saved.version };
     log("info", "fetched snapshot", fields);
     renameSync(part, bytesOf(path));
+    syncDirectoryOf(path);
     log("info", "saved", { path });
     return saved;
   } finally {
     closeSync(file);
     rmSync(part, { force: true });
+  }
+}
+
+/** Makes the file's name durable, unless the directory is write-only or its file system cannot sync directories. */
+function syncDirectoryOf(path: string): void {
+  try {
+    syncPath(bytesOf(dirname(path)));
+  } catch (error) {
+    const { code = "" } = error as NodeJS.ErrnoException;
+    if (!["EACCES", "EPERM", "EINVAL", "ENOTSUP"].includes(code)) throw error;
   }
 }
 
@@ -99,13 +157,15 @@ const saveCommand = command({
   use: "save <filename>",
   short: "Stores an etcd node backend snapshot to a given file",
   example,
+  extensionFlags: staleFlag,
   run: async (invocation) => {
     const [path] = invocation.args;
     if (path === undefined || invocation.args.length !== 1)
       throw new CommandError(ExitCode.BadArgs, "snapshot save expects one argument <filename>");
     const session = await Session.of(invocation);
     try {
-      const { version } = await save(session, path);
+      const { version, mayBeStale } = await save(session, path, invocation.flagSet.values(staleFlag)["fail-if-stale"]);
+      if (mayBeStale) printError(`Warning: ${staleSnapshotText}\n`);
       print(`Snapshot saved at ${path}\n${version === "" ? "" : `Server version ${version}\n`}`);
     } catch (error) {
       const text =

@@ -102,26 +102,34 @@ export class MaintenanceCalls implements Maintenance {
     await this.#rpc.call(downgrade, { action: downgradeActions[action], version }, "write", options);
   }
 
-  async *snapshot(options?: Abortable): AsyncGenerator<Uint8Array> {
+  async *snapshot(options?: Abortable & { readonly failIfStale?: boolean | undefined }): AsyncGenerator<Uint8Array> {
     const signal = signalOf(options);
     const digest = new SnapshotDigest((await import("node:crypto")).createHash);
-    for await (const message of this.#stream("/etcdserverpb.Maintenance/Snapshot", signal)) {
+    for await (const message of this.#stream(
+      "/etcdserverpb.Maintenance/Snapshot",
+      proto.snapshotFreshnessRequest,
+      signal,
+    )) {
       const { blob } = proto.decodeSnapshotResponse(message);
+      if (proto.readSnapshotFreshness(message) === proto.SnapshotFreshness.MaybeStale) {
+        if (options?.failIfStale === true) throw new EtcdError("Unavailable", proto.staleSnapshotText);
+        process.emitWarning(proto.staleSnapshotText);
+      }
       digest.update(blob);
       yield blob;
     }
     if (!digest.matches()) throw new EtcdError("DataLoss", "the snapshot does not match its SHA-256 digest");
   }
 
-  /** Yields the responses of a server-streaming method whose request is empty. */
-  async *#stream(path: string, signal: AbortSignal | undefined): AsyncGenerator<Uint8Array> {
+  /** Yields the responses of a server-streaming method. */
+  async *#stream(path: string, request: Uint8Array, signal: AbortSignal | undefined): AsyncGenerator<Uint8Array> {
     const { channel } = this.#rpc;
     let detach: (() => void) | undefined;
     try {
       await channel.connect({ deadline: this.#rpc.deadline({}), signal });
       const stream = await channel.open(path, { signal });
       detach = onAbort(signal, () => stream.cancel());
-      stream.send(new Uint8Array());
+      stream.send(request);
       stream.end();
       yield* stream.messages();
     } catch (error) {

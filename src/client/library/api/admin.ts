@@ -55,8 +55,11 @@ export interface Maintenance {
   disarm(alarm: Alarm, options?: CallOptions): Promise<void>;
   /** `endpoint` must be the leader's. */
   moveLeader(endpoint: string, to: bigint, options?: CallOptions): Promise<void>;
-  /** Yields the contents of a snapshot file. Rejects at the end if they do not match their checksum. */
-  snapshot(options?: Abortable): AsyncIterable<Uint8Array>;
+  /**
+   * Yields the contents of a snapshot file. Rejects at the end if they do not match their checksum. If an etcd-ts member
+   * reports that the snapshot may be stale, emits a process warning or, with `failIfStale`, rejects at the end.
+   */
+  snapshot(options?: Abortable & { readonly failIfStale?: boolean | undefined }): AsyncIterable<Uint8Array>;
   /** `version` is ignored by "cancel". */
   downgrade(action: "validate" | "enable" | "cancel", version: string, options?: CallOptions): Promise<void>;
 }

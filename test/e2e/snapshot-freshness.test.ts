@@ -1,0 +1,82 @@
+/** Tests snapshots of members that lag behind, are stalled or have no quorum. */
+import assert from "node:assert/strict";
+import { existsSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
+import type { TestContext } from "node:test";
+import { connect } from "../../src/client/library/index.js";
+import { base64, Cluster, etcdTest, FreezableDisk, temporaryDir, test, type ClusterMember } from "../support/index.js";
+import { etcdctl, etcdutl, ours, putKeys, succeed } from "./data-dir/harness.js";
+import { runProgram, type ProgramResult } from "./pair.js";
+
+const fileOf = ({ dataDir }: ClusterMember): string => `${dataDir}.db`;
+
+const save = (program: string, from: ClusterMember, ...flags: readonly string[]): Promise<ProgramResult> =>
+  runProgram(program, [`--endpoints=127.0.0.1:${from.clientPort}`, "snapshot", "save", fileOf(from), ...flags]);
+
+async function savedRevision(from: ClusterMember): Promise<number> {
+  const { stdout } = await succeed(etcdutl, "snapshot", "status", fileOf(from), "-w", "json");
+  return (JSON.parse(stdout) as { revision: number }).revision;
+}
+
+/** Returns the remaining member of two, which is at revision 4. */
+async function withoutQuorum(t: TestContext, server: readonly string[]): Promise<ClusterMember> {
+  const cluster = await Cluster.start([server, server]);
+  t.after(() => cluster.stop());
+  const [survivor, other] = cluster.members as [ClusterMember, ClusterMember];
+  await putKeys(survivor.member!, "key", 3);
+  assert.equal((await save(etcdctl, other, "--fail-if-stale")).code, 0);
+  other.member!.signal("SIGSTOP");
+  return survivor;
+}
+
+async function assertWarnsOrFails(survivor: ClusterMember): Promise<void> {
+  assert.match((await save(etcdctl, survivor, "--fail-if-stale")).stderr, /Error: the snapshot may be stale/);
+  assert.equal(existsSync(fileOf(survivor)), false);
+  const { code, stderr } = await save(etcdctl, survivor);
+  assert.match(stderr, /Warning: the snapshot may be stale/);
+  assert.deepEqual([code, await savedRevision(survivor)], [0, 4]);
+}
+
+test("without a quorum, a snapshot is saved with a warning, or rejected on request", async (t) => {
+  const survivor = await withoutQuorum(t, ours);
+  const client = await connect({ endpoints: [`127.0.0.1:${survivor.clientPort}`] });
+  t.after(() => client.close());
+  await Promise.all([
+    assertWarnsOrFails(survivor),
+    assert.rejects(buffer(client.maintenance.snapshot({ failIfStale: true })), /may be stale/),
+  ]);
+});
+
+etcdTest("etcdctl also detects an etcd member without a quorum", async (t, { etcd }) => {
+  await assertWarnsOrFails(await withoutQuorum(t, [etcd]));
+});
+
+etcdTest("etcd's etcdctl gets a snapshot without a quorum, and the member logs a warning", async (t, real) => {
+  const survivor = await withoutQuorum(t, ours);
+  assert.equal((await save(real.etcdctl, survivor)).code, 0);
+  assert.equal(await savedRevision(survivor), 4);
+  await survivor.member!.waitForLog("sending a database snapshot that may be stale");
+});
+
+test("a learner catches up before a snapshot, and fails the call while its WAL is stalled", async (t) => {
+  const cluster = await Cluster.start([ours]);
+  const directory = await temporaryDir();
+  const mount = join(directory.path, "disk");
+  mkdirSync(mount);
+  const disk = FreezableDisk.mount(mount, `${mount}.image`, 400);
+  t.after(async () => {
+    if (typeof disk !== "string") disk.unmount();
+    await cluster.stop();
+    await directory.remove();
+  });
+  if (typeof disk === "string") return t.skip(disk);
+  const learner = await cluster.addLearner([...ours, `--wal-dir=${join(mount, "wal")}`]);
+  disk.freeze();
+  await cluster.members[0]!.call("KV/Put", { key: base64("key") });
+  assert.match((await save(etcdctl, learner)).stderr, /Error: .*has not caught up with the cluster/);
+  assert.equal(existsSync(fileOf(learner)), false);
+  disk.thaw();
+  assert.doesNotMatch((await save(etcdctl, learner)).stderr, /warn|error/i);
+  assert.equal(await savedRevision(learner), 2);
+});
