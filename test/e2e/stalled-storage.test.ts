@@ -96,3 +96,15 @@ test("a single member serves reads while its WAL's disk is frozen", async (t) =>
   await put;
   assert.match(JSON.stringify(await callAt(port, "KV/Range", { key })), new RegExp(base64("after")));
 });
+
+test("a snapshot fails instead of hanging while the backend cannot commit", async (t) => {
+  const fixture = await mountDisk(t);
+  if (fixture === null) return;
+  const { disk, mount, directory, start } = fixture;
+  const { port } = await start(join(mount, "data"), [`--wal-dir=${join(directory.path, "wal")}`]);
+  disk.freeze();
+  await callAt(port, "KV/Put", { key: base64("key") });
+  await assert.rejects(callAt(port, "Maintenance/Snapshot", {}), /cannot commit its database/);
+  disk.thaw();
+  await callAt(port, "Maintenance/Snapshot", {});
+});
