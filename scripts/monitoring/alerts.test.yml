@@ -61,6 +61,20 @@ tests:
           - exp_labels: { severity: warning, job: etcd-a }
             exp_annotations:
               summary: "The backup location of etcd-a holds another history; the cluster may have lost its data"
+  # The diverged member is not scraped, but its peer reports it.
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_divergence_detected{job="etcd-a",instance="1"}', values: "0x30" }
+      - { series: 'etcd_divergence_peers{job="etcd-a",instance="1"}', values: "0x9 1x20" }
+    alert_rule_test:
+      - { alertname: EtcdMembersDiverged, eval_time: 9m }
+      - alertname: EtcdMembersDiverged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd-a }
+            exp_annotations:
+              summary: "The members of etcd-a hold different data"
+              description: "Run etcdctl doctor. Delete nothing: the member that differs may hold the only good data."
   # The leader of etcd-a is etcd, which has no backup metrics. The leader of etcd-b backs up.
   - interval: 1m
     input_series:

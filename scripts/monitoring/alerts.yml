@@ -38,6 +38,13 @@ groups:
           summary: "{{ $labels.job }} has an active {{ $labels.alarm_type }} alarm"
           description: "NOSPACE: writes are rejected. CORRUPT: the members' data is inconsistent."
 
+      - alert: EtcdMembersDiverged
+        expr: max by (job) (etcd_divergence_detected{job=~".*etcd.*"} + etcd_divergence_peers{job=~".*etcd.*"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The members of {{ $labels.job }} hold different data"
+          description: "Run etcdctl doctor. Delete nothing: the member that differs may hold the only good data."
+
       - alert: EtcdDatabaseNearlyFull
         expr: >
           etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"}

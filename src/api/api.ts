@@ -242,14 +242,16 @@ class ClientApi implements Api {
 
   async serve(server: EtcdServer): Promise<void> {
     this.#server = server;
-    await server.core.ready;
+    const { core } = server;
+    // A diverged member accepts calls only to report its state.
+    await Promise.race([core.ready, core.diverged]);
     this.#isReady = true;
     this.#resolveReady();
     this.stateChanged();
-    this.#logger.info("ready to serve client requests");
+    if (!core.isDiverged) this.#logger.info("ready to serve client requests");
     // Clients connect as soon as the line above is logged, but the cluster version is set a moment later. Their calls
     // wait in the edge until then. Health probes do not, because a member that is partitioned now never learns it.
-    await server.core.capable;
+    await Promise.race([core.capable, core.diverged]);
     const tracer = this.#spans === null ? null : new CallTracer(this.#spans);
     if (tracer !== null) server.onCommitted((callIds) => tracer.committed(callIds));
     this.#dispatcher = new Dispatcher(server, this.#edge, {
@@ -289,6 +291,7 @@ class ClientApi implements Api {
   }
 
   stateChanged(): void {
+    this.#dispatcher?.stateChanged();
     if (this.#server !== null && this.#isReady) this.#http?.setState(stateOf(this.#server), this.#dispatcher !== null);
   }
 
@@ -424,6 +427,7 @@ function stateOf(server: EtcdServer): ServerState {
     isLearner: server.core.cluster.view.local?.isLearner === true,
     isAuthOn: server.core.requests.callers.isAuthOn,
     alarms: server.core.alarms.map(({ alarm }) => alarm),
+    isDiverged: server.core.isDiverged,
     storageStall: server.commitMonitor.stall,
     clusterVersion,
     // The storage version always equals the cluster version.

@@ -32,6 +32,7 @@ import { HeaderWriter } from "./requests/response.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-store.js";
 import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
 import { Watches } from "./watch/index.js";
+import { StateSampler } from "./maintenance/state-sampler.js";
 import { SerialQueue } from "./maintenance/serial-queue.js";
 
 /** etcd's defaults, used when `ApplyInit` does not set a value. */
@@ -100,6 +101,7 @@ export class ApplyThread {
   readonly #store: MvccStore;
   readonly #defragmenter: Defragmenter;
   readonly #calls: Calls;
+  readonly #sampler: StateSampler;
   #failed = false;
 
   /**
@@ -165,7 +167,9 @@ export class ApplyThread {
     this.#compactor = compactor;
     const yieldNow = yieldFunction(dependencies);
     const slices = { send: reply, yield: yieldNow, fatal };
-    const applier = newApplier(init, dependencies, { ...shared, compactor }, leaseEvents);
+    const sampler = new StateSampler({ ...shared, ...slices, compactor, isBusy });
+    this.#sampler = sampler;
+    const applier = newApplier(init, dependencies, { ...shared, compactor, sampler }, leaseEvents);
     this.#checkpointer = newCheckpointer(init, dependencies, { ...opened, compactor, isBusy });
     const { counts } = applier;
     const watches = newWatches(init, dependencies, { ...shared, counts }, wake);
@@ -257,6 +261,9 @@ export class ApplyThread {
         this.#dependencies.post({ type: "sizes", sizes: { ...this.#backend.sizes(), ...compaction } });
         return false;
       }
+      case "samples":
+        this.#dependencies.post({ type: "samples", samples: this.#sampler.collect() });
+        return false;
       case "defragment":
         this.#defragmenter.enqueue(0, message.pace);
         return false;
@@ -294,6 +301,7 @@ export class ApplyThread {
       await this.#loop.drain();
       this.#loop.end();
       this.#compactor.stop();
+      this.#sampler.stop();
       await this.#checkpointer?.end();
       await this.#backend.close();
       this.#dependencies.post({ type: "stopped", flushedIndex: this.#backend.flushedIndex });
@@ -407,7 +415,7 @@ function yieldFunction({ schedule }: ApplyDependencies): () => Promise<void> {
 function newApplier(
   { warningApplyDurationMs, leaseCheckpointPersist }: ApplyInit,
   { reply, post, toMain }: ApplyDependencies,
-  parts: SharedParts & { readonly compactor: Compactor },
+  parts: SharedParts & { readonly compactor: Compactor; readonly sampler: StateSampler },
   leaseEvents: LeaseEvents,
 ): Applier {
   // Responses that leave in the middle of a batch must not overtake the lease events of its earlier entries.

@@ -47,6 +47,7 @@ export type {
   FromApply,
   ProfileResponse,
   RebuildRequest,
+  StateSample,
   InstallMark,
   ToApplyWorker,
 } from "./messages/control.js";

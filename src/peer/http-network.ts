@@ -100,10 +100,10 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   }
 
   attach(member: PeerHandler): void {
-    const { memberId, clusterId } = member;
+    const { memberId, clusterId, guard } = member;
     this.#member = member;
     const { requiresTenants } = this;
-    this.#local = { memberId, clusterId, peerUrls: this.#options.peerUrls, requiresTenants };
+    this.#local = { memberId, clusterId, peerUrls: this.#options.peerUrls, requiresTenants, guard };
     this.#server.attach(member);
   }
 

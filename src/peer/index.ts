@@ -16,7 +16,7 @@
 export { listenToPeers, PeerListenError } from "./listen.js";
 export type { MaintenanceReport, StorageSize } from "./maintenance-report.js";
 export { NoNetwork } from "./no-network.js";
-export type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
+export type { PeerGuard, PeerHandler, PeerNetwork, PeerReport, SnapshotBytes } from "./network.js";
 export type {
   ClusterMembers,
   LeaseStatus,

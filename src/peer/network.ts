@@ -62,10 +62,31 @@ export interface PeerNetwork {
   close(): Promise<void>;
 }
 
+/** What a member tells a peer about its history and state. A received one is unchecked, and empty for etcd. */
+export interface PeerReport {
+  readonly claim?: unknown;
+  readonly samples?: unknown;
+}
+
+/** Keeps members of different histories apart, and compares their state. The network only carries its data. */
+export interface PeerGuard {
+  /** Returns the description of this member's history, as a header value for Raft requests and their responses. */
+  claim(): string;
+  /** Returns the report to include in the response to a probe. */
+  report(): PeerReport;
+  /** Returns whether to accept a Raft request with this claim. */
+  admits(claim: string | undefined): boolean;
+  /** Called with what peer `id` has responded to a probe or to a stream request, before any message of that stream. */
+  reported(id: bigint, report: PeerReport): void;
+  /** Returns whether to drop the Raft messages to and from peer `id`. */
+  excludes(id: bigint): boolean;
+}
+
 /** The network's interface to the local member. */
 export interface PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
+  readonly guard?: PeerGuard | undefined;
   /** Handles Raft messages, other than MsgSnap, that arrived together. */
   receive(messages: readonly Message[]): void;
   /**

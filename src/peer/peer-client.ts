@@ -12,6 +12,7 @@ import {
 } from "node:http";
 import type { PeerSocket } from "../platform/native/index.js";
 import { memberIdText, serverVersionText } from "../state/membership/index.js";
+import type { PeerGuard } from "./network.js";
 import { isSecureUrl, peerAddressOf, requestAddress } from "./peer-address.js";
 import type { PeerDialer } from "./peer-dialer.js";
 
@@ -41,6 +42,16 @@ export interface LocalMember {
    * Whether peers must support tenant settings (etcd-ts's quotas and rate limits). See `PeerNetwork.requireTenants`.
    */
   requiresTenants: boolean;
+  readonly guard?: PeerGuard | undefined;
+}
+
+/** The header that carries `PeerGuard.claim`. */
+export const historyHeader = "x-etcd-ts-history";
+/** The header with which a probe asks for `PeerGuard.report`. Earlier releases could not read a response that long. */
+export const reportHeader = "x-etcd-ts-report";
+
+export function historyHeaders({ guard }: Pick<LocalMember, "guard">): Record<string, string> {
+  return guard === undefined ? {} : { [historyHeader]: guard.claim() };
 }
 
 /** Returns the headers that identify the local member in each request. */

@@ -12,3 +12,5 @@ export const removedSender = '{"message":"cannot process message from removed me
 export const wrongReceiver = '{"message":"cannot process message to mismatch member"}';
 export const compactedText = "mvcc: required revision has been compacted";
 export const futureRevisionText = "mvcc: required revision is a future revision";
+/** An etcd-ts extension. */
+export const historyMismatch = "the members have diverged";

@@ -19,7 +19,10 @@ import type { PeerHandler } from "./network.js";
 import type { PeerAddress } from "./peer-address.js";
 import {
   advertisesLmdb,
+  historyHeader,
+  historyHeaders,
   httpHead,
+  reportHeader,
   idOf,
   minClusterVersion,
   minClusterVersionOfTenants,
@@ -39,7 +42,13 @@ import {
 } from "./peer-routes.js";
 import { founderPath, type Founder } from "./peer-rpc.js";
 import type { PeerTls } from "./peer-tls.js";
-import { clusterMismatch, incompatibleVersion, removedSender, wrongReceiver } from "./peer-error-texts.js";
+import {
+  clusterMismatch,
+  historyMismatch,
+  incompatibleVersion,
+  removedSender,
+  wrongReceiver,
+} from "./peer-error-texts.js";
 import { SnapshotBody } from "./snapshot-body.js";
 import type { StreamKind } from "./stream-codec.js";
 import type { StreamRequest } from "./stream-writer.js";
@@ -154,7 +163,7 @@ export class PeerServer {
     try {
       const response =
         path === "/raft/probing"
-          ? { status: 200, body: `${JSON.stringify({ OK: true, Now: new Date().toISOString() })}\n` }
+          ? probeResponse(member, request)
           : path === "/raft" || path.startsWith("/raft/")
             ? await this.#raft(member, path, request, httpResponse)
             : path === "/members/snapshot" && advertisesTenants(request.headers)
@@ -181,6 +190,8 @@ export class PeerServer {
     if (request.method !== method) return methodNotAllowed(method);
     const mismatch = this.#mismatch(member, request);
     if (mismatch !== null) return errorResponse(412, mismatch);
+    if (isOfOtherHistory(member, request))
+      return { ...errorResponse(412, historyMismatch), headers: historyHeaders(member) };
     if (isStream) return this.#stream(member, path, request, httpResponse);
     this.#recordPeerUrls(request);
     return path === "/raft" ? this.#message(member, request) : this.#snapshot(member, request);
@@ -352,10 +363,22 @@ export class PeerServer {
   }
 }
 
-const streamHeaders = ({ clusterId }: PeerHandler) => ({
+function probeResponse({ guard }: PeerHandler, { headers }: IncomingMessage): PeerResponse {
+  const report = reportHeader in headers ? guard?.report() : undefined;
+  return { status: 200, body: `${JSON.stringify({ OK: true, Now: new Date().toISOString(), ...report })}\n` };
+}
+
+/** Returns whether the guard rejects a Raft request. A removed member is told of its removal instead. */
+function isOfOtherHistory(member: PeerHandler, { headers }: IncomingMessage): boolean {
+  if (member.guard === undefined || member.isRemoved(idOf(headers["x-server-from"]) ?? 0n)) return false;
+  return !member.guard.admits(headers[historyHeader]?.toString());
+}
+
+const streamHeaders = ({ clusterId, guard }: PeerHandler) => ({
   "X-Server-Version": serverVersionText,
   "X-Etcd-Cluster-Id": memberIdText(clusterId),
   ...extensionHeaders,
+  ...historyHeaders({ guard }),
   // Without this header, nginx would hold messages back until its buffer is full.
   "X-Accel-Buffering": "no",
 });

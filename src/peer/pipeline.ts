@@ -10,7 +10,7 @@ import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import { encodeMessage } from "./message-codec.js";
 import type { SnapshotBytes } from "./network.js";
-import { identityHeaders, wholeBody, type LocalMember, type PeerUrls } from "./peer-client.js";
+import { historyHeaders, identityHeaders, wholeBody, type LocalMember, type PeerUrls } from "./peer-client.js";
 import { PeerAgent } from "./peer-dialer.js";
 import { removedSender } from "./peer-error-texts.js";
 
@@ -108,7 +108,8 @@ export class Pipeline {
   }
 
   #startRequest(path: string, contentType: string, idleTimeoutMs: number, agent?: Agent): ClientRequest {
-    const headers = { ...identityHeaders(this.#options.local), "Content-Type": contentType };
+    const { local } = this.#options;
+    const headers = { ...identityHeaders(local), ...historyHeaders(local), "Content-Type": contentType };
     return this.#options.urls.request({ method: "POST", path, headers, idleTimeoutMs, ...(agent && { agent }) });
   }
 

@@ -4,6 +4,7 @@ import type { IncomingMessage } from "node:http";
 import type { Logger } from "../platform/base/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import type { Histogram } from "../platform/metrics/index.js";
+import type { PeerReport } from "./network.js";
 import { wholeBody, type PeerRequest, type PeerUrls } from "./peer-client.js";
 
 /** etcd's intervals: between probes, and between status reports while the peer is healthy or unhealthy. */
@@ -18,13 +19,19 @@ const jitterMsMax = 200;
 /** Weight of a new sample in the smoothed round-trip time. */
 const weight = 0.125;
 const driftMsMax = 1000;
-const responseBytesMax = 1 << 12;
+const responseBytesMax = 1 << 16;
+
+interface ProbeResponse extends PeerReport {
+  readonly OK: boolean;
+  readonly Now: string;
+}
 
 export class Prober {
   readonly #id: string;
   readonly #urls: PeerUrls;
   readonly #logger: Logger;
   readonly #via: Pick<PeerRequest, "agent" | "headers">;
+  readonly #onReport: ((report: PeerReport) => void) | undefined;
   readonly #times: Histogram;
   readonly #probes: NodeJS.Timeout;
   #reports: NodeJS.Timeout;
@@ -39,7 +46,9 @@ export class Prober {
     logger: Logger,
     times: Histogram,
     via: Pick<PeerRequest, "agent" | "headers"> = {},
+    onReport?: (report: PeerReport) => void,
   ) {
+    this.#onReport = onReport;
     this.#via = via;
     this.#id = memberIdText(id);
     this.#urls = urls;
@@ -58,12 +67,13 @@ export class Prober {
     const startMs = performance.now();
     const url = this.#urls.picked;
     try {
-      const { OK, Now } = await this.#sendProbe(url);
+      const { OK, Now, ...report } = await this.#sendProbe(url);
       if (!OK) throw new Error("unhealthy");
       const tookMs = performance.now() - startMs;
       this.#roundTripMs = this.#roundTripMs === 0 ? tookMs : (1 - weight) * this.#roundTripMs + weight * tookMs;
       this.#driftMs = Date.now() - Date.parse(Now) - this.#roundTripMs / 2;
       this.#error = null;
+      this.#onReport?.(report);
     } catch (error) {
       this.#error = (error as Error).message;
       this.#urls.unreachable(url);
@@ -71,7 +81,7 @@ export class Prober {
   }
 
   /** Sends one probe. A wrong URL may lead to any kind of server, so this rejects unless the response is JSON. */
-  async #sendProbe(url: string): Promise<{ OK: boolean; Now: string }> {
+  async #sendProbe(url: string): Promise<ProbeResponse> {
     const request = this.#urls.request({ ...this.#via, method: "GET", path: "/raft/probing", idleTimeoutMs: probeMs });
     request.end();
     const [response] = (await once(request, "response")) as [IncomingMessage];
@@ -80,7 +90,7 @@ export class Prober {
       response.destroy();
       throw new Error(`got unexpected HTTP status code ${statusCode} ${statusMessage} from ${url}/raft/probing`);
     }
-    return JSON.parse((await wholeBody(response, responseBytesMax)).toString()) as { OK: boolean; Now: string };
+    return JSON.parse((await wholeBody(response, responseBytesMax)).toString()) as ProbeResponse;
   }
 
   #report(): void {

@@ -10,8 +10,9 @@ import { messageName, MessageType, type Message } from "../raft/index.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
 import { CommitIndexCoalescer, withCommitCanWait } from "./commit-index-coalescer.js";
-import { advertisesTenants, identityHeaders, PeerUrls, type LocalMember } from "./peer-client.js";
+import { advertisesTenants, identityHeaders, PeerUrls, reportHeader, type LocalMember } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
+import { historyMismatch } from "./peer-error-texts.js";
 import { PeerStatus } from "./peer-status.js";
 import { Pipeline, RemovedError } from "./pipeline.js";
 import { Prober } from "./prober.js";
@@ -93,12 +94,7 @@ export class RemotePeer {
     this.#appends = this.#writer(StreamKind.MsgApp);
     this.#others = this.#writer(StreamKind.Message);
     this.#readers = kinds.map((kind) => this.#reader(kind));
-    this.#prober = isNonMember
-      ? null
-      : new Prober(id, this.#urls, logger, metrics.roundTrips.with(toLabel(id)), {
-          agent: options.agent,
-          headers: identityHeaders(local),
-        });
+    this.#prober = isNonMember ? null : this.#newProber();
     for (const reader of this.#readers) reader.start();
   }
 
@@ -106,7 +102,7 @@ export class RemotePeer {
     return this.#options.isNonMember;
   }
   get activeSince(): number | null {
-    return this.#status.activeSince;
+    return this.#isExcluded ? null : this.#status.activeSince;
   }
 
   setUrls(urls: readonly string[]): void {
@@ -144,6 +140,7 @@ export class RemotePeer {
   }
 
   #route(message: Message): void {
+    if (this.#isExcluded) return;
     const isAppend = message.type === MessageType.App && this.#appends.isOpen;
     const transport = isAppend ? this.#appends : this.#others.isOpen ? this.#others : this.#pipeline;
     if (!transport.add(message)) this.#dropped(message);
@@ -167,6 +164,7 @@ export class RemotePeer {
     const startMs = performance.now();
     metrics.snapshotsSending.with(to).inc();
     try {
+      if (this.#isExcluded) throw new Error(historyMismatch);
       metrics.sentBytes.with(to).inc(await this.#pipeline.sendSnapshot(message, file));
       metrics.snapshotsSent.with(to).inc();
       metrics.snapshotSendSeconds.with(to).observe((performance.now() - startMs) / 1000);
@@ -189,6 +187,17 @@ export class RemotePeer {
     this.#others.stop();
     this.#pipeline.stop();
     this.#status.stop();
+  }
+
+  get #isExcluded(): boolean {
+    return this.#options.local.guard?.excludes(this.#options.id) === true;
+  }
+
+  #newProber(): Prober {
+    const { id, local, logger, metrics, agent } = this.#options;
+    const headers = { ...identityHeaders(local), ...(local.guard && { [reportHeader]: "true" }) };
+    const times = metrics.roundTrips.with(toLabel(id));
+    return new Prober(id, this.#urls, logger, times, { agent, headers }, (report) => local.guard?.reported(id, report));
   }
 
   #writer(kind: StreamKind): StreamWriter {
@@ -225,6 +234,7 @@ export class RemotePeer {
       sockets,
       logger,
       onMessage: (message) => {
+        if (this.#isExcluded) return;
         this.#commitCoalescer.noteReceived(message);
         onMessage(message);
       },

@@ -23,6 +23,7 @@ type BodyListener = (bytes: Uint8Array, start: number, end: number) => void;
 
 export class ResponseReader {
   readonly #onBody: BodyListener;
+  readonly #onHead: ((head: ResponseHead) => void) | undefined;
   #head: ResponseHead | null = null;
   /** The part of the status line and headers that has been received so far. */
   #text = "";
@@ -34,7 +35,8 @@ export class ResponseReader {
   #lineBytes = 0;
   #chunkSize = -1;
 
-  constructor(onBody: BodyListener) {
+  constructor(onBody: BodyListener, onHead?: (head: ResponseHead) => void) {
+    this.#onHead = onHead;
     this.#onBody = onBody;
   }
 
@@ -49,7 +51,10 @@ export class ResponseReader {
 
   /** Parses `bytes[at, end)` and passes on the body data in them. Throws HttpResponseError. */
   read(bytes: Uint8Array, at: number, end: number): void {
-    if (this.#head === null) at += this.#readHead(bytes.subarray(at, end));
+    if (this.#head === null) {
+      at += this.#readHead(bytes.subarray(at, end));
+      if (this.head !== null) this.#onHead?.(this.head);
+    }
     while (at < end && !this.#isEnded) {
       if (this.#remaining === 0) at = this.#readLine(bytes, at, end);
       else {

@@ -7,9 +7,9 @@ import type { PeerSocket, PeerSockets } from "../platform/native/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import { ResponseReader, type ResponseHead } from "./response-reader.js";
-import { identityHeaders, type LocalMember, type PeerUrls } from "./peer-client.js";
+import { historyHeader, historyHeaders, identityHeaders, type LocalMember, type PeerUrls } from "./peer-client.js";
 import type { PeerStatus } from "./peer-status.js";
-import { clusterMismatch, incompatibleVersion } from "./peer-error-texts.js";
+import { clusterMismatch, historyMismatch, incompatibleVersion } from "./peer-error-texts.js";
 import { StreamDecoder, streamNames, type StreamKind } from "./stream-codec.js";
 
 /** Minimum time between two dial attempts, as in etcd. */
@@ -40,12 +40,12 @@ class StreamResponse {
   readonly #reader: ResponseReader;
   #errorBody = "";
 
-  constructor(decoder: StreamDecoder) {
+  constructor(decoder: StreamDecoder, onHead: (head: ResponseHead) => void) {
     this.#reader = new ResponseReader((bytes, start, end) => {
       if (this.isOpen) decoder.read(bytes, start, end);
       else if (this.#errorBody.length < errorBodyBytesMax)
         this.#errorBody += Buffer.from(bytes.subarray(start, end)).toString();
-    });
+    }, onHead);
   }
 
   get head(): ResponseHead | null {
@@ -112,8 +112,12 @@ export class StreamReader {
     this.#retry = null;
     this.#dialedMs = performance.now();
     const path = `/raft/stream/${kind}/${memberIdText(local.memberId)}`;
-    const headers = { ...identityHeaders(local), "X-Raft-To": memberIdText(id) };
-    const response = new StreamResponse(new StreamDecoder(kind, { from: id, to: local.memberId }, onMessage));
+    const headers = { ...identityHeaders(local), ...historyHeaders(local), "X-Raft-To": memberIdText(id) };
+    const decoder = new StreamDecoder(kind, { from: id, to: local.memberId }, onMessage);
+    const response = new StreamResponse(decoder, (head) => {
+      const claim = head.headers[historyHeader];
+      if (head.status === 200 || claim !== undefined) local.guard?.reported(id, { claim });
+    });
     const url = urls.picked;
     this.#silentChecks = 0;
     this.#socket = sockets.open({
@@ -183,7 +187,8 @@ export class StreamReader {
         "remote-peer-cluster-id": headers["x-etcd-cluster-id"],
         "local-member-cluster-id": memberIdText(local.clusterId),
       });
-    else return new Error(`unhandled error ${JSON.stringify(text)} when precondition failed`);
+    else if (text !== historyMismatch)
+      return new Error(`unhandled error ${JSON.stringify(text)} when precondition failed`);
     return new Error(text);
   }
 

@@ -178,6 +178,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   ],
   "strict-reconfig-check": ["rejects membership changes that endanger the quorum", core, "--strict-reconfig-check"],
   "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
+  "divergence-check": ["has no such option", "test/e2e/cluster/divergence.test.ts", "--divergence-check"],
   "wait-for-peers": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--wait-for-peers"],
   "auth-root-password-file": [
     "has no such option",

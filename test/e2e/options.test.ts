@@ -26,6 +26,7 @@ const extensionFlags: readonly string[] = [
   "prefix-rates",
   "user-rates",
   "adopt-etcd-data-dir",
+  "divergence-check",
   "rejoin-after-loss",
   "wait-for-peers",
   "auth-root-password-file",

@@ -30,6 +30,7 @@ const state: ServerState = {
   isLearner: false,
   isAuthOn: false,
   alarms: [],
+  isDiverged: false,
   storageStall: undefined,
   clusterVersion: "3.7.0",
   storageVersion: "3.7.0",

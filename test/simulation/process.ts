@@ -283,7 +283,7 @@ export class MemberProcess {
     if (message.type === "fatal") return this.#applyFailed(message);
     const { type } = message;
     if (type === "log" || type === "metrics" || type === "stopped") return;
-    if (type === "flushed" || type === "hashes" || type === "sizes") return;
+    if (type === "flushed" || type === "hashes" || type === "sizes" || type === "samples") return;
     if (message.type === "confChange") checker.confChanged(this.member, message);
     const { now } = world.timeline;
     this.#lastPost = Math.max(this.#lastPost, now + world.threadRandom.around(0.05));

@@ -282,6 +282,11 @@ export class Cluster {
     await until(leads, `${to.name} is leader`);
   }
 
+  /** Returns the log lines in which the members' current processes report a divergence. */
+  get divergenceLines(): readonly string[] {
+    return this.members.flatMap(({ member }) => member?.log.filter((line) => line.includes("has diverged")) ?? []);
+  }
+
   /** Returns each member's HashKV at `revision`, waiting until all have applied it. */
   async hashes(revision: string): Promise<readonly string[]> {
     const responses = this.members.map((each) => each.callWithRetry("Maintenance/HashKV", { revision }));

@@ -10,7 +10,13 @@ import {
 } from "../../proto/errors/index.js";
 import { type CallBatchReader, CallFlag } from "../../platform/native/index.js";
 import type { MemberCore } from "../../server/index.js";
-import { decodeRangeRequest, RangeRequestDescriptor, validate } from "../../proto/index.js";
+import {
+  decodeMemberListRequest,
+  decodeRangeRequest,
+  MemberListRequestDescriptor,
+  RangeRequestDescriptor,
+  validate,
+} from "../../proto/index.js";
 import { servedMethods } from "./methods.js";
 
 /**
@@ -40,4 +46,23 @@ export function isServedByLearners({ method, bytes, messageStart, messageEnd }: 
   // Admit a malformed request, so that the client gets the parse error.
   if (validate(RangeRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;
   return decodeRangeRequest(bytes, messageStart, messageEnd).serializable;
+}
+
+/** The calls that describe a member without returning its keys, and that need no peers. */
+const diagnosticPaths = /\/(Status|Hash|HashKV)$|^\/grpc\.health\./;
+/** The calls with which an operator can end a dispute, as long as the member takes part in Raft. */
+const membershipPaths = /\/(Authenticate|MemberList|MemberRemove|MoveLeader)$/;
+
+/** Returns true if a diverged member serves the current call. */
+export function isServedWhileDiverged(
+  { isQuarantined }: Pick<MemberCore, "isQuarantined">,
+  record: CallBatchReader,
+): boolean {
+  const { bytes, messageStart, messageEnd } = record;
+  const { path } = servedMethods[record.method]!;
+  if (diagnosticPaths.test(path)) return true;
+  if (!isQuarantined) return membershipPaths.test(path);
+  if (path !== "/etcdserverpb.Cluster/MemberList") return false;
+  if (validate(MemberListRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;
+  return !decodeMemberListRequest(bytes, messageStart, messageEnd).linearizable;
 }

@@ -12,10 +12,10 @@
 import type { Logger } from "../../platform/base/index.js";
 import type { Metric, Value } from "../../platform/metrics/index.js";
 import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js";
-import { ErrTooManyRequests } from "../../proto/errors/index.js";
+import { ErrDiverged, ErrTooManyRequests } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
-import { isServedByLearners, admissionError } from "./admission.js";
+import { isServedByLearners, isServedWhileDiverged, admissionError } from "./admission.js";
 import { CallAuthorizer } from "./call-authorizer.js";
 import { CallContext } from "./call-context.js";
 import { CallObserver, type CallObserverOptions } from "./call-observer.js";
@@ -110,6 +110,11 @@ export class Dispatcher {
     });
   }
 
+  /** Called when the member's state has changed. */
+  stateChanged(): void {
+    this.#router.setDiverged(this.#server.core.isDiverged);
+  }
+
   /** Called when the HTTP thread has finished a call that was handed over to it. */
   callEnded(callId: number): void {
     this.#handedOver.ended(callId);
@@ -177,7 +182,8 @@ export class Dispatcher {
     const isInternal = (record.flags & CallFlag.Root) !== 0;
     const isUnsupportedOnLearner =
       core.cluster.view.local?.isLearner === true && !isInternal && !isServedByLearners(record);
-    const error = admissionError(core, record.flags, isUnsupportedOnLearner);
+    const isWithheld = core.isDiverged && !isInternal && !isServedWhileDiverged(core, record);
+    const error = isWithheld ? new ErrDiverged() : admissionError(core, record.flags, isUnsupportedOnLearner);
     if (error !== null) this.#call.fail(error);
     return error === null;
   }

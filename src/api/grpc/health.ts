@@ -2,6 +2,7 @@
  * Implements grpc.health.v1 for the single service "". As in etcd, the status is SERVING as soon as calls are accepted,
  * with or without a leader; GET /health reports on the leader. With the StopGRPCServiceOnDefrag feature gate, the
  * status is NOT_SERVING during defragmentation, so that load-balancing clients go elsewhere. Calls are still served.
+ * A diverged member also reports NOT_SERVING.
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
@@ -51,6 +52,7 @@ export class HealthService implements DefragmentListener {
   /** Iterates over the streams that have yet to be notified of the last change. Null if there are none. */
   #toNotify: Iterator<[number, Watch]> | null = null;
   #status: number = status.serving;
+  readonly #reasons = new Set<string>();
 
   constructor({ replies, defragmentations }: HealthOwner, options: HealthOptions) {
     this.#replies = replies;
@@ -102,11 +104,19 @@ export class HealthService implements DefragmentListener {
   }
 
   defragmenting(isActive: boolean): void {
-    const { stopsOnDefragment, logger } = this.#options;
-    if (!isActive) this.#logServing();
-    if (!stopsOnDefragment) return;
-    if (isActive) logger.warn(statusChanged, { service: "", status: "NOT_SERVING", reason: "defrag is active" });
-    this.#status = isActive ? status.notServing : status.serving;
+    if (this.#options.stopsOnDefragment) this.setReason("defrag is active", isActive);
+    else if (!isActive) this.#logServing();
+  }
+
+  /** Adds or removes a reason for the status NOT_SERVING. */
+  setReason(reason: string, isActive: boolean): void {
+    if (isActive === this.#reasons.has(reason)) return;
+    if (isActive) {
+      this.#reasons.add(reason);
+      this.#options.logger.warn(statusChanged, { service: "", status: "NOT_SERVING", reason });
+    } else this.#reasons.delete(reason);
+    if (this.#reasons.size === 0) this.#logServing();
+    this.#status = this.#reasons.size > 0 ? status.notServing : status.serving;
     const isIdle = this.#toNotify === null;
     this.#toNotify = this.#watches.entries();
     if (isIdle) this.#notifyBatch();

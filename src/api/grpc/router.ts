@@ -7,6 +7,7 @@
 import type { Logger } from "../../platform/base/index.js";
 import { callHeaderBytes, CallFlag, CallKind, cancelRecord } from "../../platform/native/index.js";
 import {
+  ErrDiverged,
   ErrNoLeader,
   ErrTooManyRequests,
   EtcdError,
@@ -111,6 +112,8 @@ export class Router {
   readonly #auth: AuthService;
   readonly #logger: Logger;
   readonly #leaderStreams: LeaderStreams;
+  /** Method index of each open watch or keepalive stream, by call ID. */
+  readonly #streams = new Map<number, number>();
   /** Indexed by method number. */
   readonly #handlers: readonly Handler[];
   /** Indexed by method number. Null if the apply thread owns the method's calls. */
@@ -220,6 +223,7 @@ export class Router {
     const owner = this.#owners[method]!;
     if (kind === CallKind.Cancel) {
       this.#leaderStreams.delete(callId);
+      this.#streams.delete(callId);
       this.#identities.closed(callId);
     }
     if (owner === null) this.#call.serveLocally();
@@ -229,8 +233,15 @@ export class Router {
     else if (kind === CallKind.Message) this.#deliverMessage(owner);
   }
 
+  /** Updates the health status. A diverged member also ends its streams, so that clients resume them elsewhere. */
+  setDiverged(isDiverged: boolean): void {
+    this.#health.setReason("the member has diverged", isDiverged);
+    if (isDiverged) for (const [callId, method] of this.#streams) this.failStream(callId, method, new ErrDiverged());
+  }
+
   /** Fails a stream. Its owner sees this as a client cancellation. */
   failStream(callId: number, method: number, error: EtcdError): void {
+    this.#streams.delete(callId);
     const owner = this.#owners[method]!;
     if (owner === null) this.#server.core.requests.calls.send(0, cancelRecord(callId), callHeaderBytes);
     else owner.cancel(callId);
@@ -259,6 +270,7 @@ export class Router {
   }
 
   #openStream(): void {
+    this.#streams.set(this.#call.record.callId, this.#call.record.method);
     this.#trackLeaderRequirement();
     this.#identities.opened(this.#call.record);
   }

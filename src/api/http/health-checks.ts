@@ -4,7 +4,7 @@
  * order is random.
  */
 import { quoteText, type Logger } from "../../platform/base/index.js";
-import { ErrContextCanceled, type EtcdError, toStatus } from "../../proto/errors/index.js";
+import { ErrContextCanceled, ErrDiverged, type EtcdError, toStatus } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
 import {
   type Handler,
@@ -52,7 +52,7 @@ export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<s
     linearizable_read: readCheck(options, false),
   };
   const ready = {
-    data_corruption: () => (state().alarms.includes(AlarmType.CORRUPT) ? "alarm activated: CORRUPT" : undefined),
+    data_corruption: () => corruptionOf(state()),
     ...reads,
     non_learner: () => (state().isLearner ? "not supported for learner" : undefined),
     [storageCheck]: () => state().storageStall,
@@ -63,8 +63,14 @@ export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<s
   ]);
 }
 
-function readCheck({ read }: HealthChecksOptions, isSerializable: boolean): Check {
+function corruptionOf({ alarms, isDiverged }: ServerState): string | undefined {
+  if (isDiverged) return ErrDiverged.message;
+  return alarms.includes(AlarmType.CORRUPT) ? "alarm activated: CORRUPT" : undefined;
+}
+
+function readCheck({ read, state }: HealthChecksOptions, isSerializable: boolean): Check {
   return async (request) => {
+    if (!isSerializable && state().isDiverged) return ErrDiverged.message;
     try {
       const { reply, cancel } = read(isSerializable);
       request.onDisconnect(() => cancel(new ErrContextCanceled()));

@@ -48,6 +48,10 @@ export class HealthHandler {
       logger.warn("serving /health false due to an alarm", { alarm: name });
       return alarm === AlarmType.NOSPACE || alarm === AlarmType.CORRUPT ? `ALARM ${name}` : "ALARM UNKNOWN";
     }
+    if (state().isDiverged) {
+      logger.warn("serving /health false; the member has diverged");
+      return "DIVERGED";
+    }
     if (!isSerializable && !state().hasLeader) {
       logger.warn("serving /health false; no leader");
       return "RAFT NO LEADER";

@@ -8,6 +8,8 @@ export interface ServerState {
   readonly isAuthOn: boolean;
   /** Active alarms as etcdserverpb.AlarmType numbers, in the order of the alarm list. */
   readonly alarms: readonly number[];
+  /** See `MemberCore.isDiverged`. */
+  readonly isDiverged: boolean;
   /** Why the WAL or the backend makes no progress; undefined if both do. */
   readonly storageStall: string | undefined;
   /** The cluster version, such as "3.7.0", or undefined until it is decided. */
@@ -21,6 +23,7 @@ export const unknownState: ServerState = {
   isLearner: false,
   isAuthOn: false,
   alarms: [],
+  isDiverged: false,
   storageStall: undefined,
   clusterVersion: undefined,
   storageVersion: undefined,

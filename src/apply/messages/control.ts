@@ -260,6 +260,7 @@ export type FromApply =
       readonly status: RevisionStatus;
       readonly hashes: readonly KeyValueHash[];
     }
+  | { readonly type: "samples"; readonly samples: readonly StateSample[] }
   | { readonly type: "sizes"; readonly sizes: DatabaseSizes }
   /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
@@ -303,6 +304,8 @@ export type ToApply =
   | { readonly type: "keptHashes"; readonly id: number }
   /** Requests the current sizes of the database. The response is "sizes". */
   | { readonly type: "sizes" }
+  /** Requests the samples of the replicated state. The response is "samples". */
+  | { readonly type: "samples" }
   /** Starts a defragmentation that no call waits for. Its "defragmented" event has the call ID 0. */
   | { readonly type: "defragment"; readonly pace: CopyPace }
   /** Commits everything applied so far. The response is "flushed" with the same ID. */
@@ -312,4 +315,16 @@ export type ToApply =
 export interface DatabaseSizes extends BackendSizes {
   readonly compactRevision: number;
   readonly isCompacting: boolean;
+}
+
+/** A summary of the replicated state after the entry at `index`. Peers exchange it as JSON. */
+export interface StateSample {
+  readonly index: number;
+  /**
+   * Values that must be equal on all members. Only those that both members have are compared, so a release that changes
+   * the meaning of a value must also change its name.
+   */
+  readonly state: Readonly<Record<string, number>>;
+  /** Checksum sum of the records that this process has written. Compaction does not affect it. */
+  readonly written: number;
 }

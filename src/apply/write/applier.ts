@@ -69,6 +69,8 @@ interface ApplierOptions {
   readonly tenants: TenantStore;
   readonly authorizer: Authorizer;
   readonly compactor: Compactions;
+  /** Notified after each entry. Implemented by `StateSampler` in `maintenance/`. */
+  readonly sampler?: { applied(index: number): void };
   /** Receives the responses. The caller of `apply` sends and clears it. */
   readonly replies: ReplyBatchWriter;
   /** Sends responses before `apply` returns: a large one that is not copied into `replies`, or a part of `replies`. */
@@ -248,6 +250,7 @@ export class Applier {
       }
       this.#appliedIndex = index;
       this.#appliedTerm = term;
+      this.#options.sampler?.applied(index);
       if (this.#replies.length >= earlyReplyBytes) this.#sendReplies();
     }
     this.#message = null;

@@ -363,6 +363,11 @@ export const options = {
     default: true,
     help: "Reject membership changes that would cause a loss of quorum.",
   }),
+  "divergence-check": boolean({
+    section: "clustering",
+    default: true,
+    help: "Compare this member's history and state with its peers continuously, and stop serving if they differ. (etcd-ts extension)",
+  }),
   "rejoin-after-loss": boolean({
     section: "clustering",
     default: false,

@@ -217,6 +217,22 @@ export const definitions = {
     help: "The latency distributions of write called by WAL.",
     buckets: B14,
   },
+  etcd_divergence_detected: {
+    kind: "gauge",
+    help: "1 if this member rejects client requests because its data differs from that of its peers, 0 otherwise.",
+  },
+  etcd_divergence_peers: {
+    kind: "gauge",
+    help: "The number of peers that differ from this member or are quarantined.",
+  },
+  etcd_divergence_quarantined: {
+    kind: "gauge",
+    help: "1 if this member has stopped taking part in Raft because a quorum differs from it, 0 otherwise.",
+  },
+  etcd_divergence_verified_index: {
+    kind: "gauge",
+    help: "The highest Raft index at which a peer is known to have had the same state as this member.",
+  },
   etcd_grpc_proxy_cache_hits_total: { kind: "gauge", help: "Total number of cache hits" },
   etcd_grpc_proxy_cache_keys_total: { kind: "gauge", help: "Total number of keys/ranges cached" },
   etcd_grpc_proxy_cache_misses_total: { kind: "gauge", help: "Total number of cache misses" },

@@ -224,6 +224,12 @@ export const ErrTimeoutWaitAppliedIndex = defineError(
 );
 export const ErrUnhealthy = defineError("ErrUnhealthy", GrpcCode.Unavailable, "etcdserver: unhealthy cluster");
 export const ErrCorrupt = defineError("ErrCorrupt", GrpcCode.DataLoss, "etcdserver: corrupt cluster");
+/** An etcd-ts extension. The code makes clients retry reads and resume watches on another member. */
+export const ErrDiverged = defineError(
+  "ErrDiverged",
+  GrpcCode.Unavailable,
+  "etcdserver: member has diverged from its cluster",
+);
 export const ErrNotSupportedForLearner = defineError(
   "ErrNotSupportedForLearner",
   GrpcCode.FailedPrecondition,

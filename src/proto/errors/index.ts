@@ -24,6 +24,7 @@ export {
   ErrContextCanceled,
   ErrContextDeadlineExceeded,
   ErrCorrupt,
+  ErrDiverged,
   ErrDowngradeInProcess,
   ErrDuplicateKey,
   ErrElectionLeaderMissing,

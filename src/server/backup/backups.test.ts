@@ -1,8 +1,5 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import type { MessagePort } from "node:worker_threads";
 import { test } from "node:test";
 import type { BackupState } from "../../backup/index.js";
@@ -37,8 +34,6 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
       return new Promise((resolve) => (exitJob = resolve));
     },
   };
-  const directory = mkdtempSync(join(tmpdir(), "backups-"));
-  t.after(() => rmSync(directory, { recursive: true }));
   const raft = { isLeader: false, leader: 6n, term: 3, commitIndex: 0, node: { termOf: () => 3 } };
   const backups = new Backups(
     {
@@ -49,13 +44,12 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
       jobs,
       snapshots: { openFile: () => Promise.reject(new Error("unexpected snapshot request")) },
       progress: emptyProgress(),
+      history: { segments: [] },
       registry,
       logger,
     },
     // `Backups` reads no other part of the opened storage.
     {
-      dataDir: { paths: { backupLineage: join(directory, "lineage") } },
-      wal: { metadata: new Uint8Array() },
       log: new ReplayedLog(),
       ready: { consistentIndex: 0, revision: 1 },
     } as never,

@@ -23,7 +23,7 @@ import type { OpenedStorage } from "../bootstrap/storage.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { CommittedEntries } from "./committed-entries.js";
 import { LeaderCheck, type BackupQuery } from "./leader-check.js";
-import { LineageFile } from "./lineage-file.js";
+import type { HistoryFile } from "../divergence/history-file.js";
 import type { DestinationOptions } from "./store-options.js";
 
 const tickMs = 1000;
@@ -56,6 +56,7 @@ interface BackupsOptions {
   readonly jobs: Pick<JobPool, "backup">;
   readonly snapshots: Pick<SnapshotClient, "openFile">;
   readonly progress: Readonly<ApplyProgress>;
+  readonly history: Pick<HistoryFile, "segments">;
   readonly registry: Registry;
   readonly logger: Logger;
 }
@@ -63,7 +64,6 @@ interface BackupsOptions {
 export class Backups {
   readonly #options: BackupsOptions;
   readonly #entries = new CommittedEntries();
-  readonly #lineage: LineageFile;
   readonly #conflict: Value;
   readonly #late: Value;
   readonly #restorable: Value;
@@ -87,17 +87,14 @@ export class Backups {
   #onProgress: () => void = () => {};
 
   /** Throws `BackupError` if the backup location is invalid. */
-  constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "dataDir" | "wal" | "log" | "ready">) {
+  constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "log" | "ready">) {
     this.#options = options;
     openBackupStore(options.config.backupTo, options);
-    const { registry, logger } = options;
+    const { registry } = options;
     this.#conflict = registry.gauge("etcd_backup_conflict");
     this.#late = registry.gauge("etcd_backup_late");
     this.#restorable = registry.gauge("etcd_backup_restorable_timestamp_seconds");
     this.#snapshotTimestamp = registry.gauge("etcd_backup_snapshot_timestamp_seconds");
-    const { dataDir, wal, log, ready } = storage;
-    this.#lineage = new LineageFile({ path: dataDir.paths.backupLineage, walMetadata: wal.metadata, logger });
-    this.#lineage.load(log, ready.consistentIndex);
     this.#bufferPreviousEntries(storage);
   }
 
@@ -125,7 +122,6 @@ export class Backups {
   /** Called with each batch of committed Raft entries that is sent to the apply thread. */
   committed(batch: EntryBatch): void {
     this.#entries.add(batch, Date.now());
-    this.#lineage.add(batch);
   }
 
   /** Called when the apply thread reports progress. */
@@ -146,7 +142,6 @@ export class Backups {
     if (!isLeader) this.#post({ type: "stop" });
     this.#leaderCheck!.tick(this.#raft!.isLeader ? 0n : this.#raft!.leader);
     this.#report(isLeader);
-    void this.#lineage.saveIfChanged();
   }
 
   #startJob(): void {
@@ -196,7 +191,7 @@ export class Backups {
       case "entries":
         return this.#entries.from(request.index);
       case "lineage":
-        return this.#lineage.segments;
+        return this.#options.history.segments;
       case "snapshot":
         return this.#openSnapshot();
       case "chunk":
@@ -282,7 +277,6 @@ export class Backups {
   async stop(): Promise<void> {
     clearInterval(this.#timer);
     if (this.#port !== null) await this.#stopJob();
-    await this.#lineage.save();
   }
 
   async #stopJob(): Promise<void> {

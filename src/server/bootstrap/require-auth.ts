@@ -40,6 +40,9 @@ export function readRootPassword(path: string): string {
  */
 export async function requireAuth(core: MemberCore, passwords: Passwords, password: string): Promise<void> {
   const { requests } = core;
+  // A quarantined member never becomes ready and serves no keys, but must report its state.
+  await Promise.race([core.ready, core.diverged]);
+  if (core.isQuarantined) return;
   await core.ready;
   await core.capable;
   if (requests.callers.isAuthOn) return;

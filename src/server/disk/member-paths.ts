@@ -43,8 +43,10 @@ export interface MemberPaths {
   readonly lostMark: string;
   /** Exists while NOSPACE is raised because the disk is nearly full. */
   readonly lowDiskMark: string;
-  /** Summary of the Raft log, written only with --backup-to; see backup/lineage-file.ts. */
-  readonly backupLineage: string;
+  /** The identity of the history and a summary of the Raft log; see divergence/history-file.ts. */
+  readonly historyFile: string;
+  /** Exists once the member has diverged from a quorum of its cluster. */
+  readonly quarantineMark: string;
   /** Exists while the database and WAL are being replaced; see file-switch.ts. */
   readonly switchMark: string;
   /** Where --rejoin-after-loss moves the previous `member` directory. */
@@ -78,7 +80,8 @@ export function memberPaths(dataDir: string, walDir: string): MemberPaths {
     repairMark: join(memberDir, "mending"),
     lostMark: join(memberDir, "lost"),
     lowDiskMark: join(memberDir, "shortage"),
-    backupLineage: join(memberDir, "backup-lineage"),
+    historyFile: join(memberDir, "backup-lineage"),
+    quarantineMark: join(memberDir, "quarantine"),
     switchMark: join(memberDir, "switch"),
     asideDir: join(dataDir, "member.lost"),
     rejoinMark: join(dataDir, "rejoin"),

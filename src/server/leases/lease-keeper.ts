@@ -200,6 +200,11 @@ export class LeaseKeeper {
     if (anyExpired || cleared) this.#notifyListeners();
   }
 
+  /** Processes the lease events that the apply thread has sent so far. */
+  pollEvents(): void {
+    this.#options.apply.poll?.();
+  }
+
   /** Called when this member gains or loses leadership. */
   leadershipChanged(isLeader: boolean): void {
     this.#isCaughtUp = false;

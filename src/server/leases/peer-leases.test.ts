@@ -54,3 +54,13 @@ test("returns the TTL from the leader's clock, and the keys from the apply threa
   harness.peers.handleLeaseKeys({ type: "leaseKeys", token, keys: [b], isLast: true });
   assert.deepEqual(responses, [{ value: { ttl: 18, grantedTtl: 20, keys: [a, b] } }]);
 });
+
+test("does not confirm a forwarded renewal of a lease whose revoke has been applied", () => {
+  const harness = new LeaseHarness();
+  const responses: unknown[] = [];
+  harness.event(1, 20);
+  harness.onNextPoll = () => harness.event(1, 0);
+  harness.peers.renew({ topic: "renewLease", id: 1n }, (response) => responses.push(response));
+  harness.barriers[0]?.(null);
+  assert.deepEqual(responses, [{ value: null }]);
+});

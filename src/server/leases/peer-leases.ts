@@ -42,6 +42,8 @@ export class PeerLeases implements LeaseListener {
 
   renew({ id }: PeerRpcRequest<"renewLease">, done: PeerRpcCallback<"renewLease">): void {
     const { leases } = this.#options;
+    // This response does not pass through the apply thread, which may already have acknowledged the lease's revoke.
+    leases.pollEvents();
     this.#runOrDefer(done, () => {
       const ttl = leases.renew(lowOf(id), highOf(id));
       if (ttl !== null) done({ value: ttl === 0 ? null : ttl });

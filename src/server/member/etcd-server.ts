@@ -20,6 +20,10 @@ import { markLost } from "../disk/data-dir.js";
 import { Backups } from "../backup/backups.js";
 import { backupQueryOf } from "../backup/leader-check.js";
 import { destinationOptionsOf } from "../backup/store-options.js";
+import { decodeLogMetadata } from "../bootstrap/bootstrap.js";
+import { DivergenceCheck } from "../divergence/divergence-check.js";
+import { HistoryFile } from "../divergence/history-file.js";
+import { QuarantineMark } from "../divergence/quarantine-mark.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { LowDiskMark } from "../disk/low-disk-mark.js";
@@ -36,7 +40,7 @@ import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
 import { advanceFirstElection } from "../raft/first-election.js";
 import type { ServerDependencies } from "./server-dependencies.js";
 
-/** Interval between checks of the free disk space, and of whether to return unused memory to the OS. */
+/** Interval between checks of the free disk space, of divergence, and of whether to return unused memory to the OS. */
 const checkIntervalMs = 1000;
 
 /** The components that `start` creates and passes to the constructor. */
@@ -51,6 +55,8 @@ interface ServerParts {
   readonly defragmentations: Defragmentations;
   readonly maintenance: AutoMaintenance;
   readonly backups: Backups | undefined;
+  readonly history: HistoryFile;
+  readonly divergence: DivergenceCheck | undefined;
   readonly space: DiskSpace;
   readonly tokens: Tokens;
   /** Locks the database's pages in memory. Null without --memory-mlock. */
@@ -75,6 +81,9 @@ export class EtcdServer {
   /** Issues and verifies auth tokens. */
   readonly tokens: Tokens;
   readonly commitMonitor: CommitMonitor;
+  /** Undefined with --divergence-check=false. */
+  readonly divergence: DivergenceCheck | undefined;
+  readonly #history: HistoryFile;
   readonly #network: PeerNetwork;
   readonly #storage: OpenedStorage;
   readonly #logger: Logger;
@@ -140,16 +149,27 @@ export class EtcdServer {
       registry,
       logger,
     });
+    const history = new HistoryFile({ path: dataDir.paths.historyFile, walMetadata: storage.wal.metadata, logger });
+    history.load(storage.log, storage.ready.consistentIndex);
     if (config.backupTo !== "") {
       const { environment = {} } = dependencies;
       const { progress } = apply;
       backups = new Backups(
-        { config, environment, destination, ...storage.identity, progress, jobs, snapshots, registry, logger },
+        { config, environment, destination, ...storage.identity, progress, jobs, snapshots, history, registry, logger },
         storage,
       );
     }
     const garbage = GrowthCollector.forProcess();
-    core = makeCore(dependencies, storage, { network, snapshots: files, replies, disk: space, backups, garbage });
+    core = makeCore(dependencies, storage, {
+      network,
+      snapshots: files,
+      replies,
+      disk: space,
+      backups,
+      history,
+      garbage,
+    });
+    const divergence = makeDivergenceCheck(dependencies, storage, core, history);
     void files.dropUpTo(storage.ready.consistentIndex);
     // A new member has no data to check yet.
     if (!storage.isNew && hasFeature(dependencies.config, "InitialCorruptCheck")) await core.corruption?.initial();
@@ -175,6 +195,7 @@ export class EtcdServer {
         hashes,
         tokens,
         maintenance,
+        guard: divergence,
         backsUp,
         removed,
         heartbeatReceived,
@@ -182,6 +203,7 @@ export class EtcdServer {
     );
     network.followWal(storage.wal.handle);
     core.start();
+    divergence?.start();
     backups?.start(core.raft, backupQueryOf(network, core.cluster.view));
     const detach = (): void => {
       core = null;
@@ -197,6 +219,8 @@ export class EtcdServer {
       defragmentations,
       maintenance,
       backups,
+      history,
+      divergence,
       space,
       tokens,
       databaseLock,
@@ -217,6 +241,8 @@ export class EtcdServer {
     defragmentations,
     maintenance,
     backups,
+    history,
+    divergence,
     space,
     tokens,
     databaseLock,
@@ -235,6 +261,8 @@ export class EtcdServer {
     this.#detach = detach;
     this.#jobs = jobs;
     this.#backups = backups;
+    this.#history = history;
+    this.divergence = divergence;
     this.#maintenance = maintenance;
     this.tokens = tokens;
     this.passwords = new Passwords(jobs, this.config.bcryptCost);
@@ -255,6 +283,8 @@ export class EtcdServer {
     const memory = new IdleMemory({ intervalMs: checkIntervalMs, cpuMs, collect: collectGarbage, release });
     this.#checkTimer = setInterval(() => {
       void space.poll();
+      void history.saveIfChanged();
+      divergence?.tick();
       memory.tick();
     }, checkIntervalMs);
     this.#growthTimer =
@@ -316,7 +346,7 @@ export class EtcdServer {
     await this.#network.close();
     this.core.stop();
     await this.snapshots.stop();
-    await this.#storage.apply.stop();
+    await Promise.all([this.#storage.apply.stop(), this.#history.save()]);
     await this.#jobs.close();
     // WAL writes that complete from here on must not make Raft write more.
     this.#detach();
@@ -342,10 +372,25 @@ function cpuMs(): number {
   return (user + system) / 1000;
 }
 
+function makeDivergenceCheck(
+  { config, network, logger }: ServerDependencies,
+  { dataDir, identity, wal, apply, ready }: OpenedStorage,
+  core: MemberCore,
+  history: HistoryFile,
+): DivergenceCheck | undefined {
+  const mark = new QuarantineMark(dataDir.paths.quarantineMark, logger);
+  // With this flag, the operator declares this member's data to be the cluster's.
+  if (config.forceNewCluster) mark.clear();
+  if (!config.divergenceCheck) return undefined;
+  const directoryId = Buffer.from(decodeLogMetadata(wal.metadata).pairId).toString("hex");
+  const startIndex = ready.consistentIndex;
+  return new DivergenceCheck({ identity, directoryId, startIndex, core, apply, network, history, mark, logger });
+}
+
 function makeCore(
   dependencies: ServerDependencies,
   storage: OpenedStorage,
-  parts: Pick<MemberDependencies, "network" | "snapshots" | "replies" | "disk" | "backups" | "garbage">,
+  parts: Pick<MemberDependencies, "network" | "snapshots" | "replies" | "disk" | "backups" | "history" | "garbage">,
 ): MemberCore {
   const { config, logger, fatal, unblocked, stateChanged, removed, leaseCheckpointMs, alarmBoard } = dependencies;
   const { identity, wal, apply, log, ready, joined, logBytesMax } = storage;

@@ -76,6 +76,11 @@ export class MemberCore implements RaftListener {
   /** Proposals forwarded by peers during a leadership transfer, held for the next leader. */
   #held: Message[] = [];
   #heldBytes = 0;
+  #isDiverged = false;
+  #isQuarantined = false;
+  #resolveDiverged = (): void => {};
+  /** Resolves when `isDiverged` first becomes true. The member may then never become `ready`. */
+  readonly diverged = new Promise<void>((resolve) => (this.#resolveDiverged = resolve));
 
   constructor(dependencies: MemberDependencies, state: MemberState) {
     const { config, identity, prng, startMs } = dependencies;
@@ -165,6 +170,32 @@ export class MemberCore implements RaftListener {
     };
   }
 
+  /** Whether the member's data may differ from the cluster's, so that it must not be served. */
+  get isDiverged(): boolean {
+    return this.#isDiverged;
+  }
+  get isQuarantined(): boolean {
+    return this.#isQuarantined;
+  }
+
+  setDiverged(isDiverged: boolean): void {
+    this.#isDiverged = isDiverged;
+    if (isDiverged) this.#resolveDiverged();
+    // Clients could not renew their leases, so these restart as after an election.
+    else if (this.isLeader) for (const isLeader of [false, true]) this.leases.leadershipChanged(isLeader);
+    this.#dependencies.stateChanged();
+  }
+
+  /** Stops taking part in Raft for the rest of this run, so that the member's data is neither changed nor spread. */
+  quarantine(): void {
+    this.#isQuarantined = true;
+    this.#dependencies.network.setMembers([]);
+    this.raft.node.stepDown();
+    this.raft.node.forgetLeader();
+    this.raft.pump();
+    this.setDiverged(true);
+  }
+
   #peerIds(): readonly bigint[] {
     const { voters, learners } = this.raft.node.confState;
     return [...voters, ...learners].filter((id) => id !== this.#dependencies.identity.memberId);
@@ -172,6 +203,7 @@ export class MemberCore implements RaftListener {
 
   /** Handles Raft messages from peers. They share one WAL write and one write to each peer. */
   receiveAll(messages: readonly Message[]): void {
+    if (this.#isQuarantined) return;
     this.raft.pollWal();
     // A follower that is short of memory drops entries, as a network may. The leader then sends them again.
     const dropsEntries = this.raft.isBacklogged || this.#dependencies.garbage?.isPaused === true;
@@ -264,7 +296,7 @@ export class MemberCore implements RaftListener {
     raft.tick();
     const stalledMs = raft.stalledMs(now);
     // A member with a stalled disk cannot lead, so it should not campaign either.
-    if (isLeader || !cluster.transfer.isStalled(stalledMs)) raft.node.tick();
+    if (isLeader || !(this.#isQuarantined || cluster.transfer.isStalled(stalledMs))) raft.node.tick();
     raft.pump();
     this.#heartbeats.sent(now, isLeader ? () => this.#peerIds() : null);
     this.#resubmitHeld();
@@ -275,11 +307,15 @@ export class MemberCore implements RaftListener {
     this.#publisher.tick(now);
     cluster.tick(stalledMs);
     const { progress } = this.#dependencies.apply;
-    this.#autoCompaction?.tick(now, { ...progress, isLeader: this.isLeader, isCorrupt: space.isCorrupt });
+    this.#autoCompaction?.tick(now, {
+      ...progress,
+      isLeader: this.isLeader,
+      isCorrupt: space.isCorrupt || this.#isDiverged,
+    });
     this.corruption?.tick(now);
     space.tick();
     this.tenants.tick();
-    this.leases.tick();
+    if (!this.#isDiverged) this.leases.tick();
     this.#dependencies.replies.flush();
     requests.checkUnblocked();
   }

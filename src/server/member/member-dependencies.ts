@@ -8,6 +8,7 @@ import type { ApplyReady } from "../requests/apply-client.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { Backups } from "../backup/backups.js";
 import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
+import type { HistoryFile } from "../divergence/history-file.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import type { LowDiskMark } from "../disk/low-disk-mark.js";
 import type { Applier, LogWriter } from "../raft/raft-loop.js";
@@ -55,6 +56,7 @@ export interface MemberDependencies {
   readonly shortage?: LowDiskMark;
   /** If omitted, backups are disabled. */
   readonly backups?: Backups | undefined;
+  readonly history?: Pick<HistoryFile, "add">;
   /** Pauses the member while garbage is collected. Present only under a small memory limit. */
   readonly garbage?: { readonly isPaused: boolean } | undefined;
   readonly prng: Prng;

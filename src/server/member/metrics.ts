@@ -30,6 +30,21 @@ export function addServerMetrics(server: EtcdServer): void {
   addRaftMetrics(registry, server);
   addWalMetrics(registry, server);
   addLeaseMetrics(registry, server);
+  addDivergenceMetrics(registry, server);
+}
+
+function addDivergenceMetrics(to: Registry, { core, divergence }: EtcdServer): void {
+  if (divergence === undefined) return;
+  const diverged = to.gauge("etcd_divergence_detected");
+  const quarantined = to.gauge("etcd_divergence_quarantined");
+  const peers = to.gauge("etcd_divergence_peers");
+  const verified = to.gauge("etcd_divergence_verified_index");
+  to.onCollect(() => {
+    diverged.set(Number(core.isDiverged));
+    quarantined.set(Number(core.isQuarantined));
+    peers.set(divergence.divergedPeers);
+    verified.set(divergence.verifiedIndex);
+  });
 }
 
 function addLeaseMetrics(to: Registry, server: EtcdServer): void {

@@ -5,9 +5,16 @@
  */
 import { Permission } from "../../apply/index.js";
 import type { Tokens } from "../../state/auth/index.js";
-import { EtcdError, ErrMemberNotFound } from "../../proto/errors/index.js";
+import { EtcdError, ErrDiverged, ErrMemberNotFound } from "../../proto/errors/index.js";
 import { serverVersionText, type Member } from "../../state/membership/index.js";
-import type { PeerRpcCallback, PeerHandler, PeerRpcRequest, PeerTopic, SnapshotBytes } from "../../peer/index.js";
+import type {
+  PeerRpcCallback,
+  PeerGuard,
+  PeerHandler,
+  PeerRpcRequest,
+  PeerTopic,
+  SnapshotBytes,
+} from "../../peer/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { message as raftMessage, MessageType, type Message } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
@@ -31,6 +38,8 @@ interface PeerServiceOptions {
   readonly tokens?: Pick<Tokens, "find">;
   /** If omitted, this member makes no maintenance reports. */
   readonly maintenance?: Pick<AutoMaintenance, "report">;
+  /** If omitted, peers are not checked for divergence. */
+  readonly guard?: PeerGuard | undefined;
   /** Whether --backup-to is set. */
   readonly backsUp?: boolean;
   /** Called after messages that end with a heartbeat have been processed. */
@@ -42,6 +51,7 @@ interface PeerServiceOptions {
 export class PeerService implements PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
+  readonly guard: PeerGuard | undefined;
   readonly #options: PeerServiceOptions;
   readonly #handlers: RpcHandlers = {
     version: (_request, done) => {
@@ -61,6 +71,7 @@ export class PeerService implements PeerHandler {
 
   constructor(options: PeerServiceOptions) {
     this.#options = options;
+    this.guard = options.guard;
     this.memberId = options.identity.memberId;
     this.clusterId = options.identity.clusterId;
   }
@@ -95,6 +106,7 @@ export class PeerService implements PeerHandler {
   }
 
   openStore(): Promise<SnapshotBytes> {
+    if (this.#options.core.isDiverged) return Promise.reject(new ErrDiverged());
     const snapshot = { index: 0, term: 0, confState: emptyConfState, data: new Uint8Array(0) };
     const wanted = raftMessage({ type: MessageType.Snap, from: this.memberId, to: 0n, snapshot });
     return new Promise((resolve, reject) =>

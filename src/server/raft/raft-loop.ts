@@ -100,8 +100,9 @@ export interface RaftLoopOptions {
   readonly truncation: LogTruncation;
   /** Notified of each batch appended to the WAL. */
   readonly disk?: Pick<DiskSpace, "appended"> | undefined;
-  /** Notified of each batch passed to the apply thread. */
+  /** Both are notified of each batch passed to the apply thread. */
   readonly backups?: { committed(batch: EntryBatch): void } | undefined;
+  readonly history?: { add(batch: EntryBatch): void };
   readonly listener: RaftListener;
   readonly logger: Logger;
   readonly nowMs: () => number;
@@ -437,7 +438,7 @@ export class RaftLoop {
   }
 
   #apply(message: Message): void {
-    const { apply, waiters, ids, backups, listener } = this.#options;
+    const { apply, waiters, ids, backups, history, listener } = this.#options;
     let lastIndex = 0;
     let lastTerm = 0;
     for (const batch of message.entries) {
@@ -461,6 +462,7 @@ export class RaftLoop {
       }
       apply.entries(batch, callIds, this.#term, startMs, this.#demand.tryDelay(batch, hasWaiter));
       backups?.committed(batch);
+      history?.add(batch);
       lastIndex = batch.lastIndex;
       lastTerm = batch.term;
     }

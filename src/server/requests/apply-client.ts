@@ -20,6 +20,7 @@ import {
   type CallsHeader,
   type ProfileResponse,
   type RebuildRequest,
+  type StateSample,
   type ToApplyWorker,
 } from "../../apply/index.js";
 import {
@@ -51,7 +52,7 @@ export type ApplyReady = Extract<FromApply, { type: "ready" }>;
 /** An event that the apply thread reports as it applies entries. */
 export type ApplyEvent = Exclude<
   FromApply,
-  { type: "ready" | "metrics" | "hashes" | "sizes" | "flushed" | "stopped" | "log" | "fatal" }
+  { type: "ready" | "metrics" | "hashes" | "sizes" | "samples" | "flushed" | "stopped" | "log" | "fatal" }
 >;
 
 type HashesMessage = Extract<FromApply, { type: "hashes" }>;
@@ -87,6 +88,7 @@ export class ApplyClient implements MemberHashes {
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
   readonly #pendingSizes: ((sizes: DatabaseSizes) => void)[] = [];
+  readonly #pendingSamples: ((samples: readonly StateSample[]) => void)[] = [];
   readonly #flushes = new Map<number, () => void>();
   readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
   #metricsId = 0;
@@ -256,6 +258,14 @@ export class ApplyClient implements MemberHashes {
     });
   }
 
+  /** Returns the samples of the replicated state, in index order. */
+  stateSamples(): Promise<readonly StateSample[]> {
+    return new Promise((resolve) => {
+      this.#pendingSamples.push(resolve);
+      this.#worker.postMessage({ type: "samples" });
+    });
+  }
+
   /** Starts a defragmentation that no call waits for. See `Defragmentations.runInternal`. */
   defragment(pace: CopyPace): void {
     this.#worker.postMessage({ type: "defragment", pace });
@@ -350,6 +360,9 @@ export class ApplyClient implements MemberHashes {
         return;
       case "sizes":
         this.#pendingSizes.shift()?.(message.sizes);
+        return;
+      case "samples":
+        this.#pendingSamples.shift()?.(message.samples);
         return;
       case "flushed":
         this.#flushes.get(message.id)?.();

@@ -111,6 +111,11 @@ export interface Backend {
    * stores the digest, and a file whose records do not match it is rejected at startup. Absent in an in-memory backend.
    */
   recordsDigest?(): RecordsDigest;
+  /**
+   * Returns sums of record checksums, modulo `checksumsModulus`: over all stored records, and over those written since
+   * the backend was opened, even if they have been deleted. Unlike `recordsDigest`, it starts no commit.
+   */
+  checksumTotals?(): { readonly stored: number; readonly written: number };
   /** Pins the records on disk for use with `reads`. Returns undefined if no consistent state is available right now. */
   pinRecords?(): RecordPin | undefined;
   /**

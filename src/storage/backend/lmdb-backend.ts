@@ -21,7 +21,7 @@ import type {
 } from "./backend.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, buckets, metaKey, type SmallBucket } from "./bucket.js";
-import { checksKey, checksumOf, type Digests } from "./checks.js";
+import { checksKey, checksumOf, checksumsModulus, type Digests } from "./checks.js";
 import { CommitTimer } from "./commit-timer.js";
 import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
@@ -50,8 +50,9 @@ function checkSmallKey(bucket: SmallBucket, { length }: Uint8Array): void {
 export class LmdbBackend implements Backend {
   readonly #options: LmdbBackendOptions;
   #stores: LmdbStores;
-  /** Covers all changes except the records of the segment being filled. */
+  /** Covers all changes, but the records of the segment being filled only as far as `#stamp` has summed them. */
   #digests: Digests;
+  #writtenChecksums = 0;
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
   readonly #committer: LmdbCommitter;
@@ -251,6 +252,19 @@ export class LmdbBackend implements Backend {
     return this.#digests.of(Bucket.Key);
   }
 
+  checksumTotals(): { readonly stored: number; readonly written: number } {
+    assert(!this.#entryOpen, "backend: checksum totals requested during an entry");
+    if (this.#queue.isFilling) this.#stamp();
+    return { stored: this.#digests.of(Bucket.Key).sum, written: this.#writtenChecksums };
+  }
+
+  /** Computes the checksums that the segment being filled still lacks, and adds those of records to the totals. */
+  #stamp(): void {
+    const sum = this.#queue.current().stamp();
+    this.#digests.add(Bucket.Key, 0, sum);
+    this.#writtenChecksums = (this.#writtenChecksums + sum) % checksumsModulus;
+  }
+
   pinRecords(): RecordPin | undefined {
     return this.#pins.acquire(this.#firstUnflushedMain);
   }
@@ -307,7 +321,8 @@ export class LmdbBackend implements Backend {
     segment.addPut(this.#metaDbi, metaKey.consistentIndex, encodeUint64(this.#consistentIndex));
     segment.addPut(this.#metaDbi, metaKey.term, encodeUint64(this.#term));
     this.#compression?.addDictionary(segment);
-    this.#digests.add(Bucket.Key, segment.recordCount, segment.stamp());
+    this.#stamp();
+    this.#digests.add(Bucket.Key, segment.recordCount, 0);
     segment.addPut(this.#stores.checksDbi, checksKey.digests, this.#digests.encode(this.#consistentIndex));
     segment.stamp();
     this.#queue.end();

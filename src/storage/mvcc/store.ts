@@ -151,6 +151,11 @@ export class MvccStore implements Revisions {
     return this.#index.liveKeys;
   }
 
+  /** Total size of the keys that currently exist, and of their values. */
+  get liveBytes(): number {
+    return this.#index.tree.liveBytes;
+  }
+
   /** Returns the number of keys that currently exist in the query's range. */
   liveKeysIn({ bytes, keyStart, keyEnd, endStart, endEnd }: RangeQuery): number {
     return this.#index.liveBetween(bytes, keyStart, keyEnd, endStart, endEnd);

@@ -52,6 +52,7 @@ export class ConsistencyChecker {
 
   /** Compares HashKV of all members at the current revision, and returns that revision. */
   async compareHashes(): Promise<number> {
+    assert.deepEqual(this.#cluster.divergenceLines, []);
     const { header } = await this.#runningMembers[0]!.callWithRetry("KV/Range", { key: "eA==" });
     const revision = Number((header as { revision: string }).revision);
     const [hash, ...others] = await this.#cluster.hashes(String(revision));

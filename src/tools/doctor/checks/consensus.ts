@@ -8,6 +8,8 @@ const hourMs = 3_600_000;
 
 const isUp = ({ status, metrics }: MemberState): boolean => status.value !== undefined || metrics.value !== undefined;
 
+const isQuarantined = (member: MemberState): boolean => metricOf(member, "etcd_divergence_quarantined").value === 1;
+
 const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
   status.value === undefined ? metrics.value?.get("etcd_server_has_leader") === 0 : status.value.leader === 0n;
 
@@ -44,7 +46,9 @@ export const quorum: Check = (state, notes) => {
   const { members, hasQuorum } = state;
   const up = members.filter(isUp);
   const silent = members.filter((member) => !isUp(member)).map(silenceOf);
-  const leaderless = up.filter(hasNoLeader).map(({ name }) => `${name} has no leader`);
+  const leaderless = up
+    .filter((member) => hasNoLeader(member) && !isQuarantined(member))
+    .map(({ name }) => `${name} has no leader`);
   checkEndpoints(state, notes);
   if (up.length === 0) {
     const fix = "Check that the members are running, and check --endpoints, --cacert, --cert and --key.";
@@ -90,7 +94,8 @@ export const failureTolerance: Check = ({ members, memberListError, hasQuorum },
   const consequence = !isQuorumLost && healthy.length === needed ? ", which leaves no voter to spare" : "";
   if (silent.length > 0) {
     const includesVoter = silent.some(({ isLearner }) => !isLearner);
-    const remedy = isQuorumLost
+    const mayHaveDiverged = members.some((member) => divergenceOf(member).length > 0);
+    const remedy = mayHaveDiverged ? "read its log output before you replace it, because it may be the member that has diverged" : isQuorumLost
       ? "restart it. Members cannot be replaced until there is a quorum"
       : `restart it or, if it is lost, replace it: \`etcdctl member remove ${silent[0]!.id?.toString(16)}\``;
     notes.report({
@@ -101,7 +106,7 @@ export const failureTolerance: Check = ({ members, memberListError, hasQuorum },
       fix: `If it is running, add an address that works from here to --endpoints. Otherwise ${remedy}.`,
     });
   }
-  const leaderless = voters.filter(hasNoLeader);
+  const leaderless = voters.filter((member) => hasNoLeader(member) && !isQuarantined(member));
   if (leaderless.length > 0) {
     notes.report({
       id: "voter-without-leader",
@@ -129,7 +134,9 @@ export const failureTolerance: Check = ({ members, memberListError, hasQuorum },
 };
 
 export const lag: Check = (state, notes) => {
-  const behind = notes.observed(state, (member) => member.lag).filter(([, entries]) => entries > lagEntriesMax);
+  const behind = notes
+    .observed(state, (member) => member.lag)
+    .filter(([member, entries]) => entries > lagEntriesMax && !isQuarantined(member));
   notes.reportIfAny({
     id: "member-lagging",
     severity: "warning",
@@ -139,9 +146,32 @@ export const lag: Check = (state, notes) => {
   });
 };
 
+const divergenceFix =
+  "Delete nothing yet: the member that differs may hold the only good data. Start any member that is down, copy each " +
+  "data directory, and decide which side to keep, as docs/divergence.md describes. To keep the majority, replace the " +
+  "member that differs. To keep that member, stop all members and start it with --force-new-cluster.";
+
+/** Describes what a member's own comparison with its peers has found. */
+function divergenceOf(member: MemberState): string[] {
+  const revision = member.status.value?.header?.revision;
+  const name = revision === undefined ? member.name : `${member.name} (revision ${revision})`;
+  if (isQuarantined(member)) return [`${name} is quarantined, because a quorum differs from it`];
+  if (metricOf(member, "etcd_divergence_detected").value === 1)
+    return [`${name} rejects requests, because a peer differs and no quorum confirms its data`];
+  const peers = metricOf(member, "etcd_divergence_peers").value ?? 0;
+  return peers > 0 ? [`${name} is serving, and reports ${counted(peers, "diverged peer")}`] : [];
+}
+
 export const consistency: Check = (state, notes) => {
-  const fix =
-    "Replace the member that differs: `etcdctl member remove ID`, delete its data, and add it again. Then run `etcdctl alarm disarm`.";
+  const fix = divergenceFix;
+  const diverged = state.members.flatMap(divergenceOf);
+  notes.reportIfAny({
+    id: "member-diverged",
+    severity: "critical",
+    summary: "The members have diverged",
+    evidence: diverged,
+    fix,
+  });
   const nameOf = (id: bigint): string => state.members.find((member) => member.id === id)?.name ?? id.toString(16);
   const corrupt = state.alarms.filter(({ type }) => type === "CORRUPT");
   const evidence = corrupt.map(
@@ -152,8 +182,9 @@ export const consistency: Check = (state, notes) => {
     severity: "critical",
     summary: "The CORRUPT alarm is active",
     evidence,
-    fix,
+    fix: `${fix} Then run \`etcdctl alarm disarm\`.`,
   });
+  if (diverged.length > 0) return;
   notes.reportIfAny({
     id: "revision-mismatch",
     severity: "critical",

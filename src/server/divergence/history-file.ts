@@ -1,7 +1,7 @@
 /**
- * Stores the member's lineage in its data directory, so that it survives WAL truncation and restarts. The lineage
- * (backup/lineage.ts) is a per-term summary of the Raft log, with which the member proves that a backup holds a prefix
- * of its own log.
+ * Stores the identity and the lineage of the member's history, so that they survive WAL truncation and restarts. The
+ * lineage (backup/lineage.ts) is a per-term summary of the Raft log. With it, the member recognizes peers of another
+ * history, and proves that a backup holds a prefix of its own log.
  *
  * The file is only a hint. It is written in the background, about once per term, and the WAL supplies whatever was not
  * saved before a crash. If the file is lost, the member may be unable to prove that a backup is its own, but it never
@@ -15,7 +15,7 @@ import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../
 import type { EntryBatch, Logger } from "../../platform/base/index.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 
-interface LineageFileOptions {
+interface HistoryFileOptions {
   readonly path: string;
   /** Identifies the WAL. A file that was written for a different WAL describes a different Raft log and is ignored. */
   readonly walMetadata: Uint8Array;
@@ -25,21 +25,34 @@ interface LineageFileOptions {
 interface Content {
   readonly wal: string;
   readonly segments: readonly Segment[];
+  /** Absent in files of earlier releases. */
+  readonly identity?: readonly string[];
 }
 
-export class LineageFile {
+export class HistoryFile {
   readonly #path: string;
   readonly #wal: string;
   readonly #logger: Logger;
   #lineage = new Lineage();
+  #identity: readonly string[] = [];
   #isChanged = false;
   /** Resolves when the last queued write has finished. Serializes the writes. */
   #saved: Promise<void> = Promise.resolve();
 
-  constructor({ path, walMetadata, logger }: LineageFileOptions) {
+  constructor({ path, walMetadata, logger }: HistoryFileOptions) {
     this.#path = path;
     this.#wal = Buffer.from(walMetadata).toString("hex");
     this.#logger = logger;
+  }
+
+  /** The data directory IDs that identify the history (see history.ts). Empty until the member has acquired them. */
+  get identity(): readonly string[] {
+    return this.#identity;
+  }
+
+  setIdentity(identity: readonly string[]): void {
+    this.#identity = identity;
+    void this.save();
   }
 
   get segments(): readonly Segment[] {
@@ -51,7 +64,9 @@ export class LineageFile {
    * will be added when they are committed again.
    */
   load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
-    const lineage = new Lineage(this.#read()).upTo(Math.max(appliedIndex, mark.index));
+    const { segments, identity = [] } = this.#read();
+    this.#identity = identity;
+    const lineage = new Lineage(segments).upTo(Math.max(appliedIndex, mark.index));
     lineage.mark(mark.index, mark.term);
     for (const batch of batches)
       if (batch.firstIndex <= appliedIndex)
@@ -60,17 +75,16 @@ export class LineageFile {
     this.#isChanged = true;
   }
 
-  #read(): readonly Segment[] {
+  #read(): Partial<Content> {
     try {
       // The cast is safe: a valid checksum shows that `#write` wrote the file.
       const content = decodeCheckedJson(readFileSync(this.#path)) as Content | null;
       if (content === null) throw new Error("the file is corrupt");
-      return content.wal === this.#wal ? content.segments : [];
+      return content.wal === this.#wal ? content : {};
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
-      if (code !== "ENOENT")
-        this.#logger.warn("ignoring the backup lineage file", { path: this.#path, error: message });
-      return [];
+      if (code !== "ENOENT") this.#logger.warn("ignoring the history file", { path: this.#path, error: message });
+      return {};
     }
   }
 
@@ -91,13 +105,13 @@ export class LineageFile {
     this.#saved = this.#saved
       .then(() => this.#write())
       .catch(({ message }: Error) =>
-        this.#logger.warn("failed to write the backup lineage file", { path: this.#path, error: message }),
+        this.#logger.warn("failed to write the history file", { path: this.#path, error: message }),
       );
     return this.#saved;
   }
 
   async #write(): Promise<void> {
-    const content: Content = { wal: this.#wal, segments: this.segments };
+    const content: Content = { wal: this.#wal, segments: this.segments, identity: this.#identity };
     await writeFile(`${this.#path}.tmp`, encodeCheckedJson(content), { mode: 0o600, flush: true });
     await rename(`${this.#path}.tmp`, this.#path);
   }

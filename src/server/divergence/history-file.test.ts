@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { Lineage } from "../../backup/index.js";
 import { EntryBatch, EntryType, silentLogger } from "../../platform/base/index.js";
 import { emptyConfState } from "../../proto/index.js";
-import { LineageFile } from "./lineage-file.js";
+import { HistoryFile } from "./history-file.js";
 
 const directory = mkdtempSync(join(tmpdir(), "lineage-"));
 after(() => rmSync(directory, { recursive: true }));
@@ -23,14 +23,14 @@ function lineageOf(last: number): Lineage {
 
 /** Saves the lineage of a member that has WAL 1 and has applied ten entries. */
 async function save(): Promise<void> {
-  const file = new LineageFile({ path, walMetadata: Uint8Array.of(1), logger: silentLogger });
+  const file = new HistoryFile({ path, walMetadata: Uint8Array.of(1), logger: silentLogger });
   for (let index = 1; index <= 10; index++) file.add(entry(index));
   await file.saveIfChanged();
 }
 
 /** Restarts with a WAL that begins after `markIndex`. */
 function restart(wal: number, markIndex: number, batches: EntryBatch[] = []): Lineage {
-  const file = new LineageFile({ path, walMetadata: Uint8Array.of(wal), logger: silentLogger });
+  const file = new HistoryFile({ path, walMetadata: Uint8Array.of(wal), logger: silentLogger });
   const mark = { index: markIndex, term: 2, confState: emptyConfState };
   file.load({ mark, batches }, batches.at(-1)?.lastIndex ?? markIndex);
   return new Lineage(file.segments);

@@ -1,0 +1,264 @@
+/**
+ * Compares this member's history and state with those of its peers, and takes it out of service if they differ. See
+ * docs/divergence.md. The data travels with the connections and probes that members make anyway.
+ *
+ * Thread: main. Invariants:
+ * - A member stops only itself, and only because of responses from its peers' URLs. A stray process that connects to it can
+ *   be rejected, but cannot stop it.
+ * - Nothing is written to the Raft log, and no data is changed.
+ */
+import { randomUUID } from "node:crypto";
+import type { StateSample } from "../../apply/index.js";
+import type { PeerGuard, PeerNetwork, PeerReport, PeerRpcResponse } from "../../peer/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { EtcdError } from "../../proto/errors/index.js";
+import { none } from "../../raft/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
+import type { MemberIdentity } from "../bootstrap/bootstrap.js";
+import type { MemberCore } from "../member/member-core.js";
+import type { ApplyClient } from "../requests/apply-client.js";
+import { decodeClaim, encodeClaim, type Claim } from "./claim.js";
+import type { HistoryFile } from "./history-file.js";
+import { chooseIdentity, claimedSegments, compareHistories, type IdentitySource } from "./history.js";
+import { disputedIndex, PeerEvidence, standingAmong } from "./peer-evidence.js";
+import type { QuarantineMark } from "./quarantine-mark.js";
+import { compareSamples, parseSamples } from "./samples.js";
+
+/** Seconds between collections of the apply thread's samples. */
+const sampleTicks = 2;
+/** Seconds that a dispute may last before the member stops serving. That is enough for two probes of every peer. */
+const disputeTicksMax = 10;
+
+interface DivergenceCheckOptions {
+  readonly identity: MemberIdentity;
+  readonly directoryId: string;
+  /** The index that had been applied when this process started. */
+  readonly startIndex: number;
+  readonly core: MemberCore;
+  readonly apply: Pick<ApplyClient, "progress" | "stateSamples" | "hashAt">;
+  readonly network: Pick<PeerNetwork, "sendRequest">;
+  readonly history: Pick<HistoryFile, "identity" | "segments" | "setIdentity">;
+  readonly mark: Pick<QuarantineMark, "path" | "read" | "write">;
+  readonly logger: Logger;
+}
+
+export class DivergenceCheck implements PeerGuard {
+  readonly #options: DivergenceCheckOptions;
+  readonly #runId = randomUUID();
+  readonly #peers = new Map<bigint, PeerEvidence>();
+  readonly #logged = new WeakSet<PeerEvidence>();
+  #samples: readonly StateSample[] = [];
+  #isSampling = false;
+  #isHashing = false;
+  /** Whether an entry that this process proposed has been applied, which shows that it has the leader's log. */
+  #hasJoined = false;
+  #ticks = 0;
+  #disputeTicks = 0;
+
+  constructor(options: DivergenceCheckOptions) {
+    this.#options = options;
+    void options.core.ready.then(() => {
+      this.#hasJoined = true;
+      this.#acquireIdentity();
+    });
+  }
+
+  /** Resumes the quarantine of an earlier run. */
+  start(): void {
+    const reason = this.#options.mark.read();
+    if (reason !== null) this.#quarantine(reason);
+  }
+
+  /** Number of peers that differ from this member or are quarantined. */
+  get divergedPeers(): number {
+    return [...this.#peers.values()].filter(
+      ({ difference, claim }) => difference !== null || claim?.isQuarantined === true,
+    ).length;
+  }
+
+  /** The highest Raft index at which a peer is known to have had this member's state, or 0. */
+  get verifiedIndex(): number {
+    return Math.max(0, ...[...this.#peers.values()].map((peer) => (peer.agreesAt(0) ? peer.comparison!.index : 0)));
+  }
+
+  claim(): string {
+    const own = this.#ownClaim();
+    return encodeClaim({ ...own, segments: claimedSegments(own.segments) });
+  }
+
+  report(): PeerReport {
+    return { claim: this.claim(), samples: this.#samples };
+  }
+
+  admits(claim: string | undefined): boolean {
+    const caller = new PeerEvidence();
+    caller.claim = claim === undefined ? null : decodeClaim(claim);
+    caller.compareClaims(this.#ownClaim());
+    return !this.#options.core.isQuarantined && !caller.isExcluded;
+  }
+
+  excludes(id: bigint): boolean {
+    return this.#options.core.isQuarantined || this.#peers.get(id)?.isExcluded === true;
+  }
+
+  reported(id: bigint, report: PeerReport): void {
+    const own = this.#ownClaim();
+    const claim = typeof report.claim === "string" ? decodeClaim(report.claim) : null;
+    // The peer's URL may now lead to another member.
+    if (claim !== null && (claim.memberId !== memberIdText(id) || claim.clusterId !== own.clusterId)) return;
+    let peer = this.#peers.get(id);
+    if (peer === undefined || peer.claim?.runId !== claim?.runId) this.#peers.set(id, (peer = new PeerEvidence()));
+    peer.claim = claim;
+    peer.compareClaims(own);
+    if (claim === null || report.samples === undefined) return;
+    peer.samples = parseSamples(report.samples);
+    peer.record(compareSamples(this.#samples, peer.samples));
+  }
+
+  /** Must be called once per second. */
+  tick(): void {
+    const { core } = this.#options;
+    if (++this.#ticks % sampleTicks === 0 && this.#areSamplesOutdated) void this.#collectSamples();
+    if (core.isQuarantined) return;
+    for (const [id, peer] of this.#peers) {
+      if (this.#hasJoined && !core.cluster.view.members.has(id)) this.#peers.delete(id);
+      else if (!peer.isSameHistory || peer.lacksEntries) peer.compareClaims(this.#ownClaim());
+      this.#logDifference(id, peer);
+    }
+    this.#acquireIdentity();
+    this.#updateStanding();
+  }
+
+  get #quorum(): number {
+    return Math.floor(this.#options.core.cluster.view.voters.length / 2) + 1;
+  }
+
+  #isVoter(id: bigint): boolean {
+    return this.#options.core.cluster.view.members.get(id)?.isLearner === false;
+  }
+
+  #ownClaim(): Claim {
+    const { core, identity, directoryId, history, startIndex } = this.#options;
+    return {
+      memberId: memberIdText(identity.memberId),
+      clusterId: memberIdText(identity.clusterId),
+      runId: this.#runId,
+      directoryId,
+      identity: history.identity,
+      segments: history.segments,
+      startIndex: this.#hasJoined ? 0 : startIndex,
+      lastIndex: core.raft.lastIndex,
+      leaderId: core.leader !== none && this.#isVoter(identity.memberId) ? memberIdText(core.leader) : "",
+      rejected: [...this.#peers.values()].flatMap(({ isForeign, claim }) => (isForeign ? claim!.runId : [])),
+      isQuarantined: core.isQuarantined,
+    };
+  }
+
+  get #areSamplesOutdated(): boolean {
+    if (this.#isSampling || ![...this.#peers.values()].some(({ claim }) => claim !== null)) return false;
+    const last = this.#samples.at(-1);
+    return last?.state["checksum"] === undefined || last.index < this.#options.apply.progress.appliedIndex;
+  }
+
+  async #collectSamples(): Promise<void> {
+    this.#isSampling = true;
+    this.#samples = await this.#options.apply.stateSamples();
+    this.#isSampling = false;
+    for (const peer of this.#peers.values()) peer.record(compareSamples(this.#samples, peer.samples));
+  }
+
+  #acquireIdentity(): void {
+    const { core, history, identity, directoryId } = this.#options;
+    if (!this.#hasJoined || history.identity.length > 0) return;
+    const followers = core.raft.node.status().progress.flatMap(({ id, match }) => (match > 0 ? id : []));
+    const members: IdentitySource[] = [
+      { identity: [], directoryId, isVoter: this.#isVoter(identity.memberId), sharesLog: true },
+    ];
+    for (const [id, peer] of this.#peers) {
+      const { claim, difference } = peer;
+      if (claim === null || claim.isQuarantined || difference !== null) continue;
+      if (compareHistories(history, claim) === "different") continue;
+      const sharesLog = id === core.leader || followers.includes(id) || peer.isSameHistory || peer.agreesAt(0);
+      members.push({ ...claim, isVoter: this.#isVoter(id), sharesLog });
+    }
+    const chosen = chooseIdentity(members, this.#quorum);
+    if (chosen !== null) history.setIdentity(chosen);
+  }
+
+  #updateStanding(): void {
+    const { core, identity, logger, mark } = this.#options;
+    const voters = [...this.#peers].flatMap(([id, peer]) => (this.#isVoter(id) ? peer : []));
+    const standing = standingAmong(voters, this.#quorum, this.#isVoter(identity.memberId));
+    this.#disputeTicks = standing === "disputed" ? this.#disputeTicks + 1 : 0;
+    if (standing === "outvoted") {
+      const reason = this.#reason();
+      this.#quarantine(reason);
+      mark.write(reason);
+    } else if (standing === "consistent" && core.isDiverged) {
+      logger.warn("the divergence is resolved; serving clients again");
+      core.setDiverged(false);
+    } else if (this.#disputeTicks === disputeTicksMax) {
+      const fields = { reason: this.#reason(), advice: "start the other members; see docs/divergence.md" };
+      logger.error(
+        "this member differs from a peer, and no quorum confirms its data; rejecting client requests",
+        fields,
+      );
+      core.setDiverged(true);
+    }
+    // A hash reads the whole store, so the attempts become rarer.
+    const isHashDue = this.#disputeTicks % 64 === 0 || Number.isInteger(Math.log2(this.#disputeTicks));
+    if (standing === "disputed" && isHashDue && !this.#isHashing) void this.#consultByHash(disputedIndex(voters)!);
+  }
+
+  /** Compares HashKV with the voters that take no samples, so that etcd members can settle a dispute. */
+  async #consultByHash(index: number): Promise<void> {
+    const sample = this.#samples.at(-1);
+    if (sample === undefined) return;
+    this.#isHashing = true;
+    const consulted = this.#options.core.cluster.view.voters.flatMap((member) => {
+      const peer = this.#peers.get(member.id);
+      const isOpen = peer?.claim === null && peer.difference === null && !peer.agreesAt(index);
+      return isOpen ? this.#compareHashes(member, peer, sample) : [];
+    });
+    await Promise.all(consulted);
+    this.#isHashing = false;
+  }
+
+  async #compareHashes(member: Member, peer: PeerEvidence, { index, state }: StateSample): Promise<void> {
+    const { apply, network } = this.#options;
+    const revision = state["revision"]!;
+    const response = await new Promise<PeerRpcResponse<"hashKv">>((resolve) =>
+      network.sendRequest(member, { topic: "hashKv", revision }, resolve),
+    );
+    if (response === null || "error" in response) return;
+    const [own, theirs] = [await apply.hashAt(revision), response.value];
+    if (own instanceof EtcdError || own.compactRevision !== theirs.compactRevision) return;
+    const difference = `at revision ${revision}, HashKV is ${own.hash} here and ${theirs.hash} there`;
+    peer.record({ index, difference: own.hash === theirs.hash ? null : difference });
+  }
+
+  #reason(): string {
+    const lacking = `it lacks entry ${this.#options.startIndex}, which this member has applied`;
+    return [...this.#peers]
+      .filter(([, { difference, lacksEntries }]) => difference !== null || lacksEntries)
+      .map(([id, { difference }]) => `peer ${memberIdText(id)}: ${difference ?? lacking}`)
+      .join("; ");
+  }
+
+  #logDifference(id: bigint, peer: PeerEvidence): void {
+    const reason = peer.difference ?? (peer.claim?.isQuarantined === true ? "it is quarantined" : null);
+    if (reason === null || this.#logged.has(peer)) return;
+    this.#logged.add(peer);
+    this.#options.logger.warn("a peer has diverged from this member", { "remote-peer-id": memberIdText(id), reason });
+  }
+
+  #quarantine(reason: string): void {
+    const { core, logger, mark } = this.#options;
+    logger.error("this member has diverged from a quorum of its cluster and is quarantined", {
+      reason,
+      path: mark.path,
+      advice: "keep its data directory, which may be the only good copy; see docs/divergence.md",
+    });
+    core.quarantine();
+  }
+}

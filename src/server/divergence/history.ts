@@ -1,0 +1,67 @@
+/**
+ * Decides whether a peer belongs to this member's history. Cluster and member IDs cannot show that, because members that
+ * bootstrap again with the same flags get the same IDs. There are three kinds of evidence:
+ *
+ * 1. The lineages. Where two committed logs overlap, they either share a request or contradict each other.
+ * 2. The identities, for logs that do not overlap. An identity is the set of data directory IDs of a quorum that
+ *    replicated one log. Any two quorums intersect, so members that form an identity independently still share an ID,
+ *    and need no agreement protocol. Later members copy an identity. It never changes.
+ * 3. For a directory that has no identity yet: an entry that it has applied must be in the log of one member of any
+ *    quorum.
+ *
+ * Thread: main.
+ */
+import { Lineage, type Segment } from "../../backup/index.js";
+import type { Claim } from "./claim.js";
+
+/** Number of newest segments in a claim. It must fit in an HTTP header, also through proxies. */
+const claimedSegmentsMax = 6;
+
+type History = Pick<Claim, "identity" | "segments">;
+
+/** Leaves out the bootstrap entries, which each founder encodes itself, and entries whose content is unknown. */
+const isComparable = ({ kind, term }: Segment): boolean => kind !== "mark" && term > 1;
+
+/** Returns the segments to tell peers about: the oldest request, and the newest entries. */
+export function claimedSegments(segments: readonly Segment[]): Segment[] {
+  const all = segments.filter(isComparable);
+  const oldest = all.find(({ kind }) => kind === "request");
+  return all.filter((segment, i) => segment === oldest || i >= all.length - claimedSegmentsMax);
+}
+
+export function compareHistories(own: History, peer: History): "same" | "different" | "unknown" {
+  const segments = own.segments.filter(isComparable);
+  if (new Lineage(segments).contradicts(new Lineage(peer.segments))) return "different";
+  const isShared = ({ kind, digest }: Segment): boolean =>
+    kind === "request" && segments.some((segment) => segment.digest === digest);
+  if (peer.segments.some(isShared)) return "same";
+  if (own.identity.length === 0 || peer.identity.length === 0) return "unknown";
+  return own.identity.some((id) => peer.identity.includes(id)) ? "same" : "different";
+}
+
+/**
+ * Returns whether `member` has a leader other than `returning`, and lacks entries that `returning` applied before its
+ * restart. That is normal for a slow follower, but cannot be true of a quorum.
+ */
+export function lacksEntriesOf(
+  member: Pick<Claim, "leaderId" | "lastIndex">,
+  returning: Pick<Claim, "memberId" | "startIndex">,
+): boolean {
+  return member.leaderId !== "" && member.leaderId !== returning.memberId && member.lastIndex < returning.startIndex;
+}
+
+/** A peer that is not known to be of another history. */
+export interface IdentitySource extends Pick<Claim, "identity" | "directoryId"> {
+  readonly isVoter: boolean;
+  /** Whether the peer is known to replicate the same log as this member. */
+  readonly sharesLog: boolean;
+}
+
+/** Returns the identity for a member that has none, or null if it must wait. `members` includes that member. */
+export function chooseIdentity(members: readonly IdentitySource[], quorum: number): readonly string[] | null {
+  const identified = members.filter(({ identity }) => identity.length > 0);
+  // A new identity might not intersect an existing one, whose directories may all have been replaced since.
+  if (identified.length > 0) return identified.find(({ sharesLog }) => sharesLog)?.identity ?? null;
+  const voters = members.filter(({ isVoter, sharesLog }) => isVoter && sharesLog);
+  return voters.length >= quorum ? voters.map(({ directoryId }) => directoryId) : null;
+}
