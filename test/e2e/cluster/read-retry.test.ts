@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
-import { HttpNetwork } from "../../../src/peer/http-network.js";
+import { HttpNetwork } from "../../../src/peer/index.js";
 import { EntryBatch, EntryType, silentLogger } from "../../../src/platform/base/index.js";
 import { Registry } from "../../../src/platform/metrics/index.js";
 import { lastIndexOf, message, MessageType, type Message } from "../../../src/raft/index.js";
-import { ReadIndexQueue } from "../../../src/server/requests/read-index.js";
+import { ReadIndexQueue } from "../../../src/server/index.js";
 import { parseMembers } from "../../../src/state/membership/index.js";
 import {
   etcdBinaries,
