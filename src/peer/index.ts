@@ -13,6 +13,7 @@
  *   …
  *   await network.close();
  */
+export { HttpNetwork } from "./http-network.js";
 export { listenToPeers, PeerListenError } from "./listen.js";
 export type { MaintenanceReport, StorageSize } from "./maintenance-report.js";
 export { NoNetwork } from "./no-network.js";

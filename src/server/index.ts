@@ -41,5 +41,6 @@ export { PeerService } from "./member/peer-service.js";
 export { Defragmentations, type DefragmentListener } from "./maintenance/defragmentations.js";
 export { Replies, type ErrorSink } from "./requests/replies.js";
 export type { LeaseListener } from "./leases/lease-keeper.js";
+export { ReadIndexQueue } from "./requests/read-index.js";
 export { requestTimeoutMs } from "./requests/requests.js";
 export { readRootPassword, requireAuth } from "./bootstrap/require-auth.js";

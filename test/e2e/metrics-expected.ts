@@ -19,7 +19,13 @@ export const legacyMetrics: readonly string[] = [
 ];
 
 /** Metrics of etcd-ts extensions that are exported with the default options. */
-export const extensionMetrics: readonly string[] = ["etcd_server_stale_snapshots_total"];
+export const extensionMetrics: readonly string[] = [
+  "etcd_divergence_detected",
+  "etcd_divergence_peers",
+  "etcd_divergence_quarantined",
+  "etcd_divergence_verified_index",
+  "etcd_server_stale_snapshots_total",
+];
 
 const slow = "increases only when the machine is briefly slow";
 
