@@ -160,6 +160,7 @@ const examples: Readonly<Record<string, Example>> = {
     rule: rules.v8FlagFindings,
     bad: [
       file(path, 'import { setFlagsFromString as set } from "node:v8";'),
+      file("native/core/src/a.rs", 'c"_ZN2v82V818SetFlagsFromStringEPKcm"'),
       file("src/bin/run-bundle.ts", 'v8.setFlagsFromString("--memory-reducer");'),
     ],
     good: [file("src/bin/run-bundle.ts", 'v8.setFlagsFromString("--no-lazy");')],

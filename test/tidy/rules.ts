@@ -105,7 +105,7 @@ const codeCacheFlags = /setFlagsFromString\("--(no-)?lazy"\)/g;
 export function v8FlagFindings(tree: Tree): string[] {
   return findInFiles(
     tree,
-    (path) => /\.(tsx?|mjs)$/.test(path) && !path.startsWith("test/tidy"),
+    (path) => /\.(tsx?|mjs|rs)$/.test(path) && !path.startsWith("test/tidy"),
     (path, text) => {
       const checked = path === "src/bin/run-bundle.ts" ? text.replace(codeCacheFlags, "") : text;
       return /setFlagsFrom(String|CommandLine)/i.test(checked) ? ["changes V8's flags at run time"] : [];

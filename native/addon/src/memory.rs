@@ -22,12 +22,6 @@ pub fn collect_garbage() {
     v8_heaps::collect();
 }
 
-/// Sets V8's flags. Returns false if this runtime does not export the function.
-#[napi]
-pub fn set_v8_flags(flags: String) -> bool {
-    v8_heaps::set_flags(&flags)
-}
-
 /// Tells V8 whether the calling thread is loading its program.
 #[napi]
 pub fn set_v8_loading(is_loading: bool) {

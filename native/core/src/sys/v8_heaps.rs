@@ -1,4 +1,4 @@
-//! Triggers garbage collection in the V8 heaps of all JavaScript threads, and sets the flags that size them.
+//! Triggers garbage collection in the V8 heaps of all JavaScript threads.
 //!
 //! V8 collects only when a heap grows. After a burst of work it can retain garbage for hours: both semi-spaces of the
 //! young generation at full size, and unreachable typed arrays. Node has no API for this, so V8's function is looked up
@@ -7,15 +7,13 @@
 //! Invariant: every registered heap is alive. The thread that registers a heap must unregister it before the heap is
 //! destroyed.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_int, c_void};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// `v8::Isolate::GetCurrent()`.
 const CURRENT: &CStr = c"_ZN2v87Isolate10GetCurrentEv";
 /// `v8::Isolate::MemoryPressureNotification(v8::MemoryPressureLevel)`, which any thread may call.
 const NOTIFY: &CStr = c"_ZN2v87Isolate26MemoryPressureNotificationENS_19MemoryPressureLevelE";
-/// `v8::V8::SetFlagsFromString(const char*, size_t)`.
-const SET_FLAGS: &CStr = c"_ZN2v82V818SetFlagsFromStringEPKcm";
 /// `v8::Isolate::SetIsLoading(bool)`.
 const SET_LOADING: &CStr = c"_ZN2v87Isolate12SetIsLoadingEb";
 /// `v8::MemoryPressureLevel::kModerate`: the heap is marked incrementally, then swept and shrunk.
@@ -24,7 +22,6 @@ const MODERATE: c_int = 1;
 type Current = unsafe extern "C" fn() -> *mut c_void;
 type Notify = unsafe extern "C" fn(*mut c_void, c_int);
 type SetLoading = unsafe extern "C" fn(*mut c_void, bool);
-type SetFlags = unsafe extern "C" fn(*const c_char, usize);
 
 /// The address of a heap's `v8::Isolate`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,18 +76,6 @@ pub fn collect() {
         // SAFETY: the heap is alive, because it is in the locked list. Any thread may call this method.
         unsafe { notify(heap.0 as *mut c_void, MODERATE) };
     }
-}
-
-/// Sets V8's flags for the whole process. Returns false if V8's function is not available.
-pub fn set_flags(flags: &str) -> bool {
-    let Some(set) = find_symbol(SET_FLAGS) else {
-        return false;
-    };
-    // SAFETY: the symbol is a V8 function with this signature.
-    let set: SetFlags = unsafe { std::mem::transmute(set) };
-    // SAFETY: the pointer and the length describe `flags`, which V8 copies.
-    unsafe { set(flags.as_ptr().cast(), flags.len()) };
-    true
 }
 
 /// Looks up a symbol in the executable and the globally loaded libraries.
