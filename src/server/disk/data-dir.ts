@@ -26,6 +26,7 @@ import { inheritOwner, makeDirDurably, writeDurably } from "./durable-files.js";
 import { finishSwitch } from "./file-switch.js";
 import { migrateLegacyLayout } from "./legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
+import { syncInheritedFiles } from "./sync-inherited.js";
 
 /** A data directory that this process has locked. The locks are released at the latest when the process exits. */
 export interface HeldDataDir {
@@ -90,6 +91,7 @@ function writablePaths(paths: MemberPaths): PathsToCheck {
 /** Cleans up after interrupted tools and failed starts of etcd, and migrates the old layout. Throws DataDirError. */
 export function recoverDataDir({ paths }: HeldDataDir, logger: Logger): void {
   checkNotUnfinished(paths);
+  syncInheritedFiles(paths);
   finishSwitch(paths);
   if (hasUnusedEtcdDatabase(paths)) {
     lockEtcdDatabase(paths).release();
