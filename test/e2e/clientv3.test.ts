@@ -5,10 +5,9 @@
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
-import { etcdBinaries, goProgram, Member, ourCommand, packageRoot } from "../support/index.js";
+import { etcdBinaries, clientv3Program, Member, ourCommand } from "../support/index.js";
 import { runProgram, startPair, type PairMember } from "./pair.js";
 
 const cache = await etcdBinaries();
@@ -29,13 +28,10 @@ const linesOf = async (probe: string, scenario: string, side: PairMember): Promi
   return stdout.trimEnd().split("\n");
 };
 
-const buildProbe = (): Promise<string | null> =>
-  goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
-
 for (const [scenario, { about, linesMin }] of Object.entries(scenarios)) {
   test(`clientv3, ${scenario}: same results as with etcd for ${about}`, { skip }, async (t) => {
     if (cache.kind === "skipped") return;
-    const probe = await buildProbe();
+    const probe = await clientv3Program();
     if (probe === null) {
       t.skip("skipped: Go is missing");
       return;
@@ -77,7 +73,7 @@ const acrossRestarts = (probe: string, side: PairMember): Promise<{ lines: strin
 
 test("clientv3, restarts: watches, leases, locks and elections survive SIGKILL and SIGTERM", { skip }, async (t) => {
   if (cache.kind === "skipped") return;
-  const probe = await buildProbe();
+  const probe = await clientv3Program();
   if (probe === null) {
     t.skip("skipped: Go is missing");
     return;

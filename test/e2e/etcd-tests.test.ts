@@ -1,7 +1,6 @@
 /**
- * Runs etcd's own tests, which drive the server binary with etcd's clients, against etcd-ts. Only the robustness tests
- * run without TLS. The tests use fixed ports, so each suite runs in its own network namespace. LONG=1 runs all of them,
- * which takes about 15 minutes.
+ * Runs etcd's own tests, which drive the server binary with etcd's clients, against etcd-ts. The tests use fixed ports,
+ * so each suite runs in its own network namespace. LONG=1 runs all of them, which takes about 20 minutes.
  */
 import { spawnSync } from "node:child_process";
 import { mkdir, symlink } from "node:fs/promises";
@@ -122,20 +121,28 @@ const runMixed = async (t: TestContext): Promise<void> => {
   });
 };
 
-/**
- * Runs the robustness tests with etcd-ts as the "last release" members. The checker needs the WAL of the real etcd
- * members to determine the order of operations.
- */
-const runRobustness = async (t: TestContext): Promise<void> => {
+/** The regression scenarios that need no failpoint inside the program. */
+const regressions = "^TestRobustnessRegression$/^Issue(13766|15220|15271|20221)$";
+
+/** Runs robustness tests on etcd-ts alone, or with etcd-ts as the "last release" members of an etcd cluster. */
+const runRobustness = async (
+  t: TestContext,
+  members: "etcd-ts" | "mixed",
+  only: string,
+  passedMin: number,
+): Promise<void> => {
   const [cache, program] = [await etcdBinaries(), await etcdTests("robustness")];
   if (cache.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
   const { etcd, etcdctl, etcdutl } = cache.binaries;
-  const programs = { etcd, "etcd-last-release": ourCommand()[0]!, etcdctl, etcdutl };
-  const { bin, cwd } = await prepareDirs(t, "robustness", programs);
+  const ours = ourCommand()[0]!;
+  const servers = members === "mixed" ? { etcd, "etcd-last-release": ours } : { etcd: ours };
+  const { bin, cwd } = await prepareDirs(t, "robustness", { ...servers, etcdctl, etcdutl });
   await goTestsPass(t, {
     command: inOwnNetwork(program, `-bin-dir=${bin}`, "-test.timeout=0"),
-    only: "^TestRobustnessExploratory$/.*/ClusterOfSize3",
-    passedMin: 8,
+    only,
+    passedMin,
+    // The faults are random, so a retry would hide a violation.
+    isRetried: false,
     cwd,
     env: { RESULTS_DIR: cwd },
   });
@@ -146,5 +153,14 @@ describe("etcd's own tests", { concurrency: 2, skip: !hasNamespaces && "no netwo
   test("the e2e suite passes", (t) => run(t, "e2e"));
   test("the common suite passes", (t) => run(t, "common"));
   test("the mixed-version snapshot tests pass", runMixed);
-  test("the robustness tests pass", { skip: !isLong && "LONG=1 runs them" }, runRobustness);
+  const long = { skip: !isLong && "LONG=1 runs them" };
+  test("the robustness tests pass on etcd-ts alone", long, (t) =>
+    runRobustness(t, "etcd-ts", "^TestRobustnessExploratory$", 16),
+  );
+  test("the robustness regression tests pass on etcd-ts alone", long, (t) =>
+    runRobustness(t, "etcd-ts", regressions, 5),
+  );
+  test("the robustness tests pass on mixed clusters", long, (t) =>
+    runRobustness(t, "mixed", "^TestRobustnessExploratory$/.*/ClusterOfSize3", 8),
+  );
 });

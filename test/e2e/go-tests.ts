@@ -17,6 +17,8 @@ interface GoTests {
   readonly only?: string;
   /** Minimum number of passed tests, including subtests. Fewer means that some tests were not found. */
   readonly passedMin: number;
+  /** Default: true. */
+  readonly isRetried?: boolean;
   readonly cwd: string;
   readonly env?: Readonly<Record<string, string>>;
 }
@@ -65,7 +67,7 @@ export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void>
   let outcome = await run(tests);
   const passed = new Set(outcome.passed);
   let lastFailedCount = Infinity;
-  for (let retries = 0; retries < retriesMax && outcome.code !== 0; retries++) {
+  for (let retries = 0; tests.isRetried !== false && retries < retriesMax && outcome.code !== 0; retries++) {
     const failed = outcome.failed.filter((name) => !name.includes("/"));
     // Reset the retry count whenever the number of failures goes down.
     if (failed.length < lastFailedCount) retries = 0;

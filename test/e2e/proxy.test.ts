@@ -9,16 +9,7 @@ import { silentLogger } from "../../src/platform/base/index.js";
 import { execute } from "../../src/tools/cli/index.js";
 import { proxies } from "../../src/tools/proxy/index.js";
 import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
-import {
-  etcdBinaries,
-  freePorts,
-  goProgram,
-  Member,
-  ourCommand,
-  packageRoot,
-  temporaryDir,
-  until,
-} from "../support/index.js";
+import { etcdBinaries, freePorts, clientv3Program, Member, ourCommand, temporaryDir, until } from "../support/index.js";
 import { runInProcess } from "./run-in-process.js";
 import { runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
 import { RunningCommand } from "./running.js";
@@ -126,7 +117,7 @@ describe("in front of a cluster", { skip }, () => {
     (await fetch(`http://127.0.0.1:${port}${path}`)).text();
 
   test("the Go client gets the same results through our gRPC proxy as through etcd's", async (t) => {
-    const probe = await goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
+    const probe = await clientv3Program();
     if (probe === null) return t.skip("skipped: Go is missing");
     const other = await startMember("etcd", [etcd()], join(dir.path, "other"), []);
     started.push(other.member);

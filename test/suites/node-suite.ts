@@ -152,6 +152,7 @@ async function main(isByDirectory: boolean, files: readonly string[]): Promise<v
   process.disconnect?.();
 }
 
+if (process.env["BUNDLED_NODE"] === "1") await (await import("../support/bundled-node.js")).useBundledNode();
 // Each `run` adds listeners to the process.
 process.setMaxListeners(0);
 await main(grouping === "by-directory", allFiles);

@@ -74,6 +74,7 @@ async function filesOfTier(files: readonly string[]): Promise<readonly string[]>
   return selected;
 }
 
+if (process.env["BUNDLED_NODE"] === "1") await (await import("../support/bundled-node.js")).useBundledNode();
 // Each `run` adds listeners to the process.
 process.setMaxListeners(0);
 const queue = (await filesOfTier(positionals)).values();

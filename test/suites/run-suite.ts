@@ -134,6 +134,7 @@ function environmentOf(suite: Suite): NodeJS.ProcessEnv {
   // Node 20 parses these certificates at each start, which costs 0.2 s of CPU per test file.
   if (extraCas !== undefined) env["CALLERS_EXTRA_CA_CERTS"] = extraCas;
   if (suite.tier !== null) env["TEST_TIER"] = suite.tier;
+  if (suite.kind === "node" && suite.usesBundledNode === true) env["BUNDLED_NODE"] = "1";
   return env;
 }
 

@@ -12,7 +12,7 @@ import { runSuite, type SuiteResult, type Write } from "./run-suite.js";
 import { runConcurrently } from "./scheduler.js";
 import { allSuites, testFiles, type Suite } from "./suites.js";
 import { addCargoLine, outcomeOf, type TestEvent } from "./tally.js";
-import { extendedFiles, isMixed } from "./tiers.js";
+import { extendedFiles, isMixed, bundledNodeFiles, runsOnBundledNode } from "./tiers.js";
 
 const suites = allSuites();
 const support = new URL("../support/index.js", import.meta.url).href;
@@ -51,9 +51,11 @@ describe("the table", () => {
     for (const { name, after } of suites) for (const other of after) assert.ok(names.has(other), `${name}: ${other}`);
   });
 
-  test("lists every test file exactly once", () => {
+  test("lists every test file exactly once, apart from the run on the bundled Node.js", () => {
     assert.deepEqual(unassignedFiles(suites, testFiles(".")), []);
-    const files = suites.flatMap((suite) => (suite.kind === "node" ? suite.files : []));
+    const files = suites.flatMap((suite) =>
+      suite.kind === "node" && suite.usesBundledNode !== true ? suite.files : [],
+    );
     assert.equal(new Set(files).size, files.length);
     assert.equal(new Set(suites.map((suite) => suite.name)).size, suites.length);
   });
@@ -84,15 +86,31 @@ describe("the tiers", () => {
   const filesOf = (args: string[]): string[] =>
     chosenSuites(suites, args)!.flatMap((suite) => (suite.kind === "node" ? suite.files : []));
 
-  test("together run every suite and every file, and only mixed files are in both", () => {
+  test("together run every suite and every file, and only mixed files and those for the bundled Node.js are in both", () => {
     const both = [...chosenSuites(suites, [])!, ...chosenSuites(suites, ["--extended"])!];
     assert.deepEqual(new Set(both.map(({ name }) => name)), new Set(suites.map(({ name }) => name)));
     assert.deepEqual(unassignedFiles(both, testFiles(".")), []);
     const basic = new Set(filesOf([]));
-    for (const file of filesOf(["--extended"])) assert.ok(!basic.has(file) || isMixed(file), file);
+    for (const file of filesOf(["--extended"]))
+      assert.ok(!basic.has(file) || isMixed(file) || runsOnBundledNode(file), file);
+  });
+
+  test("the extended tier runs each cluster and lifecycle file once, in full, on the bundled Node.js", () => {
+    const owners = chosenSuites(suites, ["--extended"])!.filter(
+      (suite) => suite.kind === "node" && suite.files.some(runsOnBundledNode),
+    );
+    assert.deepEqual(
+      owners.map(({ name, tier }) => [name, tier]),
+      [["bundled-node", null]],
+    );
   });
 
   test("every listed file exists", () => {
+    for (const name of bundledNodeFiles)
+      assert.ok(
+        [name, `${name}.test.ts`].some((path) => existsSync(join(packageRoot(), path))),
+        name,
+      );
     for (const name of extendedFiles) assert.ok(existsSync(join(packageRoot(), `${name}.test.ts`)), name);
   });
 

@@ -8,7 +8,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { packageRoot } from "../../src/platform/base/index.js";
 import type { Tier } from "../../src/platform/base/test-tier.test-support.js";
-import { hasTestsOf } from "./tiers.js";
+import { hasTestsOf, runsOnBundledNode } from "./tiers.js";
 
 interface Common {
   readonly name: string;
@@ -29,6 +29,8 @@ export type Suite =
       readonly concurrency: number;
       /** Whether the files of a directory share a process. Many take longer to load their imports than to run. */
       readonly isByDirectory: boolean;
+      /** Whether members run on the Node.js that releases bundle. The extended tier runs such a suite in full. */
+      readonly usesBundledNode?: boolean;
     })
   | (Common & { readonly kind: "cargo"; readonly args: readonly string[] })
   | (Common & { readonly kind: "command"; readonly command: string; readonly args: readonly string[] });
@@ -57,7 +59,7 @@ function testFilesIn(directory: string): string[] {
 }
 
 /** Files that take minutes start first, so that none runs alone at the end. Those that need no Go program come first. */
-const longFiles = ["crash", "failures", "faults", "install", "etcd-tests", "apiserver", "alerts"];
+const longFiles = ["crash", "failures", "faults", "under-load", "install", "etcd-tests", "apiserver", "alerts"];
 
 function longestFirst(files: readonly string[]): string[] {
   const long = longFiles.flatMap((name) => files.filter((file) => file.endsWith(`/${name}.test.js`)));
@@ -106,7 +108,16 @@ const node = (
   name: string,
   files: readonly string[],
   { quick = false, after = [], concurrency = 1, isByDirectory = false }: NodeSuiteOptions,
-): Suite => ({ kind: "node", name, files, quick, tier: null, after: ["addon", ...after], concurrency, isByDirectory });
+): Suite & { kind: "node" } => ({
+  kind: "node",
+  name,
+  files,
+  quick,
+  tier: null,
+  after: ["addon", ...after],
+  concurrency,
+  isByDirectory,
+});
 
 /** Uses the release profile, whose macros and C libraries are already compiled. */
 const clippy = cargo(
@@ -149,6 +160,14 @@ export function allSuites(): readonly Suite[] {
     node("conformance", testFiles("test/conformance"), { after: ["etcd"] }),
     node("gateway", testFiles("test/gateway"), { after: ["etcd"] }),
     node("fuzz", testFiles("test/fuzz"), { after: ["programs"] }),
+    // Waits for e2e, so that the clusters of the two suites do not compete for the processors.
+    {
+      ...node("bundled-node", longestFirst(testFiles("test/e2e").filter(runsOnBundledNode)), {
+        after: ["etcd", "e2e"],
+        concurrency: 3,
+      }),
+      usesBundledNode: true,
+    },
   ];
 }
 
@@ -156,7 +175,10 @@ export function allSuites(): readonly Suite[] {
 export function suitesOfTier(suites: readonly Suite[], tier: Tier): Suite[] {
   return suites.flatMap((suite): Suite[] => {
     if (suite.kind !== "node") return (suite.tier ?? tier) === tier ? [suite] : [];
-    const files = suite.files.filter((file) => hasTestsOf(tier, file));
+    if (suite.usesBundledNode === true) return tier === "extended" ? [suite] : [];
+    const files = suite.files.filter(
+      (file) => hasTestsOf(tier, file) && (tier === "basic" || !runsOnBundledNode(file)),
+    );
     return files.length > 0 ? [{ ...suite, files, tier }] : [];
   });
 }

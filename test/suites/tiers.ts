@@ -52,6 +52,7 @@ export const extendedFiles: readonly string[] = [
     "secure-cluster",
   ]),
   "test/e2e/library/package",
+  "test/e2e/cluster/bundled-node",
   // Chromium, and Kubernetes' Go libraries.
   ...inDirectory("test/e2e/console", ["kubernetes", "page", "story"]),
   // The artifacts of a release, which need Debian's tools and downloads.
@@ -74,8 +75,33 @@ export const extendedFiles: readonly string[] = [
     "hostile-clients",
   ]),
   ...inDirectory("test/e2e/cluster", ["dns-faults", "failures", "faults", "many-watches", "peer-proxies"]),
+  ...inDirectory("test/e2e/power-loss", ["single-member", "under-load", "volatile-disk"]),
   "test/fuzz/tls",
 ];
+
+/** The cluster and lifecycle tests, as directories or as paths without `.test.ts`. */
+export const bundledNodeFiles: readonly string[] = inDirectory("test/e2e", [
+  "cluster",
+  "compaction-crash",
+  "crash",
+  "defrag",
+  "leader-change",
+  "member-repair",
+  "membership",
+  "power-loss",
+  "process",
+  "removal",
+  "resource-limits",
+  "service",
+  "snapshot-install",
+]);
+
+const nameOf = (file: string): string => relative(join(packageRoot(), "dist"), file).replace(/\.test\.js$/, "");
+
+/** Returns whether the extended tier runs all tests of the compiled file on the Node.js that releases bundle. */
+export function runsOnBundledNode(file: string): boolean {
+  return bundledNodeFiles.some((name) => `${nameOf(file)}/`.startsWith(`${name}/`));
+}
 
 /** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */
 export function isMixed(file: string): boolean {
@@ -86,7 +112,6 @@ export function isMixed(file: string): boolean {
 
 /** Returns whether the compiled test file has tests of `tier`. */
 export function hasTestsOf(tier: Tier, file: string): boolean {
-  const name = relative(join(packageRoot(), "dist"), file).replace(/\.test\.js$/, "");
-  if (extendedFiles.includes(name)) return tier === "extended";
+  if (extendedFiles.includes(nameOf(file))) return tier === "extended";
   return tier === "basic" || isMixed(file);
 }

@@ -246,6 +246,10 @@ const cachedGoProgram = async (
 export const goProgram = (name: string, source: string, flags = buildFlags): Promise<string | null> =>
   cachedGoProgram(name, source, (work, target) => go(["build", ...flags, "-o", target, "."], work));
 
+/** Returns the path of a program that runs scenarios with etcd's Go client, or null if Go is missing. */
+export const clientv3Program = (): Promise<string | null> =>
+  goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
+
 /** Returns the path of a minimal Prometheus that reports which alerts fire, or null if Go is missing. */
 export const alertsProgram = (): Promise<string | null> =>
   goProgram("alerts", join(packageRoot, "test", "e2e", "alerts"), fastCompileFlags);
@@ -320,13 +324,16 @@ export const etcdctlGuide = async (): Promise<string> =>
   (await hasGo()) ? readFile(await inEtcdModule("etcdctl", "README.md"), "utf8") : "";
 
 /**
- * Patches etcd's robustness tests, which mix two server binaries and may replace or kill any member. Disables the
- * scenarios that need peer TLS or failpoints inside the program, and keeps a slow machine from failing the rest.
+ * Patches etcd's robustness tests. Lets their checker read the WAL of etcd-ts, disables the failpoints inside the
+ * program, always mixes two server binaries if there are two, and keeps a slow machine from failing the tests.
  */
-const editRobustness = async (dir: string): Promise<void> => {
+const editRobustness = async (dir: string, source: string): Promise<void> => {
+  await cp(join(source, "report"), join(dir, "report"), { recursive: true });
+  await edit(join(dir, "report", "wal.go"), [":= ReadWAL(lg, dir)", ":= readAnyWAL(lg, dir)"]);
+  await edit(join(dir, "main_test.go"), ["panicked := true", "defer report.KeepSegments(c)()\npanicked := true"]);
   const scenarios = join(dir, "scenarios", "scenarios.go");
   const text = await readFile(scenarios, "utf8");
-  await writeFile(scenarios, text.replaceAll(/With(GoFailEnabled|PeerProxy)\(true\)/g, "With$1(false)"));
+  await writeFile(scenarios, text.replaceAll("WithGoFailEnabled(true)", "WithGoFailEnabled(false)"));
   await edit(scenarios, ["Weight: 60}", "Weight: 0}"]);
   await edit(join(dir, "traffic", "traffic.go"), ['t.Errorf("Requiring minimal', 't.Logf("Requiring minimal']);
 };
@@ -344,28 +351,16 @@ const extendTimeouts = async (dir: string): Promise<void> => {
 
 /**
  * Builds one of etcd's own test suites that run a server binary: its command and feature tests (e2e), those that it
- * also runs on in-process clusters (common), or those that check a history under faults (robustness). The robustness
- * tests run without TLS. Returns the program's path, or null if Go is missing.
+ * also runs on in-process clusters (common), or those that check a history under faults (robustness).
+ * Returns the program's path, or null if Go is missing.
  */
 export const etcdTests = (name: "e2e" | "common" | "robustness"): Promise<string | null> =>
   goTestProgram(`etcd-tests-${name}`, join(packageRoot, "test", "e2e", "etcd-tests"), {
     module: "go.etcd.io/etcd/tests/v3",
     package: name,
     flags: [...buildFlags, "-tags=e2e"],
-    patch: async (module) => {
-      if (name === "robustness") await editRobustness(join(module, "robustness"));
+    patch: async (module, source) => {
+      if (name === "robustness") await editRobustness(join(module, name), source);
       if (name === "common") await extendTimeouts(join(module, name));
-      if (name !== "robustness") return;
-      await edit(
-        join(module, "framework", "e2e", "cluster.go"),
-        [
-          "SkipInShortMode(tb)\n",
-          "SkipInShortMode(tb)\ncfg.Client, cfg.IsPeerTLS, cfg.IsPeerAutoTLS = ClientConfig{}, false, false\n",
-        ],
-        ["c.Client.ConnectionType = clientConnType", ""],
-        ["c.IsPeerTLS = isPeerTLS", ""],
-        ["c.IsPeerAutoTLS = isPeerAutoTLS", ""],
-        ["c.Client.AutoTLS = isClientAutoTLS", ""],
-      );
     },
   });

@@ -10,6 +10,8 @@ export {
   alertsProgram,
   apiserverTests,
   cached,
+  clientv3Program,
+  failInCi,
   etcdBinaries,
   etcdctlGuide,
   etcdTestFixtures,
@@ -88,5 +90,5 @@ export {
 } from "./releases.js";
 export { debianDaemon, debianPrograms } from "./debian-cache.js";
 export { Container, containerUid, unpackImage, type ContainerOptions, type Image } from "./container.js";
-export { hostArchitecture, releaseArtifact, runRelease } from "./release-cache.js";
+export { hostArchitecture, releaseArtifact, releaseCommand, runRelease } from "./release-cache.js";
 export { Sandbox, sandboxSkip, type CommandResult } from "./sandbox.js";

@@ -231,6 +231,15 @@ export class Member {
   async ready(): Promise<void> {
     await this.waitForLog("ready to serve client requests");
     await this.waitForLog("serving client traffic ");
+    this.#checkNodeVersion();
+  }
+
+  /** Throws if an etcd-ts member with the default environment does not run on the version of `useBundledNode`. */
+  #checkNodeVersion(): void {
+    const expected = process.env["MEMBER_NODE_VERSION"];
+    if (expected === undefined || this.options.env !== undefined) return;
+    const [, actual = expected] = /"go-version": ?"Node\.js v(.*?)"/.exec(this.#lines.join()) ?? [];
+    if (actual !== expected) throw new Error(`the member runs on Node.js ${actual} instead of ${expected}`);
   }
 
   /** Returns the first log line that contains `text`, waiting for it if it has not been logged yet. */

@@ -15,11 +15,14 @@ import { npmEnvironment } from "./npm-environment.js";
 const run = promisify(execFile);
 const fetchMsMax = 600_000;
 
+/** The version that releases bundle. The power loss test of a release fails if its members log another. */
+export const bundledNodeVersion = "24.24.0";
+
 /**
  * One release of each supported major version: the oldest supported release of the first, and recent releases of the
  * others.
  */
-export const nodeVersions = ["20.19.0", "22.24.0", "24.24.0", "26.15.0"] as const;
+export const nodeVersions = ["20.19.0", "22.24.0", bundledNodeVersion, "26.15.0"] as const;
 
 /** Returns the directory that contains `node`, or null if there is no package for this platform. */
 export const nodeBinDir = async (version: string): Promise<string | null> => {

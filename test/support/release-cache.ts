@@ -59,3 +59,9 @@ export async function releaseArtifact(
   if (name === undefined) throw new Error(`${directory} has no ${artifact} for ${architecture}`);
   return join(directory, name);
 }
+
+/** Unpacks the release's archive into `directory`, and returns the command that starts its server. */
+export async function releaseCommand(directory: string): Promise<readonly string[]> {
+  await run("tar", ["-xzf", await releaseArtifact("archive"), "--strip-components=1", "-C", directory]);
+  return [join(directory, "etcd")];
+}

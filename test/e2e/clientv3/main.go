@@ -1,14 +1,15 @@
 // This probe is an ordinary user of clientv3. It runs a fixed scenario of calls against one endpoint and prints what
 // the library returned, one line per step, omitting values that vary between runs. The test runs it against etcd and
-// etcd-ts and compares the output.
+// etcd-ts and compares the output. The scenario "calls" is instead driven by a test of a cluster.
 //
-// Usage: probe SCENARIO ENDPOINT
+// Usage: probe SCENARIO ENDPOINT[,ENDPOINT...]
 package main
 
 import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -22,6 +23,7 @@ var scenarios = map[string]func(context.Context, *clientv3.Client){
 	"wrappers":    wrappersScenario,
 	"restarts":    restartsScenario,
 	"naming":      namingScenario,
+	"calls":       callsScenario,
 }
 
 // The test kills a program that runs longer than five minutes and then loses its output, so time out before that.
@@ -34,7 +36,7 @@ func main() {
 		os.Exit(2)
 	}
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   []string{os.Args[2]},
+		Endpoints:   strings.Split(os.Args[2], ","),
 		DialTimeout: 100 * time.Second,
 		Logger:      zap.NewNop(),
 	})

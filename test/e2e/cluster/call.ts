@@ -1,5 +1,5 @@
 /** The record of one call of a load. */
-import type { Change, KeyState } from "../history.js";
+import type { Change, HistoryEvent, KeyState } from "../history.js";
 
 export interface CallResponse {
   /** The store revision in the response header. */
@@ -27,4 +27,14 @@ export interface Call {
   end: number;
   /** Null if there was no response or an error. In both cases it is unknown whether the call took effect. */
   response: CallResponse | null;
+}
+
+/** A client that chooses members, fails over and retries by itself. */
+export interface ClientLibrary {
+  /** The events of a watch on all keys. */
+  readonly events: readonly HistoryEvent[];
+  /** The last revision that the watch has delivered. Throws if it has failed. */
+  readonly watchedRevision: number;
+  send(call: Call): Promise<CallResponse | "unknown" | "not executed">;
+  close(): Promise<void>;
 }

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { Prng, until, type Cluster, type ClusterMember } from "../../support/index.js";
 import { checkEvents, CrashWatcher, type WatchOptions } from "../crash-watch.js";
 import { checkCalls } from "./check-calls.js";
-import type { LibraryCalls } from "./library-calls.js";
+import type { ClientLibrary } from "./call.js";
 import { ClusterLoad, type LoadOptions } from "./load.js";
 
 const watched: readonly WatchOptions[] = [
@@ -24,7 +24,7 @@ type CheckerOptions = Omit<LoadOptions, "ports">;
 export class ConsistencyChecker {
   readonly load: ClusterLoad;
   readonly #cluster: Cluster;
-  readonly #library: LibraryCalls | undefined;
+  readonly #library: ClientLibrary | undefined;
   readonly #watchers = watched.map((options) => new CrashWatcher(options));
   readonly #watching: Promise<unknown>;
   /** HashKV values, by revision, on which all members agreed during the load. */

@@ -3,7 +3,7 @@ import { connect, OutcomeUnknownError, UnavailableError } from "../../../src/cli
 import type { Client, Entry } from "../../../src/client/library/index.js";
 import { hangMs } from "../../support/index.js";
 import type { HistoryEvent, KeyState } from "../history.js";
-import type { Call, CallResponse } from "./call.js";
+import type { Call, CallResponse, ClientLibrary } from "./call.js";
 
 const callTimeoutMs = 8_000;
 
@@ -15,8 +15,7 @@ const stateOf = ({ key, value, createRevision, modRevision, version }: Entry<str
   version,
 });
 
-export class LibraryCalls {
-  /** The events of a watch on all keys. */
+export class LibraryCalls implements ClientLibrary {
   readonly events: HistoryEvent[] = [];
   readonly #client: Promise<Client>;
   readonly #watching: Promise<void>;
@@ -27,7 +26,6 @@ export class LibraryCalls {
     this.#watching = this.#watch().catch((error: Error) => void (this.#watchError = error));
   }
 
-  /** The last revision that the watch has delivered. Throws if it has failed. */
   get watchedRevision(): number {
     if (this.#watchError !== undefined) throw this.#watchError;
     return this.events.at(-1)?.revision ?? 1;

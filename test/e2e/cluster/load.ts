@@ -6,8 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { base64, decodeMessage, encodeMessage, frame, GrpcClient, hangMs, Prng } from "../../support/index.js";
 import type { Json, JsonObject } from "../../support/index.js";
 import type { Change, KeyState } from "../history.js";
-import type { Call, CallResponse } from "./call.js";
-import type { LibraryCalls } from "./library-calls.js";
+import type { Call, CallResponse, ClientLibrary } from "./call.js";
 
 export interface LoadOptions {
   /** Returns the client ports of the members that can currently be called. */
@@ -15,7 +14,7 @@ export interface LoadOptions {
   readonly seed: number;
   readonly workers: number;
   /** If set, every other worker uses the client library. */
-  readonly library?: LibraryCalls | undefined;
+  readonly library?: ClientLibrary | undefined;
   /** Maximum pause between two calls of one worker. 0 means no pause. */
   readonly pauseMsMax?: number;
   /** Maximum size of the occasional large values. */
@@ -178,7 +177,7 @@ export class ClusterLoad {
     this.#noteResponse(call, call.response);
   }
 
-  async #sendThrough(library: LibraryCalls, call: Call): Promise<void> {
+  async #sendThrough(library: ClientLibrary, call: Call): Promise<void> {
     const outcome = await library.send(call);
     // If a forgotten call was executed after all, the checker finds a revision that no call requested.
     if (outcome === "not executed") this.calls.splice(this.calls.indexOf(call), 1);

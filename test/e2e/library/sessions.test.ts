@@ -2,12 +2,11 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { ClosedError, json, SessionLostError } from "../../../src/client/library/index.js";
 import { startEtcd } from "../../../src/testing/index.js";
-import { etcdTest, goProgram, packageRoot, until } from "../../support/index.js";
+import { etcdTest, clientv3Program, until } from "../../support/index.js";
 import { abortOf, etcdctlTest, libraryTest, longTtl, range, reader, track, type Fixture } from "./harness.js";
 
 function blockEventLoop(ms: number): void {
@@ -319,7 +318,7 @@ libraryTest(
 );
 
 etcdTest("registrations are shared with clientv3's endpoints package", async () => {
-  const probe = await goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
+  const probe = await clientv3Program();
   await using server = await startEtcd();
   await (await server.client.session(longTtl)).register("svc", { addr: "js:1", metadata: { zone: "z" } });
   const { stdout } = await promisify(execFile)(probe!, ["naming", server.endpoints[0]!]);
