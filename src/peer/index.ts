@@ -24,6 +24,7 @@ export type {
   PeerRpcResponse,
   PeerRpcCallback,
   PeerHash,
+  PeerHealth,
   PeerRpcRequest,
   PeerTopic,
 } from "./peer-rpc.js";

@@ -98,6 +98,13 @@ async function maintenance(member: PeerHandler, request: IncomingMessage): Promi
   return result.value === null ? pathNotFound : jsonBody(formatMaintenanceReport(result.value));
 }
 
+async function health(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+  if (request.headers["x-etcd-cluster-id"] !== memberIdText(member.clusterId))
+    return errorResponse(412, words.clusterMismatch);
+  const result = await callHandler(member, { topic: "health" });
+  return result !== null && "value" in result ? { status: 200, body: String(result.value) } : internalError;
+}
+
 export function founderResponse({ memberId, clusterId }: Founder): PeerResponse {
   return jsonBody(JSON.stringify({ memberId: memberIdText(memberId), clusterId: memberIdText(clusterId) }));
 }
@@ -206,6 +213,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/downgrade/enabled": ["GET", downgradeEnabled],
   [founderPath]: ["GET", founder],
   "/members/hashkv": ["GET", hashKv],
+  "/members/health": ["GET", health],
   "/members/maintenance": ["GET", maintenance],
   "/members/promote/": ["POST", promote],
   "/members/replace": ["POST", replaceMember],
@@ -214,7 +222,12 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
 };
 
 /** etcd has no such routes, so they exist only for callers that identify as etcd-ts. */
-const extensionPaths: ReadonlySet<string> = new Set([founderPath, "/members/replace", "/members/maintenance"]);
+const extensionPaths: ReadonlySet<string> = new Set([
+  founderPath,
+  "/members/replace",
+  "/members/health",
+  "/members/maintenance",
+]);
 
 /** Routes and handles a peer RPC. Never rejects. */
 export async function handlePeerRpc(

@@ -29,7 +29,7 @@ import {
   learnerNotReady,
   notLearner,
 } from "./peer-error-texts.js";
-import { founderPath, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
+import { founderPath, peerHealths, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 
 const responseBytesMax = 64 << 20;
 /**
@@ -156,6 +156,13 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     read: ({ status, body }) => {
       if (status === 404) return { value: null };
       return status === 200 ? { value: parseMaintenanceReport(json(body)) } : null;
+    },
+  },
+  health: {
+    request: () => ({ method: "GET", path: "/members/health" }),
+    read: ({ status, text }) => {
+      if (status === 404) return { value: null };
+      return status === 200 ? { value: peerHealths.find((health) => health === text) ?? "sick" } : null;
     },
   },
   founder: {

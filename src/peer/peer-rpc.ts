@@ -55,6 +55,10 @@ export interface Founder {
   readonly clusterId: bigint;
 }
 
+/** Response of GET /members/health. "healthy" follows a linearizable read. */
+export const peerHealths = ["healthy", "sick", "withdrawn"] as const;
+export type PeerHealth = (typeof peerHealths)[number];
+
 /** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */
 interface Topics {
   version: { readonly request: object; readonly response: MemberVersions };
@@ -103,6 +107,8 @@ interface Topics {
    * bootstrap a cluster, or has done so and has not seen an election yet.
    */
   founder: { readonly request: object; readonly response: Founder | null };
+  /** GET /members/health, an etcd-ts extension. Returns null if the peer does not have this route (404). */
+  health: { readonly request: object; readonly response: PeerHealth | null };
   /** GET /downgrade/enabled. The peer responds after a linearizable read. */
   downgradeEnabled: { readonly request: object; readonly response: boolean };
 }

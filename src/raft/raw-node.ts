@@ -426,6 +426,16 @@ export class RawNode {
     return this.#raft.log.applied;
   }
 
+  /** Index of the last entry known to be on this member's disk. */
+  get stableIndex(): number {
+    return this.#raft.log.stable;
+  }
+
+  /** Whether this member is a leader that is transferring its leadership. */
+  get isTransferring(): boolean {
+    return this.#raft.leadTransferee !== none;
+  }
+
   get firstIndex(): number {
     return this.#raft.log.firstIndex;
   }

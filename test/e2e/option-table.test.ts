@@ -179,6 +179,12 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "strict-reconfig-check": ["rejects membership changes that endanger the quorum", core, "--strict-reconfig-check"],
   "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
   "divergence-check": ["has no such option", "test/e2e/cluster/divergence.test.ts", "--divergence-check"],
+  "auto-withdraw": ["has no such option", "src/server/withdrawal/withdrawal.test.ts", "--auto-withdraw"],
+  "withdraw-when-isolated": [
+    "has no such option",
+    "src/server/withdrawal/withdrawal.test.ts",
+    "--withdraw-when-isolated",
+  ],
   "wait-for-peers": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--wait-for-peers"],
   "auth-root-password-file": [
     "has no such option",

@@ -27,6 +27,8 @@ const extensionFlags: readonly string[] = [
   "user-rates",
   "adopt-etcd-data-dir",
   "divergence-check",
+  "auto-withdraw",
+  "withdraw-when-isolated",
   "rejoin-after-loss",
   "wait-for-peers",
   "auth-root-password-file",

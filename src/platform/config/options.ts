@@ -363,6 +363,16 @@ export const options = {
     default: true,
     help: "Reject membership changes that would cause a loss of quorum.",
   }),
+  "auto-withdraw": boolean({
+    section: "clustering",
+    default: true,
+    help: "Work around a slow disk, and send clients to the other members while this one is sick and a quorum is healthy. (etcd-ts extension)",
+  }),
+  "withdraw-when-isolated": boolean({
+    section: "clustering",
+    default: false,
+    help: "Also send clients away while no peer responds, although the whole cluster may be down. (etcd-ts extension)",
+  }),
   "divergence-check": boolean({
     section: "clustering",
     default: true,

@@ -475,6 +475,11 @@ export const definitions = {
     help: "Which version is running. 1 for 'server_version' label with current version.",
     labels: ["server_version"],
   },
+  etcd_server_withdrawn: {
+    kind: "gauge",
+    help: "1 if this member has withdrawn from service for this reason, 0 otherwise.",
+    labels: ["reason"],
+  },
   etcd_snap_db_fsync_duration_seconds: {
     kind: "histogram",
     help: "The latency distributions of fsyncing .snap.db file",

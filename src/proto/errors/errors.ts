@@ -230,6 +230,12 @@ export const ErrDiverged = defineError(
   GrpcCode.Unavailable,
   "etcdserver: member has diverged from its cluster",
 );
+/** An etcd-ts extension, which clients treat like `ErrDiverged`. */
+export const ErrWithdrawn = defineError(
+  "ErrWithdrawn",
+  GrpcCode.Unavailable,
+  "etcdserver: member has withdrawn from service",
+);
 export const ErrNotSupportedForLearner = defineError(
   "ErrNotSupportedForLearner",
   GrpcCode.FailedPrecondition,

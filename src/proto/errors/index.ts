@@ -90,6 +90,7 @@ export {
   ErrTooManyRequests,
   ErrTooManyTenantSettings,
   ErrUnhealthy,
+  ErrWithdrawn,
   ErrUnknownMethod,
   ErrUserAlreadyExists,
   ErrUserEmpty,

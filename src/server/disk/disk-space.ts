@@ -1,10 +1,10 @@
 /**
  * Keeps a reserve of free disk space for the database. LMDB's file grows as transactions are written, and a transaction
- * that hits a full disk cannot be undone, so the member would have to stop. The NOSPACE alarm therefore rejects writes
- * while there is still space for all in-flight data. The alarm is cleared once enough space is free again.
+ * that hits a full disk cannot be undone, so the member would have to stop. The disk therefore counts as low while
+ * there is still space for all in-flight data, and `SpaceGuard` then stops further writes.
  *
  * The WAL has its own reserve, its preallocated segment, and reports when it cannot preallocate the next one. Either
- * shortage raises the alarm.
+ * shortage makes the disk low.
  *
  * Thread: main.
  */
@@ -59,6 +59,16 @@ export class DiskSpace {
     this.#listeners.push(listener);
   }
 
+  get isLow(): boolean {
+    return this.#walLow || this.#databaseLow;
+  }
+
+  /** Whether so little of the reserve is left that more entries could fill the disk. */
+  get isExhausted(): boolean {
+    const volume = this.#volume;
+    return volume !== null && this.#bytesLeft(volume) < volumeShares(volume.volumeBytes).reserveBytes / 3;
+  }
+
   /** Records whether the WAL is unable to preallocate its next segment. */
   setWalLow(low: boolean): void {
     this.#walLow = low;
@@ -75,22 +85,26 @@ export class DiskSpace {
       group.lastIndex = lastIndex;
       group.bytes += bytes.length;
     }
+    // A follower's entries were admitted by other members.
+    this.#check();
   }
 
-  /**
-   * Returns whether a client may write `bytes` more, and counts them as admitted. Polls early under heavy writes,
-   * because a small disk can fill up between two timed polls.
-   */
+  /** Returns whether a client may write `bytes` more, and counts them as admitted. */
   admitWrite(bytes: number): boolean {
     if (this.#volume === null) return !this.#walLow;
+    const { isLow } = this;
     this.#admitted += bytes;
-    if (!this.#databaseLow && this.#isLow(this.#volume)) {
-      this.#databaseLow = true;
-      this.#notifyListeners();
-    }
+    this.#check();
+    if (this.isLow !== isLow) this.#notifyListeners();
+    return !this.isLow;
+  }
+
+  /** Updates the estimate. Polls early under heavy writes, because a small disk can fill up between two timed polls. */
+  #check(): void {
+    if (this.#volume === null) return;
+    this.#databaseLow ||= this.#isBelowReserve(this.#volume);
     const { reserveBytes } = volumeShares(this.#volume.volumeBytes);
     if (this.#admitted + this.#appendedSincePoll >= reserveBytes / pollsPerReserve) void this.poll();
-    return !this.#walLow && !this.#databaseLow;
   }
 
   /** Polls the free space, unless a poll is still in flight. A hung disk is therefore queried only once. */
@@ -105,7 +119,7 @@ export class DiskSpace {
       this.#appendedSincePoll -= before;
       this.#admittedBeforePoll = this.#admitted;
       this.#admitted = 0;
-      this.#databaseLow = this.#isLow(this.#volume);
+      this.#databaseLow = this.#isBelowReserve(this.#volume);
       this.#notifyListeners();
     } catch (error) {
       this.#options.failed(error);
@@ -120,15 +134,18 @@ export class DiskSpace {
     return this.#unflushed.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
-  #isLow({ freeBytes, volumeBytes }: VolumeSpace): boolean {
-    const { reserveBytes, resumeBytes } = volumeShares(volumeBytes);
-    const left =
-      freeBytes -
-      copies * (this.#unflushedAtPoll + this.#appendedSincePoll + this.#admittedBeforePoll + this.#admitted);
-    return left < (this.#databaseLow ? resumeBytes : reserveBytes);
+  #bytesLeft({ freeBytes }: VolumeSpace): number {
+    return (
+      freeBytes - copies * (this.#unflushedAtPoll + this.#appendedSincePoll + this.#admittedBeforePoll + this.#admitted)
+    );
+  }
+
+  #isBelowReserve(volume: VolumeSpace): boolean {
+    const { reserveBytes, resumeBytes } = volumeShares(volume.volumeBytes);
+    return this.#bytesLeft(volume) < (this.#databaseLow ? resumeBytes : reserveBytes);
   }
 
   #notifyListeners(): void {
-    for (const listener of this.#listeners) listener(this.#walLow || this.#databaseLow);
+    for (const listener of this.#listeners) listener(this.isLow);
   }
 }

@@ -1,6 +1,8 @@
 /**
  * Checks that there is space for a write before it is proposed: against --quota-backend-bytes (which the apply thread
- * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm.
+ * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm, which stops
+ * all writes in the cluster. But a member with a low disk withdraws instead if a quorum is healthy without it, and
+ * stores no entries until it has space again.
  *
  * Thread: main.
  */
@@ -9,12 +11,16 @@ import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { Publisher } from "../cluster/publisher.js";
+import type { Withdrawal } from "../withdrawal/withdrawal.js";
 import type { DiskSpace } from "./disk-space.js";
 
 type Dependencies = Pick<
   MemberDependencies,
   "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk"
->;
+> & { readonly withdrawal: Pick<Withdrawal, "reason" | "isUndecided"> };
+
+/** How often a member clears an alarm that it may have raised while it could not apply entries. */
+const blindClearsMax = 10;
 
 export class SpaceGuard {
   readonly #dependencies: Dependencies;
@@ -23,6 +29,11 @@ export class SpaceGuard {
   readonly #quota: Quota;
   readonly #disk: DiskSpace | undefined;
   #alarms: readonly ActiveAlarm[];
+  /** Whether the member has withdrawn since its disk became low. It may then have any number of entries to catch up. */
+  #hasWithdrawn = false;
+  /** The value of `#needsAlarm` that was last acted on. */
+  #neededAlarm = false;
+  #blindClears = 0;
   /** Calls that will be rejected as soon as the alarm is active, in order of deadline. */
   #pendingRejections: { readonly callId: number; readonly untilMs: number }[] = [];
 
@@ -39,12 +50,31 @@ export class SpaceGuard {
     this.#alarms = alarms;
     this.#quota = new Quota(dependencies.config.quotaBackendBytes, () => dependencies.apply.progress.dbSize);
     this.#disk = dependencies.disk;
-    this.#disk?.onPoll((isLow) => this.#onDiskPoll(isLow));
+    this.#disk?.onPoll(() => this.#updateDiskAlarm());
   }
 
   /** The cluster's active alarms. */
   get alarms(): readonly ActiveAlarm[] {
     return this.#alarms;
+  }
+
+  /** Whether one more request could exceed the quota. */
+  get isNearQuota(): boolean {
+    return !this.#quota.allows(this.#dependencies.config.maxRequestBytes);
+  }
+
+  /** Whether this member must not store the leader's entries or snapshots. */
+  get dropsEntries(): boolean {
+    if (this.#disk?.isLow !== true) return false;
+    // It must still apply the entry that clears its alarm.
+    if (this.#dependencies.withdrawal.reason === "disk-full" && !this.#isReportedRaised) return true;
+    return this.#hasWithdrawn && this.#disk.isExhausted;
+  }
+
+  /** Whether the disk is low, and the cluster cannot do without this member. */
+  get #needsAlarm(): boolean {
+    const { withdrawal } = this.#dependencies;
+    return this.#disk?.isLow === true && withdrawal.reason !== "disk-full" && !withdrawal.isUndecided;
   }
 
   /** Called when a change to the alarms has been applied. */
@@ -58,7 +88,10 @@ export class SpaceGuard {
    * active.
    */
   tick(): void {
-    if (this.#pendingRejections.length > 0) this.#rejectDueCalls(this.#dependencies.nowMs());
+    const isWithdrawn = this.#dependencies.withdrawal.reason === "disk-full";
+    this.#hasWithdrawn = this.#disk?.isLow === true && (this.#hasWithdrawn || isWithdrawn);
+    if (this.#needsAlarm !== this.#neededAlarm) this.#updateDiskAlarm();
+    if (this.#pendingRejections.length > 0) this.#rejectDueCalls(isWithdrawn ? Infinity : this.#dependencies.nowMs());
   }
 
   /**
@@ -67,7 +100,7 @@ export class SpaceGuard {
    */
   rejectWithNoSpace(callId: number): void {
     const { nowMs, replies } = this.#dependencies;
-    if (this.#isRaised) replies.error(callId, new ErrNoSpace());
+    if (this.#isRaised || this.dropsEntries) replies.error(callId, new ErrNoSpace());
     else this.#pendingRejections.push({ callId, untilMs: nowMs() + this.#timeoutMs });
   }
 
@@ -93,10 +126,13 @@ export class SpaceGuard {
    * request's field in InternalRaftRequest, and `bytes[start, end)` is its message, which must be well formed.
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const isDiskLow = !(this.#disk?.admitWrite(end - start) ?? true);
+    const disk = this.#disk;
+    // The reserve covers the writes that arrive before the peers have responded.
+    const isDiskLow =
+      disk?.admitWrite(end - start) === false && (!this.#dependencies.withdrawal.isUndecided || disk.isExhausted);
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
-    // The alarm was already proposed when the disk was found to be low.
+    // `#updateDiskAlarm` proposes the alarm for a low disk.
     if (isDiskLow && cost > 0) return true;
     if (this.#quota.allows(cost)) return false;
     this.#dependencies.logger.warn("message exceeded backend quota; raising alarm", {
@@ -107,9 +143,12 @@ export class SpaceGuard {
     return true;
   }
 
-  /** Called after every poll with whether the disk is nearly full. */
-  #onDiskPoll(low: boolean): void {
-    this.#publisher.updateDiskAlarm({ low, isRaised: this.#isRaised, isOverQuota: !this.#quota.allows(1) });
+  /** Called after every poll of the disk, and when the need for the alarm changes. */
+  #updateDiskAlarm(): void {
+    const low = (this.#neededAlarm = this.#needsAlarm);
+    this.#blindClears = low && this.#hasWithdrawn ? blindClearsMax : Math.max(0, this.#blindClears - 1);
+    const isRaised = this.#isRaised || (!low && this.#blindClears > 0);
+    this.#publisher.updateDiskAlarm({ low, isRaised, isOverQuota: !this.#quota.allows(1) });
   }
 
   /** Whether a CORRUPT alarm is active for any member. */

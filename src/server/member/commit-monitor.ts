@@ -22,7 +22,7 @@ interface CommitMonitorOptions {
 }
 
 /** Measures for how long a position has not advanced although there was work to do. */
-class StallClock {
+export class StallClock {
   stalledMs = 0;
   #position = 0;
 

@@ -24,6 +24,7 @@ import { CorruptionChecks } from "../cluster/corruption-checks.js";
 import { TenantSettings } from "../cluster/tenant-settings.js";
 import { Publisher } from "../cluster/publisher.js";
 import { KeyIndexGuard } from "./key-index-guard.js";
+import { OrphanedAlarms } from "../disk/orphaned-alarms.js";
 import { SpaceGuard } from "../disk/space-guard.js";
 import { LeaseKeeper } from "../leases/lease-keeper.js";
 import { PeerLeases } from "../leases/peer-leases.js";
@@ -36,6 +37,9 @@ import { RequestIdGenerator } from "../requests/request-id.js";
 import { Requests, requestTimeoutMs } from "../requests/requests.js";
 import { Waiters } from "../requests/waiters.js";
 import { AutoCompaction } from "../maintenance/auto-compaction.js";
+import { PeerSurvey } from "../withdrawal/peer-survey.js";
+import { Symptoms } from "../withdrawal/symptoms.js";
+import { Withdrawal, withdrawalPeriodMs } from "../withdrawal/withdrawal.js";
 import type { MemberCounters, MemberState, MemberDependencies } from "./member-dependencies.js";
 
 /** Default interval between checkpoints of a lease. */
@@ -68,6 +72,10 @@ export class MemberCore implements RaftListener {
   readonly keyIndex: KeyIndexGuard;
   /** Corruption checks. Null if no hash source was provided. */
   readonly corruption: CorruptionChecks | null;
+  /** Takes the member out of service while it is sick. */
+  readonly withdrawal: Withdrawal;
+  readonly #symptoms: Symptoms;
+  readonly #orphanedAlarms: OrphanedAlarms;
   readonly #publisher: Publisher;
   readonly #autoCompaction: AutoCompaction | null;
   readonly #authListeners: AuthListener[] = [];
@@ -106,7 +114,13 @@ export class MemberCore implements RaftListener {
     this.leases.restore(ready.leases);
     this.peerLeases = new PeerLeases({ leases: this.leases, raft, requests });
     this.#publisher = new Publisher(parts, ready.clusterVersion);
-    this.space = new SpaceGuard(dependencies, this.#publisher, parts.timeoutMs, ready.alarms);
+    const symptoms = new Symptoms({ ...parts, barriers, periodMs: withdrawalPeriodMs(config) });
+    const survey = new PeerSurvey({ ...parts, view });
+    const withdrawal = new Withdrawal({ ...parts, symptoms, survey, view, barriers, publisher: this.#publisher });
+    this.#symptoms = symptoms;
+    this.withdrawal = withdrawal;
+    this.space = new SpaceGuard({ ...dependencies, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);
+    this.#orphanedAlarms = new OrphanedAlarms({ ...parts, view, space: this.space }, ready.term);
     this.keyIndex = new KeyIndexGuard({
       progress: dependencies.apply.progress,
       bytesMax: memoryBudget().keyIndexBytesMax,
@@ -209,6 +223,9 @@ export class MemberCore implements RaftListener {
     const dropsEntries = this.raft.isBacklogged || this.#dependencies.garbage?.isPaused === true;
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i]!;
+      if (message.from === this.leader) this.#symptoms.leaderHeard();
+      // Without a rejection, the leader does not keep resending entries for which there is no space.
+      if (message.type === MessageType.App && this.space.dropsEntries) continue;
       if (!dropsEntries || message.type !== MessageType.App || message.entries.length === 0) this.step(message);
     }
     this.raft.pump();
@@ -297,6 +314,7 @@ export class MemberCore implements RaftListener {
     const stalledMs = raft.stalledMs(now);
     // A member with a stalled disk cannot lead, so it should not campaign either.
     if (isLeader || !(this.#isQuarantined || cluster.transfer.isStalled(stalledMs))) raft.node.tick();
+    requests.proposals.proposeHeld();
     raft.pump();
     this.#heartbeats.sent(now, isLeader ? () => this.#peerIds() : null);
     this.#resubmitHeld();
@@ -313,7 +331,10 @@ export class MemberCore implements RaftListener {
       isCorrupt: space.isCorrupt || this.#isDiverged,
     });
     this.corruption?.tick(now);
+    this.#symptoms.tick();
+    if (!this.#isQuarantined) this.withdrawal.tick();
     space.tick();
+    this.#orphanedAlarms.check(now);
     this.tenants.tick();
     if (!this.#isDiverged) this.leases.tick();
     this.#dependencies.replies.flush();
@@ -344,7 +365,7 @@ export class MemberCore implements RaftListener {
     this.#publisher.leaderChanged(state.lead !== none);
     if (state.lead !== none) {
       this.#leaderChanges++;
-      proposals.leaderElected();
+      proposals.proposeHeld();
       reads.resend(this.#dependencies.nowMs());
     }
     // Deferred because the Ready that reported the change is still being processed.
@@ -353,6 +374,7 @@ export class MemberCore implements RaftListener {
 
   #leaderChanged(): void {
     this.#resubmitHeld();
+    this.#orphanedAlarms.check(this.#dependencies.nowMs());
     this.#publisher.tick(this.#dependencies.nowMs());
     this.cluster.leaderChanged();
     this.#dependencies.replies.flush();
@@ -396,6 +418,7 @@ export class MemberCore implements RaftListener {
         break;
       case "alarms":
         this.space.alarmsChanged(event.alarms);
+        this.#orphanedAlarms.check(this.#dependencies.nowMs());
         this.#dependencies.stateChanged();
         break;
       case "installed":

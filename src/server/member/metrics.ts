@@ -6,6 +6,7 @@ import { featureGateStates } from "../../platform/config/index.js";
 import { registry, type Registry } from "../../platform/metrics/index.js";
 import { memberIdText, serverVersionText } from "../../state/membership/index.js";
 import { none } from "../../raft/index.js";
+import { withdrawalReasons } from "../withdrawal/withdrawal.js";
 import type { EtcdServer } from "./etcd-server.js";
 
 /** Metrics of etcd's v2 store and gRPC proxy, which etcd's server exports but never changes. */
@@ -31,6 +32,14 @@ export function addServerMetrics(server: EtcdServer): void {
   addWalMetrics(registry, server);
   addLeaseMetrics(registry, server);
   addDivergenceMetrics(registry, server);
+  addWithdrawalMetrics(registry, server);
+}
+
+function addWithdrawalMetrics(to: Registry, { core }: EtcdServer): void {
+  const withdrawn = to.gaugeVector("etcd_server_withdrawn");
+  to.onCollect(() => {
+    for (const reason of withdrawalReasons) withdrawn.with({ reason }).set(Number(reason === core.withdrawal.reason));
+  });
 }
 
 function addDivergenceMetrics(to: Registry, { core, divergence }: EtcdServer): void {

@@ -65,6 +65,7 @@ export class PeerService implements PeerHandler {
     leaseTimeToLive: (request, done) => this.#options.core.peerLeases.timeToLive(request, done),
     replaceMember: ({ peerURLs }, done) => this.#replace(peerURLs, done),
     maintenance: (_request, done) => this.#handleMaintenance(done),
+    health: (_request, done) => this.#handleHealth(done),
     founder: (_request, done) => done({ value: this.#hasHistory ? null : this.#options.identity }),
     downgradeEnabled: (_request, done) => this.#handleDowngradeEnabled(done),
   };
@@ -98,6 +99,7 @@ export class PeerService implements PeerHandler {
 
   async receiveSnapshot(message: Message, bytes: SnapshotBytes): Promise<void> {
     const { core, snapshots } = this.#options;
+    if (core.space.dropsEntries) throw new Error("the disk is nearly full");
     await snapshots.keep(message, bytes);
     this.receive([message]);
     const { index } = message.snapshot!;
@@ -201,6 +203,12 @@ export class PeerService implements PeerHandler {
     const { hashes } = this.#options;
     if (hashes === undefined) return respond(null);
     void hashes.hashAt(revision).then((hash) => respond(hash instanceof EtcdError ? { error: hash } : { value: hash }));
+  }
+
+  #handleHealth(done: PeerRpcCallback<"health">): void {
+    const { core } = this.#options;
+    if (core.isDiverged) done({ value: "withdrawn" });
+    else core.withdrawal.reportHealth((value) => done({ value }));
   }
 
   #handleMaintenance(respond: PeerRpcCallback<"maintenance">): void {

@@ -110,6 +110,8 @@ export interface RaftLoopOptions {
 
 /** WAL writes that take longer than this are logged as slow. */
 const slowSyncMs = 1000;
+/** Requests do not wait for a WAL whose writes take longer than this. */
+const slowWalMs = 20;
 
 export class RaftLoop {
   readonly #options: RaftLoopOptions;
@@ -147,6 +149,7 @@ export class RaftLoop {
   #installIndex = 0;
   /** Term of the last entry passed to the apply thread. */
   #committedTerm = 0;
+  #lastWriteMs = 0;
   #pumping = false;
 
   constructor(options: RaftLoopOptions, hardState: { term: number; vote: bigint; commit: number }) {
@@ -217,6 +220,11 @@ export class RaftLoop {
     return oldestMs === null ? 0 : Math.max(0, nowMs - oldestMs);
   }
 
+  /** Whether the last WAL write was slow, or the one in flight is. */
+  get isWalSlow(): boolean {
+    return this.#lastWriteMs > slowWalMs || this.stalledMs(this.#options.nowMs()) > slowWalMs;
+  }
+
   /** Processes Readys until Raft has no more work. */
   pump(): void {
     if (this.#pumping) return;
@@ -276,9 +284,10 @@ export class RaftLoop {
 
   /** Called when all WAL writes up to the sequence number `token` are durable. */
   durable(token: number): void {
-    this.#durableToken = token;
     // A quiet write may have completed long before it is noticed. A slow one stops being quiet at the next tick.
     const tookMs = this.#isWalQuiet ? 0 : this.stalledMs(this.#options.nowMs());
+    if (token !== this.#durableToken) this.#lastWriteMs = tookMs;
+    this.#durableToken = token;
     if (tookMs > slowSyncMs) {
       const fields = { took: printDuration(tookMs), "expected-duration": printDuration(slowSyncMs) };
       this.#options.logger.warn("slow fdatasync", fields);

@@ -33,6 +33,10 @@ export interface MemberSnapshots {
   drop(index: number): Promise<void>;
 }
 
+/** After this many consecutive failures, as with a full disk, a follower is sent a snapshot only every `retryMs`. */
+const quickAttemptsMax = 5;
+const retryMs = 3000;
+
 interface SnapshotSenderOptions {
   readonly snapshots: Pick<MemberSnapshots, "open">;
   readonly network: Pick<PeerNetwork, "sendSnapshot">;
@@ -61,6 +65,7 @@ interface Receiver {
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
   #inFlight = 0;
+  readonly #failures = new Map<bigint, { readonly count: number; readonly lastMs: number }>();
   readonly #receivers = new Map<bigint, Receiver>();
 
   constructor(options: SnapshotSenderOptions) {
@@ -111,8 +116,10 @@ export class SnapshotSender {
   /** Sends the snapshot for a MsgSnap from Raft. */
   send(message: Message): void {
     const { snapshots, network, report, logger } = this.#options;
-    if (this.#inFlight >= inFlightMax) {
-      logger.warn("dropped a snapshot: too many transfers in flight", { to: memberIdText(message.to) });
+    const { count = 0, lastMs = 0 } = this.#failures.get(message.to) ?? {};
+    const isTooSoon = count >= quickAttemptsMax && this.#options.nowMs() - lastMs < retryMs;
+    if (isTooSoon || this.#inFlight >= inFlightMax) {
+      if (!isTooSoon) logger.warn("dropped a snapshot: too many transfers in flight", { to: memberIdText(message.to) });
       // Deferred because Raft's Ready is still being processed.
       queueMicrotask(() => report(message.to, false));
       return;
@@ -140,7 +147,9 @@ export class SnapshotSender {
     const { report, logger } = this.#options;
     this.#inFlight--;
     receiver.isSending = false;
-    if (error !== null) {
+    if (error === null) this.#failures.delete(to);
+    else {
+      this.#failures.set(to, { count: (this.#failures.get(to)?.count ?? 0) + 1, lastMs: this.#options.nowMs() });
       // Raft will send another one, which may be newer.
       if (this.#receivers.get(to) === receiver) this.#receivers.delete(to);
       logger.warn("failed to send database snapshot", { to: memberIdText(to), error: String(error) });

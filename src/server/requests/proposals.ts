@@ -22,7 +22,7 @@ import type { Waiters } from "./waiters.js";
 const leaderlessBytesMax = bufferBytes(64 << 20);
 
 interface ProposalsOptions {
-  readonly node: Pick<RawNode, "lead" | "term" | "propose">;
+  readonly node: Pick<RawNode, "lead" | "isTransferring" | "term" | "propose">;
   readonly waiters: Waiters;
   readonly replies: Pick<ErrorSink, "error">;
   readonly timeoutMs: number;
@@ -69,13 +69,20 @@ export class Proposals {
 
   /** Proposes a batch of requests to Raft, or holds it until there is a leader. */
   propose(proposals: ProposalBatch, startMs: number): void {
-    if (this.#options.node.lead !== none) return this.#propose({ proposals, startMs });
+    if (this.#hasLeader && this.#leaderless.length === 0) return this.#propose({ proposals, startMs });
     this.#leaderless.push({ proposals, startMs });
     this.#leaderlessBytes += proposals.batch.bytes.length;
   }
 
-  /** Proposes the held batches, now that there is a leader. */
-  leaderElected(): void {
+  /** Whether there is a leader that accepts proposals. It does not during a leadership transfer. */
+  get #hasLeader(): boolean {
+    const { node } = this.#options;
+    return node.lead !== none && !node.isTransferring;
+  }
+
+  /** Proposes the held batches if there is a leader now. */
+  proposeHeld(): void {
+    if (this.#leaderless.length === 0 || !this.#hasLeader) return;
     const held = this.#leaderless;
     this.#leaderless = [];
     this.#leaderlessBytes = 0;

@@ -9,6 +9,7 @@ import {
   FaultyNetwork,
   hasStrace,
   Prng,
+  readMetric,
   until,
   type ClusterMember,
   type JsonObject,
@@ -194,16 +195,21 @@ class FaultInjector {
     let hasExited = false;
     void running.exited.then(() => (hasExited = true));
     const id = await member.id();
+    const isWithdrawn = async (): Promise<boolean> =>
+      (await readMetric(member.clientPort, 'etcd_server_withdrawn\\{reason="disk-full"\\}').catch(() => 0)) === 1;
     member.disk!.setFreeSpace(megabytesLeft);
     // If the disk fills up in the middle of a write, the member exits.
-    await until(async () => hasExited || (await this.#isOutOfSpace(id)), `${member.name} notices its full disk`);
+    await until(
+      async () => hasExited || (await isWithdrawn()) || (await this.#isOutOfSpace(id)),
+      `${member.name} notices its full disk`,
+    );
     member.disk!.resize(megabytesAfterRepair);
     if (hasExited) await this.#restartAfter([member], () => running.exited, 0);
     await until(async () => !(await this.#isOutOfSpace(id)), `${member.name} has free space again`);
   }
 
   async #isOutOfSpace(memberID: string): Promise<boolean> {
-    const { alarms } = await this.#cluster.members[0]!.callWithRetry("Maintenance/Alarm");
+    const { alarms } = await this.#cluster.members.at(-1)!.callWithRetry("Maintenance/Alarm");
     return ((alarms ?? []) as JsonObject[]).some((each) => each["memberID"] === memberID);
   }
 
