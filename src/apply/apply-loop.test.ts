@@ -200,19 +200,16 @@ test("a lease event carries the preceding applied index, even if no progress was
   assert.deepEqual(leaseMessageIndexes, [appliedIndex + 3]);
 });
 
-test("a barrier waits until the lease events of its entry have been sent to the main thread", async () => {
-  const full = { value: true };
-  const { harness, inbox, loop, leaseMessageIndexes, settle } = await openLoop(full);
+test("stops before any response or barrier if the main thread's mailbox rejects lease events", async () => {
+  const { harness, inbox, loop, replies, failures, settle } = await openLoop({ value: true });
   const grant = encodeInternalRaftRequest({ leaseGrant: { ID: 7n, TTL: 60 }, header: { ID: 3n } });
   const barrier = new InternalCallWriter();
   barrier.appendCall(0, InternalOp.Barrier, 0, 0, 0, 9);
   inbox.messages.push(singleEntryMessage(1, grant), callsMessage(1, barrier.bytes.subarray(0, barrier.length)));
   loop.wake();
   settle();
-  assert.deepEqual([harness.applier.appliedIndex, harness.events], [1, []]);
-  full.value = false;
-  settle();
-  assert.deepEqual([leaseMessageIndexes, harness.events], [[0], [{ type: "barrier", token: 9 }]]);
+  assert.deepEqual([harness.applier.appliedIndex, harness.events, replies], [1, [], []]);
+  assert.match(String(failures[0]), /rejected lease events/);
 });
 
 test("receives a message larger than the buffer, and does not retain the enlarged buffer", async () => {

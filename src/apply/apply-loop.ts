@@ -260,20 +260,10 @@ export class ApplyLoop {
    * events up to that index.
    */
   #publishApplied(): void {
-    const { applier, calls } = this.#options;
-    if (this.#sendLeaseEvents()) calls.applied(applier.appliedIndex);
-  }
-
-  /**
-   * Sends the buffered lease events to the main thread. Returns false if its mailbox is full, in which case the next
-   * loop iteration retries.
-   */
-  #sendLeaseEvents(): boolean {
-    const { applier, leaseEvents, toMain } = this.#options;
-    const isSent = leaseEvents.send(toMain);
-    if (isSent) leaseEvents.setAppliedBefore(applier.appliedIndex);
-    else this.wake();
-    return isSent;
+    const { applier, calls, leaseEvents, toMain } = this.#options;
+    leaseEvents.send(toMain);
+    leaseEvents.setAppliedBefore(applier.appliedIndex);
+    calls.applied(applier.appliedIndex);
   }
 
   #sendReplies(): void {

@@ -2,28 +2,39 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { EntryBatch, normalEntryTypes, silentLogger } from "../platform/base/index.js";
 import { Registry } from "../platform/metrics/index.js";
-import { crc32c, Mailbox } from "../platform/native/index.js";
-import { encodeInternalRaftRequest } from "../proto/index.js";
+import { CallKind, crc32c, Mailbox } from "../platform/native/index.js";
+import { encodeInternalRaftRequest, encodeWatchRequest } from "../proto/index.js";
 import { ApplyThread } from "./apply-thread.js";
-import { parseReplies } from "./harness.test-support.js";
+import { callRecord, methods, parseReplies } from "./harness.test-support.js";
 import { ApplyMessageKind, ApplyMessageWriter } from "./messages/messages.js";
 
-test("the main thread learns of each lease before its grant is acknowledged, also within a large batch", async (t) => {
+/** The responses that were sent together, and the number of lease events that had been sent before them. */
+interface SentResponses {
+  readonly responses: number;
+  readonly bytes: number;
+  readonly reported: number;
+}
+
+/** Runs an apply thread on the call records, and then on one batch of entries whose call IDs start at 1. */
+async function run(
+  t: TestContext,
+  entries: readonly Uint8Array[],
+  calls: readonly Uint8Array[] = [],
+): Promise<SentResponses[]> {
   const dir = mkdtempSync(join(tmpdir(), "apply-thread-"));
   const fromMain = new Mailbox(1 << 20);
-  let [reported, acknowledged] = [0, 0];
-  const unreported: number[] = [];
+  let reported = 0;
+  const sent: SentResponses[] = [];
   const send = (bytes: Uint8Array): boolean => {
     const message = Buffer.from(bytes);
     if (message.readUInt32LE(0) === ApplyMessageKind.Leases) reported += message.readUInt32LE(4);
     return true;
   };
   const reply = (bytes: Uint8Array, length: number): void => {
-    acknowledged += parseReplies(bytes, length).length;
-    unreported.push(acknowledged - reported);
+    sent.push({ responses: parseReplies(bytes, length).length, bytes: length, reported });
   };
   const thread = await ApplyThread.start(
     {
@@ -31,7 +42,7 @@ test("the main thread learns of each lease before its grant is acknowledged, als
       snapshotDir: dir,
       memberId: 1n,
       clusterId: 1n,
-      methods: [],
+      methods,
       toApply: fromMain.handle,
       toMain: 0,
       quotaBackendBytes: 0,
@@ -58,20 +69,51 @@ test("the main thread learns of each lease before its grant is acknowledged, als
     rmSync(dir, { recursive: true });
   });
 
-  const callIds = Uint32Array.from({ length: 2000 }, (_, i) => i + 1);
-  const grants = Array.from(callIds, (id) =>
-    encodeInternalRaftRequest({ header: { ID: BigInt(id) }, leaseGrant: { ID: BigInt(id), TTL: 60 } }),
-  );
+  const callIds = Uint32Array.from(entries, (_, i) => i + 1);
   let end = 0;
-  const ends = Uint32Array.from(grants, ({ length }) => (end += length));
-  const types = normalEntryTypes(grants.length);
+  const ends = Uint32Array.from(entries, ({ length }) => (end += length));
+  const types = normalEntryTypes(entries.length);
   const writer = new ApplyMessageWriter();
-  const batch = new EntryBatch({ term: 1, firstIndex: 1, types, ends, bytes: Buffer.concat(grants) });
+  writer.beginCalls({ raftTerm: 1, minAppliedIndex: 0, commitIndex: 0, leaderId: 1n, startMs: 0 });
+  for (const record of calls) writer.appendCall(record, 0, record.length);
+  writer.finishCalls();
+  assert.ok(fromMain.send(writer.bytes, writer.length));
+  await thread.settled();
+  const batch = new EntryBatch({ term: 1, firstIndex: 1, types, ends, bytes: Buffer.concat(entries) });
   writer.entries(batch, callIds, 0, batch.term);
   assert.ok(fromMain.send(writer.bytes, writer.length));
   await thread.handle({ type: "stop" });
+  return sent;
+}
 
-  assert.equal(acknowledged, grants.length);
-  assert.ok(unreported.length > 1, "the responses were sent in parts");
-  assert.deepEqual(new Set(unreported), new Set([0]));
+const grant = (id: number): Uint8Array =>
+  encodeInternalRaftRequest({ header: { ID: BigInt(id) }, leaseGrant: { ID: BigInt(id), TTL: 60 } });
+
+test("the main thread learns of each lease before its grant is acknowledged, also within a large batch", async (t) => {
+  const sent = await run(
+    t,
+    Array.from({ length: 2000 }, (_, i) => grant(i + 1)),
+  );
+  let acknowledged = 0;
+  for (const { responses, reported } of sent) assert.equal(reported, (acknowledged += responses));
+  assert.equal(acknowledged, 2000);
+  assert.ok(sent.length > 1, "the responses were sent in parts");
+});
+
+test("the main thread learns of a lease before a watcher sees a key with it, also within a batch", async (t) => {
+  const [key, value] = [Buffer.from("key"), Buffer.alloc(50_000)];
+  const watch = methods.indexOf("/etcdserverpb.Watch/Watch");
+  const streams = Array.from({ length: 40 }, (_, i) => [
+    callRecord(100 + i, watch, new Uint8Array(0)),
+    callRecord(
+      100 + i,
+      watch,
+      encodeWatchRequest({ requestUnion: { case: "createRequest", value: { key } } }),
+      CallKind.Message,
+    ),
+  ]);
+  const put = encodeInternalRaftRequest({ header: { ID: 2n }, put: { key, value, lease: 1n } });
+  const withEvents = (await run(t, [grant(1), put], streams.flat())).filter(({ bytes }) => bytes > value.length);
+  assert.ok(withEvents.length > 1, "the events were sent in parts");
+  assert.equal(withEvents[0]!.reported, 1);
 });

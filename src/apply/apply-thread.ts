@@ -15,12 +15,19 @@ import {
   type CommitReport,
   type StartRebuild,
 } from "../storage/backend/index.js";
-import { RevisionStatus, type MvccStore, type KeyValueHash, type MvccStoreOptions } from "../storage/mvcc/index.js";
+import {
+  RevisionStatus,
+  type CheckpointFile,
+  type MvccStore,
+  type KeyValueHash,
+  type MvccStoreOptions,
+} from "../storage/mvcc/index.js";
 import { AlarmStore } from "./write/alarm-store.js";
 import { TenantStore } from "./write/tenant-store.js";
-import { Applier } from "./write/applier.js";
+import { Applier, type ApplierOptions } from "./write/applier.js";
 import { ApplyLoop, type Inbox, type Outbox } from "./apply-loop.js";
-import { Checkpointer, checkpointLimits } from "./maintenance/checkpointer.js";
+import { DiskCheckpointFile } from "./maintenance/checkpoint-file.js";
+import { Checkpointer, checkpointLimits, type CheckpointLimits } from "./maintenance/checkpointer.js";
 import { Compactor, type CompactorOptions } from "./maintenance/compactor.js";
 import { type ApplyInit, defaultQuotaBytes, type FromApply, type ToApply } from "./messages/control.js";
 import { defragmentAtStart, Defragmenter } from "./maintenance/defragmenter.js";
@@ -72,10 +79,19 @@ interface ApplyDependencies {
   readonly startRebuild?: StartRebuild;
   /** Opens a backend to use instead of LMDB, such as the simulation's in-memory one. */
   readonly openBackend?: (events: BackendEvents) => Backend;
+  /** Stores the key index checkpoint. Default: a file next to the database. */
+  readonly checkpointFile?: CheckpointFile;
+  readonly limits?: ApplyLimits | undefined;
+}
+
+/** Overrides of thresholds. The simulation uses small ones so that they are reached. */
+export interface ApplyLimits {
+  readonly applier?: Pick<ApplierOptions, "earlyReplyBytes" | "writeSlice">;
+  readonly checkpoints?: CheckpointLimits;
 }
 
 /** Callbacks from a backend to the thread that opened it. */
-interface BackendEvents {
+export interface BackendEvents {
   /** Called once if the disk fails. Nothing may be applied afterwards. */
   readonly onFatal: (error: Error) => void;
   /** Called when a transaction has been committed or flushed. */
@@ -114,8 +130,7 @@ export class ApplyThread {
     let thread: ApplyThread | null = null;
     const mvcc = mvccDependencies(dependencies);
     // Load the key index checkpoint first, because opening the backend blocks until its file has been verified.
-    const isOnDisk = dependencies.openBackend === undefined;
-    const checkpoint = isOnDisk ? await loadCheckpoint(checkpointPathOf(init), mvcc, dependencies.logger) : null;
+    const checkpoint = await loadCheckpoint(checkpointFileOf(init, dependencies), mvcc, dependencies.logger);
     const openBackend = dependencies.openBackend ?? ((events) => openLmdb(init, dependencies.startRebuild, events));
     const backend = openBackend({
       onFatal: (error) => (thread === null ? postFatal(dependencies, error, true) : thread.#fail(error, true)),
@@ -144,11 +159,12 @@ export class ApplyThread {
     return thread;
   }
 
-  private constructor(init: ApplyInit, dependencies: ApplyDependencies, opened: OpenedState) {
+  private constructor(init: ApplyInit, given: ApplyDependencies, opened: OpenedState) {
+    const leaseEvents = new LeaseEvents();
+    const dependencies = withLeaseEventsFirst(given, leaseEvents);
     const { warningApplyDurationMs, clusterId, methods } = init;
     const { post, schedule, reply, fromMain, toMain } = dependencies;
     const { store, leases, backend, metrics } = opened;
-    const leaseEvents = new LeaseEvents();
     leases.replayGrants(leaseEvents);
     const restoredLeases = leaseEvents.drainAll();
     leases.observer = leaseEvents;
@@ -169,7 +185,7 @@ export class ApplyThread {
     const slices = { send: reply, yield: yieldNow, fatal };
     const sampler = new StateSampler({ ...shared, ...slices, compactor, isBusy });
     this.#sampler = sampler;
-    const applier = newApplier(init, dependencies, { ...shared, compactor, sampler }, leaseEvents);
+    const applier = newApplier(init, dependencies, { ...shared, compactor, sampler });
     this.#checkpointer = newCheckpointer(init, dependencies, { ...opened, compactor, isBusy });
     const { counts } = applier;
     const watches = newWatches(init, dependencies, { ...shared, counts }, wake);
@@ -379,7 +395,9 @@ function newCompactor(
   });
 }
 
-const checkpointPathOf = ({ backendPath }: ApplyInit): string => `${backendPath}.key-index`;
+function checkpointFileOf({ backendPath }: ApplyInit, { checkpointFile }: ApplyDependencies): CheckpointFile {
+  return checkpointFile ?? new DiskCheckpointFile(backendPath);
+}
 
 /** Creates the writer of key index checkpoints. Returns null if the store is not on disk. */
 function newCheckpointer(
@@ -392,9 +410,9 @@ function newCheckpointer(
   const mvcc = mvccDependencies(dependencies);
   const options = {
     ...parts,
-    ...checkpointLimits,
+    ...(dependencies.limits?.checkpoints ?? checkpointLimits),
     ...mvcc,
-    path: checkpointPathOf(init),
+    file: checkpointFileOf(init, dependencies),
     sleep: sleep ?? mvcc.yield,
     after,
     clock,
@@ -414,16 +432,30 @@ function yieldFunction({ schedule }: ApplyDependencies): () => Promise<void> {
 
 function newApplier(
   { warningApplyDurationMs, leaseCheckpointPersist }: ApplyInit,
-  { reply, post, toMain }: ApplyDependencies,
+  { reply, post, limits }: ApplyDependencies,
   parts: SharedParts & { readonly compactor: Compactor; readonly sampler: StateSampler },
-  leaseEvents: LeaseEvents,
 ): Applier {
-  // Responses that leave in the middle of a batch must not overtake the lease events of its earlier entries.
-  const send = (bytes: Uint8Array, length: number): void => {
+  return new Applier({
+    ...parts,
+    ...limits?.applier,
+    send: reply,
+    warningApplyDurationMs,
+    leaseCheckpointPersist,
+    post,
+  });
+}
+
+/**
+ * Returns dependencies that send the buffered lease events before any response. Responses also leave in the middle of
+ * a batch of entries, and right after a snapshot has replaced the leases.
+ */
+function withLeaseEventsFirst(dependencies: ApplyDependencies, leaseEvents: LeaseEvents): ApplyDependencies {
+  const { toMain, reply, replyInBulk = reply } = dependencies;
+  const afterEvents = (send: typeof reply) => (bytes: Uint8Array, length: number) => {
     leaseEvents.send(toMain);
-    reply(bytes, length);
+    send(bytes, length);
   };
-  return new Applier({ ...parts, send, warningApplyDurationMs, leaseCheckpointPersist, post });
+  return { ...dependencies, reply: afterEvents(reply), replyInBulk: afterEvents(replyInBulk) };
 }
 
 function newInstaller(

@@ -36,7 +36,7 @@ export {
   type CallsHeader,
 } from "./messages/messages.js";
 export { InternalCallWriter, InternalOp, Permission } from "./leases/internal-calls.js";
-export { appliedBefore, leaseMessageBytesMax, readLeaseEvents } from "./leases/lease-events.js";
+export { appliedBefore, readLeaseEvents } from "./leases/lease-events.js";
 export { defaultQuotaBytes } from "./messages/control.js";
 export type {
   ActiveAlarm,
@@ -51,6 +51,6 @@ export type {
   InstallMark,
   ToApplyWorker,
 } from "./messages/control.js";
-export { ApplyThread } from "./apply-thread.js";
+export { ApplyThread, type ApplyLimits, type BackendEvents } from "./apply-thread.js";
 export { anonymousCaller, callersMax, invalidTokenCaller } from "./requests/authorizer.js";
 export { Quota, requestCost } from "./write/quota.js";

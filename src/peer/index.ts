@@ -28,3 +28,4 @@ export type {
   PeerRpcRequest,
   PeerTopic,
 } from "./peer-rpc.js";
+export { CommitIndexCoalescer, withCommitCanWait } from "./commit-index-coalescer.js";

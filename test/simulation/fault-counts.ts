@@ -2,7 +2,7 @@
  * Counts the faults that actually took effect in a run, by kind. A scheduled fault may have no effect, such as a cut
  * link that nothing is sent over or a crash point that is never reached, and then it tests nothing.
  */
-import { installPoints, writePoints, type FaultPoint } from "./simulated-wal.js";
+import { installPoints, maintenancePoints, writePoints, type FaultPoint } from "./simulated-wal.js";
 
 type Crash = `crash ${FaultPoint}`;
 const crashAt = (point: FaultPoint): Crash => `crash ${point}`;
@@ -17,7 +17,7 @@ export const faultEffects = [
   "message cut off in one direction",
   "message cut off from a member that a third one reaches",
   "crash",
-  ...[...writePoints, ...installPoints].map(crashAt),
+  ...[...writePoints, ...installPoints, ...maintenancePoints].map(crashAt),
   "unsynced write lost",
   "unsynced write torn",
   "torn write cut",
@@ -30,6 +30,9 @@ export const faultEffects = [
   "corrupt log rejected",
   "database bit flipped",
   "corrupt database rejected",
+  "checkpoint lost",
+  "checkpoint torn",
+  "false exit report",
   "main paused",
   "apply paused",
   "clock jumped",

@@ -53,6 +53,12 @@ export class FaultInjector {
       case "cut":
         this.#cut(fault);
         break;
+      case "falseExit":
+        this.#reportFalseExit(fault);
+        break;
+      case "defragment":
+        this.#member(fault.member).process?.defragment();
+        break;
       case "weather":
         this.#world.network.conditions = fault.weather;
         this.#after(fault.forMs, () => (this.#world.network.conditions = this.#world.scenario.weather));
@@ -131,6 +137,17 @@ export class FaultInjector {
     if (threads !== "main") {
       process.applier.pause(forMs);
       faultCounts.note("apply paused");
+    }
+  }
+
+  #reportFalseExit({ member, observers }: Extract<Fault, { kind: "falseExit" }>): void {
+    const { netRandom, faultCounts } = this.#world;
+    const subject = this.#member(member);
+    for (const observer of observers.map((i) => this.#member(i))) {
+      const { process } = observer;
+      if (observer === subject || process === null || !subject.up) continue;
+      faultCounts.note("false exit report");
+      process.main.run(netRandom.around(1), () => process.peers.handler?.peerExited(subject.id));
     }
   }
 

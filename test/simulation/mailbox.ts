@@ -4,20 +4,23 @@ import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
 import type { Random } from "./random.js";
 import type { Thread } from "./timeline.js";
 
-const capacityBytes = 64 << 20;
-
 export class SimulatedMailbox {
   readonly #receiver: Thread;
   readonly #random: Random;
-  readonly #onWake: () => void;
+  readonly #capacityBytes: number;
+  #onWake = (): void => {};
   readonly #messages: Uint8Array[] = [];
   #bytes = 0;
   #woken = false;
 
-  constructor(receiver: Thread, random: Random, onWake: () => void) {
+  constructor(receiver: Thread, random: Random, capacityBytes = Infinity) {
     this.#receiver = receiver;
     this.#random = random;
-    this.#onWake = onWake;
+    this.#capacityBytes = capacityBytes;
+  }
+
+  onWake(callback: () => void): void {
+    this.#onWake = callback;
   }
 
   send(bytes: Uint8Array, length: number): boolean {
@@ -27,7 +30,7 @@ export class SimulatedMailbox {
   }
 
   sendQuietly(bytes: Uint8Array, length: number): boolean {
-    if (this.#bytes > 0 && this.#bytes + length > capacityBytes) return false;
+    if (this.#bytes > 0 && this.#bytes + length > this.#capacityBytes) return false;
     this.#messages.push(copyOf(bytes, 0, length));
     this.#bytes += length;
     return true;

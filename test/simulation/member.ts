@@ -3,13 +3,14 @@ import type { ReplayedLog, MemberIdentity } from "../../src/server/index.js";
 import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { CheckedMember } from "./checker.js";
+import { SimulatedCheckpointFile } from "./checkpoint-file.js";
 import { LogDisk } from "./log-disk.js";
 import type { DiskBehavior, FaultPoint } from "./simulated-wal.js";
 import { MemberProcess } from "./process.js";
 import type { World } from "./world.js";
 
 /** The behavior of a disk without faults. */
-export const healthyDisk = { writeMs: 0.1, syncMs: 0.5, flushMs: 100, hungUntil: 0, failNext: false } as const;
+export const healthyDisk = { writeMs: 0.1, syncMs: 0.5, flushMs: 50, hungUntil: 0, failNext: false } as const;
 /** The wall clock at the start of a run: a date in 2026, in milliseconds since the epoch. */
 const wallStartMs = 1_780_000_000_000;
 const restartMs = 500;
@@ -54,6 +55,7 @@ export class SimulatedMember implements CheckedMember {
   readonly behavior: DiskBehavior & { flushMs: number } = { ...healthyDisk };
   disk = new LogDisk();
   backend = this.#newBackend();
+  readonly checkpointFile = new SimulatedCheckpointFile(this);
   /** Snapshots received from peers and completely stored on disk, by path. */
   readonly snapshots = new Map<string, MemoryBackend>();
   /** Whether the member's bootstrap entries are durable. */
@@ -162,6 +164,7 @@ export class SimulatedMember implements CheckedMember {
   }
 
   #crashDisk(): void {
+    this.checkpointFile.crash();
     const fate = this.disk.crash(this.world.diskRandom);
     if (fate === "lost" || fate === "torn") this.world.faultCounts.note(`unsynced write ${fate}`);
   }

@@ -1,11 +1,13 @@
 /**
  * `npm run mutants`: applies each mutation from mutations.ts to a copy of the compiled server and runs seeds until one
  * fails. Prints a table, and exits with an error if a mutation is not detected within the given number of seeds.
+ * If a mutation names a test, that test runs instead of the seeds.
  *
  *   npm run mutants                       all mutations, up to 500 seeds each
  *   npm run mutants -- --seeds 2000 vote  mutations whose names contain "vote"
  */
 import { parseArgs } from "node:util";
+import { isDetectedByTest } from "./mutant-test.js";
 import { MutatedTree } from "./mutated-tree.js";
 import type { Mutation } from "./mutation.js";
 import { mutations } from "./mutations.js";
@@ -41,6 +43,14 @@ print("| --- | --- | --- | --- | --- |");
 let missed = 0;
 let foundCount = 0;
 for (const mutation of chosen) {
+  const { name, rule, test } = mutation;
+  if (test !== undefined) {
+    const isFound = isDetectedByTest(mutation, test);
+    if (isFound) foundCount++;
+    else missed++;
+    print(`| ${name} | ${rule} | ${isFound ? `${test.file}.test.ts` : "**not found**"} | | |`);
+    continue;
+  }
   const undo = tree.apply(mutation);
   const run = {
     firstSeed: Number(values.first),

@@ -1,59 +1,54 @@
 /** A copy of the compiled server and simulation to which mutations can be applied. */
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
-import { packageRoot } from "../../src/platform/base/index.js";
-import { compiledPath, type Mutation } from "./mutation.js";
-
-const compiled = fileURLToPath(new URL("../../", import.meta.url));
+import { dirname, join, relative } from "node:path";
+import { addonFile, packageRoot } from "../../src/platform/base/index.js";
+import { applyEdit, compiledPath, type Mutation } from "./mutation.js";
 
 export class MutatedTree {
   /** Root of the copy. It is unique per process and purpose, so that several copies can be used concurrently. */
   readonly root: string;
 
-  /** Copies the compiled output. The copy is deleted by `remove` or when the process exits. */
-  constructor(purpose: string) {
+  /**
+   * Copies what the simulation needs or, with `forTests`, what any test needs. The copy is deleted by `remove` or when
+   * the process exits.
+   */
+  constructor(purpose: string, { forTests = false } = {}) {
     this.root = join(packageRoot(), ".build", `${purpose}-${process.pid}`);
-    process.on("exit", () => this.remove());
-    mkdirSync(this.root, { recursive: true });
-    const filter = (path: string): boolean => !path.endsWith(".map") && !path.endsWith(".test.js");
-    for (const part of ["src", "test/simulation"]) {
-      cpSync(join(compiled, part), join(this.root, part), { recursive: true, filter });
-    }
-    for (const part of ["package.json", "node_modules", "native"]) {
+    process.on("exit", this.remove);
+    const addon = relative(packageRoot(), addonFile());
+    mkdirSync(join(this.root, dirname(addon)), { recursive: true });
+    const filter = (path: string): boolean => forTests || (!path.endsWith(".map") && !path.endsWith(".test.js"));
+    const parts = forTests ? ["dist", "src", "test", "scripts", "tsconfig.json"] : ["dist/src", "dist/test/simulation"];
+    for (const part of parts) cpSync(join(packageRoot(), part), join(this.root, part), { recursive: true, filter });
+    for (const part of ["package.json", "node_modules", addon]) {
       if (existsSync(join(packageRoot(), part))) symlinkSync(join(packageRoot(), part), join(this.root, part));
     }
   }
 
   /** Returns the path of a test/simulation module in the copy. */
   simulationModule(name: string): string {
-    return join(this.root, "test", "simulation", `${name}.js`);
+    return join(this.root, "dist", "test", "simulation", `${name}.js`);
   }
 
   /**
    * Applies the mutation's edits and returns a function that reverts them. Throws unless each edit matches exactly
    * once.
    */
-  apply({ name, edits }: Mutation): () => void {
+  apply({ edits }: Mutation): () => void {
     const originals = new Map<string, string>();
     for (const each of edits) {
-      const { file, find, replace } = each;
-      const path = join(this.root, compiledPath(each));
+      const path = join(this.root, "dist", compiledPath(each));
       const text = readFileSync(path, "utf8");
       if (!originals.has(path)) originals.set(path, text);
-      if (text.split(find).length !== 2)
-        throw new Error(`${name}: ${file} must contain exactly one occurrence of: ${find}`);
-      writeFileSync(
-        path,
-        text.replace(find, () => replace),
-      );
+      writeFileSync(path, applyEdit(text, each));
     }
     return () => {
       for (const [path, text] of originals) writeFileSync(path, text);
     };
   }
 
-  remove(): void {
+  readonly remove = (): void => {
+    process.off("exit", this.remove);
     rmSync(this.root, { recursive: true, force: true });
-  }
+  };
 }

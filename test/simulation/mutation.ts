@@ -1,13 +1,18 @@
 /**
- * Defines a mutation: a deliberate bug that the simulation must detect. The mutations are listed in mutations.ts,
- * mutations-state.ts and mutations-watches.ts.
+ * Defines a mutation: a deliberate bug that the simulation, or a named test, must detect. mutations.ts collects them.
  */
 
-interface Edit {
-  /** Path without extension: relative to src/, or starting with test/simulation/. */
+export interface CodeLocation {
+  /**
+   * Path without extension: relative to src/, or starting with test/simulation/. With the extension .ts, it names the
+   * source instead of the compiled file.
+   */
   readonly file: string;
   /** Text that must occur exactly once in the compiled file. */
   readonly find: string;
+}
+
+interface Edit extends CodeLocation {
   readonly replace: string;
 }
 
@@ -16,11 +21,25 @@ export interface Mutation {
   /** The rule that the mutation violates. */
   readonly rule: string;
   readonly edits: readonly Edit[];
+  /** The test that must fail, instead of the simulation: its path without `.test.ts`, and a pattern for its name. */
+  readonly test?: { readonly file: string; readonly name: string };
   /** If the simulation cannot detect the mutation, the reason why. */
   readonly undetectable?: string;
 }
 
 export const edit = (file: string, find: string, replace: string): Edit => ({ file, find, replace });
 
-/** Returns the path of an edit's compiled file, relative to the output directory. */
-export const compiledPath = ({ file }: Edit): string => `${file.startsWith("test/") ? file : `src/${file}`}.js`;
+/** Returns the path of a location's compiled file, relative to the output directory. */
+export function compiledPath({ file }: CodeLocation): string {
+  if (file.endsWith(".ts")) return `../src/${file}`;
+  return `${file.startsWith("test/") ? file : `src/${file}`}.js`;
+}
+
+export const compiledUrl = (location: CodeLocation): URL => new URL(`../../${compiledPath(location)}`, import.meta.url);
+
+/** Returns the text of a compiled file with the edit applied. Throws unless the edit matches exactly once. */
+export function applyEdit(text: string, { file, find, replace }: Edit): string {
+  const parts = text.split(find);
+  if (parts.length !== 2) throw new Error(`${file} must contain exactly one occurrence of: ${find}`);
+  return parts.join(replace);
+}

@@ -1,19 +1,26 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
-import { compiledPath } from "./mutation.js";
+import { compiledUrl, type CodeLocation } from "./mutation.js";
 import { mutations } from "./mutations.js";
+import { rareBranches } from "./rare-branches.js";
+
+function mismatches(name: string, locations: readonly CodeLocation[]): string[] {
+  return locations
+    .filter((location) => readFileSync(compiledUrl(location), "utf8").split(location.find).length !== 2)
+    .map(({ file, find }) => `${name}: ${file} must contain exactly one occurrence of: ${find}`);
+}
 
 test("every mutation matches the compiled server exactly once", () => {
-  const mismatches: string[] = [];
-  for (const { name, edits } of mutations) {
-    for (const each of edits) {
-      const { file, find } = each;
-      const text = readFileSync(fileURLToPath(new URL(`../../${compiledPath(each)}`, import.meta.url)), "utf8");
-      if (text.split(find).length !== 2)
-        mismatches.push(`${name}: ${file} must contain exactly one occurrence of: ${find}`);
-    }
-  }
-  assert.deepEqual(mismatches, []);
+  assert.deepEqual(
+    mutations.flatMap(({ name, edits }) => mismatches(name, edits)),
+    [],
+  );
+});
+
+test("every rare branch matches the compiled server exactly once", () => {
+  assert.deepEqual(
+    Object.entries(rareBranches).flatMap(([name, location]) => mismatches(name, [location])),
+    [],
+  );
 });

@@ -4,6 +4,7 @@
  */
 
 import { edit, type Mutation } from "./mutation.js";
+import { fixedBugMutations } from "./mutations-fixed-bugs.js";
 import { stateMutations } from "./mutations-state.js";
 
 const raftMutations: readonly Mutation[] = [
@@ -164,6 +165,18 @@ const raftMutations: readonly Mutation[] = [
     edits: [edit("raft/read-index", "if (!raft.committedInTerm) {", "if (false) {")],
   },
   {
+    name: "a follower's ReadIndex counts as a quorum",
+    rule: "the requester confirms a read only if it forms a quorum with the leader",
+    edits: [
+      edit(
+        "raft/read-index",
+        "return raft.tracker.quorumValue((id) => (id === raft.id || id === m.from ? 1 : 0)) === 1;",
+        "return true;",
+      ),
+    ],
+    test: { file: "test/exhaustive/search", name: "reads in a minority" },
+  },
+  {
     name: "read released at any index",
     rule: "a read is served at or after its read index",
     edits: [edit("server/requests/read-index", "calls.send(index, bytes", "calls.send(0, bytes")],
@@ -204,6 +217,39 @@ const raftMutations: readonly Mutation[] = [
     rule: "the WAL keeps every entry that the backend may lose",
     edits: [
       edit("server/raft/raft-loop", "Math.min(apply.progress.flushedIndex, node.appliedIndex)", "node.appliedIndex"),
+    ],
+  },
+  {
+    name: "a stale key index checkpoint is used",
+    rule: "a checkpoint restores the same state as the records",
+    edits: [
+      edit(
+        "storage/mvcc/restore",
+        "if (all?.count !== records.count + count || all.sum !== (records.sum + sum) % checksumsModulus)",
+        "if (false)",
+      ),
+    ],
+  },
+  {
+    name: "compaction runs during a defragmentation",
+    rule: "no record is removed while the database is copied",
+    edits: [
+      edit(
+        "apply/maintenance/defragmenter",
+        "compactor.withoutCompaction(() => defragment(this.#options, pace))",
+        "defragment(this.#options, pace)",
+      ),
+    ],
+  },
+  {
+    name: "a postponed commit is forgotten",
+    rule: "every applied entry is eventually flushed",
+    edits: [
+      edit(
+        "storage/backend/commit-timer",
+        "this.#start();\n        this.#options.onPostponed",
+        "this.#options.onPostponed",
+      ),
     ],
   },
   {
@@ -334,4 +380,4 @@ const raftMutations: readonly Mutation[] = [
   },
 ];
 
-export const mutations: readonly Mutation[] = [...raftMutations, ...stateMutations];
+export const mutations: readonly Mutation[] = [...raftMutations, ...stateMutations, ...fixedBugMutations];

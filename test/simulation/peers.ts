@@ -5,16 +5,18 @@
  */
 import { fail } from "node:assert/strict";
 import type { Member } from "../../src/state/membership/index.js";
-import type {
-  PeerRpcCallback,
-  PeerHandler,
-  PeerNetwork,
-  PeerRpcRequest,
-  PeerTopic,
-  SnapshotBytes,
+import {
+  CommitIndexCoalescer,
+  withCommitCanWait,
+  type PeerRpcCallback,
+  type PeerHandler,
+  type PeerNetwork,
+  type PeerRpcRequest,
+  type PeerTopic,
+  type SnapshotBytes,
 } from "../../src/peer/index.js";
 import { Wire } from "../../src/peer/wire.test-support.js";
-import type { Message } from "../../src/raft/index.js";
+import { MessageType, type Message } from "../../src/raft/index.js";
 import type { MemoryBackend } from "../../src/storage/backend/index.js";
 import type { MemberProcess } from "./process.js";
 
@@ -37,6 +39,7 @@ export class SimulatedPeers implements PeerNetwork {
   readonly #process: MemberProcess;
   readonly #wire = new Wire();
   readonly #deferred: { readonly acknowledgment: Message; readonly walToken: number }[] = [];
+  readonly #coalescers = new Map<bigint, CommitIndexCoalescer>();
   #durableToken = -1;
   /** Null before the member starts listening and after it stops. */
   handler: PeerHandler | null = null;
@@ -57,17 +60,45 @@ export class SimulatedPeers implements PeerNetwork {
     const { member } = this.#process;
     for (const message of messages) {
       member.world.checker.sent(member, message);
-      member.world.network.send(member, this.#wire.roundTrip(message));
+      // As in `RemotePeer.send`.
+      const coalescer = this.#coalescerOf(message.to);
+      if (message.type === MessageType.App && coalescer.tryHold(message)) continue;
+      if (message.type === MessageType.ReadIndexResp) coalescer.release();
+      this.#transmit(message);
     }
+  }
+
+  readonly #transmit = (message: Message): void => {
+    const { member } = this.#process;
+    member.world.network.send(member, this.#wire.roundTrip(message));
+  };
+
+  /** Passes messages that have arrived together to the member. */
+  receive(messages: readonly Message[]): void {
+    for (const message of messages) this.#coalescers.get(message.from)?.noteReceived(message);
+    this.handler!.receive(messages);
+  }
+
+  #coalescerOf(id: bigint): CommitIndexCoalescer {
+    const { main, member } = this.#process;
+    let coalescer = this.#coalescers.get(id);
+    if (coalescer === undefined) {
+      coalescer = new CommitIndexCoalescer(this.#transmit, (callback) => main.createTimer(callback, member.clock));
+      this.#coalescers.set(id, coalescer);
+    }
+    return coalescer;
   }
 
   /** Nothing to do, because the simulated WAL calls `walSynced`. */
   followWal(): void {}
 
-  acknowledgeWhenDurable(acknowledgment: Message, walToken: number): boolean {
+  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean {
     // Sometimes act as if the stream were closed.
     if (this.#process.member.world.netRandom.oneIn(8)) return false;
-    this.#deferred.push({ acknowledgment, walToken });
+    this.#deferred.push({
+      acknowledgment: canCommitWait ? withCommitCanWait(acknowledgment) : acknowledgment,
+      walToken,
+    });
     this.walSynced(this.#durableToken);
     return true;
   }

@@ -3,34 +3,37 @@
  * disk and network. It ends with a crash, a graceful shutdown or a fatal error, and the member's disk keeps what it
  * wrote.
  */
-import { ApplyThread, type ApplyInit, type FromApply, type InstallMark } from "../../src/apply/index.js";
+import {
+  ApplyThread,
+  type ApplyInit,
+  type BackendEvents,
+  type FromApply,
+  type InstallMark,
+} from "../../src/apply/index.js";
 import { silentLogger, type EntryBatch } from "../../src/platform/base/index.js";
 import { Registry } from "../../src/platform/metrics/index.js";
 import { parseConfState } from "../../src/state/membership/index.js";
 import { crc32c } from "../../src/platform/native/index.js";
 import type { Message, StepResult } from "../../src/raft/index.js";
 import {
+  ApplyChannel,
   encodeLogMetadata,
   firstEntries,
   MemberCore,
   pairIdBytes,
   ReplayedLog,
   PeerService,
+  Ticker,
   type MemberSnapshots,
   type OpenSnapshot,
 } from "../../src/server/index.js";
-import {
-  Bucket,
-  MemoryBackend,
-  metaKey,
-  smallBuckets,
-  type Backend,
-  type CommitReport,
-} from "../../src/storage/backend/index.js";
+import { Bucket, metaKey, smallBuckets, type Backend } from "../../src/storage/backend/index.js";
 import { snapshotPath } from "../../src/storage/snap/index.js";
 import { Wal, type WalAppend } from "../../src/storage/wal/index.js";
-import { ApplySide } from "./apply-side.js";
+import { BackendCommitter } from "./backend-committer.js";
 import { parseReplies } from "./calls.js";
+import { addRecordsDigest } from "./checkpoint-file.js";
+import { LeaseEventOrder } from "./lease-event-order.js";
 import { simulatedWalFactory } from "./simulated-wal.js";
 import { observeInstall } from "./install-steps.js";
 import { SimulatedMailbox } from "./mailbox.js";
@@ -51,9 +54,11 @@ export class MemberProcess {
   readonly peers = new SimulatedPeers(this);
   readonly #walWriter: Thread;
   readonly #flusher: Thread;
+  readonly #leaseEventOrder: LeaseEventOrder;
   readonly #arrived: Message[] = [];
   #core: MemberCore | null = null;
-  #apply: ApplySide | null = null;
+  #apply: ApplyChannel | null = null;
+  #ticker: Ticker | null = null;
   #applyThread: ApplyThread | null = null;
   #wal: Wal | null = null;
   #lastPost = 0;
@@ -71,6 +76,7 @@ export class MemberProcess {
     this.applier = new Thread(timeline, failed);
     this.#walWriter = new Thread(timeline, failed);
     this.#flusher = new Thread(timeline, failed);
+    this.#leaseEventOrder = new LeaseEventOrder(member);
     this.#boot().catch(failed);
   }
 
@@ -103,6 +109,7 @@ export class MemberProcess {
   stop(done: () => void): void {
     const [core, wal, applyThread] = [this.#core!, this.#wal!, this.#applyThread!];
     this.#stopping = true;
+    this.#ticker!.stop();
     this.calls.stop();
     core.stop();
     const stopAll = async (): Promise<void> => {
@@ -191,31 +198,46 @@ export class MemberProcess {
       if (message.type === "ready") ready = message;
       else this.#posted(message);
     };
-    const toApply = new SimulatedMailbox(this.applier, world.threadRandom, () => this.#applyThread?.wake());
-    const apply = new ApplySide(toApply, {
-      onEntriesSent: (batch, callIds) => this.#onEntriesSent(batch, callIds),
-      progress: () => this.#core?.onProgress(),
-      leases: (view, start) => this.#core?.leases.handleEvents(view, start),
-    });
-    const toMain = new SimulatedMailbox(this.main, world.threadRandom, apply.received);
-    apply.toMain = toMain;
+    const toApply = new SimulatedMailbox(this.applier, world.threadRandom, world.scenario.mailboxBytes);
+    // As in the worker, a wake-up runs a turn at once, unless the thread is slow.
+    toApply.onWake(() => (member.applyTurnMs < 1 ? this.#applyThread?.runNow() : this.#applyThread?.wake()));
+    const toMain = new SimulatedMailbox(this.main, world.threadRandom);
+    const apply = new ApplyChannel(
+      { toApply, toMain },
+      {
+        progress: () => this.#core?.onProgress(),
+        leases: (view, start) => this.#core?.leases.handleEvents(view, start),
+      },
+    );
+    apply.onEntries = (callIds, batch) => this.#onEntriesSent(batch, callIds);
     this.#apply = apply;
     this.#applyThread = await ApplyThread.start(
       { ...this.#applyInit(), mark },
       {
         post,
         fromMain: toApply,
-        toMain,
-        reply: (bytes, length) => this.calls.replied(parseReplies(bytes, length)),
+        toMain: {
+          send: (bytes, length) => {
+            this.#leaseEventOrder.sentToMain(bytes);
+            return toMain.send(bytes, length);
+          },
+        },
+        reply: (bytes, length) => {
+          this.#leaseEventOrder.responding();
+          this.calls.replied(parseReplies(bytes, length));
+        },
         crc32c,
         schedule: (run) => this.applier.run(world.threadRandom.around(member.applyTurnMs), run),
         sleep: (milliseconds) => new Promise((resolve) => this.applier.run(milliseconds, resolve)),
-        after: (milliseconds, run) => this.applier.run(milliseconds, run),
+        // Like `setTimeout`, wait for at least a millisecond.
+        after: (milliseconds, run) => this.applier.run(Math.max(1, milliseconds), run),
         prng: world.raftRandom.prng,
         clock: { now: this.#nowMs },
         registry: new Registry(),
         logger: silentLogger,
-        openBackend: ({ onCommit }) => this.#openBackend(onCommit),
+        openBackend: (events) => this.#openBackend(events),
+        checkpointFile: member.checkpointFile,
+        limits: world.scenario.applyLimits,
       },
     );
     member.storeRead();
@@ -237,44 +259,33 @@ export class MemberProcess {
       backendBatchLimit: 10_000,
       backendBatchIntervalMs: 100,
       maxLearners: 1,
+      verifies: true,
       watchProgressNotifyIntervalMs: world.scenario.watchProgressMs ?? 0,
       warningApplyDurationMs: Number.MAX_SAFE_INTEGER,
       logLevel: world.config.logLevel,
     };
   }
 
-  /** Opens the backend and makes it flush some time after each change, depending on the disk's speed. */
-  #openBackend(onCommit: (report: CommitReport) => void): Backend {
-    const { member } = this;
+  /** Returns the member's backend, with the simulation's delays, crash points and checks added. */
+  #openBackend(events: BackendEvents): Backend {
+    const { member, applier } = this;
     const { world, backend } = member;
-    let scheduled = false;
-    const flush = (): void => {
-      scheduled = false;
-      member.faultPoint("beforeFlush");
-      if (!this.#flusher.alive) return;
-      backend.flushNow();
-      world.checker.flushed(member, backend.flushedIndex);
-      member.faultPoint("afterFlush");
-      const report = { changes: 1, bytes: 1, seconds: 0.01, writeSeconds: 0.005, flushedIndex: backend.flushedIndex };
-      this.applier.run(world.diskRandom.around(3), () => onCommit(report));
-    };
-    observeInstall(member, backend, this.applier);
-    const schedule = (): void => {
-      if (scheduled) return;
-      scheduled = true;
-      this.#flusher.run(member.behavior.flushMs * (0.5 + world.diskRandom.fraction()), flush);
-    };
+    const committer = new BackendCommitter({ member, applier, flusher: this.#flusher, events });
+    if (world.scenario.applyLimits?.checkpoints !== undefined) addRecordsDigest(backend);
+    observeInstall(member, backend, applier);
     observeState(backend, (index, term, digest) => {
       world.checker.applied(member, index, term, digest);
-      schedule();
+      committer.entryEnded();
     });
-    // A compaction waits for a flush even if no entry follows it, so an explicit flush must schedule one too.
-    const flushed = MemoryBackend.prototype.flush;
-    backend.flush = () => {
-      schedule();
-      return flushed.call(backend);
-    };
+    this.#leaseEventOrder.observe(backend);
     return backend;
+  }
+
+  /** Starts a defragmentation, as automatic maintenance does. */
+  defragment(): void {
+    this.applier.run(0, () => {
+      if (!this.#stopping) void this.#applyThread?.handle({ type: "defragment", pace: "normal" });
+    });
   }
 
   /** Simulates the apply thread's message port to the main thread, which is ordered but independent of the mailbox. */
@@ -347,9 +358,17 @@ export class MemberProcess {
       { log, ready, logBytesMax: world.scenario.logBytesMax },
     );
     this.calls.start(this.#core);
-    this.peers.attach(new PeerService({ core: this.#core, identity, snapshots: this.#snapshots, removed }));
+    this.#ticker = new Ticker({
+      intervalMs: world.config.heartbeatInterval,
+      nowMs: this.#nowMs,
+      createTimer: (callback) => this.main.createTimer(callback, member.clock),
+      tick: () => this.#tick(),
+    });
+    const heartbeatReceived = (): void => this.#ticker!.heartbeatReceived();
+    this.peers.attach(
+      new PeerService({ core: this.#core, identity, snapshots: this.#snapshots, heartbeatReceived, removed }),
+    );
     this.#core.start();
-    this.#tick();
     this.calls.wake();
     member.started();
   }
@@ -363,14 +382,9 @@ export class MemberProcess {
   }
 
   #tick(): void {
-    const { world, clock } = this.member;
-    this.main.run(world.config.heartbeatInterval / clock.rate, () => {
-      if (this.#stopping) return;
-      this.#core!.tick();
-      this.calls.tick();
-      this.#traceRole();
-      this.#tick();
-    });
+    this.#core!.tick();
+    this.calls.tick();
+    this.#traceRole();
   }
 
   #traceRole(): void {
@@ -435,7 +449,7 @@ export class MemberProcess {
     if (this.#arrived.push(message) > 1) return;
     this.main.run(0, () => {
       const messages = this.#arrived.splice(0);
-      if (this.#core !== null && !this.#stopping) this.peers.handler!.receive(messages);
+      if (this.#core !== null && !this.#stopping) this.peers.receive(messages);
       if (this.#core !== null) this.#traceRole();
     });
   }

@@ -3,6 +3,7 @@
  * data, so that a failing one can be shrunk and saved as JSON. All remaining randomness (delays, message loss, which
  * sectors survive a crash) derives from `seed`.
  */
+import type { ApplyLimits } from "../../src/apply/index.js";
 import type { RaftLimits } from "../../src/server/index.js";
 import type { FaultPoint } from "./simulated-wal.js";
 import type { NetworkConditions } from "./network.js";
@@ -89,6 +90,14 @@ export type Fault =
       readonly member: number;
       readonly target: number;
     }
+  /** Tells `observers` that the member's process has exited, although it keeps running. */
+  | {
+      readonly kind: "falseExit";
+      readonly atMs: number;
+      readonly member: number;
+      readonly observers: readonly number[];
+    }
+  | { readonly kind: "defragment"; readonly atMs: number; readonly member: number }
   /** Restarts a removed member. */
   | { readonly kind: "rejoin"; readonly atMs: number };
 
@@ -203,6 +212,11 @@ export interface Scenario {
   /** Size in bytes at which the Raft log is compacted. Default: the server's own limit. */
   readonly logBytesMax?: number | undefined;
   readonly limits: RaftLimits;
+  readonly applyLimits?: ApplyLimits;
+  /** Capacity of the apply thread's mailbox. Default: unlimited. */
+  readonly mailboxBytes?: number;
+  /** Number of unflushed entries at which the backend is full. Default: unlimited. */
+  readonly unflushedEntriesMax?: number;
   /** How long faults are injected. After that, all faults heal. */
   readonly durationMs: number;
   readonly weather: NetworkConditions;

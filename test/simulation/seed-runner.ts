@@ -2,7 +2,7 @@
 import { fork, type ChildProcess } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
-import type { SeedResult, SeedTask } from "./seed-worker.js";
+import type { SeedResult, SeedTask, WorkerTotals } from "./seed-worker.js";
 
 interface SeedRun {
   readonly firstSeed: number;
@@ -30,6 +30,8 @@ export interface SeedSummary {
   readonly counts: Record<string, number>;
   /** Number of faults that took effect, by kind. */
   readonly faultCounts: Record<string, number>;
+  /** Number of times that each rare branch ran. Filled in at the end, unless `untilFailure` is set. */
+  readonly branchCounts: Record<string, number>;
   readonly failures: SeedFailure[];
 }
 
@@ -48,6 +50,7 @@ class SeedRunner {
     events: 0,
     counts: {},
     faultCounts: {},
+    branchCounts: {},
     failures: [],
   };
   readonly #finished: (summary: SeedSummary) => void;
@@ -75,14 +78,16 @@ class SeedRunner {
 
   #startWorker(): void {
     const file = this.#run.workerFile ?? fileURLToPath(new URL("seed-worker.js", import.meta.url));
-    const worker = fork(file, { stdio: ["ignore", "inherit", "inherit", "ipc"] });
+    const args = this.#run.untilFailure === true ? [] : ["--count-branches"];
+    const worker = fork(file, args, { stdio: ["ignore", "inherit", "inherit", "ipc"] });
     this.#workers.add(worker);
     let expected: number[] = [];
     let results = 0;
     const sendNextTask = (): void => {
       const end = this.#run.firstSeed + this.#run.count;
-      if (this.#next >= end || this.#over) {
-        worker.disconnect();
+      if (this.#over) return;
+      if (this.#next >= end) {
+        worker.send("finish");
         return;
       }
       const task: SeedTask = {
@@ -94,7 +99,12 @@ class SeedRunner {
       this.#next += task.count;
       worker.send(task);
     };
-    worker.on("message", (result: SeedResult) => {
+    worker.on("message", (result: SeedResult | WorkerTotals) => {
+      if ("branchCounts" in result) {
+        addTo(this.#summary.branchCounts, result.branchCounts);
+        worker.disconnect();
+        return;
+      }
       expected.shift();
       results++;
       this.#recordResult(result);

@@ -1,8 +1,11 @@
 /** Worker process for seed-runner.ts. It runs the seeds that it receives one at a time and reports each result. */
-import { generateScenario, longRun, shortRun } from "./generate-scenario.js";
-import { runScenario } from "./run-scenario.js";
+import { startCountingBranches } from "./branch-counter.js";
 
-/** Message from the runner to a worker. */
+const takeBranchCounts = process.argv.includes("--count-branches") ? await startCountingBranches() : null;
+const { generateScenario, longRun, shortRun } = await import("./generate-scenario.js");
+const { runScenario } = await import("./run-scenario.js");
+
+/** Message from the runner to a worker. "finish" instead means that no seeds are left. */
 export interface SeedTask {
   readonly firstSeed: number;
   readonly count: number;
@@ -22,6 +25,11 @@ export interface SeedResult {
   readonly faultCounts: Readonly<Record<string, number>>;
 }
 
+/** A worker's last message. */
+export interface WorkerTotals {
+  readonly branchCounts: Readonly<Record<string, number>>;
+}
+
 async function runSeed(seed: number, isLong: boolean): Promise<SeedResult> {
   const cpuBefore = process.cpuUsage();
   const { failure, simulatedMs, events, counts, faultCounts } = await runScenario(
@@ -36,4 +44,8 @@ async function runTask({ firstSeed, count, isLong }: SeedTask): Promise<void> {
   for (let seed = firstSeed; seed < firstSeed + count; seed++) process.send!(await runSeed(seed, isLong));
 }
 
-if (process.send !== undefined) process.on("message", (task: SeedTask) => void runTask(task));
+async function finish(): Promise<void> {
+  process.send!({ branchCounts: (await takeBranchCounts?.()) ?? {} } satisfies WorkerTotals);
+}
+
+process.on("message", (task: SeedTask | "finish") => void (task === "finish" ? finish() : runTask(task)));

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { packageRoot } from "../../src/platform/base/index.js";
 import { generateScenario, longRun, shortRun } from "./generate-scenario.js";
+import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
 import { renderSvg } from "./render-svg.js";
 import { runScenario } from "./run-scenario.js";
 import type { Scenario } from "./scenario.js";
@@ -47,7 +48,8 @@ function commit(): string {
   }
 }
 
-function summaryLines({ done, simulatedMs, cpuMs, events, counts, faultCounts, failures }: SeedSummary): string[] {
+function summaryLines(summary: SeedSummary): string[] {
+  const { done, simulatedMs, cpuMs, events, counts, faultCounts, branchCounts, failures } = summary;
   const hours = (simulatedMs / 3_600_000).toFixed(2);
   const perSeed = (cpuMs / Math.max(1, done)).toFixed(0);
   const counted = (each: Readonly<Record<string, number>>): string =>
@@ -58,6 +60,8 @@ function summaryLines({ done, simulatedMs, cpuMs, events, counts, faultCounts, f
     `${done} seeds, ${hours} simulated hours, ${perSeed} ms CPU per seed, ${events} events`,
     counted(counts),
     `faults: ${counted(faultCounts)}`,
+    "rare branches:",
+    ...Object.entries(branchCounts).map(([name, count]) => `${String(count).padStart(10)}  ${name}`),
     failures.length === 0 ? "all passed" : `FAILED: ${failures.map(({ seed }) => seed).join(", ")}`,
   ];
 }
@@ -203,11 +207,13 @@ async function runMany({ count, first, isLong, workers, mayShrink }: Options): P
     onResult: progress(count),
   });
   for (const line of summaryLines(summary)) print(line);
+  const unreached = count >= seedsToReachAll[isLong ? "long" : "short"] ? unreachedBranches(summary.branchCounts) : [];
+  for (const name of unreached) print(`FAILED: never reached: ${name}`);
   // Rerun the first failure of each kind.
   const kinds = new Map(summary.failures.toReversed().map((failure) => [failure.kind, failure]));
   for (const { seed } of kinds.values())
     await runOne(generateScenario(seed, isLong ? longRun : shortRun), mayShrink && !isLong);
-  return summary.failures.length === 0;
+  return summary.failures.length === 0 && unreached.length === 0;
 }
 
 async function main(): Promise<boolean> {

@@ -32,7 +32,9 @@ export const writePoints = ["beforeWrite", "beforeSync", "afterSync", "beforeFlu
  * is built from it, and before and after that backend replaces the old one.
  */
 export const installPoints = ["snapshotStored", "beforeBuild", "afterBuild", "beforeReplace", "afterReplace"] as const;
-export type FaultPoint = (typeof writePoints)[number] | (typeof installPoints)[number];
+/** Crash points while a key index checkpoint is written, right after it is renamed, and during a defragmentation. */
+export const maintenancePoints = ["duringCheckpoint", "afterCheckpoint", "duringDefragmentation"] as const;
+export type FaultPoint = (typeof writePoints | typeof installPoints | typeof maintenancePoints)[number];
 
 /** Effects of disk faults that are counted. */
 type DiskFaultEffect = "disk hung" | "sync slow" | "sync failed" | "write misdirected" | "torn write cut";

@@ -5,12 +5,13 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { faultEffects } from "./fault-counts.js";
+import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
 import { runSeeds, type SeedSummary } from "./seed-runner.js";
 
 const seeds = Number(process.env["SIMULATION_SEEDS"] ?? 1000);
 
 test(`${seeds} seeds pass`, async (t) => {
-  const { failures, simulatedMs, done, faultCounts } = await runSeeds({
+  const { failures, simulatedMs, done, faultCounts, branchCounts } = await runSeeds({
     firstSeed: 1,
     count: seeds,
     isLong: false,
@@ -22,12 +23,13 @@ test(`${seeds} seeds pass`, async (t) => {
   );
   assert.equal(done, seeds);
   // A smaller number of seeds may not trigger every kind of fault.
-  if (seeds >= 1000)
-    assert.deepEqual(
-      faultEffects.filter((what) => (faultCounts[what] ?? 0) === 0),
-      [],
-      "faults that never took effect",
-    );
+  if (seeds < seedsToReachAll.short) return;
+  assert.deepEqual(unreachedBranches(branchCounts), [], "rare branches that were never reached");
+  assert.deepEqual(
+    faultEffects.filter((what) => (faultCounts[what] ?? 0) === 0),
+    [],
+    "faults that never took effect",
+  );
 });
 
 test("regression scenarios pass", async () => {

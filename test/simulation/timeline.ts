@@ -2,6 +2,7 @@
  * The simulation's event queue and clock, in milliseconds. Events scheduled for the same time run in the order in which
  * they were scheduled, so a run is determined by its seed.
  */
+import type { LoopTimer } from "../../src/platform/native/index.js";
 
 interface Event {
   readonly at: number;
@@ -127,6 +128,22 @@ export class Thread {
   /** Runs a task on this thread after `delayMs`, or when the thread resumes if it is paused then. */
   run(delayMs: number, run: () => void): void {
     this.#timeline.after(delayMs, () => this.#runTask(run));
+  }
+
+  /** Creates a timer that fires on this thread. `clock.rate` is the speed of the clock that measures its delays. */
+  createTimer(callback: () => void, clock: { readonly rate: number }): LoopTimer {
+    let generation = 0;
+    let isClosed = false;
+    return {
+      start: (delayMs) => {
+        const started = ++generation;
+        this.run(delayMs / clock.rate, () => {
+          if (started === generation && !isClosed) callback();
+        });
+      },
+      stop: () => void generation++,
+      close: () => void (isClosed = true),
+    };
   }
 
   #runTask(run: () => void): void {

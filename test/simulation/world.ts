@@ -6,7 +6,7 @@
 import { makeConfig, type Config, type OptionName } from "../../src/platform/config/index.js";
 import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership/index.js";
 import type { Message, StepResult } from "../../src/raft/index.js";
-import { smallBuckets } from "../../src/storage/backend/index.js";
+import { lmdbBackendDefaults, smallBuckets } from "../../src/storage/backend/index.js";
 import { checkAllKeys } from "./all-keys.js";
 import { Random } from "./random.js";
 import { Checker, SimulationFailure } from "./checker.js";
@@ -283,7 +283,7 @@ export class World {
     this.members.forEach((member, i) => this.#writeAt(i, 0, () => missing.delete(member)));
     // A membership change that is still in flight may yet remove a member.
     const isMissing = (member: SimulatedMember): boolean => missing.has(member) && this.#isActive(member);
-    const withinMs = writeMs + this.#backlog() * healthyDisk.flushMs;
+    const withinMs = writeMs + this.#backlog() * (lmdbBackendDefaults.batchIntervalMs + healthyDisk.flushMs);
     await this.#expect("liveness: a new write succeeds", withinMs, () => !this.members.some(isMissing));
   }
 

@@ -9,16 +9,17 @@
  * No event may be lost. Events are sent before any response that reflects their entries, so that a client with such a
  * response finds the main thread up to date.
  */
+import { assert } from "../../platform/base/index.js";
 import type { LeaseObserver } from "../../state/lease/index.js";
 import { ApplyMessageKind } from "../messages/messages.js";
 
 const headerBytes = 16;
 const eventBytes = 24;
-/** Maximum number of events per message, which must fit in the main thread's mailbox along with other messages. */
+/** Maximum number of events per message, so that the main thread's receive buffer stays small. */
 const eventsMax = 512;
 const checkpointMark = -1;
 
-export const leaseMessageBytesMax = headerBytes + eventsMax * eventBytes;
+const leaseMessageBytesMax = headerBytes + eventsMax * eventBytes;
 
 interface Outbox {
   send(bytes: Uint8Array, length: number): boolean;
@@ -49,21 +50,21 @@ export class LeaseEvents implements LeaseObserver {
     this.#appendEvent(low, high, checkpointMark, remainingTtl);
   }
 
-  /** Sends the buffered events. Returns false if the mailbox could not accept all of them. */
-  send(to: Outbox): boolean {
-    if (this.#length === 0) return true;
-    let sent = 0;
-    while (sent < this.#length) {
+  /**
+   * Sends the buffered events. The main thread's mailbox has no effective limit (`toMainBytesMax`). If it rejected them
+   * anyway, the member must stop, because responses would overtake them.
+   */
+  send(to: Outbox): void {
+    for (let sent = 0; sent < this.#length;) {
       const bytes = Math.min(this.#length - sent, eventsMax * eventBytes);
       this.#header.setUint32(0, ApplyMessageKind.Leases, true);
       this.#header.setUint32(4, bytes / eventBytes, true);
       this.#message.set(this.#bytes.subarray(sent, sent + bytes), headerBytes);
-      if (!to.send(this.#message, headerBytes + bytes)) break;
+      const isSent = to.send(this.#message, headerBytes + bytes);
+      assert(isSent, "the main thread's mailbox rejected lease events");
       sent += bytes;
     }
-    this.#bytes.copyWithin(0, sent, this.#length);
-    this.#length -= sent;
-    return this.#length === 0;
+    this.#length = 0;
   }
 
   /** Removes all buffered events and returns them as one message of unlimited length. Used at startup. */

@@ -19,6 +19,7 @@ import { SeededPrng, silentLogger } from "../../platform/base/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { CompactionStep, type MvccStoreOptions } from "../../storage/mvcc/index.js";
+import { DiskCheckpointFile } from "./checkpoint-file.js";
 import { Checkpointer } from "./checkpointer.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./open-store.js";
 
@@ -32,7 +33,7 @@ function openBackend(dbPath: string): LmdbBackend {
 
 /** Opens the store, verifying that the state loaded from the checkpoint matches the records. */
 async function open(backend: LmdbBackend, dbPath: string): Promise<OpenedStore> {
-  const checkpoint = await loadCheckpoint(`${dbPath}.key-index`, mvcc, silentLogger);
+  const checkpoint = await loadCheckpoint(new DiskCheckpointFile(dbPath), mvcc, silentLogger);
   return openStore({ backend, mvcc, leaseTtlMin: 2, hashBasis: 1, checkpoint, verifies: true, logger: silentLogger });
 }
 
@@ -72,7 +73,7 @@ class Member {
     this.opened = opened;
     this.#index = backend.consistentIndex;
     const options = {
-      path: `${dbPath}.key-index`,
+      file: new DiskCheckpointFile(dbPath),
       store: opened.store,
       backend,
       compactor: { withoutCompaction: <T>(work: () => Promise<T>) => (this.written = work()) },

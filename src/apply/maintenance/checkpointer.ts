@@ -4,11 +4,14 @@
  *
  * Thread: apply.
  */
-import { dirname } from "node:path";
 import type { Clock, Logger } from "../../platform/base/index.js";
-import { holdForRemoval } from "../../platform/native/index.js";
-import { volumeSpaceAsync, volumeShares, type Backend } from "../../storage/backend/index.js";
-import { CheckpointWriter, type MvccStore, type MvccStoreOptions } from "../../storage/mvcc/index.js";
+import type { Backend } from "../../storage/backend/index.js";
+import {
+  CheckpointWriter,
+  type CheckpointFile,
+  type MvccStore,
+  type MvccStoreOptions,
+} from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
 
 /**
@@ -29,7 +32,7 @@ const pauseFactor = 20;
 const idleMs = 1000;
 
 /** Thresholds that decide when a key index checkpoint is worth writing. */
-interface CheckpointLimits {
+export interface CheckpointLimits {
   /**
    * Minimum number of key-value records in the store for writing a key index checkpoint. With fewer, reading them all
    * at startup is just as fast.
@@ -47,7 +50,7 @@ interface CheckpointLimits {
 export const checkpointLimits: CheckpointLimits = { recordsMin: 50_000, revisionsMin: 50_000, pauseMsMin: 60_000 };
 
 interface CheckpointerOptions extends CheckpointLimits {
-  readonly path: string;
+  readonly file: CheckpointFile;
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly compactor: Pick<Compactor, "withoutCompaction">;
@@ -160,12 +163,12 @@ export class Checkpointer {
   }
 
   async #writeFile(): Promise<void> {
-    const { store, backend, path, crc32c, clock, logger } = this.#options;
-    await this.#checkSpace();
+    const { store, backend, file, crc32c, clock, logger } = this.#options;
+    if (!(await file.hasSpaceFor(store.indexBytes))) throw new Error("not enough disk space");
     await this.#waitForEntryEnd();
     const { currentRevision: revision, compactRevision, epoch } = store;
     const records = backend.recordsDigest!();
-    const writer = await CheckpointWriter.begin(path, crc32c);
+    const writer = await CheckpointWriter.begin(file, crc32c);
     const isObsolete = (): boolean => store.epoch !== epoch || (this.#isEnding && this.#writing !== null);
     try {
       for (const part of store.checkpointParts(revision)) {
@@ -186,8 +189,7 @@ export class Checkpointer {
       const { consistentIndex } = backend;
       await backend.flush();
       if (store.epoch !== epoch) return await writer.abandon();
-      const previousFile = holdForRemoval(path);
-      await writer.end({ revision, records }, consistentIndex).finally(() => previousFile.free());
+      await writer.end({ revision, records }, consistentIndex);
     } catch (error) {
       await writer.abandon();
       throw error;
@@ -199,13 +201,6 @@ export class Checkpointer {
 
   async #waitForEntryEnd(): Promise<void> {
     while (this.#options.isBusy()) await this.#options.yield();
-  }
-
-  /** Throws if the key index checkpoint would use disk space that the member needs to accept writes. */
-  async #checkSpace(): Promise<void> {
-    const { path, store } = this.#options;
-    const { freeBytes, volumeBytes } = await volumeSpaceAsync(dirname(path));
-    if (freeBytes < store.indexBytes + volumeShares(volumeBytes).resumeBytes) throw new Error("not enough disk space");
   }
 
   /** Sleeps after a slice, or yields without sleeping if the shutdown or a compaction is waiting for the checkpoint. */

@@ -4,7 +4,7 @@
 import { assert, fail, type Logger } from "../../platform/base/index.js";
 import { LeaseTable } from "../../state/lease/index.js";
 import type { Backend } from "../../storage/backend/index.js";
-import { IndexCheckpoint, MvccStore, removeCheckpoint, type MvccStoreOptions } from "../../storage/mvcc/index.js";
+import { IndexCheckpoint, MvccStore, type CheckpointFile, type MvccStoreOptions } from "../../storage/mvcc/index.js";
 
 /** Result of `openStore`. */
 export interface OpenedStore {
@@ -33,15 +33,19 @@ interface OpenStoreOptions {
 }
 
 /** Reads the key index checkpoint, which does not require the database. Returns null if it is missing or unusable. */
-export async function loadCheckpoint(path: string, mvcc: Mvcc, logger: Logger): Promise<IndexCheckpoint | null> {
+export async function loadCheckpoint(
+  file: CheckpointFile,
+  mvcc: Mvcc,
+  logger: Logger,
+): Promise<IndexCheckpoint | null> {
   let checkpoint: IndexCheckpoint | null = null;
   try {
-    checkpoint = IndexCheckpoint.open(path, mvcc.crc32c);
+    checkpoint = IndexCheckpoint.open(file, mvcc.crc32c);
     await checkpoint?.load(mvcc.yield);
     return checkpoint;
   } catch (error) {
     checkpoint?.close();
-    discardCheckpoint(path, error as Error, logger);
+    discardCheckpoint(file, error as Error, logger);
     return null;
   }
 }
@@ -54,14 +58,14 @@ export async function openStore(options: OpenStoreOptions): Promise<OpenedStore>
 }
 
 async function openFromCheckpoint(options: OpenStoreOptions, checkpoint: IndexCheckpoint): Promise<OpenedStore | null> {
-  const { path, revision } = checkpoint;
+  const { file, revision } = checkpoint;
   try {
     const opened = await open(options, checkpoint);
     const currentRevision = opened.store.currentRevision;
     options.logger.info("loaded the key index from its checkpoint", { revision, "current-revision": currentRevision });
     return opened;
   } catch (error) {
-    discardCheckpoint(path, error as Error, options.logger);
+    discardCheckpoint(file, error as Error, options.logger);
     return null;
   } finally {
     checkpoint.close();
@@ -72,9 +76,9 @@ async function openFromCheckpoint(options: OpenStoreOptions, checkpoint: IndexCh
  * Deletes an unusable key index checkpoint. Any error is harmless here: the backend's records hold the same
  * information, and if they are unreadable too, that error is reported next.
  */
-function discardCheckpoint(path: string, { message: reason }: Error, logger: Logger): void {
+function discardCheckpoint(file: CheckpointFile, { message: reason }: Error, logger: Logger): void {
   logger.info("key index checkpoint is unusable; reading all records", { reason });
-  removeCheckpoint(path);
+  file.remove();
 }
 
 async function open(options: OpenStoreOptions, checkpoint?: IndexCheckpoint): Promise<OpenedStore> {

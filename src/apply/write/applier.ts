@@ -59,7 +59,7 @@ interface Compactions {
   apply(bytes: Uint8Array, start: number, end: number, callId: number, raftTerm: number): EtcdErrorClass | null;
 }
 
-interface ApplierOptions {
+export interface ApplierOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly membership: MembershipStore;
@@ -85,6 +85,8 @@ interface ApplierOptions {
   readonly responseBytesMax?: number | undefined;
   /** Overrides the work that a delete, transaction or lease revoke does per time slice. */
   readonly writeSlice?: SliceLimits | undefined;
+  /** Overrides the size at which responses are sent in the middle of a batch. */
+  readonly earlyReplyBytes?: number;
   /** Posts an event to the main thread. */
   readonly post: (event: FromApply) => void;
   readonly clock: Clock;
@@ -130,6 +132,7 @@ export class Applier {
   /** True if the current transaction does not take the store over its quota. */
   #txnFits = true;
   readonly #slice: SliceLimits;
+  readonly #earlyReplyBytes: number;
   #hasNoSpaceAlarm = false;
   #hasCorruptAlarm = false;
   // State of the current entry.
@@ -150,6 +153,7 @@ export class Applier {
     this.#authorizer = options.authorizer;
     this.#kv = new KvWriter(options, options.replies);
     this.#slice = options.writeSlice ?? writeSlice;
+    this.#earlyReplyBytes = options.earlyReplyBytes ?? earlyReplyBytes;
     this.#longWrites = new LongWrites(options, this.#kv.counts);
     this.#lease = new LeaseWriter(options.store, options.leases, this.#kv.counts);
     this.#leaseResponder = new LeaseResponder(options);
@@ -251,7 +255,7 @@ export class Applier {
       this.#appliedIndex = index;
       this.#appliedTerm = term;
       this.#options.sampler?.applied(index);
-      if (this.#replies.length >= earlyReplyBytes) this.#sendReplies();
+      if (this.#replies.length >= this.#earlyReplyBytes) this.#sendReplies();
     }
     this.#message = null;
     return true;

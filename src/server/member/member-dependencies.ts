@@ -18,7 +18,7 @@ import type { ErrorSink } from "../requests/replies.js";
 import type { FatalHandler } from "./server-dependencies.js";
 
 /** The interface to the apply thread that a member uses. */
-export interface MemberApply extends Applier, CallerTable {
+interface MemberApply extends Applier, CallerTable {
   readonly progress: Readonly<ApplyProgress>;
   /** Sends call-batch records to the apply thread, which responds once the header's `minAppliedIndex` is applied. */
   calls(header: CallsHeader, records: Uint8Array, length: number): void;

@@ -258,7 +258,9 @@ export class RaftLoop {
   tick(): void {
     this.pollWal();
     this.#urgentToken = this.#token;
-    if (this.#demand.tick()) this.#options.apply.wake();
+    const { apply } = this.#options;
+    // A mailbox that was full of reads empties without a progress report, so nothing else would send the held messages.
+    if (this.#demand.tick() || apply.blocked) apply.wake();
   }
 
   /** Called when a read or another call is sent to the apply thread. */

@@ -69,6 +69,19 @@ export function makeRaftLoop(
   return loop;
 }
 
+/** Returns the options that select the variant of the Raft protocol that members run. */
+export function raftProtocolOptions(preVote: boolean) {
+  return {
+    heartbeatTicks: 1,
+    preVote,
+    staggerElections: preVote,
+    checkQuorum: true,
+    omitRepeatedAcknowledgments: true,
+    countReadRequester: true,
+    asyncStorageWrites: true,
+  } as const;
+}
+
 function makeRawNode(
   { config, identity, logger, prng, limits = raftLimits }: MemberDependencies,
   { log, ready }: MemberState,
@@ -77,16 +90,10 @@ function makeRawNode(
   return new RawNode({
     id: identity.memberId,
     electionTicks: Math.floor(config.electionTimeout / config.heartbeatInterval),
-    heartbeatTicks: 1,
-    preVote: config.preVote,
-    staggerElections: config.preVote,
-    checkQuorum: true,
-    omitRepeatedAcknowledgments: true,
-    countReadRequester: true,
+    ...raftProtocolOptions(config.preVote),
     ...limits,
     maxUncommittedSize,
     maxInflightBytes: memoryBudget().backlogBytesMax,
-    asyncStorageWrites: true,
     prng,
     logger: logger.named("raft"),
     snapshot,

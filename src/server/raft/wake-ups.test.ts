@@ -167,3 +167,13 @@ test("only puts and transactions that no client waits for are applied late, and 
   harness.propose();
   assert.equal(harness.replicate()[0], false, "a client of this member is waiting");
 });
+
+test("each tick retries the messages that are held for a full mailbox, even without a progress report", () => {
+  const harness = new Harness();
+  harness.core.tick();
+  const before = harness.applyWakes;
+  Object.assign(harness.dependencies.apply, { blocked: true });
+  harness.core.tick();
+  harness.core.tick();
+  assert.equal(harness.applyWakes, before + 2);
+});

@@ -1,49 +1,34 @@
 /**
- * The main thread's handle to the apply thread. Sends committed entries and calls through a mailbox, and receives
- * progress reports and infrequent events. The apply thread responds to clients directly.
- *
- * Invariant: messages reach the apply thread in the order in which they were submitted. While its mailbox is full,
- * further messages are held here and `blocked` is true; producers must then pause.
+ * The main thread's handle to the apply thread. Starts and stops the worker, and adds infrequent requests and events on
+ * its message port to the mailboxes of `ApplyChannel`. The apply thread responds to clients directly.
  *
  * Thread: main.
  */
 import type { Worker } from "node:worker_threads";
-import {
-  ApplyMessageKind,
-  ApplyMessageWriter,
-  emptyProgress,
-  readProgress,
-  type ApplyInit,
-  type ApplyProgress,
-  type DatabaseSizes,
-  type FromApply,
-  type CallsHeader,
-  type ProfileResponse,
-  type RebuildRequest,
-  type StateSample,
-  type ToApplyWorker,
+import type {
+  ApplyInit,
+  DatabaseSizes,
+  FromApply,
+  ProfileResponse,
+  RebuildRequest,
+  StateSample,
+  ToApplyWorker,
 } from "../../apply/index.js";
-import {
-  acquireThread,
-  bufferBytes,
-  copyOf,
-  type EntryBatch,
-  type Logger,
-  type ProfileRequest,
-} from "../../platform/base/index.js";
+import { acquireThread, bufferBytes, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import type { JobPool } from "../../jobs/index.js";
-import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/index.js";
+import { Mailbox } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import { StoreCorruptError, type CopyPace } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
+import { ApplyChannel, type ApplyChannelHooks } from "./apply-channel.js";
 
 /** Capacity of the mailbox to the apply thread. When it is full, the main thread applies backpressure. */
 const toApplyBytesMax = bufferBytes(64 << 20);
 /**
- * The mailbox from the apply thread has no effective limit, because responses would overtake the lease events that it
- * rejected. It cannot grow indefinitely: events come from entries, which this thread supplies.
+ * The mailbox from the apply thread has no effective limit, because lease events must be sent before the responses to
+ * their entries. It cannot grow indefinitely: events come from entries, which this thread supplies.
  */
 const toMainBytesMax = 2 ** 32 - 1;
 
@@ -58,32 +43,19 @@ export type ApplyEvent = Exclude<
 type HashesMessage = Extract<FromApply, { type: "hashes" }>;
 
 /** Callbacks, invoked on the main thread. */
-interface ApplyHooks {
-  /** Called when `ApplyClient.progress` has changed. */
-  progress(): void;
-  /**
-   * Called with the apply thread's report of lease grants, revokes and checkpoints: the LEASES message at offset
-   * `start`.
-   */
-  leases(view: DataView, start: number): void;
+interface ApplyHooks extends ApplyChannelHooks {
   event(event: ApplyEvent): void;
   /** Called when the apply thread has failed or died. The process must exit. */
   fatal(message: string, stack: string, isCorruption?: boolean): void;
 }
 
-export class ApplyClient implements MemberHashes {
-  readonly progress: ApplyProgress = emptyProgress();
-  /** Called with the call IDs of each batch of entries sent to the apply thread. */
-  onEntries: ((callIds: Uint32Array) => void) | null = null;
+export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #worker: Worker;
   readonly #toApply: Mailbox;
   readonly #toMain: Mailbox;
   readonly #hooks: ApplyHooks;
   readonly #logger: Logger;
   readonly #jobs: Pick<JobPool, "rebuild">;
-  readonly #writer = new ApplyMessageWriter();
-  readonly #inbox = new InboxBuffer();
-  readonly #held: Uint8Array[] = [];
   readonly #pendingMetrics = new Map<number, (text: string) => void>();
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
@@ -95,7 +67,6 @@ export class ApplyClient implements MemberHashes {
   #profileId = 0;
   #flushId = 0;
   #hashesId = 0;
-  #receiving = false;
   #stopped: (() => void) | null = null;
   #ready: ((ready: ApplyReady) => void) | null = null;
 
@@ -105,12 +76,13 @@ export class ApplyClient implements MemberHashes {
     logger: Logger,
     jobs: Pick<JobPool, "rebuild">,
   ) {
+    const [toApply, toMain] = [new Mailbox(toApplyBytesMax), new Mailbox(toMainBytesMax)];
+    super({ toApply, toMain }, hooks);
     this.#hooks = hooks;
     this.#logger = logger;
     this.#jobs = jobs;
-    this.#toApply = new Mailbox(toApplyBytesMax);
-    this.#toMain = new Mailbox(toMainBytesMax);
-    this.#toMain.onWake(() => this.#received());
+    this.#toApply = toApply;
+    this.#toMain = toMain;
     const task: ApplyInit = { ...init, toApply: this.#toApply.handle, toMain: this.#toMain.handle };
     const { worker, start } = acquireThread("apply/apply.worker.js", "apply");
     this.#worker = worker;
@@ -149,46 +121,6 @@ export class ApplyClient implements MemberHashes {
         resolve({ client, ready });
       };
     });
-  }
-
-  /** Whether messages are being held because the mailbox is full. */
-  get blocked(): boolean {
-    return this.#held.length > 0;
-  }
-
-  /** Sends a batch of committed entries. See `Applier.entries`. */
-  entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number, canWait: boolean): void {
-    this.onEntries?.(callIds);
-    this.#writer.entries(batch, callIds, 0, raftTerm, startMs);
-    const { bytes, length } = this.#writer;
-    if (!canWait || this.blocked || !this.#toApply.sendQuietly(bytes, length)) this.#send();
-  }
-
-  wake(): void {
-    this.#toApply.wake();
-  }
-
-  /** Requests installation of the snapshot at `index` and `term`. */
-  install(index: number, term: number): void {
-    this.#writer.install(index, term);
-    this.#send();
-  }
-
-  /**
-   * Tells the apply thread which authenticated user `number` stands for in later calls. `revision` is the auth revision
-   * of the user's token. See `ApplyMessageWriter.caller`.
-   */
-  caller(number: number, user: Uint8Array, revision: number): void {
-    this.#writer.caller(number, user, revision);
-    this.#send();
-  }
-
-  /** Sends calls for the apply thread to serve. `records[0, length)` holds the encoded calls, one record each. */
-  calls(header: CallsHeader, records: Uint8Array, length: number): void {
-    this.#writer.beginCalls(header);
-    this.#writer.appendCall(records, 0, length);
-    this.#writer.finishCalls();
-    this.#send();
   }
 
   /** Returns the apply thread's metrics in text format. */
@@ -280,62 +212,6 @@ export class ApplyClient implements MemberHashes {
     });
     this.#toApply.close();
     this.#toMain.close();
-  }
-
-  #send(): void {
-    const { bytes, length } = this.#writer;
-    const isSent = this.#held.length === 0 && this.#toApply.send(bytes, length);
-    if (!isSent) this.#held.push(copyOf(bytes, 0, length));
-    this.#writer.trim();
-  }
-
-  #sendHeld(): void {
-    let sent = 0;
-    while (sent < this.#held.length && this.#toApply.send(this.#held[sent]!, this.#held[sent]!.length)) sent++;
-    if (sent > 0) this.#held.splice(0, sent);
-  }
-
-  /** Synchronously processes the lease events sent so far. The `progress` hook is deferred to a microtask. */
-  poll(): void {
-    if (this.#receive()) queueMicrotask(() => this.#progressed());
-  }
-
-  #received(): void {
-    if (this.#receive()) this.#progressed();
-  }
-
-  #progressed(): void {
-    this.#sendHeld();
-    this.#hooks.progress();
-  }
-
-  /**
-   * Reads all messages from the apply thread, and returns whether one was a progress report (PROGRESS). Only the newest
-   * report takes effect.
-   */
-  #receive(): boolean {
-    // The `leases` hook may call `poll`. Do not re-enter: the outer loop delivers the remaining messages.
-    if (this.#receiving) return false;
-    this.#receiving = true;
-    const inbox = this.#inbox;
-    let hasProgress = false;
-    for (;;) {
-      const length = inbox.receive((into) => this.#toMain.receive(into));
-      if (length === 0) {
-        this.#receiving = false;
-        return hasProgress;
-      }
-      const { view } = inbox;
-      for (let at = 0; at < length; at += mailboxPrefixBytes + Math.ceil(view.getUint32(at, true) / 8) * 8) {
-        if (view.getUint32(at + mailboxPrefixBytes, true) === ApplyMessageKind.Leases) {
-          this.#hooks.leases(view, at + mailboxPrefixBytes);
-        } else {
-          readProgress(view, at + mailboxPrefixBytes, this.progress);
-          hasProgress = true;
-        }
-      }
-      inbox.done(length);
-    }
   }
 
   #onMessage(message: FromApply | RebuildRequest | ProfileResponse): void {

@@ -16,37 +16,47 @@ const postponedBytesMax = 512 << 10;
 
 type CommitTimerOptions = Pick<LmdbBackendOptions, "batchIntervalMs" | "batchIntervalsMax" | "onPostponed">;
 
+/** Calls `run` after the delay. Returns a function that cancels the call. */
+type StartTimer = (delayMs: number, run: () => void) => () => void;
+
+const startTimeout: StartTimer = (delayMs, run) => {
+  const timeout = setTimeout(run, delayMs).unref();
+  return () => clearTimeout(timeout);
+};
+
 export class CommitTimer {
   readonly #options: CommitTimerOptions;
   readonly #commit: () => void;
-  #timer: NodeJS.Timeout | undefined;
+  readonly #startTimer: StartTimer;
+  #cancelTimer: (() => void) | undefined;
   /** Number of intervals that have expired since the first uncommitted entry. */
   #intervals = 0;
   /** Number of entries in the current interval. */
   #entries = 0;
   #bytes = 0;
 
-  constructor(options: CommitTimerOptions, commit: () => void) {
+  constructor(options: CommitTimerOptions, commit: () => void, startTimer = startTimeout) {
     this.#options = options;
     this.#commit = commit;
+    this.#startTimer = startTimer;
   }
 
   /** Called after each entry that leaves `bytes` uncommitted. */
   entryEnded(bytes: number): void {
     this.#entries++;
     this.#bytes = bytes;
-    if (this.#timer === undefined) this.#start();
+    if (this.#cancelTimer === undefined) this.#start();
   }
 
   /** Called when everything has been committed, for any reason. */
   stop(): void {
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
     this.#intervals = this.#entries = 0;
   }
 
   #start(): void {
-    this.#timer = setTimeout(this.#expired, this.#options.batchIntervalMs).unref();
+    this.#cancelTimer = this.#startTimer(this.#options.batchIntervalMs, this.#expired);
   }
 
   readonly #expired = (): void => {

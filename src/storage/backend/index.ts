@@ -34,6 +34,7 @@ export {
   type ScanPosition,
 } from "./backend.js";
 export { checksumsModulus, StoreCorruptError } from "./checks.js";
+export { CommitTimer } from "./commit-timer.js";
 export { EnvironmentCopy } from "./environment-copy.js";
 export { emptyEnvironment, EnvironmentWriter, makeEnvironment, type NewEnvironment } from "./environment-writer.js";
 export { LmdbBackend } from "./lmdb-backend.js";

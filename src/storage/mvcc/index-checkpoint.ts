@@ -25,8 +25,6 @@
  * keys, each as the two halves of its lease ID, its length and its bytes. The last two parts consist of chunks, each
  * preceded by its length and checksum, and end with an empty chunk.
  */
-import { closeSync, existsSync, fstatSync, openSync, readSync, renameSync, rmSync } from "node:fs";
-import { open, type FileHandle } from "node:fs/promises";
 import type { RecordsDigest } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
 import { KeyIndexLoader, stepKeys } from "./key-index-image.js";
@@ -46,7 +44,6 @@ const chunkHeadBytes = 8;
 const leaseWords = 3;
 /** Number of keys with leases written per chunk of the file, chosen so that a chunk takes well under a millisecond. */
 const attachedKeysPerChunk = 1_000;
-const unfinishedSuffix = ".new";
 
 type HeadNumbers = readonly [number, number, number, number, number, number];
 type Crc32c = HistoryOptions["crc32c"];
@@ -63,35 +60,53 @@ interface CheckpointState {
   readonly records: RecordsDigest;
 }
 
-/** Removes the key index checkpoint file, and any partly written one. */
-export function removeCheckpoint(path: string): void {
-  rmSync(path, { force: true });
-  rmSync(path + unfinishedSuffix, { force: true });
+/** The file that holds a member's key index checkpoint. */
+export interface CheckpointFile {
+  /** Returns whether a checkpoint of this size leaves the disk space that the member needs to accept writes. */
+  hasSpaceFor(bytes: number): Promise<boolean>;
+  create(): Promise<UnfinishedCheckpoint>;
+  /** Opens the last finished checkpoint, or returns null if there is none. Removes any unfinished one. */
+  open(): CheckpointSource | null;
+  remove(): void;
+}
+
+/** A temporary file that replaces the checkpoint once it is complete. */
+export interface UnfinishedCheckpoint {
+  append(bytes: Uint8Array): Promise<void>;
+  sync(): Promise<void>;
+  /** Overwrites the start of the file with `head`, and renames the file into place. Neither is synced. */
+  finish(head: Uint8Array): Promise<void>;
+  abandon(): Promise<void>;
+}
+
+/** A checkpoint file that is open for reading. */
+export interface CheckpointSource {
+  size(): number;
+  /** Reads the next bytes and returns their number, which is 0 at the end of the file. */
+  read(into: Uint8Array): number;
+  close(): void;
 }
 
 /** Writes a key index checkpoint to a temporary file and renames it into place. */
 export class CheckpointWriter {
-  readonly #path: string;
-  readonly #file: FileHandle;
+  readonly #file: UnfinishedCheckpoint;
   readonly #crc32c: Crc32c;
   #crc = 0;
   #flushedBytes = 0;
   bytes = headBytes;
 
-  static async begin(path: string, crc32c: Crc32c): Promise<CheckpointWriter> {
-    const file = await open(path + unfinishedSuffix, "w", 0o600);
-    const writer = new CheckpointWriter(path, file, crc32c);
+  static async begin(target: CheckpointFile, crc32c: Crc32c): Promise<CheckpointWriter> {
+    const file = await target.create();
     try {
-      await file.writeFile(new Uint8Array(headBytes));
+      await file.append(new Uint8Array(headBytes));
     } catch (error) {
-      await writer.abandon();
+      await file.abandon();
       throw error;
     }
-    return writer;
+    return new CheckpointWriter(file, crc32c);
   }
 
-  private constructor(path: string, file: FileHandle, crc32c: Crc32c) {
-    this.#path = path;
+  private constructor(file: UnfinishedCheckpoint, crc32c: Crc32c) {
     this.#file = file;
     this.#crc32c = crc32c;
   }
@@ -110,15 +125,15 @@ export class CheckpointWriter {
 
   async #add(chunk: Uint8Array): Promise<void> {
     this.#crc = this.#crc32c(this.#crc, chunk);
-    await this.#file.writeFile(new Uint8Array(Uint32Array.of(chunk.length, this.#crc).buffer));
-    await this.#file.writeFile(chunk);
+    await this.#file.append(new Uint8Array(Uint32Array.of(chunk.length, this.#crc).buffer));
+    await this.#file.append(chunk);
     this.bytes += chunkHeadBytes + chunk.length;
   }
 
   /** Resolves when everything added so far is on disk. */
   async flush(): Promise<void> {
     this.#flushedBytes = this.bytes;
-    await this.#file.datasync();
+    await this.#file.sync();
   }
   get unflushedBytes(): number {
     return this.bytes - this.#flushedBytes;
@@ -131,28 +146,24 @@ export class CheckpointWriter {
   async end({ revision, records }: CheckpointState, consistentIndex: number): Promise<void> {
     const head = Float64Array.of(formatVersion, revision, consistentIndex, records.count, records.sum, this.bytes, 0);
     head[headNumbers] = crcOfHead(head, this.#crc32c);
-    await this.#file.write(head, 0, headBytes, 0);
-    await this.#file.close();
-    renameSync(this.#path + unfinishedSuffix, this.#path);
+    await this.#file.finish(new Uint8Array(head.buffer));
   }
 
   /** Discards this unfinished key index checkpoint and keeps the previous one. */
-  async abandon(): Promise<void> {
-    // Unlink before closing, so that the blocks are freed by the asynchronous close on another thread.
-    rmSync(this.#path + unfinishedSuffix, { force: true });
-    await this.#file.close();
+  abandon(): Promise<void> {
+    return this.#file.abandon();
   }
 }
 
 /** Reads a key index checkpoint: a saved copy of the index that lets a member start without reading all records. */
 export class IndexCheckpoint implements CheckpointState {
-  readonly path: string;
+  readonly file: CheckpointFile;
   readonly revision: number;
   readonly records: RecordsDigest;
   readonly consistentIndex: number;
   /** The index, filled by `load`. */
   readonly index = new KeyIndex();
-  readonly #fd: number;
+  readonly #source: CheckpointSource;
   readonly #crc32c: Crc32c;
   #buffer = new Uint8Array(1 << 20);
   #crc = 0;
@@ -163,31 +174,30 @@ export class IndexCheckpoint implements CheckpointState {
    * Opens the key index checkpoint file, or returns null if there is none. Throws `CheckpointError` if it is incomplete
    * or has a different format version.
    */
-  static open(path: string, crc32c: Crc32c): IndexCheckpoint | null {
-    rmSync(path + unfinishedSuffix, { force: true });
-    if (!existsSync(path)) return null;
-    const fd = openSync(path, "r");
+  static open(file: CheckpointFile, crc32c: Crc32c): IndexCheckpoint | null {
+    const source = file.open();
+    if (source === null) return null;
     try {
-      return new IndexCheckpoint(path, fd, crc32c);
+      return new IndexCheckpoint(file, source, crc32c);
     } catch (error) {
-      closeSync(fd);
+      source.close();
       throw error;
     }
   }
 
-  private constructor(path: string, fd: number, crc32c: Crc32c) {
+  private constructor(file: CheckpointFile, source: CheckpointSource, crc32c: Crc32c) {
     const head = new Float64Array(headBytes / 8);
-    readSync(fd, head, 0, headBytes, null);
+    source.read(new Uint8Array(head.buffer));
     const [version, revision, consistentIndex, count, sum, bytes] = head as unknown as HeadNumbers;
     if (head[headNumbers] !== crcOfHead(head, crc32c)) throw new CheckpointError("its header is corrupt");
     if (version !== formatVersion) throw new CheckpointError(`it has unsupported format version ${version}`);
-    if (fstatSync(fd).size !== bytes) throw new CheckpointError("it is truncated");
-    this.path = path;
+    if (source.size() !== bytes) throw new CheckpointError("it is truncated");
+    this.file = file;
     this.revision = revision;
     this.consistentIndex = consistentIndex;
     this.records = { count, sum };
     this.#left = bytes - headBytes;
-    this.#fd = fd;
+    this.#source = source;
     this.#crc32c = crc32c;
   }
 
@@ -211,7 +221,7 @@ export class IndexCheckpoint implements CheckpointState {
   }
 
   close(): void {
-    closeSync(this.#fd);
+    this.#source.close();
   }
 
   /**
@@ -238,7 +248,7 @@ export class IndexCheckpoint implements CheckpointState {
   #read(into: Uint8Array): void {
     this.#left -= into.length;
     for (let at = 0; at < into.length;) {
-      const read = readSync(this.#fd, into, at, into.length - at, null);
+      const read = this.#source.read(into.subarray(at));
       if (read === 0) throw new CheckpointError("it is corrupt");
       at += read;
     }

@@ -42,7 +42,13 @@ export {
 export type { MvccStoreOptions } from "./store-options.js";
 export { History } from "./history.js";
 export { findHistoryProblems } from "./history-check.js";
-export { CheckpointWriter, IndexCheckpoint, removeCheckpoint } from "./index-checkpoint.js";
+export {
+  CheckpointWriter,
+  IndexCheckpoint,
+  type CheckpointFile,
+  type CheckpointSource,
+  type UnfinishedCheckpoint,
+} from "./index-checkpoint.js";
 export { cursorItem, KeyIndex, KeyIndexCursor } from "./key-index.js";
 export { KeyValueReader } from "./key-value.js";
 export { RangeScan } from "./range-scan.js";

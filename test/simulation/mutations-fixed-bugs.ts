@@ -1,0 +1,119 @@
+/** Mutations that bring back bugs that the server once had. */
+import { edit, type Mutation } from "./mutation.js";
+
+/** In two parts, because the tidy rule against this call also reads this file. */
+const setV8Flags = ["v8.setFlags", "FromString"].join("");
+
+export const fixedBugMutations: readonly Mutation[] = [
+  {
+    name: "votes requested before the term is durable",
+    rule: "a member leads only in a term that is on its disk",
+    edits: [
+      edit("raft/election", "raft.sendAfterAppend({ type: MessageType.Vote,", "raft.send({ type: MessageType.Vote,"),
+    ],
+  },
+  {
+    name: "responses overtake their lease events",
+    rule: "the main thread has a lease's events before any client sees them",
+    edits: [edit("apply/apply-thread", "leaseEvents.send(toMain);", "")],
+  },
+  {
+    name: "watch events overtake their lease events",
+    rule: "the main thread has a lease's events before any client sees them",
+    edits: [edit("apply/apply-thread", "replyInBulk: afterEvents(replyInBulk)", "replyInBulk")],
+    test: { file: "src/apply/apply-thread", name: "before a watcher" },
+  },
+  {
+    name: "rejected lease events are ignored",
+    rule: "no response leaves if the main thread's mailbox rejects lease events",
+    edits: [edit("apply/leases/lease-events", "assert(isSent,", "assert(true,")],
+    test: { file: "src/apply/apply-loop", name: "rejects lease events" },
+  },
+  {
+    name: "held messages wait for a progress report",
+    rule: "a member recovers from a full mailbox",
+    edits: [edit("server/raft/raft-loop", "this.#demand.tick() || apply.blocked", "this.#demand.tick()")],
+  },
+  {
+    name: "a lease expires while its renewal waits for a quorum",
+    rule: "a renewal that reaches the leader in time keeps the lease",
+    edits: [
+      edit(
+        "server/leases/lease-keeper",
+        "if (this.#isRenewalWaiting)\n            return;\n        let any",
+        "let any",
+      ),
+    ],
+    test: { file: "src/server/leases/lease-keeper", name: "renewals that arrive in time" },
+  },
+  {
+    name: "a lease expires while its checkpoint is cleared",
+    rule: "a renewal that reaches the leader in time keeps the lease",
+    edits: [
+      edit("state/lease/lease-clock", "if (this.remainingMs(low, high) < this.#effectiveTtlMs(slot))", "if (false)"),
+    ],
+    test: { file: "src/server/leases/lease-keeper", name: "a checkpointed lease does not expire" },
+  },
+  {
+    name: "fast failover from an etcd leader",
+    rule: "no lease ends early in a mixed cluster",
+    edits: [edit("peer/remote-peer", "this.#mayReportExit = advertisesTenants(headers)", "this.#mayReportExit = true")],
+    test: { file: "src/peer/http-network", name: "does not report an etcd member as exited" },
+  },
+  {
+    name: "ReadIndex retries reuse their context",
+    rule: "an etcd leader never confirms a read with an earlier heartbeat",
+    edits: [
+      edit(
+        "server/requests/read-index",
+        "encodeReadContext(++this.#context)",
+        "encodeReadContext(this.#context = this.#groupContext)",
+      ),
+    ],
+    test: { file: "src/server/requests/read-index", name: "with a new context" },
+  },
+  {
+    name: "a key index checkpoint reattaches a deleted key",
+    rule: "a checkpoint restores the same state as the records",
+    edits: [
+      edit("storage/mvcc/index-checkpoint", "if (index.get(chunk, start, start + length, Infinity))", "if (true)"),
+    ],
+    test: { file: "src/apply/maintenance/checkpointer", name: "stays detached" },
+  },
+  {
+    name: "snapshot save does not catch up",
+    rule: "a snapshot has every acknowledged write",
+    edits: [edit("api/grpc/snapshot-catch-up", "if (hasQuorum && (await applied) !== null)", "if (false)")],
+    test: { file: "test/e2e/snapshot-freshness", name: "catches up before a snapshot" },
+  },
+  {
+    name: "snapshot save hides a missing quorum",
+    rule: "a snapshot that may be stale is reported",
+    edits: [edit("api/grpc/snapshot-catch-up", ": SnapshotFreshness.MaybeStale", ": SnapshotFreshness.Current")],
+    test: { file: "test/e2e/snapshot-freshness", name: "saved with a warning" },
+  },
+  {
+    name: "v2 keys are dropped silently",
+    rule: "adoption and conversion reject v2 data",
+    edits: [edit("server/offline/v2-data", "if (found !== null && !discardV2Data)", "if (false)")],
+    test: { file: "test/e2e/data-dir/v2-data", name: "prevents adoption and conversion" },
+  },
+  {
+    name: "force-new-cluster drops a sole voter's last write",
+    rule: "an acknowledged write is never lost",
+    edits: [edit("server/recovery/force-new-cluster", "keepsWal || isSoleVoter ?", "keepsWal ?")],
+    test: { file: "test/e2e/force-new-cluster", name: "a sole voter keeps every" },
+  },
+  {
+    name: "a truncated export is imported",
+    rule: "import detects missing lines",
+    edits: [edit("tools/etcdctl/export-markers", "if (this.#starts > this.#ends)", "if (false)")],
+    test: { file: "test/e2e/tools/import", name: "rejects an export that lacks any line" },
+  },
+  {
+    name: "a V8 flag changes at run time",
+    rule: "V8's flags are set only on the command line",
+    edits: [edit("apply/apply.worker.ts", 'nameThread("apply");', `${setV8Flags}("--heap-growing-percent=30");`)],
+    test: { file: "test/tidy", name: "V8" },
+  },
+];
