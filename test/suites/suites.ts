@@ -156,6 +156,7 @@ export function allSuites(): readonly Suite[] {
     node("unit", testFiles("src"), { quick: true, concurrency: 2, isByDirectory: true }),
     node("bench", testFiles("bench"), { quick: true, isByDirectory: true }),
     node("simulation", testFiles("test/simulation"), { quick: true }),
+    node("exhaustive", testFiles("test/exhaustive"), { quick: true }),
     node("scenario", testFiles("test/scenario"), { quick: true, isByDirectory: true }),
     node("conformance", testFiles("test/conformance"), { after: ["etcd"] }),
     node("gateway", testFiles("test/gateway"), { after: ["etcd"] }),

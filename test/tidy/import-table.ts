@@ -212,9 +212,11 @@ export const layerOrder: Readonly<Record<string, readonly string[]>> = {
 /**
  * Individual imports that may bypass an index.ts. The protobuf generator cannot load the index.ts that re-exports its
  * own output. The list of served RPCs is needed only to generate the docs, so it is not exported. The console
- * converts keys as the client library does, without making that a public API.
+ * converts keys as the client library does, without making that a public API. The exhaustive search exposes
+ * Raft's private fields with the bundler's transformation.
  */
 export const allowedDeepImports: ReadonlySet<string> = new Set([
+  "test/exhaustive/transparent-raft.ts → scripts/plain-fields.ts",
   "scripts/proto/decoder.ts → src/proto/descriptor.ts",
   "scripts/proto/plan.ts → src/proto/descriptor.ts",
   "scripts/generate-docs.ts → src/api/grpc/methods.ts",

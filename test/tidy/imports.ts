@@ -43,6 +43,7 @@ function packageFinding(path: string, specifier: string, table: Table): string |
 }
 
 function fileFinding(path: string, target: string, table: Table): string | undefined {
+  if (allowedDeepImports.has(`${path} → ${target}`)) return undefined;
   const from = path.startsWith("src/") ? tableDirOf(path, table) : undefined;
   const top = target.slice(0, target.indexOf("/"));
   if (top !== "src") {
@@ -52,7 +53,7 @@ function fileFinding(path: string, target: string, table: Table): string | undef
   }
   const to = tableDirOf(target, table);
   if (to === undefined) return "its directory is not in the import table";
-  if (from === to || allowedDeepImports.has(`${path} → ${target}`)) return undefined;
+  if (from === to) return undefined;
   // Code outside src/ may import any index.ts, including that of a subdirectory such as api/http/, and test support
   // files.
   if (from === undefined)
