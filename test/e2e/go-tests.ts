@@ -78,6 +78,8 @@ export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void>
     for (const name of outcome.passed) passed.add(name);
   }
   assert.equal(outcome.code, 0, outcome.report);
+  // Without retries, the names show which faults the run has chosen.
+  if (tests.isRetried === false) for (const name of passed) t.diagnostic(name);
   t.diagnostic(`${passed.size} tests passed`);
   assert.ok(passed.size >= tests.passedMin, `only ${passed.size} tests passed\n${outcome.report}`);
 };

@@ -328,7 +328,8 @@ export const etcdctlGuide = async (): Promise<string> =>
  * program, always mixes two server binaries if there are two, and keeps a slow machine from failing the tests.
  */
 const editRobustness = async (dir: string, source: string): Promise<void> => {
-  await cp(join(source, "report"), join(dir, "report"), { recursive: true });
+  await cp(join(source, "robustness"), dir, { recursive: true });
+  await edit(join(dir, "failpoint", "network.go"), ["return waitTillSnapshot(", "return fallBehind("]);
   await edit(join(dir, "report", "wal.go"), [":= ReadWAL(lg, dir)", ":= readAnyWAL(lg, dir)"]);
   await edit(join(dir, "main_test.go"), ["panicked := true", "defer report.KeepSegments(c)()\npanicked := true"]);
   const scenarios = join(dir, "scenarios", "scenarios.go");
