@@ -16,6 +16,7 @@ export {
   ReplayedLog,
   type MemberIdentity,
 } from "./bootstrap/bootstrap.js";
+export { compareSamples } from "./divergence/samples.js";
 export { DataDirError } from "./disk/data-access.js";
 export { convertInPlace, convertInto, type Conversion } from "./offline/conversion.js";
 export type { Converted } from "./offline/converted.js";

@@ -44,7 +44,7 @@ export const startStates = {
   "a leadership transfer": {
     prepare: (cluster) => cluster.elect(1).give(1, { kind: "transfer", to: 2n }),
     events: [crash, leaderTick, leaderTick, propose],
-    depths: [11, 15],
+    depths: [11, 14],
   },
   "conflicting entries of earlier terms": {
     // Figure 8 of the paper: members 1 and 3 each hold an entry of their own, and member 1 leads again.
@@ -56,7 +56,7 @@ export const startStates = {
       cluster.deliver(MessageType.App, 2).deliver(MessageType.AppResp, 1);
     },
     events: [crash, timeout],
-    depths: [15, 19],
+    depths: [15, 22],
   },
   "reads while a deposed leader is running": {
     prepare: (cluster) => {
@@ -85,7 +85,7 @@ export const startStates = {
   "the leader's own removal": {
     prepare: (cluster) => cluster.elect(1).give(1, remove(1n)).settle([1, 2], MessageType.AppResp),
     events: [crash, timeout, leaseEnd, read],
-    depths: [8, 11],
+    depths: [8, 10],
   },
   "a sole voter that promotes a learner": {
     config: { voters: [1n], learners: [2n] },

@@ -3,8 +3,10 @@
  * the paper), durability before any message that needs it, and equal state at equal applied indexes. The first
  * violation ends the run.
  */
+import type { StateSample } from "../../src/apply/index.js";
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { lastIndexOf, messageName, MessageType, type Message } from "../../src/raft/index.js";
+import { compareSamples } from "../../src/server/index.js";
 import type { LogDisk } from "./log-disk.js";
 import { durabilityViolation } from "./message-durability.js";
 import { Oracle } from "./oracle.js";
@@ -66,6 +68,8 @@ export class Checker {
   readonly #logs = new Map<string, string>();
   /** Digest of the changes made by each entry, by index. */
   readonly #changes: number[] = [];
+  /** The latest state samples of each member, by name. */
+  readonly #samples = new Map<string, readonly StateSample[]>();
   readonly #confStates: string[] = [];
   /** Index and term of every proposed configuration change. */
   readonly #confChanges: { readonly index: number; readonly term: number }[] = [];
@@ -224,6 +228,15 @@ export class Checker {
     if (this.#changes[index] !== digest) {
       this.#fail("equal state", `${member.name} made different changes when applying entry ${index}`);
     }
+  }
+
+  /** Checks that the divergence check's samples agree with those of every member, including this one's earlier ones. */
+  sampled({ name }: CheckedMember, samples: readonly StateSample[]): void {
+    for (const [other, theirs] of this.#samples) {
+      const difference = compareSamples(samples, theirs)?.difference ?? null;
+      if (difference !== null) this.#fail("equal state samples", `${name} differs from ${other}: ${difference}`);
+    }
+    this.#samples.set(name, samples);
   }
 
   /** Called when a member's backend is durable up to `index`. */

@@ -1,7 +1,5 @@
-/** Simulates the file of a member's key index checkpoint, and the digest that ties it to the backend's records. */
+/** Simulates the file of a member's key index checkpoint. */
 import { copyOf } from "../../src/platform/base/index.js";
-import { crc32c } from "../../src/platform/native/index.js";
-import { checksumsModulus, MemoryBackend, type Backend, type RecordVisitor } from "../../src/storage/backend/index.js";
 import type { CheckpointFile, CheckpointSource, UnfinishedCheckpoint } from "../../src/storage/mvcc/index.js";
 import type { SimulatedMember } from "./member.js";
 
@@ -80,25 +78,4 @@ export class SimulatedCheckpointFile implements CheckpointFile {
     }
     this.#previous = this.#bytes;
   }
-}
-
-/** Gives a `MemoryBackend` the record checksums and the digest that LMDB has, which enables key index checkpoints. */
-export function addRecordsDigest(backend: Backend): void {
-  backend.scanRecords = (position, limits, visitor) =>
-    MemoryBackend.prototype.scanRecords.call(backend, position, limits, {
-      visit: (main, sub, tombstone, bytes, start, end) =>
-        visitor.visit(main, sub, tombstone, bytes, start, end, crc32c(256 * main + sub, bytes.subarray(start, end))),
-      get hasEnough() {
-        return visitor.hasEnough === true;
-      },
-    });
-  backend.recordsDigest = () => {
-    const digest = { count: 0, sum: 0 };
-    const visit: RecordVisitor["visit"] = (_main, _sub, _tombstone, _bytes, _start, _end, checksum) => {
-      digest.count++;
-      digest.sum = (digest.sum + checksum!) % checksumsModulus;
-    };
-    backend.scanRecords({ main: 0, sub: 0 }, { records: Infinity, bytes: Infinity }, { visit });
-    return digest;
-  };
 }

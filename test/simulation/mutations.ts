@@ -253,6 +253,17 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
+    name: "checksums are compared during a compaction",
+    rule: "the divergence check raises no false alarm",
+    edits: [
+      edit(
+        "apply/maintenance/state-sampler",
+        "if (compactor.isRunning || store.pendingCompactions.length > 0)",
+        "if (false)",
+      ),
+    ],
+  },
+  {
     name: "configuration not stored",
     rule: "the configuration is stored with the entry that changes it (thesis §4.1)",
     edits: [

@@ -32,7 +32,6 @@ import { snapshotPath } from "../../src/storage/snap/index.js";
 import { Wal, type WalAppend } from "../../src/storage/wal/index.js";
 import { BackendCommitter } from "./backend-committer.js";
 import { parseReplies } from "./calls.js";
-import { addRecordsDigest } from "./checkpoint-file.js";
 import { LeaseEventOrder } from "./lease-event-order.js";
 import { simulatedWalFactory } from "./simulated-wal.js";
 import { observeInstall } from "./install-steps.js";
@@ -40,10 +39,14 @@ import { SimulatedMailbox } from "./mailbox.js";
 import { MemberCalls, methods } from "./member-calls.js";
 import type { SimulatedMember } from "./member.js";
 import { SimulatedFile, SimulatedPeers } from "./peers.js";
+import { addRecordChecksums } from "./record-checksums.js";
 import { observeState, backendDigest } from "./state-digest.js";
 import { Thread } from "./timeline.js";
 
 type Ready = Extract<FromApply, { type: "ready" }>;
+
+/** Number of ticks between collections of the divergence check's samples. */
+const sampleTicks = 7;
 
 export class MemberProcess {
   readonly member: SimulatedMember;
@@ -61,6 +64,7 @@ export class MemberProcess {
   #ticker: Ticker | null = null;
   #applyThread: ApplyThread | null = null;
   #wal: Wal | null = null;
+  #ticks = 0;
   #lastPost = 0;
   #confChangedIndex = 0;
   /** Whether the process has stopped accepting messages, calls and ticks. */
@@ -271,8 +275,8 @@ export class MemberProcess {
     const { member, applier } = this;
     const { world, backend } = member;
     const committer = new BackendCommitter({ member, applier, flusher: this.#flusher, events });
-    if (world.scenario.applyLimits?.checkpoints !== undefined) addRecordsDigest(backend);
     observeInstall(member, backend, applier);
+    addRecordChecksums(backend);
     observeState(backend, (index, term, digest) => {
       world.checker.applied(member, index, term, digest);
       committer.entryEnded();
@@ -283,8 +287,13 @@ export class MemberProcess {
 
   /** Starts a defragmentation, as automatic maintenance does. */
   defragment(): void {
+    this.#postToApply({ type: "defragment", pace: "normal" });
+  }
+
+  #postToApply(message: Parameters<ApplyThread["handle"]>[0]): void {
     this.applier.run(0, () => {
-      if (!this.#stopping) void this.#applyThread?.handle({ type: "defragment", pace: "normal" });
+      if (!this.#stopping)
+        this.#applyThread?.handle(message).catch((error: unknown) => this.member.processFailed(this, error));
     });
   }
 
@@ -292,9 +301,10 @@ export class MemberProcess {
   #posted(message: Exclude<FromApply, { type: "ready" }>): void {
     const { world, checker } = { world: this.member.world, checker: this.member.world.checker };
     if (message.type === "fatal") return this.#applyFailed(message);
+    if (message.type === "samples") return checker.sampled(this.member, message.samples);
     const { type } = message;
     if (type === "log" || type === "metrics" || type === "stopped") return;
-    if (type === "flushed" || type === "hashes" || type === "sizes" || type === "samples") return;
+    if (type === "flushed" || type === "hashes" || type === "sizes") return;
     if (message.type === "confChange") checker.confChanged(this.member, message);
     const { now } = world.timeline;
     this.#lastPost = Math.max(this.#lastPost, now + world.threadRandom.around(0.05));
@@ -384,6 +394,7 @@ export class MemberProcess {
   #tick(): void {
     this.#core!.tick();
     this.calls.tick();
+    if (++this.#ticks % sampleTicks === 0) this.#postToApply({ type: "samples" });
     this.#traceRole();
   }
 

@@ -46,6 +46,8 @@ export const rareBranches: Readonly<Record<string, CodeLocation>> = {
     "storage/mvcc/restore",
     'throw new CheckpointError("the database holds other',
   ),
+  "state samples discarded after a snapshot": at("apply/maintenance/state-sampler", "this.#samples.clear();"),
+  "member withdraws from service": at("server/withdrawal/withdrawal", 'logger.warn("withdrew from service'),
   "defragmentation finished": at("apply/maintenance/defragmenter", 'logger.info("finished defragment");'),
 };
 
