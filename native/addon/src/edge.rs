@@ -169,6 +169,12 @@ impl EdgeHandle {
         self.edge.set_slow_after(microseconds(milliseconds));
     }
 
+    /// Sets the time for which new HTTP/2 connections wait for the server's SETTINGS frame.
+    #[napi]
+    pub fn set_handshake_delay(&self, milliseconds: f64) {
+        self.edge.set_handshake_delay(microseconds(milliseconds));
+    }
+
     /// Replaces the certificates and TLS options. If they are invalid, throws and keeps the previous ones.
     #[napi]
     pub fn set_tls(&self, tls: NativeTlsConfig) -> Result<()> {

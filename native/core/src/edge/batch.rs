@@ -21,6 +21,7 @@ pub mod call_flag {
     pub const GATEWAY: u8 = 2;
     pub const BAD_CLIENT_API_VERSION: u8 = 4;
     pub const TRACED: u8 = 16;
+    pub const REDIRECTABLE: u8 = 32;
 }
 
 /// Tags of a call record's metadata.
@@ -35,6 +36,7 @@ pub mod tag {
     pub const DNS_NAMES: u8 = 8;
     pub const TRACE_PARENT: u8 = 9;
     pub const TOKEN_NUMBER: u8 = 10;
+    pub const TIMEOUT: u8 = 11;
 }
 
 /// Kinds of reply records.
@@ -45,6 +47,7 @@ pub mod reply_kind {
     /// A part of a message that contains only complete protobuf fields. More parts follow.
     pub const PART: u8 = 4;
     pub const LAST_PART: u8 = 5;
+    pub const REFUSE: u8 = 6;
 }
 
 pub const CALL_HEADER_BYTES: usize = 32;

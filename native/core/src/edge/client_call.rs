@@ -48,7 +48,8 @@ impl Sink for Response {
 /// Calls the server at `address` ("host:port"). `headers` alternates names and values.
 ///
 /// Returns `None` if the request was not sent, because the message is too large or no HTTP/2 server responded within
-/// `connect_timeout`. If the deadline passes after that, the response has the status DeadlineExceeded.
+/// `connect_timeout`, and if the server refused the stream. If the deadline passes after the request was sent, the
+/// response has the status DeadlineExceeded.
 pub fn call(
     address: &str,
     headers: &[String],
@@ -71,14 +72,17 @@ pub fn call(
         block: Vec::new(),
         decoder: Decoder::new(),
         response: Response::default(),
+        is_refused: false,
     };
     // A hung process, or a load balancer without backends, also accepts connections. Wait for the server's SETTINGS
     // before sending the request.
     session.handshake().ok()?;
     session.deadline = deadline;
-    if let Err(error) = session.run(&request(headers, message))
-        && error.kind() == ErrorKind::WouldBlock
-    {
+    let result = session.run(&request(headers, message));
+    if session.is_refused {
+        return None;
+    }
+    if result.is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
         session.response.status = Some(grpc::code::DEADLINE_EXCEEDED.to_string());
     }
     Some(session.response)
@@ -119,6 +123,8 @@ struct Session {
     block: Vec<u8>,
     decoder: Decoder,
     response: Response,
+    /// Whether the server has stated that it did not process the request.
+    is_refused: bool,
 }
 
 impl Session {
@@ -170,7 +176,10 @@ impl Session {
                 frame::put_ping(&mut ack, true, data);
                 self.write(&ack)?;
             }
-            kind::RST_STREAM => return Err(ErrorKind::ConnectionReset.into()),
+            kind::RST_STREAM => {
+                self.is_refused = content == (frame::Reason::RefusedStream as u32).to_be_bytes();
+                return Err(ErrorKind::ConnectionReset.into());
+            }
             _ => {}
         }
         let may_end = matches!(header.kind, kind::DATA | kind::HEADERS);
@@ -285,13 +294,20 @@ mod tests {
     #[test]
     fn returns_no_status_if_the_stream_ends_before_the_response() {
         let mut reset = settings();
-        frame::put_reset(&mut reset, STREAM, frame::Reason::RefusedStream);
+        frame::put_reset(&mut reset, STREAM, frame::Reason::Cancel);
         for (frames, stays_open) in [(settings(), false), (reset, true)] {
             assert_eq!(
                 call_mock_server(frames, stays_open, TIMEOUT),
                 Some(Response::default())
             );
         }
+    }
+
+    #[test]
+    fn returns_none_if_the_server_refuses_the_stream() {
+        let mut frames = settings();
+        frame::put_reset(&mut frames, STREAM, frame::Reason::RefusedStream);
+        assert_eq!(call_mock_server(frames, true, TIMEOUT), None);
     }
 
     #[test]

@@ -174,6 +174,8 @@ pub struct Connection {
     /// Complete unary calls that are held back until the client reads its replies or earlier calls finish.
     pub(super) deferred: VecDeque<u32>,
     pub(super) keepalive: Keepalive,
+    /// Time at which the SETTINGS frame is sent, while it is being delayed.
+    pub(super) handshake_at: Option<u64>,
 }
 
 /// The state of the HPACK encoder: which response headers the client's dynamic table contains.
@@ -250,6 +252,7 @@ impl Connection {
             orphans: VecDeque::new(),
             deferred: VecDeque::new(),
             keepalive: Keepalive::new(context.now),
+            handshake_at: None,
         }
     }
 

@@ -111,6 +111,8 @@ pub struct Context {
     pub request_prefix_bytes: usize,
     /// Total size of all calls' `audit_summaries`.
     pub audit_summary_bytes: usize,
+    /// Microseconds for which new connections wait for the SETTINGS frame. See `redirect.rs`.
+    pub handshake_delay: u64,
     /// Microseconds since the process started, read once per loop iteration.
     pub now: u64,
 }
@@ -134,6 +136,7 @@ impl Context {
             request_prefix_bytes: 0,
             audit_summary_bytes: 0,
             head: RequestHead::new(),
+            handshake_delay: 0,
             now: 0,
         }
     }

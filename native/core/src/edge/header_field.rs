@@ -31,6 +31,8 @@ pub enum Field {
         required: bool,
     },
     Gateway,
+    /// A `user-agent` that names one of the gRPC libraries, which retry a refused stream.
+    GrpcUserAgent,
     Token,
     Authorization,
     ClientApiVersion,
@@ -115,6 +117,7 @@ pub fn classify(paths: &Paths, name: &[u8], value: &[u8]) -> Field {
             required: value == b"true",
         },
         b"grpcgateway-accept" => Field::Gateway,
+        b"user-agent" if value.windows(5).any(|part| part == b"grpc-") => Field::GrpcUserAgent,
         b"token" => Field::Token,
         b"authorization" => Field::Authorization,
         b"client-api-version" => Field::ClientApiVersion,

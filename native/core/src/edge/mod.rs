@@ -8,7 +8,7 @@
 //!
 //! * The event loop and socket I/O: `event_loop.rs`, `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs`.
 //! * HTTP/2 and gRPC state, without I/O: `connection.rs`, `settings.rs`, `request.rs`, `receive.rs`, `send.rs`,
-//!   `pacing.rs` and `keepalive.rs`.
+//!   `pacing.rs`, `keepalive.rs` and `redirect.rs`.
 //! * Wire formats: `hpack.rs`, `frame.rs` and `grpc.rs`.
 //!
 //! `shared.rs` holds the only state that JavaScript threads access. `client_call.rs` is a minimal client for the same
@@ -42,6 +42,7 @@ mod inflate;
 mod keepalive;
 mod pacing;
 mod receive;
+mod redirect;
 mod replies;
 mod request;
 mod request_headers;
@@ -287,6 +288,11 @@ impl Edge {
     /// Sets the duration at which a unary call is reported as slow.
     pub fn set_slow_after(&self, microseconds: u64) {
         self.shared.set_slow_after(microseconds);
+    }
+
+    /// Sets the time for which new HTTP/2 connections wait for the server's SETTINGS frame.
+    pub fn set_handshake_delay(&self, microseconds: u64) {
+        self.shared.set_handshake_delay(microseconds);
     }
 
     /// Drops the wake-up function. It is not called after this returns.

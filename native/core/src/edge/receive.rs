@@ -16,6 +16,8 @@ use super::inflate::{self, gunzip};
 
 /// Capacity that a call's assembly buffer retains between messages.
 const ASSEMBLY_BYTES_KEPT: usize = 4096;
+/// Unsent response bytes at which a stream gets no window for further requests.
+const UNREAD_BYTES_MAX: usize = 1 << 20;
 
 const ASSEMBLY_LIMIT_MESSAGE: &str = "grpc: too much data buffered in incomplete messages";
 
@@ -230,14 +232,24 @@ impl Connection {
         let granted = std::mem::take(&mut call.granted);
         if call.kind.client_streams() {
             call.receive_credit += (bytes as u32).saturating_sub(granted);
-            let credit = call.receive_credit;
-            if credit >= context.limits.stream_window / 2 {
-                call.receive_credit = 0;
-                call.receive_window += i64::from(credit);
-                frame::put_window_update(&mut self.out.bytes, call.stream, credit);
-            }
+            self.replenish_stream_window(id, context);
         }
         self.release_grant(granted, context);
+    }
+
+    /// Replenishes a client stream's receive window, unless the client has left too many responses unread.
+    pub(super) fn replenish_stream_window(&mut self, id: u32, context: &mut Context) {
+        let call = context.calls.at(id);
+        let credit = call.receive_credit;
+        if credit >= context.limits.stream_window / 2
+            && call.kind.client_streams()
+            && !call.is_http
+            && call.pending_bytes() < UNREAD_BYTES_MAX
+        {
+            call.receive_credit = 0;
+            call.receive_window += i64::from(credit);
+            frame::put_window_update(&mut self.out.bytes, call.stream, credit);
+        }
     }
 
     /// Holds a complete message until the call can be dispatched.

@@ -230,6 +230,19 @@ impl Connection {
             call.flags |= call_flag::TRACED;
             put_metadata(&mut call.metadata, tag::TRACE_PARENT, &head.trace_parent);
         }
+        if head.has_grpc_user_agent && self.handshake_at.is_none() {
+            call.flags |= call_flag::REDIRECTABLE;
+        }
+        if context.handshake_delay > 0
+            && let Some(nanoseconds) = timeout
+        {
+            let milliseconds = u32::try_from(nanoseconds / 1_000_000).unwrap_or(u32::MAX);
+            put_metadata(
+                &mut call.metadata,
+                tag::TIMEOUT,
+                &milliseconds.to_le_bytes(),
+            );
+        }
         let kind = call.kind;
         self.overhead_bytes += call.overhead_bytes();
         self.streams.insert(stream, id);

@@ -23,6 +23,7 @@ pub struct RequestHead {
     pub hosts: u32,
     pub require_leader: Option<bool>,
     pub gateway: bool,
+    pub has_grpc_user_agent: bool,
     /// Whether the headers violate HTTP/2's rules.
     pub malformed: bool,
     pub token_source: TokenSource,
@@ -72,6 +73,7 @@ impl RequestHead {
             hosts: 0,
             require_leader: None,
             gateway: false,
+            has_grpc_user_agent: false,
             malformed: false,
             token_source: TokenSource::Nothing,
             has_client_version: false,
@@ -107,6 +109,7 @@ impl RequestHead {
         self.hosts = 0;
         self.require_leader = None;
         self.gateway = false;
+        self.has_grpc_user_agent = false;
         self.malformed = false;
         self.token_source = TokenSource::Nothing;
         self.has_client_version = false;
@@ -165,6 +168,7 @@ impl RequestHead {
                 self.require_leader.get_or_insert(required);
             }
             Field::Gateway => self.gateway = true,
+            Field::GrpcUserAgent => self.has_grpc_user_agent = true,
             Field::Token => self.token(TokenSource::Token, value),
             Field::Authorization => self.token(TokenSource::Authorization, value),
             Field::ClientApiVersion if !self.has_client_version => {

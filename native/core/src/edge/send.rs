@@ -32,6 +32,9 @@ impl Connection {
         if reply.kind == reply_kind::PART {
             return buffer_part(call, reply);
         }
+        if reply.kind == reply_kind::REFUSE {
+            return self.refuse(id, context);
+        }
         let message = if reply.kind == reply_kind::END {
             &[]
         } else {
@@ -260,6 +263,7 @@ impl Connection {
                 return self.finish(id, &end, context);
             }
         }
+        self.replenish_stream_window(id, context);
         self.notify_if_writable(id, context);
         self.dispatch_deferred(context);
     }

@@ -15,7 +15,7 @@ use super::{ListenerConfig, ProbeConfig};
 use crate::tls::HandshakePool;
 use mio::event::Event;
 use mio::{Events, Registry, Token};
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -67,6 +67,8 @@ pub struct Server {
     /// Time at which to retry accepting, and to retry connecting the clients in `awaiting_http_server`.
     pub(super) retry_at: Option<u64>,
     pub(super) awaiting_http_server: Vec<u32>,
+    /// End time and client slot of each delayed handshake, in order. The client may have disconnected since.
+    pub(super) delayed_handshakes: VecDeque<(u64, u32)>,
     /// Whether JavaScript has been told to start the HTTP server.
     pub(super) http_server_requested: bool,
     /// Total bytes of HTTP/1.1 requests buffered in all connections.
@@ -127,6 +129,7 @@ impl Server {
             next_second: 0,
             retry_at: None,
             awaiting_http_server: Vec::new(),
+            delayed_handshakes: VecDeque::new(),
             http_server_requested: false,
             http_bytes: 0,
             relays: HashMap::new(),
@@ -175,6 +178,7 @@ impl Server {
     fn update_clock(&mut self) {
         self.context.now = self.clock_offset + self.started.elapsed().as_micros() as u64;
         self.context.limits.slow_after = self.shared.slow_after();
+        self.context.handshake_delay = self.shared.handshake_delay();
     }
 
     /// Cancels the calls that outlasted the grace period of a shutdown, because they still need their audit lines.
@@ -204,6 +208,7 @@ impl Server {
             tick,
             self.context.deadlines.next(),
             self.retry_at,
+            self.delayed_handshakes.front().map(|&(at, _)| at),
             self.close_at,
         ];
         times.into_iter().flatten().min()
@@ -286,6 +291,7 @@ impl Server {
             }
             self.mark_dirty(slot);
         }
+        self.resume_handshakes();
         if self.close_at.is_none()
             && let Some(grace) = self.shared.closing()
         {

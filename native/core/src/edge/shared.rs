@@ -44,6 +44,8 @@ pub struct Shared {
     closing: AtomicU64,
     /// The current value for `Limits::slow_after`.
     slow_after: AtomicU64,
+    /// The current value for `Context::handshake_delay`.
+    handshake_delay: AtomicU64,
 }
 
 /// Replies queued for the edge. All replies to one call go through the same queue.
@@ -80,6 +82,7 @@ impl Shared {
             stalled: AtomicBool::new(false),
             closing: AtomicU64::new(0),
             slow_after: AtomicU64::new(u64::MAX),
+            handshake_delay: AtomicU64::new(0),
         }
     }
 
@@ -147,6 +150,14 @@ impl Shared {
     /// Returns the current slow call threshold in microseconds. Called on the edge thread.
     pub fn slow_after(&self) -> u64 {
         self.slow_after.load(Ordering::Relaxed)
+    }
+
+    pub fn set_handshake_delay(&self, microseconds: u64) {
+        self.handshake_delay.store(microseconds, Ordering::Relaxed);
+    }
+
+    pub fn handshake_delay(&self) -> u64 {
+        self.handshake_delay.load(Ordering::Relaxed)
     }
 
     /// Requests that the edge shut down within `grace` milliseconds.

@@ -260,6 +260,7 @@ impl Server {
         self.context
             .put_connection_record(id, call_kind::CONNECT, &metadata);
         self.on_descriptors_freed();
+        self.delay_handshake(slot);
         let rest = head.len() - PREFACE.len();
         self.buffer[..rest].copy_from_slice(&head[PREFACE.len()..]);
         self.process_input(slot, rest);
@@ -395,6 +396,9 @@ impl Server {
         client.dirty = false;
         let step = match &mut client.state {
             ClientState::Http2(connection) => {
+                if connection.delays_handshake(self.context.now) {
+                    return;
+                }
                 let (socket, full) = (&mut client.socket, &mut client.full);
                 let step = write_replies(connection, socket, full, &mut self.context);
                 if connection.is_drained() && connection.out.remaining() == 0 {

@@ -450,3 +450,26 @@ fn reset_calls_count_as_in_flight_until_a_reply_or_a_timeout() {
     harness.connection.cancel_all_calls(&mut harness.context);
     assert!(harness.context.orphans.is_empty());
 }
+
+#[test]
+fn withholds_a_streams_window_until_its_responses_are_read() {
+    let mut harness = Harness::new(|limits| limits.stream_window = 64 << 10);
+    harness.open(1, WATCH).deliver().expect("valid");
+    let id = harness.calls()[0];
+    harness.reply(id, reply_kind::MESSAGE, 0, &vec![0; 2 << 20], b"");
+    let gets_window = |harness: &mut Harness| {
+        harness.deliver().expect("valid");
+        harness
+            .out()
+            .iter()
+            .any(|(header, _)| header.kind == kind::WINDOW_UPDATE && header.stream == 1)
+    };
+    for _ in 0..4 {
+        harness.data(1, false, &framed(&[0; 10_000]));
+    }
+    assert!(!gets_window(&mut harness));
+    for stream in [0, 1] {
+        harness.frame(kind::WINDOW_UPDATE, 0, stream, &(4u32 << 20).to_be_bytes());
+    }
+    assert!(gets_window(&mut harness));
+}
