@@ -99,9 +99,14 @@ export class WatchResponses {
     return this.#unreadBytes;
   }
 
+  /** Whether all streams together have reached the limit on unread bytes. */
+  get isFull(): boolean {
+    return this.#unreadBytes >= totalBytesMax;
+  }
+
   /** Returns true if events may be sent to the stream now. Otherwise the stream is said to be blocked. */
   maySend(stream: WatchStream): boolean {
-    return !stream.writableRequested || (stream.unreadBytes < streamBytesMax && this.#unreadBytes < totalBytesMax);
+    return !stream.writableRequested || (stream.unreadBytes < streamBytesMax && !this.isFull);
   }
 
   /** Resets the stream's unread bytes. Called when its send buffer has nearly drained, or it has closed. */

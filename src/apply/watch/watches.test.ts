@@ -5,6 +5,7 @@ import { GrpcCode } from "../../proto/errors/index.js";
 import { CatchUp } from "./catch-up.js";
 import { defaultLongLimits, type LongLimits } from "./long-response.js";
 import { eventsOf, revisionOf, textOf, WatchHarness, type Client } from "./harness.test-support.js";
+import { WatchResponses } from "./watch-responses.js";
 
 const open = async (): Promise<{ harness: WatchHarness; client: Client }> => {
   const harness = await WatchHarness.open();
@@ -305,13 +306,17 @@ test("catching up response by response reads each record once and reuses its buf
   assert.ok(blocks.mock.callCount() < 10, `${blocks.mock.callCount()} blocks were allocated`);
 });
 
-test("closes a stream that keeps sending requests without reading the responses", async () => {
+test("closes a stream that keeps sending requests without reading the responses, once memory is exhausted", async (t) => {
   const { harness, client } = await open();
   client.slow = true;
-  for (let i = 0; i < 200_000 && client.end === null; i++) {
+  for (let i = 0; i < 50_000; i++) {
     harness.create(1, { key: "b", end: "a" });
     if (i % 1000 === 0) harness.watches.flush();
   }
+  harness.watches.flush();
+  assert.equal(client.responses.length, 50_000);
+  t.mock.getter(WatchResponses.prototype, "isFull", () => true);
+  harness.create(1, { key: "b", end: "a" });
   harness.watches.flush();
   assert.equal(client.end?.text, "etcdserver: too many requests");
 });

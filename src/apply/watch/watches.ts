@@ -38,8 +38,8 @@ import type { HeaderWriter } from "../requests/response.js";
 /** The watch ID in responses that do not refer to a watcher. */
 const noWatchId = -1;
 /**
- * Maximum bytes of responses without events (created, canceled, progress) that a client may leave unread before its
- * stream is closed.
+ * Maximum bytes of responses without events (created, canceled, progress) that a client may leave unread while
+ * memory for responses is exhausted. Its stream is then closed. Normally the edge's flow control stops the client first.
  */
 const controlBytesMax = 1 << 20;
 /**
@@ -252,7 +252,7 @@ export class Watches {
         // As in etcd, an unknown request does not close the stream.
         return;
     }
-    if (stream.unreadControlBytes > controlBytesMax) this.#end(stream, ErrTooManyRequests);
+    if (stream.unreadControlBytes > controlBytesMax && this.#responses.isFull) this.#end(stream, ErrTooManyRequests);
   }
 
   #create(stream: WatchStream, request: WatchCreateRequest, caller: number): void {
