@@ -428,6 +428,7 @@ function stateOf(server: EtcdServer): ServerState {
     isAuthOn: server.core.requests.callers.isAuthOn,
     alarms: server.core.alarms.map(({ alarm }) => alarm),
     isDiverged: server.core.isDiverged,
+    withdrawal: server.core.withdrawal.reason ?? undefined,
     storageStall: server.commitMonitor.stall,
     clusterVersion,
     // The storage version always equals the cluster version.

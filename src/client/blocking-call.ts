@@ -16,7 +16,7 @@ interface Limits {
  */
 const connectMs = 200;
 
-/** Returns the response message, or null if connecting failed and nothing was sent. Throws EtcdError. */
+/** Returns the response message, or null if the request was not sent or was refused. Throws EtcdError. */
 export function callBlocking(
   address: string,
   headers: Readonly<Record<string, string>>,

@@ -85,6 +85,7 @@ export class EtcdClient extends Channel {
         responseBytesMax: this.#options.responseBytesMax ?? responseBytesMax,
       });
       if (response !== null) return response;
+      this.avoid(endpoint);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       await this.handleFailure({ method, endpoint, attempt: 0, error }, options, token);

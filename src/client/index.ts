@@ -19,6 +19,7 @@ export {
   isStaleToken,
   SnapshotDigest,
   snapshotDigestBytes,
+  wasUnsent,
   type Failure,
   type GrpcStream,
 } from "./core/index.js";

@@ -1,6 +1,6 @@
 /** Tests snapshots of members that lag behind, are stalled or have no quorum. */
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync } from "node:fs";
+import { existsSync, mkdirSync, symlinkSync, cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import type { TestContext } from "node:test";
@@ -59,7 +59,8 @@ etcdTest("etcd's etcdctl gets a snapshot without a quorum, and the member logs a
   await survivor.member!.waitForLog("sending a database snapshot that may be stale");
 });
 
-test("a learner catches up before a snapshot, and fails the call while its WAL is stalled", async (t) => {
+/** Starts one member and mounts a disk for a learner. `disk` is a string, the reason, if that is not possible. */
+async function startWithDisk(t: TestContext) {
   const cluster = await Cluster.start([ours]);
   const directory = await temporaryDir();
   const mount = join(directory.path, "disk");
@@ -70,8 +71,13 @@ test("a learner catches up before a snapshot, and fails the call while its WAL i
     await cluster.stop();
     await directory.remove();
   });
+  return { cluster, mount, disk };
+}
+
+test("a learner catches up before a snapshot, and fails the call while its WAL is stalled", async (t) => {
+  const { cluster, mount, disk } = await startWithDisk(t);
   if (typeof disk === "string") return t.skip(disk);
-  const learner = await cluster.addLearner([...ours, `--wal-dir=${join(mount, "wal")}`]);
+  const learner = await cluster.addLearner([...ours, "--auto-withdraw=false", `--wal-dir=${join(mount, "wal")}`]);
   disk.freeze();
   await cluster.members[0]!.call("KV/Put", { key: base64("key") });
   assert.match((await save(etcdctl, learner)).stderr, /Error: .*has not caught up with the cluster/);
@@ -79,4 +85,21 @@ test("a learner catches up before a snapshot, and fails the call while its WAL i
   disk.thaw();
   assert.doesNotMatch((await save(etcdctl, learner)).stderr, /warn|error/i);
   assert.equal(await savedRevision(learner), 2);
+});
+
+test("a member that has withdrawn because its disk hangs sends its last committed database", async (t) => {
+  const { cluster, mount, disk } = await startWithDisk(t);
+  if (typeof disk === "string") return t.skip(disk);
+  await putKeys(cluster.members[0]!.member!, "key", 3);
+  const learner = await cluster.addLearner(ours);
+  await learner.member!.stopCleanly();
+  cpSync(learner.dataDir, join(mount, "data"), { recursive: true });
+  rmSync(learner.dataDir, { recursive: true });
+  symlinkSync(join(mount, "data"), learner.dataDir);
+  await learner.relaunch().ready();
+  disk.freeze();
+  await cluster.members[0]!.call("KV/Put", { key: base64("key") });
+  await learner.member!.waitForLog("withdrew from service");
+  assert.match((await save(etcdctl, learner)).stderr, /Warning: the snapshot may be stale/);
+  assert.equal(await savedRevision(learner), 4);
 });

@@ -31,6 +31,7 @@ const state: ServerState = {
   isAuthOn: false,
   alarms: [],
   isDiverged: false,
+  withdrawal: undefined,
   storageStall: undefined,
   clusterVersion: "3.7.0",
   storageVersion: "3.7.0",

@@ -3,6 +3,7 @@ import {
   ErrElectionLeaderMissing,
   ErrElectionNoLeader,
   ErrElectionNotLeader,
+  ErrWithdrawn,
   EtcdError,
 } from "../../proto/errors/index.js";
 import type {
@@ -85,7 +86,7 @@ export async function leader(client: ConcurrencyClient, { name }: LeaderRequest)
 
 /**
  * Yields the current leader, every later leader, and each value they proclaim. As in etcd, the stream ends without an
- * error if a read or a watch fails.
+ * error if a read or a watch fails, unless the member has withdrawn.
  */
 export async function* observe(client: ConcurrencyClient, { name }: LeaderRequest): AsyncGenerator<LeaderResponseInit> {
   const prefix = prefixOf(name);
@@ -98,7 +99,7 @@ export async function* observe(client: ConcurrencyClient, { name }: LeaderReques
       if (!(yield* proclamations(watch))) return;
     }
   } catch (error) {
-    if (!(error instanceof EtcdError)) throw error;
+    if (!(error instanceof EtcdError) || error instanceof ErrWithdrawn) throw error;
   }
 }
 

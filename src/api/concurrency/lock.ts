@@ -1,5 +1,5 @@
 /** Implements the v3lockpb.Lock service. */
-import { ErrMutexSessionExpired } from "../../proto/errors/index.js";
+import { ErrMutexSessionExpired, ErrWithdrawn } from "../../proto/errors/index.js";
 import type { LockRequest, LockResponseInit, UnlockRequest, UnlockResponseInit } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { acquire, contenderOf, createRevisionOf, rangeResponseAt } from "./requests.js";
@@ -33,6 +33,8 @@ async function releasingOnError<T>(client: ConcurrencyClient, key: Uint8Array, w
   try {
     return await wait();
   } catch (error) {
+    // The caller may retry on another member, where a late deletion would release the lock that it then holds.
+    if (error instanceof ErrWithdrawn) throw error;
     // Report the original error. A key that cannot be deleted now is removed when its lease expires.
     await client.deleteRange({ key }).catch(() => {});
     throw error;

@@ -58,11 +58,28 @@ export function isServedWhileDiverged(
   { isQuarantined }: Pick<MemberCore, "isQuarantined">,
   record: CallBatchReader,
 ): boolean {
-  const { bytes, messageStart, messageEnd } = record;
   const { path } = servedMethods[record.method]!;
   if (diagnosticPaths.test(path)) return true;
   if (!isQuarantined) return membershipPaths.test(path);
-  if (path !== "/etcdserverpb.Cluster/MemberList") return false;
+  return isSerializableMemberList(record);
+}
+
+/** The calls that act on the member that receives them. */
+const maintenancePaths = /\/(Defragment|MoveLeader|Drain|Undrain)$/;
+
+/** Returns true if a withdrawn member serves the current call, instead of sending the client to another member. */
+export function isServedWhileWithdrawn(record: CallBatchReader): boolean {
+  const { path } = servedMethods[record.method]!;
+  return (
+    diagnosticPaths.test(path) ||
+    maintenancePaths.test(path) ||
+    isServedByLearners(record) ||
+    isSerializableMemberList(record)
+  );
+}
+
+function isSerializableMemberList({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
+  if (servedMethods[method]!.path !== "/etcdserverpb.Cluster/MemberList") return false;
   if (validate(MemberListRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;
   return !decodeMemberListRequest(bytes, messageStart, messageEnd).linearizable;
 }

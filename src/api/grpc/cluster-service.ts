@@ -1,19 +1,22 @@
 /**
- * Handles the membership changes of etcdserverpb.Cluster, and Maintenance's MoveLeader and Downgrade. A canceled call
- * gets no response, but the requested change may still take effect.
+ * Handles the membership changes of etcdserverpb.Cluster, Maintenance's MoveLeader and Downgrade, and drains. A
+ * canceled call gets no response, but the requested change may still take effect.
  * Thread: main.
  */
-import { type EtcdError, ErrMemberBadUrls } from "../../proto/errors/index.js";
-import { type Member, parsePeerUrls } from "../../state/membership/index.js";
+import { EtcdError, ErrMemberBadUrls, GrpcCode } from "../../proto/errors/index.js";
+import { type Member, memberIdText, parsePeerUrls } from "../../state/membership/index.js";
 import {
   decodeDowngradeRequest,
+  decodeDrainRequest,
   decodeMemberAddRequest,
   decodeMemberPromoteRequest,
   decodeMemberRemoveRequest,
   decodeMemberUpdateRequest,
   decodeMoveLeaderRequest,
   DowngradeRequestDescriptor,
+  DrainRequestDescriptor,
   encodeDowngradeResponse,
+  encodeDrainResponse,
   encodeMemberAddResponse,
   encodeMemberPromoteResponse,
   encodeMemberRemoveResponse,
@@ -37,6 +40,8 @@ export const clusterRequests = {
   memberPromote: MemberPromoteRequestDescriptor,
   moveLeader: MoveLeaderRequestDescriptor,
   downgrade: DowngradeRequestDescriptor,
+  drain: DrainRequestDescriptor,
+  undrain: DrainRequestDescriptor,
 } as const;
 export type ClusterMethod = keyof typeof clusterRequests;
 
@@ -109,6 +114,36 @@ export class ClusterService {
           this.#server.core.requests.calls.respondWithHeader(callId, encodeDowngradeResponse(result));
       });
       return () => {};
+    });
+  }
+
+  drain(callId: number, bytes: Uint8Array, start: number, end: number): void {
+    this.#changeDrain(callId, decodeDrainRequest(bytes, start, end).ID, (done) =>
+      this.#server.core.withdrawal.drain(done),
+    );
+  }
+
+  undrain(callId: number, bytes: Uint8Array, start: number, end: number): void {
+    this.#changeDrain(callId, decodeDrainRequest(bytes, start, end).ID, (done) => {
+      this.#server.core.withdrawal.undrain();
+      done(null);
+    });
+  }
+
+  #changeDrain(callId: number, id: bigint, change: (done: (error: EtcdError | null) => void) => void): void {
+    const { clusterId, memberId, core, replies } = this.#server;
+    if (id !== memberId) {
+      const text = `etcdserver: the request for member ${memberIdText(id)} reached member ${memberIdText(memberId)}`;
+      return replies.error(callId, new EtcdError(GrpcCode.FailedPrecondition, text));
+    }
+    let isCanceled = false;
+    this.#calls.set(callId, () => (isCanceled = true));
+    change((error) => {
+      if (isCanceled) return;
+      const header = { clusterId, memberId, raftTerm: core.term };
+      if (error === null) this.#respond(callId, encodeDrainResponse({ header, reason: core.withdrawal.reason ?? "" }));
+      else this.#fail(callId, error);
+      replies.flush();
     });
   }
 

@@ -73,7 +73,7 @@ class Harness {
         snapshots,
         tokens: new SimpleTokens(0, () => 0),
       } as unknown as EtcdServer,
-      { drain: (into) => this.#drain(into) },
+      { drain: (into) => this.#drain(into), setHandshakeDelay: () => {} },
       {
         requestLog: new RequestLog({ logger: silentLogger, logsDebug: false, slowAfterMs: 300 }),
         tracer: null,

@@ -3,6 +3,8 @@
  *
  *   tracing (call-observer.ts) → admission (admission.ts) → authentication (call-authorizer.ts) → handler (router.ts)
  *
+ * A member that is out of service first sends the call to another member if it can (redirector.ts).
+ *
  * Key-value handlers also apply rate limits (call-throttle.ts). A stage that cannot decide yet holds the call
  * (held-calls.ts). A call resumed after waiting for its token or rate limit passes the checks again, because the member's
  * state may have changed, but does not repeat that wait.
@@ -12,7 +14,7 @@
 import type { Logger } from "../../platform/base/index.js";
 import type { Metric, Value } from "../../platform/metrics/index.js";
 import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js";
-import { ErrDiverged, ErrTooManyRequests } from "../../proto/errors/index.js";
+import { ErrDiverged, ErrTooManyRequests, ErrWithdrawn } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
 import { isServedByLearners, isServedWhileDiverged, admissionError } from "./admission.js";
@@ -24,6 +26,7 @@ import { Connections, logRejectedClient } from "./connections.js";
 import { HandedOverCalls } from "./handed-over-calls.js";
 import { type HeldCall, HeldCalls } from "./held-calls.js";
 import { Identities, type NoteUser } from "./identities.js";
+import { handshakeDelayMs, Redirector, type ServiceState } from "./redirector.js";
 import { Router } from "./router.js";
 
 /** Maximum number of batches dispatched before yielding to the event loop. */
@@ -36,6 +39,7 @@ interface CallSource {
    * first record needs n bytes and does not fit.
    */
   drain(into: Uint8Array): number;
+  setHandshakeDelay(milliseconds: number): void;
 }
 
 interface DispatcherOptions extends CallObserverOptions {
@@ -65,6 +69,7 @@ export class Dispatcher {
   readonly #throttle: CallThrottle;
   readonly #handedOver: HandedOverCalls;
   readonly #router: Router;
+  readonly #redirector: Redirector;
   #isWakeScheduled = false;
 
   constructor(server: EtcdServer, source: CallSource, options: DispatcherOptions) {
@@ -96,6 +101,14 @@ export class Dispatcher {
       resume: (calls) => this.#resume(calls, () => this.#startCall(unthrottled)),
     });
     this.#handedOver = handedOver;
+    this.#redirector = new Redirector({
+      connections,
+      held,
+      resume: (calls) => this.#resume(calls, () => this.#startOrRedirect()),
+      nowMs: () => performance.now(),
+      // Calls that have arrived in the meantime are dispatched before an immediate runs.
+      after: (milliseconds, run) => void setTimeout(() => setImmediate(run), milliseconds).unref(),
+    });
     this.#router = new Router({ server, call, authorizer, identities, handedOver, stopsOnDefragment, logger });
   }
 
@@ -112,7 +125,15 @@ export class Dispatcher {
 
   /** Called when the member's state has changed. */
   stateChanged(): void {
+    const previous = this.#redirector.state;
+    const state = serviceStateOf(this.#server);
+    if (state !== previous) {
+      this.#redirector.state = state;
+      this.#source.setHandshakeDelay(state === "serving" ? 0 : handshakeDelayMs);
+      if (state === "impaired" || (state === "standby" && previous === "serving")) this.#router.moveStreams();
+    }
     this.#router.setDiverged(this.#server.core.isDiverged);
+    this.#router.setWithdrawn(this.#server.core.withdrawal.reason);
   }
 
   /** Called when the HTTP thread has finished a call that was handed over to it. */
@@ -139,13 +160,15 @@ export class Dispatcher {
     if (!this.#held.isEmpty && this.#held.enqueueIfHeld(record)) return this.#enforceHeldLimit();
     switch (record.kind) {
       case CallKind.Call:
-        return this.#startCall(this.#throttle);
+        return this.#startOrRedirect();
       case CallKind.Message:
         if (this.#authorizer.identifyOrHold(this.#deliverAfterTokenWait)) this.#router.deliver();
         return;
       case CallKind.Connect:
+        this.#redirector.opened(record);
         return this.#connections.opened(record);
       case CallKind.Disconnect:
+        this.#redirector.closed(record.connectionId);
         return this.#connections.closed(record.connectionId);
       case CallKind.Slow:
         return this.#observer.finished(record);
@@ -156,6 +179,14 @@ export class Dispatcher {
       default:
         return this.#router.deliver();
     }
+  }
+
+  #startOrRedirect(): void {
+    const { record } = this.#call;
+    const verdict = this.#redirector.check(record);
+    if (verdict === "admit") this.#startCall(this.#throttle);
+    else if (verdict === "refuse") this.#server.replies.refuse(record.callId);
+    else if (verdict === "fail") this.#call.fail(new ErrWithdrawn());
   }
 
   #startCall(throttle: Throttle): void {
@@ -209,4 +240,10 @@ export class Dispatcher {
     this.#held.drop(callId);
     this.#router.failStream(callId, method, new ErrTooManyRequests());
   }
+}
+
+function serviceStateOf({ core: { isDiverged, withdrawal }, config }: EtcdServer): ServiceState {
+  if (isDiverged && config.autoWithdraw) return "diverged";
+  if (withdrawal.reason === null) return "serving";
+  return withdrawal.canServe ? "standby" : "impaired";
 }

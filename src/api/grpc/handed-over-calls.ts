@@ -44,7 +44,7 @@ export class HandedOverCalls {
     this.#calls.set(id, size);
     this.#bytes += size;
     const message = copyOf(bytes, messageStart, messageEnd);
-    const flags = record.flags & CallFlag.Gateway;
+    const flags = record.flags & (CallFlag.Gateway | CallFlag.Redirectable);
     const call: ConcurrencyCall = {
       id,
       method,

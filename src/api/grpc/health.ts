@@ -2,7 +2,7 @@
  * Implements grpc.health.v1 for the single service "". As in etcd, the status is SERVING as soon as calls are accepted,
  * with or without a leader; GET /health reports on the leader. With the StopGRPCServiceOnDefrag feature gate, the
  * status is NOT_SERVING during defragmentation, so that load-balancing clients go elsewhere. Calls are still served.
- * A diverged member also reports NOT_SERVING.
+ * A diverged or withdrawn member also reports NOT_SERVING.
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";

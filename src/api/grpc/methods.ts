@@ -64,6 +64,8 @@ const servedPaths = [
   "/tenantspb.Tenants/Change",
   "/tenantspb.Tenants/List",
   "/usagepb.Usage/List",
+  "/withdrawalpb.Withdrawal/Drain",
+  "/withdrawalpb.Withdrawal/Undrain",
   ...handedOverPaths,
   "/grpc.health.v1.Health/Check",
   "/grpc.health.v1.Health/List",

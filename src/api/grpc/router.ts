@@ -5,11 +5,12 @@
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
-import { callHeaderBytes, CallFlag, CallKind, cancelRecord } from "../../platform/native/index.js";
+import { callHeaderBytes, CallFlag, CallKind, cancelRecord, gatewayCallBit } from "../../platform/native/index.js";
 import {
   ErrDiverged,
   ErrNoLeader,
   ErrTooManyRequests,
+  ErrWithdrawn,
   EtcdError,
   GrpcCode,
   unmarshalRequestError,
@@ -112,8 +113,8 @@ export class Router {
   readonly #auth: AuthService;
   readonly #logger: Logger;
   readonly #leaderStreams: LeaderStreams;
-  /** Method index of each open watch or keepalive stream, by call ID. */
-  readonly #streams = new Map<number, number>();
+  /** The open watch and keepalive streams, by call ID. */
+  readonly #streams = new Map<number, { readonly method: number; readonly isRedirectable: boolean }>();
   /** Indexed by method number. */
   readonly #handlers: readonly Handler[];
   /** Indexed by method number. Null if the apply thread owns the method's calls. */
@@ -191,6 +192,8 @@ export class Router {
       "/tenantspb.Tenants/Change": () => this.#tenantChange(),
       "/tenantspb.Tenants/List": () => this.#linearizableCall(TenantListRequestDescriptor),
       "/usagepb.Usage/List": () => this.#usage(),
+      "/withdrawalpb.Withdrawal/Drain": () => this.#clusterCall("drain"),
+      "/withdrawalpb.Withdrawal/Undrain": () => this.#clusterCall("undrain"),
       "/grpc.health.v1.Health/Check": () => this.#health.check(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/List": () => this.#health.list(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/Watch": () => this.#health.watch(...this.#call.idAndRequest()),
@@ -207,6 +210,8 @@ export class Router {
       "/etcdserverpb.Cluster/MemberRemove": this.#cluster,
       "/etcdserverpb.Cluster/MemberUpdate": this.#cluster,
       "/etcdserverpb.Cluster/MemberPromote": this.#cluster,
+      "/withdrawalpb.Withdrawal/Drain": this.#cluster,
+      "/withdrawalpb.Withdrawal/Undrain": this.#cluster,
       "/grpc.health.v1.Health/Watch": this.#health,
     };
     this.#owners = servedMethods.map(({ path }) => owners[path] ?? (path in table ? null : this.#handedOver));
@@ -236,7 +241,24 @@ export class Router {
   /** Updates the health status. A diverged member also ends its streams, so that clients resume them elsewhere. */
   setDiverged(isDiverged: boolean): void {
     this.#health.setReason("the member has diverged", isDiverged);
-    if (isDiverged) for (const [callId, method] of this.#streams) this.failStream(callId, method, new ErrDiverged());
+    if (isDiverged)
+      for (const [callId, { method }] of this.#streams) this.failStream(callId, method, new ErrDiverged());
+  }
+
+  /** Updates the health status. `reason` is null if the member is in service. */
+  setWithdrawn(reason: string | null): void {
+    this.#health.setReason("the member is withdrawn", reason !== null);
+  }
+
+  /**
+   * Ends the streams that clients can resume on another member. Clients do not resume lock and election calls by
+   * themselves, so the watches with which the HTTP thread serves those continue as long as the member works.
+   */
+  moveStreams(): void {
+    const { canServe } = this.#server.core.withdrawal;
+    const error = new ErrWithdrawn();
+    for (const [callId, { method, isRedirectable }] of this.#streams)
+      if (isRedirectable && (callId < gatewayCallBit || !canServe)) this.failStream(callId, method, error);
   }
 
   /** Fails a stream. Its owner sees this as a client cancellation. */
@@ -270,7 +292,8 @@ export class Router {
   }
 
   #openStream(): void {
-    this.#streams.set(this.#call.record.callId, this.#call.record.method);
+    const { callId, method, flags } = this.#call.record;
+    this.#streams.set(callId, { method, isRedirectable: (flags & CallFlag.Redirectable) !== 0 });
     this.#trackLeaderRequirement();
     this.#identities.opened(this.#call.record);
   }

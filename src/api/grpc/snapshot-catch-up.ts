@@ -3,7 +3,8 @@
  *
  * Without a quorum the snapshot is still sent, because disaster recovery depends on it, and is marked as possibly stale.
  * A member that reaches a quorum but cannot catch up fails the call: etcd's clients would not see that mark, and another
- * member has the missing writes.
+ * member has the missing writes. A withdrawn member that does not work sends its last committed state, with the mark,
+ * because the operator may want to save its data before replacing it.
  *
  * Thread: main.
  */
@@ -17,6 +18,9 @@ import type { EtcdServer } from "../../server/index.js";
 const quorumWaitMsMax = 3000;
 /** Maximum wait for the database to commit. A hung disk must not make a backup job hang. */
 const flushWaitMsMax = 30_000;
+
+/** Maximum wait for a member that has withdrawn itself to catch up, and then to commit its database. */
+const impairedWaitMsMax = 1000;
 
 const staleSnapshots = registry.counter("etcd_server_stale_snapshots_total");
 
@@ -33,20 +37,39 @@ export class SnapshotCatchUp {
 
   /** Resolves when the database file is as current as it can be. Rejects with EtcdError. */
   async prepare(flush: () => Promise<void>): Promise<SnapshotFreshness> {
-    const { requests, cluster } = this.#server.core;
+    const isCurrent = await this.#catchUp(flush);
+    if (!isCurrent) {
+      staleSnapshots.inc();
+      const { reason } = this.#server.core.withdrawal;
+      if (reason === null) this.#logger.warn("cannot reach a quorum; sending a database snapshot that may be stale");
+      else this.#logger.warn("the member is withdrawn; sending a database snapshot that may be stale", { reason });
+    }
+    if (!this.#reportsFreshness) return SnapshotFreshness.Unknown;
+    return isCurrent ? SnapshotFreshness.Current : SnapshotFreshness.MaybeStale;
+  }
+
+  /** Resolves to whether the database file has every acknowledged write. */
+  async #catchUp(flush: () => Promise<void>): Promise<boolean> {
+    const { requests, cluster, withdrawal } = this.#server.core;
+    const flushWithin = (milliseconds: number): Promise<boolean> =>
+      isTrueWithin(
+        milliseconds,
+        flush().then(() => true),
+      );
+    if (withdrawal.reason !== null && (withdrawal.reason !== "drained" || !withdrawal.canServe)) {
+      const caughtUp = new Promise<boolean>((resolve) =>
+        cluster.barriers.linearizable((error) => resolve(error === null)),
+      );
+      const hasCaughtUp = await isTrueWithin(impairedWaitMsMax, caughtUp);
+      return (await flushWithin(impairedWaitMsMax)) && hasCaughtUp;
+    }
     // Both waits share one ReadIndex, which the barrier starts.
     const confirmed = new Promise<boolean>((resolve) => requests.reads.confirm(resolve));
     const applied = new Promise<EtcdError | null>((resolve) => cluster.barriers.linearizable(resolve));
     const hasQuorum = await isTrueWithin(quorumWaitMsMax, confirmed);
     if (hasQuorum && (await applied) !== null) throw unavailable("has not caught up with the cluster");
-    const flushed = flush().then(() => true);
-    if (!(await isTrueWithin(flushWaitMsMax, flushed))) throw unavailable("cannot commit its database");
-    if (!hasQuorum) {
-      staleSnapshots.inc();
-      this.#logger.warn("cannot reach a quorum; sending a database snapshot that may be stale");
-    }
-    if (!this.#reportsFreshness) return SnapshotFreshness.Unknown;
-    return hasQuorum ? SnapshotFreshness.Current : SnapshotFreshness.MaybeStale;
+    if (!(await flushWithin(flushWaitMsMax))) throw unavailable("cannot commit its database");
+    return hasQuorum;
   }
 
   fail(callId: number, error: unknown): void {

@@ -11,7 +11,7 @@
  * - The member's own calls are retried too, because health checks use them and overload must not look like a failure.
  */
 import { copyOf, fail } from "../../platform/base/index.js";
-import { ErrStopped, ErrTooManyRequests, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { ErrStopped, ErrTooManyRequests, errorOf, type EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   CallFlag,
   CallKind,
@@ -273,7 +273,7 @@ export class CallClient {
     if (state.isStream) this.#append(id, CallKind.Cancel, cancelOf(state.method));
     if (status === GrpcCode.OK) return state.end(undefined);
     const text = Buffer.from(bytes.subarray(messageEnd, messageEnd + view.getUint16(at + 10, true))).toString();
-    state.end(new EtcdError(status, text));
+    state.end(errorOf(status, text));
   }
 
   #nextId(): number {

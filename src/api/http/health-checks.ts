@@ -38,8 +38,10 @@ export interface HealthChecksOptions {
   readonly record: (result: ProbeResult) => void;
 }
 
-/** An etcd-ts extension. /readyz lists it only while it fails, so that a healthy member's output is etcd's. */
 export const storageCheck = "storage_progress";
+export const withdrawalCheck = "in_service";
+/** /readyz lists these etcd-ts extensions only while they fail, so that a healthy member's output is etcd's. */
+const extensionChecks = [storageCheck, withdrawalCheck];
 
 /** A health check. Returns the reason for a failure, or undefined on success. */
 type Check = (request: HttpRequest) => Promise<string | undefined> | string | undefined;
@@ -56,6 +58,7 @@ export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<s
     ...reads,
     non_learner: () => (state().isLearner ? "not supported for learner" : undefined),
     [storageCheck]: () => state().storageStall,
+    [withdrawalCheck]: () => withdrawalOf(state()),
   };
   return new Map([
     ...new CheckGroup("livez", { serializable_read: reads.serializable_read }, options).handlers(),
@@ -66,6 +69,10 @@ export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<s
 function corruptionOf({ alarms, isDiverged }: ServerState): string | undefined {
   if (isDiverged) return ErrDiverged.message;
   return alarms.includes(AlarmType.CORRUPT) ? "alarm activated: CORRUPT" : undefined;
+}
+
+function withdrawalOf({ withdrawal }: ServerState): string | undefined {
+  return withdrawal === undefined ? undefined : `the member is withdrawn: ${withdrawal}`;
 }
 
 function readCheck({ read, state }: HealthChecksOptions, isSerializable: boolean): Check {
@@ -107,15 +114,18 @@ class CheckGroup {
   }
 
   /**
-   * Returns the checks to run. While storage is stalled, only the storage check runs, because the reads of the others
+   * Returns the checks to run. While extension checks fail, only they run, because the reads of the others
    * might never return.
    */
   #toRun(request: HttpRequest): string[] {
     const wanted = this.#wanted(request);
-    if (!wanted.includes(storageCheck)) return wanted;
-    if (this.#checks[storageCheck]!(request) !== undefined) return [storageCheck];
-    this.#record({ kind: "unlisted", type: this.#type, name: storageCheck });
-    return wanted.filter((name) => name !== storageCheck);
+    const failing: string[] = [];
+    for (const name of extensionChecks) {
+      if (!wanted.includes(name)) continue;
+      if (this.#checks[name]!(request) !== undefined) failing.push(name);
+      else this.#record({ kind: "unlisted", type: this.#type, name });
+    }
+    return failing.length > 0 ? failing : wanted.filter((name) => !extensionChecks.includes(name));
   }
 
   /** Returns the checks that the request does not exclude. */

@@ -6,7 +6,7 @@ import { goJsonString } from "../../platform/base/index.js";
 import { ErrContextDeadlineExceeded, toStatus } from "../../proto/errors/index.js";
 import { AlarmType, AlarmTypeDescriptor } from "../../proto/index.js";
 import { type HttpRequest, type HttpResponse, methodNotAllowed, plainError, textType } from "./exchange.js";
-import { storageCheck, type HealthChecksOptions } from "./health-checks.js";
+import { storageCheck, withdrawalCheck, type HealthChecksOptions } from "./health-checks.js";
 
 export interface HealthOptions extends HealthChecksOptions {
   readonly requestTimeoutMs: number;
@@ -51,6 +51,12 @@ export class HealthHandler {
     if (state().isDiverged) {
       logger.warn("serving /health false; the member has diverged");
       return "DIVERGED";
+    }
+    const { withdrawal } = state();
+    // The serializable form is used as a liveness probe, and a restart would not help.
+    if (!isSerializable && withdrawal !== undefined && !excluded.has(withdrawalCheck)) {
+      logger.warn("serving /health false; the member is withdrawn", { reason: withdrawal });
+      return `WITHDRAWN:${withdrawal}`;
     }
     if (!isSerializable && !state().hasLeader) {
       logger.warn("serving /health false; no leader");

@@ -10,6 +10,8 @@ export interface ServerState {
   readonly alarms: readonly number[];
   /** See `MemberCore.isDiverged`. */
   readonly isDiverged: boolean;
+  /** Why the member is withdrawn; undefined if it is in service. */
+  readonly withdrawal: string | undefined;
   /** Why the WAL or the backend makes no progress; undefined if both do. */
   readonly storageStall: string | undefined;
   /** The cluster version, such as "3.7.0", or undefined until it is decided. */
@@ -24,6 +26,7 @@ export const unknownState: ServerState = {
   isAuthOn: false,
   alarms: [],
   isDiverged: false,
+  withdrawal: undefined,
   storageStall: undefined,
   clusterVersion: undefined,
   storageVersion: undefined,

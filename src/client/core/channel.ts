@@ -11,7 +11,7 @@ import {
   GrpcCode,
 } from "../../proto/errors/index.js";
 import { decodeAuthenticateResponse, encodeAuthenticateRequest } from "../../proto/index.js";
-import { LinkedAbortController, sleep, type WaitOptions } from "./abort.js";
+import { LinkedAbortController, onAbort, sleep, type WaitOptions } from "./abort.js";
 import { Connector, type ConnectorOptions } from "./connector.js";
 import { canceled, clientClosed, DeadlineError, markUnsent } from "./failures.js";
 import { isMisdirected, isOverloaded, isStaleToken, isUnavailable, wasUnsent } from "./failures.js";
@@ -33,7 +33,7 @@ export interface ChannelOptions extends ConnectorOptions {
     /** Whether to send an invalid token again if there is no user to replace it, as clientv3 does. */
     readonly repeatsInvalidToken: boolean;
   };
-  /** Called for each failed attempt, whether or not it is retried. */
+  /** Called for each failed attempt, whether or not it is retried, except a first one that the member refused. */
   readonly onFailure?: ((failure: Failure) => void) | undefined;
   /** Called with the endpoint of each new connection. */
   readonly onConnect?: ((endpoint: string) => void) | undefined;
@@ -156,6 +156,24 @@ export class Channel {
     return link.stream(method, metadataOf(options, this.#token), options.headers);
   }
 
+  /** Yields the responses of a server-streaming call. It is retried if the member refuses it. Throws EtcdError. */
+  async *serverStream(method: string, request: Uint8Array, options: OpenOptions = {}): AsyncGenerator<Uint8Array> {
+    for (let attempt = 0; ; attempt++) {
+      const stream = await this.open(method, { ...options, reusesToken: attempt > 0 });
+      const detach = onAbort(options.signal, () => stream.cancel());
+      try {
+        stream.send(request);
+        stream.end();
+        return yield* stream.messages();
+      } catch (error) {
+        if (!(error instanceof EtcdError && wasUnsent(error))) throw error;
+        await this.handleFailure({ method, endpoint: stream.endpoint, attempt, error }, options);
+      } finally {
+        detach();
+      }
+    }
+  }
+
   /** Makes the next call use an endpoint other than `endpoint`, if there is one. Defaults to the current endpoint. */
   failOver(endpoint = this.#current?.endpoint): void {
     if (this.#current === null || this.#current.endpoint !== endpoint) return;
@@ -176,6 +194,11 @@ export class Channel {
     return this.#current === null ? this.#connector.next : null;
   }
 
+  /** Makes the next connection try the other endpoints before this one. */
+  protected avoid(endpoint: string): void {
+    this.#connector.avoid(endpoint);
+  }
+
   protected checkSize({ length }: Uint8Array): void {
     const bytesMax = this.#options.requestBytesMax;
     if (length <= bytesMax) return;
@@ -188,7 +211,9 @@ export class Channel {
     const { attempt, endpoint } = failure;
     const { attemptsMax, pauseMsMax, repeatsInvalidToken } = this.#options.retry;
     const error = withOwnDeadline(failure.error, deadline);
-    this.#options.onFailure?.({ ...failure, error });
+    // A withdrawn member refuses the first attempt as a matter of course.
+    const isRefused = attempt === 0 && link !== undefined && isUnavailable(error) && wasUnsent(error);
+    if (!isRefused) this.#options.onFailure?.({ ...failure, error });
     if (link !== undefined && link === this.#current && this.#shouldLeave(link, error, options)) this.failOver();
     if (error instanceof DeadlineError || performance.now() >= deadline || signal?.aborted === true) throw error;
     if (attempt + 1 >= attemptsMax || this.closed.aborted) throw error;

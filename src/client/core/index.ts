@@ -22,6 +22,7 @@ export {
   isStaleToken,
   isTransient,
   isUnavailable,
+  wasUnsent,
 } from "./failures.js";
 export { framed, MessageReader, noResponse, readingFailed, statusError } from "./grpc-messages.js";
 export { GrpcStream } from "./grpc-stream.js";

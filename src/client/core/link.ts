@@ -19,6 +19,8 @@ interface Metadata {
 }
 
 const apiVersion = "3.7";
+/** The prefix "grpc-" tells a withdrawn member that this client retries a refused call. */
+const userAgent = "grpc-etcd-ts";
 
 export function metadataOf(
   { deadline = Infinity }: WaitOptions,
@@ -32,6 +34,7 @@ export function requestHeaders(address: Address, method: string, metadata: Metad
   const { token = "", needsLeader, timeoutMs } = metadata;
   return {
     ...grpcHeaders(address, method),
+    "user-agent": userAgent,
     "client-api-version": apiVersion,
     ...(timeoutMs > 0 && { "grpc-timeout": `${timeoutMs}m` }),
     ...(needsLeader && { hasleader: "true" }),

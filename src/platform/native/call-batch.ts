@@ -72,6 +72,8 @@ export const CallFlag = {
   Root: 8,
   /** The call is traced: a Slow record reports its completion regardless of its duration. */
   Traced: 16,
+  /** The client is a gRPC library, which retries a refused call, and it has waited for the connection's handshake. */
+  Redirectable: 32,
 } as const;
 
 /** Tags of a record's metadata. */
@@ -96,6 +98,8 @@ export const MetadataTag = {
   TraceParent: 9,
   /** On a call with a token. See `CallBatchReader.tokenNumber`. */
   TokenNumber: 10,
+  /** On a call with a deadline, while handshakes are delayed: the timeout in milliseconds, as a u32. */
+  Timeout: 11,
 } as const;
 
 export const callHeaderBytes = 32;

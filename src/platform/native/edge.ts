@@ -143,6 +143,7 @@ interface EdgeHandle {
   counters(into: Float64Array): void;
   clientVersions(): ClientVersionCount[];
   setSlowAfter(milliseconds: number): void;
+  setHandshakeDelay(milliseconds: number): void;
   setTls(tls: NativeTlsConfig): void;
   close(graceMs: number): Promise<void>;
 }
@@ -248,6 +249,11 @@ export class Edge {
   /** Changes the duration from which unary calls are reported by a Slow record. */
   setSlowAfter(milliseconds: number): void {
     this.#native.setSlowAfter(milliseconds);
+  }
+
+  /** Delays the SETTINGS frame of new HTTP/2 connections, unless the client sends a request without waiting for it. */
+  setHandshakeDelay(milliseconds: number): void {
+    this.#native.setHandshakeDelay(milliseconds);
   }
 
   /** Sets the TLS configuration for future handshakes. If it is invalid, throws and keeps the previous one. */

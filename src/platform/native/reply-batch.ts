@@ -29,6 +29,8 @@ export const ReplyKind = {
   Part: 4,
   /** The final part of such a message. */
   LastPart: 5,
+  /** Resets an unprocessed call with REFUSED_STREAM and closes its connection gracefully. Not for the JSON gateway. */
+  Refuse: 6,
 } as const;
 export type ReplyKind = (typeof ReplyKind)[keyof typeof ReplyKind];
 

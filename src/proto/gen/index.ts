@@ -1641,4 +1641,24 @@ export {
   writeUsageResponse,
   encodeUsageResponse,
 } from "./usage.js";
+export {
+  type DrainRequest,
+  type DrainRequestInit,
+  DrainRequestDescriptor,
+  newDrainRequest,
+  mergeDrainRequest,
+  decodeDrainRequest,
+  sizeDrainRequest,
+  writeDrainRequest,
+  encodeDrainRequest,
+  type DrainResponse,
+  type DrainResponseInit,
+  DrainResponseDescriptor,
+  newDrainResponse,
+  mergeDrainResponse,
+  decodeDrainResponse,
+  sizeDrainResponse,
+  writeDrainResponse,
+  encodeDrainResponse,
+} from "./withdrawal.js";
 export { methods } from "./methods.js";

@@ -114,6 +114,7 @@ import {
   TenantListResponseDescriptor,
 } from "./tenants.js";
 import { UsageRequestDescriptor, UsageResponseDescriptor } from "./usage.js";
+import { DrainRequestDescriptor, DrainResponseDescriptor } from "./withdrawal.js";
 
 /** Every method of every service. */
 export const methods: readonly MethodDescriptor[] = [
@@ -611,5 +612,23 @@ export const methods: readonly MethodDescriptor[] = [
     serverStreams: false,
     request: UsageRequestDescriptor,
     response: UsageResponseDescriptor,
+  },
+  {
+    path: "/withdrawalpb.Withdrawal/Drain",
+    service: "withdrawalpb.Withdrawal",
+    name: "Drain",
+    clientStreams: false,
+    serverStreams: false,
+    request: DrainRequestDescriptor,
+    response: DrainResponseDescriptor,
+  },
+  {
+    path: "/withdrawalpb.Withdrawal/Undrain",
+    service: "withdrawalpb.Withdrawal",
+    name: "Undrain",
+    clientStreams: false,
+    serverStreams: false,
+    request: DrainRequestDescriptor,
+    response: DrainResponseDescriptor,
   },
 ];

@@ -25,6 +25,11 @@ export class Replies implements ErrorSink {
     this.#writer.status(callId, code, text);
   }
 
+  /** Makes the client retry a call that has not been processed on another connection. */
+  refuse(callId: number): void {
+    this.#writer.finish(this.#writer.begin(callId, ReplyKind.Refuse, 0));
+  }
+
   /** Sends the response to a unary call. */
   respond(callId: number, message: Uint8Array): void {
     this.#writer.message(callId, ReplyKind.MessageAndEnd, message);

@@ -120,11 +120,8 @@ export function showKeys(
 async function readRangeStream(session: Session, request: Uint8Array): Promise<Uint8Array> {
   const client = await session.connect();
   const { deadline } = session;
-  const stream = await client.open("/etcdserverpb.KV/RangeStream", { deadline });
-  stream.send(request);
-  stream.end();
   const merged = newRangeResponse();
-  for await (const message of stream.messages()) {
+  for await (const message of client.serverStream("/etcdserverpb.KV/RangeStream", request, { deadline })) {
     const chunk = decodeRangeStreamResponse(message).rangeResponse;
     if (chunk === undefined) continue;
     merged.header = chunk.header ?? merged.header;

@@ -1,4 +1,4 @@
-/** etcdctl member: add, remove, update, list and promote. */
+/** etcdctl member: add, remove, update, list, promote, drain and undrain. */
 import { goJsonString, quoteText } from "../../platform/base/index.js";
 import { command, CommandError, ExitCode, FlagError, parseInteger, print, stringFlag, boolFlag } from "../cli/index.js";
 import { parseUrls } from "../../platform/config/index.js";
@@ -15,6 +15,7 @@ import { MemberPromoteResponseDescriptor, MemberRemoveResponseDescriptor } from 
 import { MemberUpdateResponseDescriptor, type Member, type ResponseHeader } from "../../proto/index.js";
 import { messageFormatters, type Display, type Formatters, type Table } from "./display.js";
 import { consistencyFlag, isSerializable } from "./get.js";
+import { changeDrain } from "./member-drain.js";
 import { memberList, type DecodedResponse } from "./member-list.js";
 import { orFail, Session } from "./session.js";
 
@@ -198,6 +199,27 @@ const memberPromoteCommand = command({
   },
 });
 
+const memberDrainCommand = command({
+  use: "drain <memberID>",
+  short: "Moves leadership and clients away from a member",
+  long: "Moves leadership and clients away from a member, until it is undrained or restarts. It still votes and replicates.\n",
+  isExtension: true,
+  run: async (invocation) => {
+    const id = memberIdArgument(invocation.args);
+    await changeDrain(await Session.of(invocation), id, "Drain");
+  },
+});
+
+const memberUndrainCommand = command({
+  use: "undrain <memberID>",
+  short: "Returns a drained member to service",
+  isExtension: true,
+  run: async (invocation) => {
+    const id = memberIdArgument(invocation.args);
+    await changeDrain(await Session.of(invocation), id, "Undrain");
+  },
+});
+
 function memberTable(members: readonly Member[]): Table {
   return {
     titles: ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
@@ -251,5 +273,13 @@ export const memberCommand = command({
   short: "Membership related commands. Use `etcdctl member --help` to see subcommands",
   long: "Membership related commands",
   group: "cluster",
-  commands: [memberAddCommand, memberRemoveCommand, memberUpdateCommand, memberListCommand, memberPromoteCommand],
+  commands: [
+    memberAddCommand,
+    memberRemoveCommand,
+    memberUpdateCommand,
+    memberListCommand,
+    memberPromoteCommand,
+    memberDrainCommand,
+    memberUndrainCommand,
+  ],
 });

@@ -2,8 +2,8 @@
  * Forwards clients' keepalives on one upstream stream per auth token, because the cluster authorizes each renewal. A
  * lease that several clients of a stream renew at the same time is renewed once.
  */
-import type { EtcdClient, GrpcStream } from "../../../client/index.js";
-import { EtcdError, GrpcCode } from "../../../proto/errors/index.js";
+import { type EtcdClient, type GrpcStream, wasUnsent } from "../../../client/index.js";
+import { ErrWithdrawn, EtcdError, GrpcCode } from "../../../proto/errors/index.js";
 import {
   decodeLeaseKeepAliveRequest,
   decodeLeaseKeepAliveResponse,
@@ -77,6 +77,10 @@ class SharedStream {
     const waiting = this.#waiting.get(ID);
     if (waiting !== undefined) return void waiting.push(downstream);
     this.#waiting.set(ID, [downstream]);
+    this.#send(ID);
+  }
+
+  #send(ID: bigint): void {
     this.#stream ??= this.#open();
     this.#stream.then(
       (stream) => stream.send(encodeLeaseKeepAliveRequest({ ID })),
@@ -110,8 +114,15 @@ class SharedStream {
     } catch (error) {
       const isBroken = this.callCount > 0 && error instanceof EtcdError && error.code === GrpcCode.Unavailable;
       if (isBroken) this.#client.failOver(stream.endpoint);
-      this.#fail(error);
+      if (isBroken && (error instanceof ErrWithdrawn || wasUnsent(error))) this.#resend();
+      else this.#fail(error);
     }
+  }
+
+  /** Repeats the pending renewals on a new stream. */
+  #resend(): void {
+    this.#stream = null;
+    for (const id of this.#waiting.keys()) this.#send(id);
   }
 
   /** Fails all waiting clients, which then retry. The next request opens a new upstream stream. */

@@ -39,11 +39,7 @@ export class Upstream {
   async forwardStream(path: string, call: ClientCall): Promise<void> {
     try {
       const headers = call.token === undefined ? {} : { token: call.token };
-      const stream = await this.client.open(path, { headers, signal: call.signal });
-      call.signal.addEventListener("abort", () => stream.cancel());
-      stream.send(call.request);
-      stream.end();
-      for await (const message of stream.messages()) {
+      for await (const message of this.client.serverStream(path, call.request, { headers, signal: call.signal })) {
         call.send(message);
         await call.writable();
       }
