@@ -20,7 +20,7 @@ export async function work(job: Job): Promise<void> {
       return serve(
         job.port,
         new SnapshotsJob({
-          openReader: () => new PinnedReader(job.dbPath),
+          openReader: (readOnly) => new PinnedReader(job.dbPath, readOnly),
           reply: bulkReplyBatch,
           // Each chunk has its own buffer, so it is transferred instead of copied.
           post: (message) => job.port.postMessage(message, message.type === "piece" ? [message.bytes.buffer] : []),

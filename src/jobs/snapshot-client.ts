@@ -100,8 +100,13 @@ export class SnapshotClient {
     const transfer = this.#nextTransfer++;
     this.#transfers.add(transfer);
     this.#transferOfCall.set(callId, transfer);
-    call.prepare(this.#options.flush).then(
-      (freshness) => this.#send(transfer, callId, freshness),
+    let isStalled = false;
+    const flush = (): Promise<void> => {
+      isStalled = true;
+      return this.#options.flush().finally(() => (isStalled = false));
+    };
+    call.prepare(flush).then(
+      (freshness) => this.#send(transfer, callId, freshness, isStalled),
       (error: unknown) => {
         if (this.#isWanted(transfer, callId)) call.fail(callId, error);
         this.#ended(transfer);
@@ -136,10 +141,10 @@ export class SnapshotClient {
     return !this.#stopping && this.#transferOfCall.get(callId) === transfer;
   }
 
-  #send(transfer: number, callId: number, freshness: SnapshotFreshness): void {
+  #send(transfer: number, callId: number, freshness: SnapshotFreshness, isStalled: boolean): void {
     if (!this.#isWanted(transfer, callId)) return this.#ended(transfer);
     this.#startedMs.set(transfer, performance.now());
-    this.#submit({ type: "start", transfer, callId, freshness });
+    this.#submit({ type: "start", transfer, callId, freshness, isStalled });
   }
 
   #submit(message: Extract<ToSnapshots, { type: "start" | "file" }>): void {

@@ -12,6 +12,8 @@ export type ToSnapshots =
       readonly transfer: number;
       readonly callId: number;
       readonly freshness?: SnapshotFreshness;
+      /** Whether a commit hangs, so that the job must not wait for it. */
+      readonly isStalled?: boolean;
     }
   /** Requests a file for the main thread to forward to a peer or a backup, in bbolt or LMDB format. */
   | { readonly type: "file"; readonly transfer: number; readonly isLmdb: boolean }

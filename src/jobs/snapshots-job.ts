@@ -33,7 +33,7 @@ const unavailable = 14;
 
 export interface SnapshotDependencies {
   /** Opens the database on this thread. Called when it is first needed. */
-  readonly openReader: () => PinnedReader;
+  readonly openReader: (readOnly: boolean) => PinnedReader;
   /** Sends a reply batch to the edge. */
   readonly reply: (bytes: Uint8Array, length: number) => void;
   readonly post: (message: FromSnapshots) => void;
@@ -69,6 +69,7 @@ class Transfer {
   /** Whether to send the LMDB file itself instead of converting it to bbolt. */
   readonly isLmdb: boolean;
   readonly freshness: SnapshotFreshness | undefined;
+  readonly isStalled: boolean;
   readonly startMs = performance.now();
   readonly replies = new ReplyBatchWriter();
   canceled = false;
@@ -80,11 +81,16 @@ class Transfer {
   constructor(
     id: number,
     callId: number | null,
-    { isLmdb = false, freshness }: { isLmdb?: boolean; freshness?: SnapshotFreshness },
+    {
+      isLmdb = false,
+      isStalled = false,
+      freshness,
+    }: { isLmdb?: boolean; isStalled?: boolean; freshness?: SnapshotFreshness },
   ) {
     this.id = id;
     this.callId = callId;
     this.isLmdb = isLmdb;
+    this.isStalled = isStalled;
     this.freshness = freshness;
     this.#creditsMax = callId === null ? chunksAheadMax : 1;
     this.credits = this.#creditsMax;
@@ -149,13 +155,13 @@ export class SnapshotsJob {
   }
 
   /** Returns the environment currently in use. A replaced one stays open until its last snapshot has ended. */
-  #currentReader(): OpenReader {
+  #currentReader({ isStalled }: Transfer): OpenReader {
     if (this.#reader?.reader.isReplaced === true) {
       this.#reader.retired = true;
       this.#closeIfUnused(this.#reader);
       this.#reader = null;
     }
-    return (this.#reader ??= { reader: this.#dependencies.openReader(), transfers: 0, retired: false });
+    return (this.#reader ??= { reader: this.#dependencies.openReader(isStalled), transfers: 0, retired: false });
   }
 
   #closeIfUnused(open: OpenReader): void {
@@ -164,7 +170,7 @@ export class SnapshotsJob {
 
   /** Runs a transfer. Resolves to the error message, or to null if it succeeded or was canceled. */
   async #run(transfer: Transfer): Promise<string | null> {
-    const open = this.#currentReader();
+    const open = this.#currentReader(transfer);
     open.transfers++;
     const { file, read } = (transfer.isLmdb ? open.reader.pinFile() : null) ?? { file: null, read: open.reader.pin() };
     try {

@@ -91,11 +91,15 @@ test("a member that has withdrawn because its disk hangs sends its last committe
   const { cluster, mount, disk } = await startWithDisk(t);
   if (typeof disk === "string") return t.skip(disk);
   await putKeys(cluster.members[0]!.member!, "key", 3);
-  const learner = await cluster.addLearner(ours);
+  const learner = await cluster.addLearner([...ours, `--wal-dir=${mount}.wal`]);
   await learner.member!.stopCleanly();
   cpSync(learner.dataDir, join(mount, "data"), { recursive: true });
   rmSync(learner.dataDir, { recursive: true });
   symlinkSync(join(mount, "data"), learner.dataDir);
+  // Unlike a hung device, a frozen file system also blocks writes to mapped pages, such as LMDB's reader table.
+  const readerTable = join(learner.dataDir, "member", "snap", "db-lock");
+  rmSync(readerTable, { force: true });
+  symlinkSync(`${mount}.lock`, readerTable);
   await learner.relaunch().ready();
   disk.freeze();
   await cluster.members[0]!.call("KV/Put", { key: base64("key") });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { ErrWithdrawn, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   EventType,
   newDeleteRangeResponse,
@@ -165,6 +165,16 @@ test("deletes its key when it stops waiting for a lock", async () => {
     await assert.rejects(lock(member, { name: bytes("a"), lease: 7n }), EtcdError);
     assert.deepEqual(member.requests, ["txn", "range", "watch a/1 9", "delete a/7"]);
   }
+});
+
+test("keeps its key when the member withdraws, because the caller may take the lock on another member", async () => {
+  const member = new FakeMember({
+    txn: [txn(9, true, ranged(9), ranged(9, kv("a/1", 3)))],
+    range: [ranged(9, kv("a/1", 3))],
+    watch: [[new ErrWithdrawn()]],
+  });
+  await assert.rejects(lock(member, { name: bytes("a"), lease: 7n }), ErrWithdrawn);
+  assert.deepEqual(member.requests, ["txn", "range", "watch a/1 9"]);
 });
 
 test("reports why a watch ended", async () => {

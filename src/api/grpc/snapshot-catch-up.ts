@@ -25,11 +25,11 @@ const impairedWaitMsMax = 1000;
 const staleSnapshots = registry.counter("etcd_server_stale_snapshots_total");
 
 export class SnapshotCatchUp {
-  readonly #server: Pick<EtcdServer, "core" | "replies">;
+  readonly #server: Pick<EtcdServer, "core" | "replies" | "defragmentations">;
   readonly #logger: Logger;
   readonly #reportsFreshness: boolean;
 
-  constructor(server: Pick<EtcdServer, "core" | "replies">, request: Uint8Array, logger: Logger) {
+  constructor(server: Pick<EtcdServer, "core" | "replies" | "defragmentations">, request: Uint8Array, logger: Logger) {
     this.#server = server;
     this.#logger = logger;
     this.#reportsFreshness = Buffer.compare(request, snapshotFreshnessRequest) === 0;
@@ -50,7 +50,7 @@ export class SnapshotCatchUp {
 
   /** Resolves to whether the database file has every acknowledged write. */
   async #catchUp(flush: () => Promise<void>): Promise<boolean> {
-    const { requests, cluster, withdrawal } = this.#server.core;
+    const { requests, cluster, withdrawal, raft } = this.#server.core;
     const flushWithin = (milliseconds: number): Promise<boolean> =>
       isTrueWithin(
         milliseconds,
@@ -61,7 +61,9 @@ export class SnapshotCatchUp {
         cluster.barriers.linearizable((error) => resolve(error === null)),
       );
       const hasCaughtUp = await isTrueWithin(impairedWaitMsMax, caughtUp);
-      return (await flushWithin(impairedWaitMsMax)) && hasCaughtUp;
+      if (await flushWithin(impairedWaitMsMax)) return hasCaughtUp;
+      if (raft.isInstalling || this.#server.defragmentations.isActive) throw unavailable("is replacing its database");
+      return false;
     }
     // Both waits share one ReadIndex, which the barrier starts.
     const confirmed = new Promise<boolean>((resolve) => requests.reads.confirm(resolve));

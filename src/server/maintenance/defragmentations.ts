@@ -23,6 +23,7 @@ export interface DefragmentListener {
 }
 
 export class Defragmentations {
+  isActive = false;
   readonly #listeners: DefragmentListener[] = [];
   readonly #replies: ReplySink;
   #internalDone: ((failure: string | null) => void) | null = null;
@@ -44,7 +45,8 @@ export class Defragmentations {
   }
 
   onEvent(event: DefragmentEvent): void {
-    for (const listener of this.#listeners) listener.defragmenting(event.type === "defragmenting");
+    this.isActive = event.type === "defragmenting";
+    for (const listener of this.#listeners) listener.defragmenting(this.isActive);
     if (event.type === "defragmenting") return;
     const { callId, failure } = event;
     if (callId === 0) return this.#internalDone?.(failure);

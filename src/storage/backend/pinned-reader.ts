@@ -105,11 +105,15 @@ export class PinnedReader {
   /** The newest compression dictionary when this reader was opened, or null if no record was compressed. */
   readonly dictionary: Dictionary | null;
 
-  /** The apply thread must already have the environment at `dbPath` open. */
-  constructor(dbPath: string) {
+  /**
+   * The apply thread must already have the environment at `dbPath` open. Opening waits for a commit in progress, unless
+   * `readOnly` is set. That is not allowed while the file is being replaced, because the first thread to open an
+   * environment determines its mode.
+   */
+  constructor(dbPath: string, readOnly = false) {
     this.#dbPath = dbPath;
     this.#inode = environmentInode(dbPath);
-    this.#root = openLmdb(environmentOptions(dbPath, 0));
+    this.#root = openLmdb({ ...environmentOptions(dbPath, 0), readOnly });
     const { decode, readKey, writeKey } = this.#view;
     for (const name of buckets) {
       const options = {

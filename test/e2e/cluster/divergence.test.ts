@@ -94,6 +94,11 @@ test("an intact member does not join two emptied ones, and its data can replace 
   a.relaunch();
   assert.match(await quarantined(a), /another history/);
   await assert.rejects(a.call("KV/Range", allKeys), /has diverged/);
+  const [alone, both] = [[a], [a, b]].map(
+    (members) => `--endpoints=${members.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join()}`,
+  );
+  assert.match((await runOwnEtcdctl([alone!, "put", "new", "x"])).stderr, /Error: .*has diverged/);
+  assert.equal((await runOwnEtcdctl([both!, "put", "new", "x"])).stdout, "OK\n");
   assert.deepEqual(
     await Promise.all(["/health", "/readyz", "/livez"].map((path) => httpStatus(a, path))),
     [503, 503, 200],

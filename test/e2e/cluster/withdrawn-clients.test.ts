@@ -137,7 +137,10 @@ test("the library, etcdctl and the proxy leave a drained member, unless it is th
   const watches = [moving, proxied, pinned].map((client) => new Watch(client, { key }).responses());
   for (const watch of watches) await watch.next();
 
+  const lease = BigInt(String((await b.call("Lease/LeaseGrant", { TTL: "3600" }))["ID"])).toString(16);
   await drain(a);
+  for (const endpoint of [{ clientPort }, a])
+    assert.match((await etcdctl([endpoint], "lease", "keep-alive", "--once", lease)).stdout, /keepalived/);
   await Promise.all(Array.from({ length: 50 }, (_, i) => library.put(`${i}`, "")));
   assert.deepEqual(
     [await put(moving), await put(proxied), await put(pinned)],
