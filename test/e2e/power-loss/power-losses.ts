@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { clientv3Program, Prng, type ClusterMember } from "../../support/index.js";
+import { clientv3Program, Prng, type ClusterMember, type JsonObject } from "../../support/index.js";
 import { Clientv3Calls } from "../cluster/clientv3-calls.js";
 import { ConsistencyChecker } from "../cluster/consistency-checker.js";
 import { VolatileCluster } from "./volatile-cluster.js";
@@ -89,7 +89,7 @@ class PowerLossInjector {
 
   async #reach(moment: Moment, member: ClusterMember): Promise<void> {
     const machines = this.#machines;
-    const defragment = (): void => void member.call("Maintenance/Defragment").catch(() => {});
+    const defragment = (): void => void this.#defragmentWhileRunning(member);
     switch (moment) {
       case "walWrite":
         return this.#failAt(member, /^write .*\.seg$/, 2);
@@ -132,6 +132,15 @@ class PowerLossInjector {
     await this.#machines.until(() => disk.loss !== null, `${member.name} reaches ${at.source}`);
   }
 
+  /** Retries for as long as the process runs, because a member that has just restarted may reject the call. */
+  async #defragmentWhileRunning(member: ClusterMember): Promise<void> {
+    let isRunning = true;
+    void member.member!.exited.then(() => (isRunning = false));
+    const isDone = async (): Promise<boolean> =>
+      !isRunning || (await member.call("Maintenance/Defragment").catch(() => null)) !== null;
+    while (!(await isDone())) await delay(100);
+  }
+
   /** Returns a pattern for writes to the newest WAL segment, which is normally the spare one, or to its successor. */
   async #nextSegmentWrite({ dataDir }: ClusterMember): Promise<RegExp> {
     const names = (await readdir(join(dataDir, "member", "wal"))).filter((name) => name.endsWith(".seg"));
@@ -141,14 +150,15 @@ class PowerLossInjector {
 
   /** Makes the member a candidate whose peers can vote for it before its own term is durable. */
   async #campaignOnStalledDisk(member: ClusterMember): Promise<void> {
-    const [leader, targetID] = [await this.#machines.cluster.leader(), await member.id()];
-    const { raftTerm } = await member.status();
+    const leader = await this.#machines.cluster.leader();
+    const { header, raftTerm } = await member.callWithRetry("Maintenance/Status");
+    const targetID = (header as JsonObject)["member_id"]!;
     await this.#configure(member, stalledDisk);
     void leader.call("Maintenance/MoveLeader", { targetID }).catch(() => {});
     // The leader abandons the transfer if the member does not catch up in time.
     const endMs = performance.now() + 2000;
     const hasEnded = async (): Promise<boolean> =>
-      performance.now() > endMs || (await leader.status())["raftTerm"] !== raftTerm;
+      performance.now() > endMs || (await leader.callWithRetry("Maintenance/Status"))["raftTerm"] !== raftTerm;
     await this.#machines.until(hasEnded, "an election begins");
     await delay(this.#prng.below(300));
   }
