@@ -70,6 +70,8 @@ export interface PeerReport {
 
 /** Keeps members of different histories apart, and compares their state. The network only carries its data. */
 export interface PeerGuard {
+  /** Whether this member may be the one that has diverged. A peer that received its snapshot would then confirm it. */
+  readonly isDisputed: boolean;
   /** Returns the description of this member's history, as a header value for Raft requests and their responses. */
   claim(): string;
   /** Returns the report to include in the response to a probe. */

@@ -19,7 +19,7 @@ import {
 import type { CallerCheck } from "./caller-check.js";
 import { formatMaintenanceReport } from "./maintenance-report.js";
 import type { PeerHandler } from "./network.js";
-import { BodyTooLargeError, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
+import { BodyTooLargeError, historyHeaders, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
 import * as words from "./peer-error-texts.js";
 import { founderPath, type Founder, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 
@@ -87,7 +87,7 @@ async function version(member: PeerHandler): Promise<PeerResponse> {
   const storage = cluster === "not_decided" ? "unknown" : cluster;
   const response = jsonBody(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
   if (backsUp === undefined) return response;
-  return { ...response, headers: { "X-Etcd-Ts-Backup": String(backsUp) } };
+  return { ...response, headers: { "X-Etcd-Ts-Backup": String(backsUp), ...historyHeaders(member) } };
 }
 
 async function maintenance(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {

@@ -19,7 +19,7 @@ import {
 } from "../proto/index.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { parseMaintenanceReport } from "./maintenance-report.js";
-import { advertisesTenants, idOf, PeerUrls, wholeBody, type PeerRequest } from "./peer-client.js";
+import { advertisesTenants, historyHeader, idOf, PeerUrls, wholeBody, type PeerRequest } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import {
   compactedText,
@@ -68,7 +68,10 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
       // An etcd member sends no X-Etcd-Ts headers, and does not run continuous backup.
       const backup = knowsTenants ? headers["x-etcd-ts-backup"] : "false";
       const backsUp = backup === undefined ? {} : { backsUp: backup === "true" };
-      return { value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), knowsTenants, ...backsUp } };
+      const claim = historyHeader in headers ? { claim: String(headers[historyHeader]) } : {};
+      return {
+        value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), knowsTenants, ...backsUp, ...claim },
+      };
     },
   },
   members: {

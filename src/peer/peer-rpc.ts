@@ -19,6 +19,8 @@ interface MemberVersions {
    * it.
    */
   readonly backsUp?: boolean;
+  /** See `PeerGuard.claim`. */
+  readonly claim?: string;
 }
 
 /** Response of GET /members, with the cluster ID from the response headers. */

@@ -164,7 +164,7 @@ export class RemotePeer {
     const startMs = performance.now();
     metrics.snapshotsSending.with(to).inc();
     try {
-      if (this.#isExcluded) throw new Error(historyMismatch);
+      if (this.#isExcluded || this.#options.local.guard?.isDisputed === true) throw new Error(historyMismatch);
       metrics.sentBytes.with(to).inc(await this.#pipeline.sendSnapshot(message, file));
       metrics.snapshotsSent.with(to).inc();
       metrics.snapshotSendSeconds.with(to).observe((performance.now() - startMs) / 1000);

@@ -16,6 +16,7 @@ import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.j
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
 import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
 import { DataDirError, LogLossError } from "../disk/data-access.js";
+import { HistoryFile } from "../divergence/history-file.js";
 import { memberPaths } from "../disk/member-paths.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
@@ -86,7 +87,9 @@ export async function openStorage(dependencies: Dependencies, hooks: StorageHook
   } catch (error) {
     dataDir?.release();
     const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
-    if (!isLoss || !config.rejoinAfterLoss || configuredPeers(config).length === 0) throw withAdvice(error);
+    const isQuarantined = existsSync(memberPaths(config.dataDir, config.walDir).quarantineMark);
+    if (!isLoss || isQuarantined || !config.rejoinAfterLoss || configuredPeers(config).length === 0)
+      throw withAdvice(error);
     logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
       error: error.message,
     });
@@ -186,8 +189,17 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
   const { client: apply, ready } = await start().catch(async (error: unknown) => {
     if (!(error instanceof StoreCorruptError) || config.forceNewCluster || configuredPeers(config).length === 0)
       throw error;
+    // The data of a quarantined member may exist nowhere else.
+    if (existsSync(dataDir.paths.quarantineMark)) throw error;
+    const history = config.divergenceCheck
+      ? new HistoryFile({ path: dataDir.paths.historyFile, walMetadata: wal.metadata, logger })
+      : undefined;
+    history?.load(log, log.hardState?.commit ?? 0);
     logger.error("database is corrupt; repairing from a peer's snapshot", { error: error.message });
-    const peerSnapshot = await restoreFromPeer({ ...dependencies, identity, snapDir: dataDir.paths.snapDir }, log);
+    const peerSnapshot = await restoreFromPeer(
+      { ...dependencies, identity, history, snapDir: dataDir.paths.snapDir },
+      log,
+    );
     if (peerSnapshot !== null) await write(() => recordPeerSnapshot(wal, peerSnapshot));
     beginRepair(dataDir.paths, pairId);
     return start();

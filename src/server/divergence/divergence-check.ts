@@ -20,7 +20,7 @@ import type { ApplyClient } from "../requests/apply-client.js";
 import { decodeClaim, encodeClaim, type Claim } from "./claim.js";
 import type { HistoryFile } from "./history-file.js";
 import { chooseIdentity, claimedSegments, compareHistories, type IdentitySource } from "./history.js";
-import { disputedIndex, PeerEvidence, standingAmong } from "./peer-evidence.js";
+import { mismatchesOf, PeerEvidence, standingAmong } from "./peer-evidence.js";
 import type { QuarantineMark } from "./quarantine-mark.js";
 import { compareSamples, parseSamples } from "./samples.js";
 
@@ -54,6 +54,8 @@ export class DivergenceCheck implements PeerGuard {
   #hasJoined = false;
   #ticks = 0;
   #disputeTicks = 0;
+  /** Seconds for which some voter has differed, even if a quorum confirms this member. */
+  #mismatchTicks = 0;
 
   constructor(options: DivergenceCheckOptions) {
     this.#options = options;
@@ -78,7 +80,11 @@ export class DivergenceCheck implements PeerGuard {
 
   /** The highest Raft index at which a peer is known to have had this member's state, or 0. */
   get verifiedIndex(): number {
-    return Math.max(0, ...[...this.#peers.values()].map((peer) => (peer.agreesAt(0) ? peer.comparison!.index : 0)));
+    return Math.max(0, ...[...this.#peers.values()].map(({ agreedIndex }) => agreedIndex));
+  }
+
+  get isDisputed(): boolean {
+    return this.#disputeTicks > 0;
   }
 
   claim(): string {
@@ -107,8 +113,9 @@ export class DivergenceCheck implements PeerGuard {
     // The peer's URL may now lead to another member.
     if (claim !== null && (claim.memberId !== memberIdText(id) || claim.clusterId !== own.clusterId)) return;
     let peer = this.#peers.get(id);
-    if (peer === undefined || peer.claim?.runId !== claim?.runId) this.#peers.set(id, (peer = new PeerEvidence()));
-    peer.claim = claim;
+    if (peer === undefined || peer.claim?.directoryId !== claim?.directoryId)
+      this.#peers.set(id, (peer = new PeerEvidence()));
+    peer.setClaim(claim);
     peer.compareClaims(own);
     if (claim === null || report.samples === undefined) return;
     peer.samples = parseSamples(report.samples);
@@ -178,7 +185,7 @@ export class DivergenceCheck implements PeerGuard {
       const { claim, difference } = peer;
       if (claim === null || claim.isQuarantined || difference !== null) continue;
       if (compareHistories(history, claim) === "different") continue;
-      const sharesLog = id === core.leader || followers.includes(id) || peer.isSameHistory || peer.agreesAt(0);
+      const sharesLog = id === core.leader || followers.includes(id) || peer.isSameHistory || peer.agreedIndex > 0;
       members.push({ ...claim, isVoter: this.#isVoter(id), sharesLog });
     }
     const chosen = chooseIdentity(members, this.#quorum);
@@ -205,20 +212,20 @@ export class DivergenceCheck implements PeerGuard {
       );
       core.setDiverged(true);
     }
-    // A hash reads the whole store, so the attempts become rarer.
-    const isHashDue = this.#disputeTicks % 64 === 0 || Number.isInteger(Math.log2(this.#disputeTicks));
-    if (standing === "disputed" && isHashDue && !this.#isHashing) void this.#consultByHash(disputedIndex(voters)!);
+    const ticks = (this.#mismatchTicks = mismatchesOf(voters).length > 0 ? this.#mismatchTicks + 1 : 0);
+    // A hash reads the whole store, so the comparisons become rarer.
+    const isHashDue = ticks > 0 && (ticks % 64 === 0 || Number.isInteger(Math.log2(ticks)));
+    if (isHashDue && !this.#isHashing) void this.#consultByHash();
   }
 
-  /** Compares HashKV with the voters that take no samples, so that etcd members can settle a dispute. */
-  async #consultByHash(index: number): Promise<void> {
+  /** Compares HashKV with the voters that take no samples, so that etcd members can settle a dispute about keys. */
+  async #consultByHash(): Promise<void> {
     const sample = this.#samples.at(-1);
     if (sample === undefined) return;
     this.#isHashing = true;
     const consulted = this.#options.core.cluster.view.voters.flatMap((member) => {
       const peer = this.#peers.get(member.id);
-      const isOpen = peer?.claim === null && peer.difference === null && !peer.agreesAt(index);
-      return isOpen ? this.#compareHashes(member, peer, sample) : [];
+      return peer?.claim === null ? this.#compareHashes(member, peer, sample) : [];
     });
     await Promise.all(consulted);
     this.#isHashing = false;
@@ -234,7 +241,11 @@ export class DivergenceCheck implements PeerGuard {
     const [own, theirs] = [await apply.hashAt(revision), response.value];
     if (own instanceof EtcdError || own.compactRevision !== theirs.compactRevision) return;
     const difference = `at revision ${revision}, HashKV is ${own.hash} here and ${theirs.hash} there`;
-    peer.record({ index, difference: own.hash === theirs.hash ? null : difference });
+    peer.record({
+      index,
+      names: ["keys", "bytes", "checksum"],
+      difference: own.hash === theirs.hash ? null : difference,
+    });
   }
 
   #reason(): string {

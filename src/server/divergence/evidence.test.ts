@@ -31,7 +31,10 @@ const claimOf = (fields: Partial<Claim> = {}): Claim => ({
 });
 
 function peerOf(index: number, difference: string | null, claim = claimOf()): PeerEvidence {
-  return Object.assign(new PeerEvidence(), { claim, comparison: { index, difference } });
+  const peer = new PeerEvidence();
+  peer.setClaim(claim);
+  peer.record({ index, difference, names: ["checksum"] });
+  return peer;
 }
 
 test("logs decide whether two histories are the same, and identities decide where logs do not overlap", () => {
@@ -88,7 +91,7 @@ test("different writes are detected while a compaction makes the checksums incom
     { index: 8, state: { keys: 1 }, written: 500 },
     { index: 12, state: { keys: 1 }, written },
   ];
-  assert.deepEqual(compareSamples(own, peer(530)), { index: 12, difference: null });
+  assert.deepEqual(compareSamples(own, peer(530)), { index: 12, difference: null, names: ["keys"] });
   assert.match(compareSamples(own, peer(531))!.difference!, /recent writes/);
   assert.equal(compareSamples(own, []), null);
 });
@@ -113,4 +116,20 @@ test("a returning member is outvoted by a quorum that went on without its entrie
   assert.equal(standing({ leaderId: "2" }, { leaderId: "2", lastIndex: 80 }), "consistent");
   assert.equal(standing({}, {}), "consistent");
   assert.equal(standing({ leaderId: "3" }, { leaderId: "3" }), "consistent");
+});
+
+test("a difference outlasts a restart, and only the value that differed can settle or end it", () => {
+  const [differs, compacting] = [peerOf(20, "checksum"), peerOf(10, null)];
+  differs.setClaim(claimOf({ runId: "next" }));
+  for (const peer of [differs, compacting]) peer.record({ index: 30, difference: null, names: ["keys"] });
+  assert.equal(standingAmong([differs, compacting], 2, true), "disputed");
+  differs.record({ index: 40, difference: null, names: ["keys", "checksum"] });
+  assert.equal(standingAmong([differs, compacting], 2, true), "consistent");
+});
+
+test("a quarantined member does not help to outvote another", () => {
+  assert.equal(
+    standingAmong([peerOf(20, "keys", claimOf({ isQuarantined: true })), peerOf(30, "keys")], 2, true),
+    "disputed",
+  );
 });

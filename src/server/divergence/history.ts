@@ -17,7 +17,7 @@ import type { Claim } from "./claim.js";
 /** Number of newest segments in a claim. It must fit in an HTTP header, also through proxies. */
 const claimedSegmentsMax = 6;
 
-type History = Pick<Claim, "identity" | "segments">;
+export type History = Pick<Claim, "identity" | "segments">;
 
 /** Leaves out the bootstrap entries, which each founder encodes itself, and entries whose content is unknown. */
 const isComparable = ({ kind, term }: Segment): boolean => kind !== "mark" && term > 1;

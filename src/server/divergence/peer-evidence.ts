@@ -1,8 +1,14 @@
-/** Collects what this member knows about one process of a peer, and derives this member's standing from all voters. */
+/** Collects what this member knows about one peer, and derives this member's standing from all voters. */
 import type { StateSample } from "../../apply/index.js";
 import type { Claim } from "./claim.js";
 import { compareHistories, lacksEntriesOf } from "./history.js";
 import type { Comparison } from "./samples.js";
+
+const otherHistory: Comparison = {
+  index: 0,
+  names: ["revision", "checksum"],
+  difference: "it belongs to another history with the same cluster ID",
+};
 
 export class PeerEvidence {
   /** The peer's last claim. Null for etcd, an earlier release, or a member with --divergence-check=false. */
@@ -14,22 +20,51 @@ export class PeerEvidence {
   isExcluded = false;
   /** Whether the peer lacks entries that this member applied before its restart. */
   lacksEntries = false;
-  /** Once it has found a difference, it does not change. */
-  comparison: Comparison | null = null;
   /** Whether the peer's claim proves that it is of this member's history. */
   isSameHistory = false;
+  #isOtherHistory = false;
+  /** The first difference in state. It outlasts a restart of the peer, and ends when the same values agree again. */
+  #stateMismatch: Comparison | null = null;
+  /** The last index at which each value was equal. */
+  readonly #agreed = new Map<string, number>();
 
-  get difference(): string | null {
-    return this.comparison?.difference ?? null;
+  get mismatch(): Comparison | null {
+    return this.#isOtherHistory ? otherHistory : this.#stateMismatch;
   }
 
-  /** Returns whether the peer is known to have this member's state at `index` or later. */
-  agreesAt(index: number): boolean {
-    return this.comparison !== null && this.comparison.difference === null && this.comparison.index >= index;
+  get difference(): string | null {
+    return this.mismatch?.difference ?? null;
+  }
+
+  /** The last index at which the peer had this member's state, or 0 if there is none or it differs now. */
+  get agreedIndex(): number {
+    return this.mismatch === null ? Math.max(0, ...this.#agreed.values()) : 0;
+  }
+
+  /** Returns whether this peer agrees with this member about a value in which another peer differs. */
+  confirms({ index, names }: Comparison): boolean {
+    return this.mismatch === null && names.some((name) => this.#hasAgreed(name, index));
+  }
+
+  #hasAgreed(name: string, index: number): boolean {
+    return (this.#agreed.get(name) ?? -1) >= index;
   }
 
   record(comparison: Comparison | null): void {
-    if (comparison !== null && this.difference === null) this.comparison = comparison;
+    if (comparison === null) return;
+    if (comparison.difference !== null) {
+      this.#stateMismatch ??= comparison;
+      return this.#agreed.clear();
+    }
+    for (const name of comparison.names)
+      if (!this.#hasAgreed(name, comparison.index)) this.#agreed.set(name, comparison.index);
+    const known = this.#stateMismatch;
+    if (known?.names.every((name) => this.#hasAgreed(name, known.index)) === true) this.#stateMismatch = null;
+  }
+
+  setClaim(claim: Claim | null): void {
+    if (claim?.runId !== this.claim?.runId) [this.isForeign, this.samples] = [false, []];
+    this.claim = claim;
   }
 
   /** Compares the peer's claim with this member's, which may list all of its segments. */
@@ -41,9 +76,8 @@ export class PeerEvidence {
     this.isForeign ||= histories === "different";
     this.lacksEntries = lacksEntriesOf(claim, own);
     // A claim lists only a few segments, so sometimes only one side can see the contradiction.
-    const isOtherHistory = this.isForeign || claim.rejected.includes(own.runId);
-    if (isOtherHistory) this.record({ index: 0, difference: "it belongs to another history with the same cluster ID" });
-    this.isExcluded = isOtherHistory || (histories === "unknown" && lacksEntriesOf(own, claim));
+    this.#isOtherHistory = this.isForeign || claim.rejected.includes(own.runId);
+    this.isExcluded = this.#isOtherHistory || (histories === "unknown" && lacksEntriesOf(own, claim));
   }
 }
 
@@ -54,18 +88,17 @@ export class PeerEvidence {
  */
 type Standing = "consistent" | "disputed" | "outvoted";
 
-/** Returns the Raft index by which all active voters that differ had diverged, or null if there is none. */
-export function disputedIndex(voters: readonly PeerEvidence[]): number | null {
-  const differing = voters.filter(({ difference, claim }) => difference !== null && claim?.isQuarantined !== true);
-  return differing.length === 0 ? null : Math.max(...differing.map(({ comparison }) => comparison!.index));
+/** Returns how the voters differ from this member. Quarantined ones are known to be wrong, and do not count. */
+export function mismatchesOf(voters: readonly PeerEvidence[]): Comparison[] {
+  return voters.flatMap(({ mismatch, claim }) => (claim?.isQuarantined === true ? [] : (mismatch ?? [])));
 }
 
 /** `voters` are the other voters of which anything is known. `isVoter` is about this member. */
 export function standingAmong(voters: readonly PeerEvidence[], quorum: number, isVoter: boolean): Standing {
-  if (voters.filter(({ difference }) => difference !== null).length >= quorum) return "outvoted";
-  if (voters.filter(({ lacksEntries }) => lacksEntries).length >= quorum) return "outvoted";
-  const index = disputedIndex(voters);
-  if (index === null) return "consistent";
-  const agreeing = voters.filter((voter) => voter.agreesAt(index)).length + Number(isVoter);
-  return agreeing >= quorum ? "consistent" : "disputed";
+  const mismatches = mismatchesOf(voters);
+  if (mismatches.length >= quorum || voters.filter(({ lacksEntries }) => lacksEntries).length >= quorum)
+    return "outvoted";
+  const isSettled = (mismatch: Comparison): boolean =>
+    voters.filter((voter) => voter.confirms(mismatch)).length + Number(isVoter) >= quorum;
+  return mismatches.every(isSettled) ? "consistent" : "disputed";
 }

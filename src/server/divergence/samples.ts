@@ -8,6 +8,8 @@ export interface Comparison {
   readonly index: number;
   /** What differs, or null if they agree. */
   readonly difference: string | null;
+  /** Names of the values that differ, or else of those that were compared. */
+  readonly names: readonly string[];
 }
 
 /** Returns null if the members have not sampled a common index. `own` must be in index order. */
@@ -20,12 +22,13 @@ export function compareSamples(own: readonly StateSample[], peer: readonly State
     if (other === undefined) continue;
     const offset = (written - other.written + checksumsModulus) % checksumsModulus;
     firstOffset ??= offset;
-    const differences = Object.entries(state)
-      .filter(([name, value]) => (other.state[name] ?? value) !== value)
-      .map(([name, value]) => `${name} is ${value} here and ${other.state[name]} there`);
-    if (offset !== firstOffset) differences.push("the recent writes differ");
-    if (differences.length > 0) return { index, difference: `at Raft index ${index}, ${differences.join(", ")}` };
-    agreement = { index, difference: null };
+    const compared = Object.keys(state).filter((name) => name in other.state);
+    const names = compared.filter((name) => state[name] !== other.state[name]);
+    const values = names.map((name) => `${name} is ${state[name]} here and ${other.state[name]} there`);
+    if (names.length > 0) return { index, names, difference: `at Raft index ${index}, ${values.join(", ")}` };
+    if (offset !== firstOffset)
+      return { index, names: ["checksum"], difference: `the recent writes up to Raft index ${index} differ` };
+    agreement = { index, names: compared, difference: null };
   }
   return agreement;
 }

@@ -25,6 +25,7 @@ interface Call {
 export class LeaseHarness {
   now = 1000;
   isLeader = true;
+  isTransferring = false;
   commit = 7;
   last = 7;
   applied = 7;
@@ -70,8 +71,8 @@ export class LeaseHarness {
   readonly keeper: LeaseKeeper;
   readonly peers: PeerLeases;
 
-  constructor({ renewsFast = true } = {}) {
-    this.keeper = this.#createKeeper(renewsFast);
+  constructor({ renewsFast = true, checkpointIntervalMs = 300_000 } = {}) {
+    this.keeper = this.#createKeeper(renewsFast, checkpointIntervalMs);
     this.peers = new PeerLeases({
       leases: this.keeper,
       raft: this.#raft,
@@ -82,12 +83,12 @@ export class LeaseHarness {
     this.keeper.tick();
   }
 
-  #createKeeper(renewsFast: boolean): LeaseKeeper {
+  #createKeeper(renewsFast: boolean, checkpointIntervalMs: number): LeaseKeeper {
     return new LeaseKeeper({
       nowMs: () => this.now,
       prng: new SeededPrng(1),
       config: { heartbeatInterval: 100, electionTimeout: 1000 },
-      checkpointIntervalMs: 300_000,
+      checkpointIntervalMs,
       renewsFast,
       raft: this.#raft,
       leaderCalls: this.leaderCalls,
@@ -122,10 +123,11 @@ export class LeaseHarness {
   }
 
   /** Returns a live view of this harness's fields as Raft state. */
-  #createRaftView(): Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex" | "leader" | "term"> {
+  #createRaftView(): Pick<RaftLoop, "commitIndex" | "isLeader" | "isTransferring" | "lastIndex" | "leader" | "term"> {
     return Object.defineProperties({} as RaftLoop, {
       commitIndex: { get: () => this.commit },
       isLeader: { get: () => this.isLeader },
+      isTransferring: { get: () => this.isTransferring },
       lastIndex: { get: () => this.last },
       leader: { get: () => this.leader?.id ?? none },
       term: { value: 1 },

@@ -321,10 +321,24 @@ test("renewals that arrive in time succeed even if the quorum responds only afte
 });
 
 test("a checkpointed lease does not expire while its renewal waits for the checkpoint to be cleared", () => {
-  const harness = new LeaseHarness();
+  const harness = new LeaseHarness({ checkpointIntervalMs: Infinity });
   harness.event(1, 600, 5);
   harness.advance(4600);
   assert.equal(harness.keeper.keepAlive(5, 1, 0), false);
   harness.advance(800);
   assert.deepEqual([harness.checkpoints, harness.proposed], [[[1, 0]], []]);
+});
+
+test("a leader neither renews nor revokes during a leadership transfer", () => {
+  const harness = new LeaseHarness();
+  const results: boolean[] = [];
+  harness.event(1, 2);
+  harness.advance(1500);
+  harness.isTransferring = true;
+  harness.onLeasesChanged = () => results.push(harness.keeper.keepAlive(5, 1, 0));
+  harness.onLeasesChanged();
+  harness.advance(1000);
+  harness.isTransferring = false;
+  harness.advance(100);
+  assert.deepEqual([results, harness.proposed], [[false, true], []]);
 });

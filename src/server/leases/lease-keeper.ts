@@ -60,7 +60,7 @@ interface LeaseKeeperOptions {
   readonly checkpointIntervalMs: number;
   /** The FastLeaseKeepAlive feature gate: respond to a renewal without waiting for committed entries to be applied. */
   readonly renewsFast: boolean;
-  readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex">;
+  readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "isTransferring" | "lastIndex">;
   readonly requests: Pick<
     Requests,
     "calls" | "confirmLeadership" | "flush" | "enqueueInternal" | "proposeInternal" | "readLinearizable"
@@ -131,6 +131,8 @@ export class LeaseKeeper {
   #isConfirming = false;
   /** Whether a lease renewal is waiting for a quorum to confirm this member's leadership. */
   #isRenewalWaiting = false;
+  /** Whether a lease renewal is waiting for the end of a leadership transfer. */
+  #isTransferAwaited = false;
   /**
    * Whether all lease entries of previous leaders have been applied, so that further events belong to this leadership.
    */
@@ -224,6 +226,10 @@ export class LeaseKeeper {
     const now = nowMs();
     const isLate = now - this.#lastTickMs > lateTicks * config.heartbeatInterval;
     this.#lastTickMs = now;
+    if (this.#isTransferAwaited && !raft.isTransferring) {
+      this.#isTransferAwaited = false;
+      this.#notifyListeners();
+    }
     if (isLate || !raft.isLeader) return;
     if (!this.#isCaughtUp) return this.#catchUp();
     this.#revokeExpired();
@@ -399,6 +405,9 @@ export class LeaseKeeper {
       this.#catchUp();
       return false;
     }
+    // The successor may already lead. If it runs etcd, its first renewal of a lease drops the extension.
+    this.#isTransferAwaited ||= raft.isTransferring;
+    if (raft.isTransferring) return false;
     const validMs = confirmationValidTimeouts * config.electionTimeout;
     const now = nowMs();
     if (now - this.#confirmedMs > confirmationRefreshRatio * validMs) this.#confirmLeadership(now);
@@ -454,6 +463,8 @@ export class LeaseKeeper {
     // The waiting renewal, or one that is queued after it on its stream, may have arrived in time. No revoke could be
     // committed before a quorum responds anyway.
     if (this.#isRenewalWaiting) return;
+    // A revoke would be held for the successor, which extends the lease.
+    if (raft.isTransferring || this.#isTransferAwaited) return;
     let any = false;
     this.#clock.takeExpired(revokesMax, (low, high) => {
       any = true;
@@ -496,7 +507,7 @@ export class LeaseKeeper {
   }
 
   #proposeCheckpoints(checkpoints: readonly Checkpoint[]): void {
-    if (checkpoints.length === 0) return;
+    if (checkpoints.length === 0 || this.#options.raft.isTransferring) return;
     this.#options.requests.proposeInternal(RequestField.LeaseCheckpoint, encodeLeaseCheckpointRequest({ checkpoints }));
   }
 }

@@ -108,7 +108,7 @@ export class PeerService implements PeerHandler {
   }
 
   openStore(): Promise<SnapshotBytes> {
-    if (this.#options.core.isDiverged) return Promise.reject(new ErrDiverged());
+    if (this.#options.core.isDiverged || this.guard?.isDisputed === true) return Promise.reject(new ErrDiverged());
     const snapshot = { index: 0, term: 0, confState: emptyConfState, data: new Uint8Array(0) };
     const wanted = raftMessage({ type: MessageType.Snap, from: this.memberId, to: 0n, snapshot });
     return new Promise((resolve, reject) =>

@@ -168,6 +168,9 @@ export class RaftLoop {
   get isLeader(): boolean {
     return this.#softState.role === Role.Leader;
   }
+  get isTransferring(): boolean {
+    return this.#node.isTransferring;
+  }
   /** Index of the last entry known to be committed. */
   get commitIndex(): number {
     return this.#commitIndex;

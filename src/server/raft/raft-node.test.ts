@@ -206,3 +206,15 @@ test("drops the entries retained for a snapshot receiver once it has caught up, 
   harness.core.tick();
   assert.equal(harness.node.firstIndex, harness.node.lastIndex + 1);
 });
+
+test("only a sole voter campaigns at startup", () => {
+  for (const [count, term] of [
+    [1, 2],
+    [2, 1],
+  ] as const) {
+    const { dependencies, state } = new MemberHarness(count, { flags: ["--pre-vote=false"] });
+    const core = new MemberCore(dependencies, state);
+    core.start();
+    assert.equal(core.term, term);
+  }
+});

@@ -20,6 +20,8 @@ import { memberClientOptions } from "../../platform/tls/index.js";
 import { makeSnapDir, syncDirectory, writeFlushed } from "../cluster/snapshot-files.js";
 import { BootstrapError, initialMembers, type MemberIdentity, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { requestFromPeer, fetchClusterMembers } from "../bootstrap/peer-requests.js";
+import { decodeClaim } from "../divergence/claim.js";
+import { compareHistories, type History } from "../divergence/history.js";
 
 /** Idle timeout while downloading a snapshot from a member that runs etcd. */
 const idleTimeoutMs = 30_000;
@@ -36,6 +38,8 @@ interface RepairOptions {
   readonly logger: Logger;
   readonly identity: MemberIdentity;
   readonly snapDir: string;
+  /** This member's history. If omitted, that of the peers is not checked. */
+  readonly history?: History | undefined;
 }
 
 /** What to record in the WAL for a snapshot fetched from a peer. */
@@ -86,7 +90,7 @@ export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog):
   );
 }
 
-async function snapshotSources({ config, identity, network }: RepairOptions): Promise<readonly Member[]> {
+async function snapshotSources({ config, identity, network, history }: RepairOptions): Promise<readonly Member[]> {
   const cluster = await fetchClusterMembers(network, configuredPeers(config));
   if (cluster === null) return [];
   if (cluster.clusterId !== identity.clusterId)
@@ -97,6 +101,16 @@ async function snapshotSources({ config, identity, network }: RepairOptions): Pr
   // Try unresponsive peers last. One that is down or being repaired itself could keep this member waiting for minutes.
   const responses = await Promise.all(peers.map((member) => requestFromPeer(network, member, { topic: "version" })));
   const unresponsive = new Set(peers.filter((_, i) => responses[i] === null));
+  const claims = responses.map((response) =>
+    decodeClaim(response !== null && "value" in response ? (response.value.claim ?? "") : ""),
+  );
+  if (
+    history !== undefined &&
+    claims.some((claim) => claim?.isQuarantined === false && compareHistories(history, claim) === "different")
+  )
+    throw new BootstrapError(
+      "the database is corrupt, and a peer belongs to another history. Nothing was changed; see docs/divergence.md",
+    );
   return [...peers.filter((member) => !unresponsive.has(member)), ...unresponsive];
 }
 

@@ -69,7 +69,8 @@ export class Proposals {
 
   /** Proposes a batch of requests to Raft, or holds it until there is a leader. */
   propose(proposals: ProposalBatch, startMs: number): void {
-    if (this.#hasLeader && this.#leaderless.length === 0) return this.#propose({ proposals, startMs });
+    this.proposeHeld();
+    if (this.#hasLeader) return this.#propose({ proposals, startMs });
     this.#leaderless.push({ proposals, startMs });
     this.#leaderlessBytes += proposals.batch.bytes.length;
   }

@@ -1,6 +1,6 @@
 /** Tests that members of different histories never join each other, and that a diverged member stops serving. */
 import assert from "node:assert/strict";
-import { cp, rename, rm } from "node:fs/promises";
+import { cp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import type { TestContext } from "node:test";
 import { encodeWatchRequest } from "../../../src/proto/index.js";
 import { memberPaths } from "../../../src/server/index.js";
@@ -241,3 +241,31 @@ etcdTest(
     await assertConsistent(a, b);
   },
 );
+
+extendedTest("a corrupt database is not repaired from peers of another history", async (t) => {
+  const [, a, b, c] = await start(t);
+  await write(a, "original", 1);
+  await a.member!.stopCleanly();
+  await stop(b, c);
+  await wipe(b, c);
+  await restart(b, c);
+  await write(b, "new", 30);
+  const { dbPath } = memberPaths(a.dataDir, "");
+  const corrupt = (await readFile(dbPath, "latin1")).replaceAll("original", "0riginal");
+  await writeFile(dbPath, corrupt, "latin1");
+  await a.relaunch().waitForLog("a peer belongs to another history");
+  assert.ok((await readFile(dbPath, "latin1")) === corrupt);
+});
+
+extendedTest("a disputed leader does not send its database to the member that could settle the dispute", async (t) => {
+  const [cluster, a, b, c] = await start(t, undefined, shortLog);
+  await stop(b);
+  b.member = null;
+  await write(a, "key", 100);
+  await dropRecord(c, 3);
+  await restart(c);
+  for (const { member } of [a, c]) await member!.waitForLog("no quorum confirms its data");
+  const leader = await cluster.leader();
+  b.relaunch();
+  assert.match(await leader.member!.waitForLog("the members have diverged"), /snapshot|MsgSnap/);
+});
