@@ -87,6 +87,7 @@ export class ApplyLoop {
   #scheduled = false;
   /** True while the backend must flush before more entries can be applied. */
   #full = false;
+  #commitLimit = Infinity;
   #progressDue = true;
   /** Term of the last applied entry that was reported to the main thread. */
   #reportedTerm = 0;
@@ -116,7 +117,7 @@ export class ApplyLoop {
     this.wake();
   }
 
-  /** Resolves when all received entries are applied. Does not wait for pending calls. */
+  /** Resolves when all received entries are applied and may be committed. Does not wait for pending calls. */
   drain(): Promise<void> {
     return new Promise((resolve) => {
       this.#drained = resolve;
@@ -158,7 +159,8 @@ export class ApplyLoop {
     if (backend.isFull && !this.#full) this.#waitForCapacity();
     const hasEntries = this.#suspended || (this.#canApply && this.#queued.length > 0);
     if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork) this.wake();
-    else if (this.#installing || this.#queued.length === 0) this.#drained?.();
+    else if ((this.#installing || this.#queued.length === 0) && applier.appliedIndex <= this.#commitLimit)
+      this.#drained?.();
   }
 
   /** Whether the next entries can be applied now. */
@@ -212,6 +214,9 @@ export class ApplyLoop {
     if (kind === ApplyMessageKind.Caller) {
       const { number, user, revision } = message.caller;
       this.#options.authorizer.addCaller(number, user, revision);
+    } else if (kind === ApplyMessageKind.Limit) {
+      this.#commitLimit = message.commitLimit;
+      this.#options.backend.setCommitLimit(this.#commitLimit);
     } else if (kind === ApplyMessageKind.Calls) {
       message.callsHeader(this.#callsHeader);
       this.#options.calls.accept(this.#callsHeader, bytes, message.recordsStart, message.recordsEnd);

@@ -77,6 +77,11 @@ export interface RawNodeConfig {
    */
   readonly omitRepeatedAcknowledgments?: boolean;
   /**
+   * After a leadership transfer, the new leader pipelines appends to its predecessor without probing first. Their logs
+   * were equal, and the predecessor's disk may be too slow to acknowledge a probe soon.
+   */
+  readonly pipelineToPredecessor?: boolean;
+  /**
    * A follower states its term in a ReadIndex request, so that the leader can count the request as its acknowledgment.
    * An etcd leader ignores it.
    */

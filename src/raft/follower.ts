@@ -27,6 +27,7 @@ export function stepFollower(raft: Raft, m: Message): StepResult {
       // The leader requested this election, so the member is not recovering from a partition and can skip the pre-vote
       // (thesis §3.10).
       hup(raft, CampaignType.Transfer);
+      if (raft.config.pipelineToPredecessor === true) raft.predecessor = m.from;
       return "ok";
     case MessageType.ReadIndex:
       // Without a leader the request is dropped, and the requester retries.

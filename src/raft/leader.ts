@@ -17,7 +17,9 @@ import { none } from "./types.js";
  * terms (paper §5.4.2, §8).
  */
 export function startLeading(raft: Raft): void {
+  const { predecessor } = raft;
   raft.becomeLeader();
+  raft.tracker.progressOf(predecessor)?.skipProbe();
   raft.appendAsLeader([EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: new Uint8Array(0) })]);
   broadcastAppend(raft);
 }

@@ -25,6 +25,8 @@ export class RaftLog {
   readonly #applyingSizeMax: number;
   #applyingSize = 0;
   #applyingPaused = false;
+  /** See `RawNode.setAppliesAhead`. */
+  appliesAhead = false;
 
   /**
    * Creates an empty log that starts after the compacted entry `prevIndex`. Everything up to that entry counts as
@@ -216,7 +218,12 @@ export class RaftLog {
 
   /** Returns the index of the last entry that may be applied now. A pending snapshot must be installed first. */
   #appliableTo(allowUnstable: boolean): number {
-    return allowUnstable ? this.#committed : Math.min(this.#committed, this.#stable);
+    if (allowUnstable || this.#committed <= this.#stable) return this.#committed;
+    if (!this.appliesAhead) return this.#stable;
+    // A member must not vote or lead under a configuration that its disk could not reproduce after a crash.
+    const from = Math.max(this.#applying, this.#stable) + 1;
+    const hasConfChange = this.#entries.hasType(from, this.#committed, (type) => type !== EntryType.Normal);
+    return hasConfChange ? this.#stable : this.#committed;
   }
 
   hasNextCommitted(allowUnstable: boolean): boolean {

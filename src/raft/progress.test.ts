@@ -97,3 +97,15 @@ test("sends a commit index only if it can advance the follower's", () => {
   member.sentCommit = 7;
   assert.equal(member.canBumpCommit(9), false, "sentCommit already covers every entry that was sent");
 });
+
+test("a skipped probe assumes no match, and is made up for after a rejection", () => {
+  const member = new Progress({ id: 2n, next: 100, inflightMessagesMax: 8, inflightBytesMax: Infinity });
+  member.skipProbe();
+  member.sentEntries(3, 3);
+  assert.deepEqual([member.paused, member.match, member.next], [false, 0, 103]);
+  assert.ok(member.maybeDecrementTo(99, 90));
+  member.becomeProbe();
+  assert.equal(member.next, 100);
+  assert.ok(member.maybeDecrementTo(99, 90));
+  assert.equal(member.next, 91);
+});

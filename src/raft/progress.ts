@@ -36,6 +36,8 @@ export class Progress {
   msgAppFlowPaused = false;
   isLearner = false;
   readonly inflights: Inflights;
+  /** The index at which the logs are assumed to match after `skipProbe`, until the state changes. */
+  #assumedMatch = 0;
 
   constructor(fields: { id: bigint; next: number; inflightMessagesMax: number; inflightBytesMax: number }) {
     if (fields.next < 1) fail("progress: next must be above match", { next: fields.next });
@@ -56,13 +58,14 @@ export class Progress {
   #enter(state: ProgressState): void {
     this.msgAppFlowPaused = false;
     this.pendingSnapshot = 0;
+    this.#assumedMatch = 0;
     this.state = state;
     this.inflights.clear();
   }
 
   becomeProbe(): void {
     // If a snapshot was delivered, the follower's log now ends at its index.
-    const pending = this.state === ProgressState.Snapshot ? this.pendingSnapshot : 0;
+    const pending = this.state === ProgressState.Snapshot ? this.pendingSnapshot : this.#assumedMatch;
     this.#enter(ProgressState.Probe);
     this.next = Math.max(this.match, pending) + 1;
     this.sentCommit = Math.min(this.sentCommit, this.next - 1);
@@ -71,6 +74,12 @@ export class Progress {
   becomeReplicate(): void {
     this.#enter(ProgressState.Replicate);
     this.next = this.match + 1;
+  }
+
+  /** Starts pipelining at `next`. If that fails, probing starts there too, and not at the beginning of the log. */
+  skipProbe(): void {
+    this.#enter(ProgressState.Replicate);
+    this.#assumedMatch = this.next - 1;
   }
 
   becomeSnapshot(index: number): void {

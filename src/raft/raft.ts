@@ -73,6 +73,8 @@ export class Raft {
 
   /** The target of the leadership transfer in progress, or `none` (thesis §3.10). */
   leadTransferee = none;
+  /** The leader that asked this candidate to campaign, or `none`. */
+  predecessor = none;
   /**
    * Upper bound on the index of the last configuration change in the log. No other change may be proposed until this
    * index is applied.
@@ -246,6 +248,7 @@ export class Raft {
     this.heartbeatElapsed = 0;
     this.resetRandomizedElectionTimeout();
     this.leadTransferee = none;
+    this.predecessor = none;
     this.tracker.resetVotes();
     for (const member of this.tracker.members) {
       member.reset(this.log.lastIndex + 1);

@@ -251,6 +251,14 @@ export class RawNode {
     if (index >= this.#raft.pendingConfIndex) this.#raft.pendingConfIndex = 0;
   }
 
+  /**
+   * Sets whether committed entries are handed out before they are durable on this member. They are durable on a quorum.
+   * The host must not make their effects durable beyond `stableIndex`.
+   */
+  setAppliesAhead(appliesAhead: boolean): void {
+    this.#raft.log.appliesAhead = appliesAhead;
+  }
+
   /** Discards the log up to `index`, which must be applied and durable. */
   compact(index: number): void {
     this.#raft.log.compact(index);

@@ -109,7 +109,9 @@ export class Host {
   handle(input: Input): Output {
     this.#output = { messages: [], facts: [] };
     this.#dispatch(input);
+    this.#node.setAppliesAhead(true);
     while (this.#node.hasReady()) this.#processReady();
+    if (this.#config.checksDurability) this.#checkCommitLimit();
     return this.#output;
   }
 
@@ -213,6 +215,14 @@ export class Host {
     if (message.to === this.#id) return void this.#node.stepStorageResponse(message);
     if (this.#config.checksDurability) this.#checkDurability(message);
     this.#output.messages.push(message);
+  }
+
+  /** Checks that the disk has the entries that the database may commit, and the active configuration. */
+  #checkCommitLimit(): void {
+    const { stableIndex, confIndex } = this.#node;
+    for (const index of [stableIndex, confIndex])
+      if (termAt(this.#disk, index) !== this.#node.termOf(index))
+        throw new Error(`durability: member ${this.#id} relies on entry ${index}`);
   }
 
   #checkDurability(message: Message): void {

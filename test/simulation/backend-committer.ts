@@ -43,6 +43,10 @@ export class BackendCommitter {
       // Continue on the apply thread, which may be paused or dead by now.
       await this.#sleep(0);
     };
+    backend.setCommitLimit = (index) => {
+      MemoryBackend.prototype.setCommitLimit.call(backend, index);
+      this.#commit();
+    };
     backend.waitForCapacity = () => backend.flush();
     backend.defragment = () => this.#defragment();
     const isFull = (): boolean => backend.consistentIndex - backend.flushedIndex >= unflushedEntriesMax;

@@ -159,7 +159,8 @@ export class Checker {
       else if (known.term !== batch.term || known.digest !== digest) {
         this.#fail("committed entries never change", `${member.name} applies a different entry at ${index}`);
       }
-      if (!member.disk.holds(index, batch.term)) {
+      // Other entries may be applied ahead of a slow WAL. `flushed` checks that the database then waits for it.
+      if (type !== EntryType.Normal && !member.disk.holds(index, batch.term)) {
         this.#fail("apply after durable", `${member.name} applies entry ${index}, which is not durable in its WAL`);
       }
     }

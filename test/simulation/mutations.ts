@@ -192,15 +192,14 @@ const raftMutations: readonly Mutation[] = [
     edits: [edit("server/requests/read-index", "this.#context = options.firstContext;", "this.#context = 0;")],
   },
   {
-    name: "apply before durable",
-    rule: "a member applies only entries that are durable on its own disk",
-    edits: [
-      edit(
-        "raft/log",
-        "return allowUnstable ? this.#committed : Math.min(this.#committed, this.#stable);",
-        "return this.#committed;",
-      ),
-    ],
+    name: "the database commits ahead of the WAL",
+    rule: "a member commits only entries that are durable in its own WAL",
+    edits: [edit("server/raft/raft-loop", "this.#options.apply.commitLimit(limit);", "")],
+  },
+  {
+    name: "a configuration change is applied ahead of the WAL",
+    rule: "a member applies only configuration changes that are durable in its own WAL",
+    edits: [edit("raft/log", "return hasConfChange ? this.#stable : this.#committed;", "return this.#committed;")],
   },
   {
     name: "entries are applied again after a restart",

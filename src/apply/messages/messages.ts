@@ -12,6 +12,8 @@
  *     u32 kind = 5, u32 0, f64 index, f64 term
  *   CALLER   main → apply: binds a caller number, which later calls carry, to a user
  *     u32 kind = 6, u32 number, f64 auth revision, u32 nameLength, u32 0, the user's name
+ *   LIMIT    main → apply: the last entry that the database may commit; takes effect before queued entries
+ *     u32 kind = 7, u32 0, f64 index
  *   PROGRESS apply → main: only the newest matters, so older ones may be lost
  *     u32 kind = 3, u32 0, then f64 each: appliedIndex, flushedIndex, revision, compactRevision,
  *     dbSize, dbSizeInUse, watchStreams, keyIndexBytes
@@ -21,7 +23,15 @@
  */
 import { fail, type EntryBatch } from "../../platform/base/index.js";
 
-export const ApplyMessageKind = { Entries: 1, Calls: 2, Progress: 3, Leases: 4, Install: 5, Caller: 6 } as const;
+export const ApplyMessageKind = {
+  Entries: 1,
+  Calls: 2,
+  Progress: 3,
+  Leases: 4,
+  Install: 5,
+  Caller: 6,
+  Limit: 7,
+} as const;
 export type ApplyMessageKind = (typeof ApplyMessageKind)[keyof typeof ApplyMessageKind];
 
 /** Placeholder call ID for an entry that this member proposed but that no call waits for. */
@@ -30,6 +40,7 @@ export const noWaiterCallId = 0xffff_fffe;
 const entriesHeaderBytes = 40;
 const callsHeaderBytes = 48;
 const installBytes = 24;
+const limitBytes = 16;
 const callerHeaderBytes = 24;
 export const progressMessageBytes = 72;
 const bufferBytesMin = 1 << 16;
@@ -98,6 +109,15 @@ export class ApplyMessageWriter {
     this.bytes.set(batch.bytes, at);
     this.#length = paddedTo8(at + batch.bytes.length);
     return this.#length;
+  }
+
+  /** Builds a LIMIT message. */
+  commitLimit(index: number): void {
+    this.#reserve(limitBytes);
+    this.#view.setUint32(0, ApplyMessageKind.Limit, true);
+    this.#view.setUint32(4, 0, true);
+    this.#view.setFloat64(8, index, true);
+    this.#length = limitBytes;
   }
 
   /** Builds an INSTALL message for the snapshot at `index` and `term`. */
@@ -242,6 +262,12 @@ export class ApplyMessageReader {
   /** Index and term of the snapshot to install. */
   get installMark(): { readonly index: number; readonly term: number } {
     return { index: this.#view.getFloat64(this.#start + 8, true), term: this.#view.getFloat64(this.#start + 16, true) };
+  }
+
+  // LIMIT
+
+  get commitLimit(): number {
+    return this.#view.getFloat64(this.#start + 8, true);
   }
 
   // CALLER

@@ -3,7 +3,7 @@
  * stalls.
  *
  * A leader that cannot write its WAL keeps sending heartbeats and commits entries through its followers' disks. But it
- * applies nothing, so it responds to no client. To replace it before the disk hangs completely, leadership is transferred
+ * soon stops applying them. Unless withdrawal/ has already replaced it, leadership is therefore transferred
  * once a write has taken longer than two election timeouts: first to the voter with the longest log, then to the next
  * one. If none takes over, the leader steps down. It remains leader if the other voters cannot form a quorum without
  * it, because then no member could write. A member also does not campaign while its disk is stalled.

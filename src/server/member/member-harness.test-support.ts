@@ -28,6 +28,7 @@ export class MemberHarness {
   readonly sentToApply: { readonly batch: EntryBatch; readonly callIds: readonly number[] }[] = [];
   readonly reads: { readonly header: CallsHeader; readonly length: number }[] = [];
   readonly failed = new Map<number, EtcdError>();
+  readonly commitLimits: number[] = [];
   readonly fatals: string[] = [];
   readonly state: MemberState;
   readonly dependencies: MemberDependencies;
@@ -56,6 +57,7 @@ export class MemberHarness {
         progress: this.progress,
         entries: (batch, callIds) => void this.sentToApply.push({ batch, callIds: [...callIds] }),
         wake: () => {},
+        commitLimit: (index) => void this.commitLimits.push(index),
         install: () => assert.fail("unexpected snapshot"),
         caller: () => {},
         calls: (header, _records, length) => void this.reads.push({ header, length }),

@@ -76,6 +76,7 @@ function createHarness() {
         progress,
         entries: (batch, callIds, _term, startMs) => void applied.push({ batch, callIds: [...callIds], startMs }),
         wake: () => {},
+        commitLimit: () => assert.fail("applied ahead of the WAL"),
         install: (index) => void installed.push(index),
       },
       snapshots: { send: () => assert.fail("unexpected snapshot"), neededIndex: () => Infinity, logCut: () => {} },

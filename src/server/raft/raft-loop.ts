@@ -1,7 +1,8 @@
 /**
  * The Raft Ready loop: writes, sends and applies what Raft requests, and steps the results back into Raft. Appends,
- * fsync and apply overlap because Raft runs with asynchronous storage writes. An entry goes to the apply thread only
- * once it is durable locally, so no client response is sent before that.
+ * fsync and apply overlap because Raft runs with asynchronous storage writes. A committed entry goes to the apply
+ * thread once it is durable locally, or at once if the WAL is slow. The database then waits for the WAL (`commitLimit`),
+ * because a restart needs every applied entry in the Raft log.
  *
  * At low load, waking a thread costs more than the work that it then does, so wake-ups are avoided where nothing waits
  * for them. The WAL's thread sends a follower's acknowledgments itself, and wakes this thread only if Raft can make
@@ -71,6 +72,8 @@ export interface Applier {
   /** See `ApplyMessageWriter.entries`. With `canWait`, the thread is not woken until the next message or `wake`. */
   entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number, canWait: boolean): void;
   wake(): void;
+  /** See `Backend.setCommitLimit`. */
+  commitLimit(index: number): void;
   /**
    * Replaces the state with the snapshot at `index` and `term`, whose file is already on disk. Later entries may follow
    * at once.
@@ -103,6 +106,8 @@ export interface RaftLoopOptions {
   /** Both are notified of each batch passed to the apply thread. */
   readonly backups?: { committed(batch: EntryBatch): void } | undefined;
   readonly history?: { add(batch: EntryBatch): void };
+  /** Whether to apply committed entries without waiting for a slow WAL. */
+  readonly appliesAhead?: boolean;
   readonly listener: RaftListener;
   readonly logger: Logger;
   readonly nowMs: () => number;
@@ -150,6 +155,9 @@ export class RaftLoop {
   /** Term of the last entry passed to the apply thread. */
   #committedTerm = 0;
   #lastWriteMs = 0;
+  /** Index of the last entry passed to the apply thread. */
+  #applyingIndex = 0;
+  #commitLimit = Infinity;
   #pumping = false;
 
   constructor(options: RaftLoopOptions, hardState: { term: number; vote: bigint; commit: number }) {
@@ -196,9 +204,12 @@ export class RaftLoop {
   get full(): boolean {
     return (this.isLeader && this.#unapplied.bytes > pendingBytesMax) || this.#options.apply.blocked;
   }
-  /** Whether more entries would exceed the memory limit, because the apply thread is still busy with earlier ones. */
+  /** Whether more entries would exceed the memory limit, because earlier ones still wait for apply or the WAL. */
   get isBacklogged(): boolean {
-    return this.#unapplied.bytes > backlogBytesMax && this.commitIndex > this.#options.apply.progress.appliedIndex;
+    return (
+      this.#unapplied.bytes > backlogBytesMax &&
+      this.commitIndex > Math.min(this.#options.apply.progress.appliedIndex, this.#commitLimit)
+    );
   }
   /** Returns whether the snapshot at `index` has been accepted but is not yet durable in the store. */
   needsSnapshot(index: number): boolean {
@@ -232,6 +243,8 @@ export class RaftLoop {
   pump(): void {
     if (this.#pumping) return;
     this.#pumping = true;
+    const isWalBehind = this.#node.commitIndex > this.#node.stableIndex;
+    this.#node.setAppliesAhead(isWalBehind && this.#options.appliesAhead === true && this.isWalSlow);
     while (this.#node.hasReady()) {
       const ready = this.#node.ready();
       if (ready.softState !== null) this.#softStateChanged(ready.softState);
@@ -242,7 +255,19 @@ export class RaftLoop {
       for (let i = 0; i < ready.readStates.length; i++) this.#options.listener.readIndexConfirmed(ready.readStates[i]!);
     }
     this.#pumping = false;
+    // Raft counts a snapshot as stable before its WAL record is durable.
+    if (this.#commitLimit !== Infinity && this.#installs.length === 0) this.#followWal();
     if (!this.allDurable) this.#updateWalQuiet();
+  }
+
+  /** Keeps the database from committing entries that the WAL lacks. Those still count toward the memory limit. */
+  #followWal(): void {
+    const { stableIndex } = this.#node;
+    this.#unapplied.releaseUpTo(Math.min(this.#applyingIndex, stableIndex));
+    const limit = this.#applyingIndex > stableIndex ? stableIndex : Infinity;
+    if (limit === this.#commitLimit) return;
+    this.#commitLimit = limit;
+    this.#options.apply.commitLimit(limit);
   }
 
   #updateWalQuiet(): void {
@@ -453,8 +478,9 @@ export class RaftLoop {
 
   #apply(message: Message): void {
     const { apply, waiters, ids, backups, history, listener } = this.#options;
-    let lastIndex = 0;
-    let lastTerm = 0;
+    const { lastIndex, term: lastTerm } = message.entries[message.entries.length - 1]!;
+    this.#applyingIndex = lastIndex;
+    this.#followWal();
     for (const batch of message.entries) {
       const callIds = new Uint32Array(batch.count);
       let start = 0;
@@ -477,10 +503,7 @@ export class RaftLoop {
       apply.entries(batch, callIds, this.#term, startMs, this.#demand.tryDelay(batch, hasWaiter));
       backups?.committed(batch);
       history?.add(batch);
-      lastIndex = batch.lastIndex;
-      lastTerm = batch.term;
     }
-    this.#unapplied.releaseUpTo(lastIndex);
     if (lastTerm > this.#committedTerm) {
       this.#committedTerm = lastTerm;
       listener.committedIn(lastTerm);

@@ -62,7 +62,16 @@ export function makeRaftLoop(
   const snapshots = new SnapshotSender({ ...dependencies, report, truncation, graceMs: limits?.snapshotGraceMs });
   const hardState = log.hardState ?? { term: 0, vote: none, commit: 0 };
   const loop: RaftLoop = new RaftLoop(
-    { ...dependencies, ...parts, id: identity.memberId, node, truncation, snapshots, logger: logger.named("raft") },
+    {
+      ...dependencies,
+      ...parts,
+      id: identity.memberId,
+      node,
+      truncation,
+      snapshots,
+      appliesAhead: config.autoWithdraw,
+      logger: logger.named("raft"),
+    },
     { ...hardState, commit: Math.max(hardState.commit, ready.consistentIndex) },
   );
   truncation.appended(log.batches.reduce((sum, { bytes }) => sum + bytes.length, 0));
@@ -78,6 +87,7 @@ export function raftProtocolOptions(preVote: boolean) {
     checkQuorum: true,
     omitRepeatedAcknowledgments: true,
     countReadRequester: true,
+    pipelineToPredecessor: true,
     asyncStorageWrites: true,
   } as const;
 }

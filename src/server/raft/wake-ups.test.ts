@@ -177,3 +177,17 @@ test("each tick retries the messages that are held for a full mailbox, even with
   harness.core.tick();
   assert.equal(harness.applyWakes, before + 2);
 });
+
+test("a follower applies committed entries ahead of a slow WAL, and keeps its database from committing them", () => {
+  const harness = startFollower();
+  harness.receiveEntry();
+  const { token } = harness.appends.at(-1)!;
+  harness.receiveEntry();
+  assert.equal(harness.delays.length, 0);
+  harness.now += 30;
+  harness.receiveCommit();
+  assert.deepEqual([harness.delays.length, harness.commitLimits, harness.acknowledgments], [2, [3], []]);
+  harness.core.onDurable(token);
+  harness.sync();
+  assert.deepEqual(harness.commitLimits, [3, 4, Infinity]);
+});

@@ -71,6 +71,12 @@ export class ApplyChannel {
     this.#toApply.wake();
   }
 
+  /** See `Backend.setCommitLimit`. */
+  commitLimit(index: number): void {
+    this.#writer.commitLimit(index);
+    this.#send();
+  }
+
   /** Requests installation of the snapshot at `index` and `term`. */
   install(index: number, term: number): void {
     this.#writer.install(index, term);

@@ -304,3 +304,21 @@ test("the in-memory backend restarts from its last flush", async () => {
   await flushed;
   assert.equal(backend.crashed().consistentIndex, 2);
 });
+
+test("entries after the commit limit can be read, but reach the disk only once it is raised", async (t) => {
+  for (const backend of [openIn(temporaryDir(t)), new MemoryBackend()]) {
+    backend.setCommitLimit(0);
+    const flushes = [1, 2, 3].map((index) => {
+      writeRecord(backend, index + 1, 0, false, Uint8Array.of(index));
+      backend.endEntry(index, 1);
+      return backend.flush();
+    });
+    assert.equal(recordOf(backend, 4, 0, false), "03");
+    backend.setCommitLimit(2);
+    await flushes[1];
+    assert.equal(backend.flushedIndex, 2);
+    backend.setCommitLimit(Infinity);
+    await flushes[2];
+    await backend.close();
+  }
+});

@@ -142,6 +142,8 @@ export interface Backend {
    * without effects. May start a commit, but never waits for one.
    */
   endEntry(index: number, term: number, confState?: Uint8Array): void;
+  /** Keeps entries after `index` from reaching the disk, until the limit is raised. It is initially Infinity. */
+  setCommitLimit(index: number): void;
   /** Starts writing everything up to the last ended entry now, without waiting for the batch interval. */
   commit(): void;
   /**

@@ -313,6 +313,11 @@ export class LmdbBackend implements Backend {
     } else this.#timer.entryEnded(segment.bytes);
   }
 
+  setCommitLimit(index: number): void {
+    this.#committer.indexMax = index;
+    this.#committer.start();
+  }
+
   commit(): void {
     this.#commitWanted = this.#entryOpen;
     if (this.#entryOpen || !this.#queue.isFilling) return;

@@ -37,6 +37,8 @@ export class LmdbCommitter {
   env: LmdbEnv;
   /** Replaces the flush after each transaction, for an environment that does not sync. */
   writeBack: (() => Promise<void>) | null = null;
+  /** Segments with later entries wait. Call `start` after raising it. */
+  indexMax = Infinity;
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
   readonly #changesMax: number;
@@ -75,11 +77,12 @@ export class LmdbCommitter {
   /** Starts a write transaction if segments are queued and none is in flight. */
   start(): void {
     if (this.#halted || this.#writing > 0 || this.#failed || this.#queue.endedCount === 0) return;
+    if (this.#queue.at(0).consistentIndex > this.indexMax) return;
     let changes = this.#queue.at(0).changes;
     let count = 1;
     for (; count < this.#queue.endedCount; count++) {
       changes += this.#queue.at(count).changes;
-      if (changes > this.#changesMax) break;
+      if (changes > this.#changesMax || this.#queue.at(count).consistentIndex > this.indexMax) break;
       this.#queue.at(count - 1).linkTo(this.#queue.at(count));
     }
     this.#writing = count;

@@ -71,6 +71,9 @@ export class MemoryBackend implements Backend {
   // The state as of the last ended entry, and as of the last flush.
   #ended: Snapshot;
   #flushed: Snapshot;
+  #commitLimit = Infinity;
+  /** The unflushed states before `#ended`, while there is a commit limit. */
+  #earlier: Snapshot[] = [];
   #waiting: { index: number; removals: number; resolve: () => void }[] = [];
   /** Counts record removals and other changes made between entries. */
   #removals = 0;
@@ -301,6 +304,7 @@ export class MemoryBackend implements Backend {
     this.#putSmall("meta", metaKey.term, encodeUint64(term));
     if (confState !== undefined) this.#putSmall("meta", metaKey.confState, confState);
     this.#entryOpen = false;
+    if (index > this.#commitLimit) this.#earlier.push(this.#ended);
     this.#ended = this.#snapshot();
     if (this.#flushAtOnce) this.flushNow();
   }
@@ -310,9 +314,16 @@ export class MemoryBackend implements Backend {
     if (this.#flushAtOnce) this.flushNow();
   }
 
-  /** Marks all ended entries as flushed. */
+  setCommitLimit(index: number): void {
+    this.#commitLimit = index;
+    if (this.#flushAtOnce) this.flushNow();
+  }
+
+  /** Marks the ended entries up to the commit limit as flushed. */
   flushNow(): void {
-    this.#flushed = this.#ended;
+    this.#flushed =
+      [...this.#earlier, this.#ended].findLast((state) => state.index <= this.#commitLimit) ?? this.#flushed;
+    this.#earlier = this.#earlier.filter((state) => state.index > this.#commitLimit);
     const { index, removals } = this.#flushed;
     const reached = this.#waiting.filter((waiter) => waiter.index <= index && waiter.removals <= removals);
     this.#waiting = this.#waiting.filter((waiter) => !reached.includes(waiter));
@@ -359,7 +370,8 @@ export class MemoryBackend implements Backend {
     this.#term = fresh.#term;
     this.#bytes = fresh.#bytes;
     this.#removals++;
-    this.#ended = this.#snapshot();
+    this.#earlier = [];
+    this.#ended = this.#flushed = this.#snapshot();
     this.flushNow();
     adopt();
   }
