@@ -61,6 +61,19 @@ tests:
           - exp_labels: { severity: warning, job: etcd-a }
             exp_annotations:
               summary: "The backup location of etcd-a holds another history; the cluster may have lost its data"
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_server_withdrawn{job="etcd-a",instance="1",reason="disk-full"}', values: "0x9 1x20" }
+      - { series: 'etcd_server_withdrawn{job="etcd-b",instance="1",reason="drained"}', values: "1x30" }
+    alert_rule_test:
+      - { alertname: EtcdMemberWithdrawn, eval_time: 10m }
+      - alertname: EtcdMemberWithdrawn
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a, instance: "1", reason: disk-full }
+            exp_annotations:
+              summary: "1 has withdrawn from service: disk-full"
+              description: "Its clients use the other members. Repair it before another member fails."
   # The diverged member is not scraped, but its peer reports it.
   - interval: 1m
     input_series:

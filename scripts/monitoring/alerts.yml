@@ -38,6 +38,14 @@ groups:
           summary: "{{ $labels.job }} has an active {{ $labels.alarm_type }} alarm"
           description: "NOSPACE: writes are rejected. CORRUPT: the members' data is inconsistent."
 
+      # A member that keeps withdrawing and returning also counts.
+      - alert: EtcdMemberWithdrawn
+        expr: avg_over_time(etcd_server_withdrawn{job=~".*etcd.*", reason!="drained"}[5m]) > 0.5
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has withdrawn from service: {{ $labels.reason }}"
+          description: "Its clients use the other members. Repair it before another member fails."
+
       - alert: EtcdMembersDiverged
         expr: max by (job) (etcd_divergence_detected{job=~".*etcd.*"} + etcd_divergence_peers{job=~".*etcd.*"}) > 0
         labels: { severity: critical }
@@ -142,6 +150,7 @@ groups:
           sum by (job, instance) (rate(grpc_server_handled_total{job=~".*etcd.*",
           grpc_code=~"Unavailable|Internal|DataLoss|DeadlineExceeded|ResourceExhausted"}[5m]))
           / sum by (job, instance) (rate(grpc_server_handled_total{job=~".*etcd.*"}[5m])) > 0.05
+          unless on (job, instance) max_over_time(etcd_server_withdrawn{reason="drained"}[5m]) == 1
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -57,8 +57,11 @@ export interface Founder {
   readonly clusterId: bigint;
 }
 
-/** Response of GET /members/health. "healthy" follows a linearizable read. */
-export const peerHealths = ["healthy", "sick", "withdrawn"] as const;
+/**
+ * Response of GET /members/health. "healthy" and "slow" follow a linearizable read; "slow" means that the member's storage
+ * has recently been slow. "full" is about its disk.
+ */
+export const peerHealths = ["healthy", "slow", "sick", "full", "withdrawn"] as const;
 export type PeerHealth = (typeof peerHealths)[number];
 
 /** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */

@@ -36,6 +36,7 @@ const rulesFile = process.env["ALERTS"] ?? join(packageRoot, "scripts", "monitor
 /** Alerts in our rules file whose conditions this test does not create. */
 const notTriggered = new Set([
   "EtcdAlarm",
+  "EtcdMemberWithdrawn",
   "EtcdMembersDiverged",
   "EtcdApplyBehind",
   "EtcdMemberBehind",

@@ -66,8 +66,8 @@ const faults: readonly [string, Fault][] = [
   ["is slow", { kind: "slowDisk", atMs: faultMs, member: leader, forMs: 20_000, syncMs: 3000, flushMs: 3000 }],
 ];
 for (const [what, fault] of faults) {
-  test(`a leader whose disk ${what} transfers leadership, and its peers keep serving`, async () => {
-    const trace = await run(3, [fault]);
+  test(`with --auto-withdraw=false, a leader whose disk ${what} transfers leadership, and its peers keep serving`, async () => {
+    const trace = await run(3, [fault], { autoWithdraw: false });
     const [first, second, ...others] = leaders(trace);
     assert.ok(second !== undefined && second.name !== first!.name, "another member is leader");
     const tookMs = second.atMs - faultMs;
@@ -86,8 +86,35 @@ test("in a two-member cluster, a leader whose disk hangs stays leader, since its
 });
 
 test("a short disk stall does not trigger a leadership transfer", async () => {
-  const trace = await run(3, [{ kind: "hungDisk", atMs: faultMs, member: leader, forMs: 1500 }]);
-  assert.equal(leaders(trace).length, 1);
+  for (const [forMs, autoWithdraw] of [
+    [700, true],
+    [1500, false],
+  ] as const) {
+    const trace = await run(3, [{ kind: "hungDisk", atMs: faultMs, member: leader, forMs }], { autoWithdraw });
+    assert.equal(leaders(trace).length, 1);
+  }
+});
+
+const slowDisk = { kind: "slowDisk", atMs: faultMs, forMs: 20_000, syncMs: 300, flushMs: 300 } as const;
+
+for (const [what, fault] of [...faults, ["takes 300 ms", { ...slowDisk, member: leader }] as const]) {
+  test(`a leader whose disk ${what} hands over once, and even its own clients hardly notice`, async () => {
+    const trace = await run(3, [fault]);
+    assert.equal(leaders(trace).length, 2);
+    const calls = callsOf(trace, [faultMs, faultMs + 20_000], "");
+    const affected = calls.filter(({ outcome, beginMs, endMs }) => outcome !== "ok" || endMs - beginMs > 100);
+    assert.ok(calls.length >= 200 && affected.length <= 2, JSON.stringify(affected));
+  });
+}
+
+test("the leader does not change if all disks are equally slow", async () => {
+  for (const syncMs of [60, 300]) {
+    const trace = await run(
+      3,
+      [0, 1, 2].map((member) => ({ ...slowDisk, member, syncMs, flushMs: syncMs })),
+    );
+    assert.equal(leaders(trace).length, 1, `${syncMs} ms`);
+  }
 });
 
 test("transfers leadership on an operator's request without losing writes", async () => {

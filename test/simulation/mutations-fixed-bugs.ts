@@ -37,13 +37,7 @@ export const fixedBugMutations: readonly Mutation[] = [
   {
     name: "a lease expires while its renewal waits for a quorum",
     rule: "a renewal that reaches the leader in time keeps the lease",
-    edits: [
-      edit(
-        "server/leases/lease-keeper",
-        "if (this.#isRenewalWaiting)\n            return;\n        let any",
-        "let any",
-      ),
-    ],
+    edits: [edit("server/leases/lease-keeper", "if (this.#isRenewalWaiting)\n            return;", "")],
     test: { file: "src/server/leases/lease-keeper", name: "renewals that arrive in time" },
   },
   {

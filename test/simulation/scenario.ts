@@ -205,6 +205,8 @@ export interface Scenario {
   readonly heartbeatMs: number;
   readonly electionMs: number;
   readonly preVote: boolean;
+  /** Default: true. */
+  readonly autoWithdraw?: boolean;
   /** Value of --strict-reconfig-check. Default: true. */
   readonly strict?: boolean;
   readonly snapshotCount: number;

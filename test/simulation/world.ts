@@ -413,6 +413,7 @@ function configOf(scenario: Scenario): Config {
     ["heartbeat-interval", scenario.heartbeatMs],
     ["election-timeout", scenario.electionMs],
     ["pre-vote", scenario.preVote],
+    ["auto-withdraw", scenario.autoWithdraw ?? true],
     ["strict-reconfig-check", scenario.strict ?? true],
     ["snapshot-count", scenario.snapshotCount],
     ["snapshot-catchup-entries", scenario.catchupEntries],

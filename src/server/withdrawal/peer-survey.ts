@@ -12,7 +12,10 @@ import type { ClusterView } from "../cluster/cluster-view.js";
 export class PeerStatus {
   /** The last response; "unreachable" if the last request failed, and null before the first has ended. */
   health: PeerHealth | "unreachable" | null = null;
-  healthyMs = -Infinity;
+  /** When the peer last completed a linearizable read. */
+  workingMs = -Infinity;
+  /** When the peer last responded without reporting a full disk. */
+  hadSpaceMs = -Infinity;
   respondedMs = -Infinity;
 }
 
@@ -59,7 +62,7 @@ export class PeerSurvey {
     const [status, sentMs] = [this.statusOf(member.id), nowMs()];
     const record = (health: PeerHealth | "unreachable"): void => {
       status.health = health;
-      if (health === "healthy") status.healthyMs = sentMs;
+      if (health === "healthy" || health === "slow") status.workingMs = sentMs;
     };
     this.#statuses.set(member.id, status);
     this.#asking.add(member.id);
@@ -67,6 +70,7 @@ export class PeerSurvey {
       this.#asking.delete(member.id);
       if (response === null || "error" in response) return record("unreachable");
       status.respondedMs = sentMs;
+      status.hadSpaceMs = response.value === "full" ? -Infinity : sentMs;
       if (response.value !== null) record(response.value);
       else if (!this.#reading.has(member.id)) this.#read(member, record);
     });

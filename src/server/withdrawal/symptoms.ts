@@ -60,6 +60,11 @@ export class Symptoms {
     return this.#lasting(this.#options.periodMs / 2);
   }
 
+  /** Whether the WAL, the database or the apply thread shows the first signs of a problem. */
+  get isStorageSlow(): boolean {
+    return this.#wal.stalledMs >= this.#options.periodMs / 5 || (this.emerging ?? "cut-off") !== "cut-off";
+  }
+
   /** Whether requests succeed. They do with a stalled disk, for as long as the changes fit in memory. */
   get canServe(): boolean {
     return this.current !== "disk-full" && this.current !== "cut-off" && this.#apply.stalledMs < this.#options.periodMs;

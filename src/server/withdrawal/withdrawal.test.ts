@@ -36,6 +36,7 @@ class Members {
       current: null as Symptom | null,
       emerging: null as Symptom | null,
       canServe: true,
+      isStorageSlow: false,
       isSlowLeader: false,
     }));
     this.all = voters.map((self, i) => {
@@ -72,7 +73,11 @@ class Members {
   }
 
   set(member: number, symptom: Symptom | null): this {
-    Object.assign(this.symptoms[member]!, { current: symptom, emerging: symptom });
+    Object.assign(this.symptoms[member]!, {
+      current: symptom,
+      emerging: symptom,
+      isStorageSlow: (symptom ?? "cut-off") !== "cut-off",
+    });
     return this;
   }
 
@@ -105,9 +110,9 @@ test("no member withdraws if all are sick, even in turns", () => {
 });
 
 test("a withdrawn member returns when the others no longer form a healthy quorum", () => {
-  const members = new Members(3).set(2, "disk-full");
+  const members = new Members(3).set(2, "lagging");
   members.after(1);
-  assert.deepEqual(members.set(1, "disk-full").after(1), [null, null, "disk-full"]);
+  assert.deepEqual(members.set(1, "lagging").after(1), [null, null, "lagging"]);
   assert.deepEqual(members.after(3), noneWithdrawn);
 });
 
@@ -158,4 +163,10 @@ test("a slow leader hands over to a member that is not drained, and stays in ser
   assert.deepEqual(results, [undefined, "etcdserver: unhealthy cluster"]);
   members.symptoms[0]!.isSlowLeader = true;
   assert.deepEqual([members.after(1), members.leader], [[null, "drained", null], 2]);
+});
+
+test("a full member stays withdrawn for as long as a quorum has space, even if that quorum is slow", () => {
+  const members = new Members(3).set(2, "disk-full").set(1, "lagging");
+  assert.deepEqual(members.after(10), [null, null, "disk-full"]);
+  assert.deepEqual(members.set(1, "disk-full").after(0.5), noneWithdrawn);
 });

@@ -40,7 +40,7 @@ const periods = {
   poll: 0.25,
   /** A withdrawn member keeps relying on a peer's response for this long, which outlasts an election. */
   evidence: 3,
-  /** A member with recent storage trouble reports itself as sick, so that equally slow members do not take turns. */
+  /** A member with recent storage trouble reports itself as slow, so that equally slow members do not take turns. */
   recovery: 3,
   /** How long a member must be healthy before it returns. It doubles with each relapse. */
   probationMin: 5,
@@ -56,7 +56,7 @@ const periods = {
 
 interface WithdrawalOptions {
   readonly config: Pick<Config, "autoWithdraw" | "withdrawWhenIsolated" | "electionTimeout">;
-  readonly symptoms: Pick<Symptoms, "current" | "emerging" | "canServe" | "isSlowLeader">;
+  readonly symptoms: Pick<Symptoms, "current" | "emerging" | "canServe" | "isStorageSlow" | "isSlowLeader">;
   readonly survey: PeerSurvey;
   readonly view: Pick<ClusterView, "voters">;
   readonly raft: Pick<RaftLoop, "isLeader" | "node">;
@@ -107,8 +107,10 @@ export class Withdrawal {
     if (!config.autoWithdraw || this.#reason === "disk-full") return false;
     // The next tick updates the reason.
     if (this.#reason !== null) return true;
-    const possible = survey.voters.filter(({ health }) => health === null || health === "healthy");
-    return possible.length >= this.#quorum && (this.#surveyMs === null || this.#isWithin(1, this.#surveyMs));
+    const possible = survey.voters.filter(
+      ({ health }) => health !== "full" && health !== "withdrawn" && health !== "unreachable",
+    );
+    return possible.length >= this.#quorum && (this.#surveyMs === null || this.#isWithin(2, this.#surveyMs));
   }
 
   /** Withdraws until `undrain` or a restart. Calls `done` once another member leads, or with the reason for a failure. */
@@ -124,7 +126,7 @@ export class Withdrawal {
 
   /** Responds to a peer's survey. A healthy member proves with a linearizable read that it follows a working quorum. */
   reportHealth(done: (health: PeerHealth) => void): void {
-    if (this.#health !== "healthy") done(this.#health);
+    if (this.#health !== "healthy" && this.#health !== "slow") done(this.#health);
     else this.#options.barriers.linearizable((error) => done(error === null ? this.#health : "sick"));
   }
 
@@ -133,7 +135,7 @@ export class Withdrawal {
     const { config, symptoms, raft, publisher, nowMs } = this.#options;
     const { emerging } = symptoms;
     if (emerging !== null) this.#sickMs = nowMs();
-    if (emerging !== null && emerging !== "cut-off") this.#storageSickMs = nowMs();
+    if (symptoms.isStorageSlow) this.#storageSickMs = nowMs();
     // A member that is still starting has no clients, but must not raise an alarm for its full disk.
     const isAutomatic =
       config.autoWithdraw && (publisher.isPublished || emerging === "disk-full" || this.#reason !== null);
@@ -153,8 +155,9 @@ export class Withdrawal {
   get #health(): PeerHealth {
     const { symptoms, publisher } = this.#options;
     if (this.reason !== null || this.#drain !== null) return "withdrawn";
-    const isSick = symptoms.emerging !== null || this.#isWithin(periods.recovery, this.#storageSickMs);
-    return isSick || !publisher.isPublished ? "sick" : "healthy";
+    if (symptoms.emerging === "disk-full") return "full";
+    if (symptoms.emerging !== null || !publisher.isPublished) return "sick";
+    return this.#isWithin(periods.recovery, this.#storageSickMs) ? "slow" : "healthy";
   }
 
   get #quorum(): number {
@@ -165,8 +168,20 @@ export class Withdrawal {
     return this.#options.nowMs() - timeMs < count * this.#periodMs;
   }
 
-  readonly #isHealthyNow = ({ health, healthyMs }: PeerStatus): boolean =>
-    health === "healthy" && this.#isWithin(1, healthyMs);
+  #isWorking({ health, workingMs }: PeerStatus): boolean {
+    return (health === "healthy" || health === "slow") && this.#isWithin(1, workingMs);
+  }
+
+  /** Returns whether the peer's responses show that it can do this member's share of the work. */
+  #canTakeOver(peer: PeerStatus, symptom: Symptom | null): boolean {
+    if (symptom === "disk-full") {
+      // The alternative is to stop all writes, so even a sick peer will do, once it must know that it cannot withdraw.
+      const isKnown = this.#reason !== null || peer.hadSpaceMs >= this.#surveyMs! + this.#periodMs;
+      return this.#isWorking(peer) || (isKnown && this.#isWithin(periods.evidence, peer.hadSpaceMs));
+    }
+    if (this.#reason !== null) return this.#isWithin(periods.evidence, peer.workingMs);
+    return this.#isWorking(peer) && (peer.health === "healthy" || symptom === "cut-off");
+  }
 
   #poll(): void {
     const { survey, requests, symptoms, nowMs } = this.#options;
@@ -191,9 +206,7 @@ export class Withdrawal {
     const isWithdrawn = this.#reason !== null;
     if (symptom === null && !(isWithdrawn && this.#isWithin(this.#probation, this.#sickMs))) return null;
     if (voters.filter(({ health }) => health !== "withdrawn").length < this.#quorum) return null;
-    const healthy = voters.filter((peer) =>
-      isWithdrawn ? this.#isWithin(periods.evidence, peer.healthyMs) : this.#isHealthyNow(peer),
-    );
+    const healthy = voters.filter((peer) => this.#canTakeOver(peer, symptom));
     if (healthy.length >= this.#quorum) return symptom ?? this.#reason;
     const wasCutOff = this.#reason === "cut-off" || this.#reason === "isolated";
     // After a partition, the requests to the peers that it hid must first time out.
@@ -217,7 +230,7 @@ export class Withdrawal {
   #continueDrain(startMs: number): void {
     const { survey, raft } = this.#options;
     const { voters } = survey;
-    const healthy = voters.filter((peer) => this.#isHealthyNow(peer) && peer.healthyMs >= startMs);
+    const healthy = voters.filter((peer) => this.#isWorking(peer) && peer.workingMs >= startMs);
     this.#isDrained ||= healthy.length >= this.#quorum;
     if (this.#isDrained && !raft.isLeader) return this.#endDrain(null);
     const possible = voters.filter(({ health }) => health !== "withdrawn" && health !== "unreachable");
@@ -248,7 +261,9 @@ export class Withdrawal {
   #transferLeadership(reason: string, pause: number): void {
     const { raft, survey, requests, logger, nowMs } = this.#options;
     if (this.#isWithin(pause, this.#transferMs)) return;
-    const healthy = raft.node.status().progress.filter(({ id }) => this.#isHealthyNow(survey.statusOf(id)));
+    const isEligible = (peer: PeerStatus): boolean =>
+      this.#isWorking(peer) && (peer.health === "healthy" || this.reason !== null);
+    const healthy = raft.node.status().progress.filter(({ id }) => isEligible(survey.statusOf(id)));
     const [successor] = healthy.toSorted((a, b) => b.match - a.match);
     if (successor === undefined) return;
     this.#transferMs = nowMs();

@@ -97,7 +97,10 @@ export function loadNextRecords(load: RecordLoader): number {
   try {
     return load.read();
   } catch (error) {
-    throw new SnapshotFileError((error as Error).message);
+    const { message } = error as Error;
+    // A full or failing disk says nothing about the file's contents.
+    if (/\(os error \d+\)$/.test(message)) throw new Error(`cannot copy the database: ${message}`, { cause: error });
+    throw new SnapshotFileError(message);
   }
 }
 

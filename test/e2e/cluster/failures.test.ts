@@ -93,7 +93,7 @@ describe("a cluster", () => {
     await cluster.moveLeader(slow);
     const checker = new ConsistencyChecker(cluster, load);
     await checker.load.progress(100, "with one slow disk");
-    await slow.member!.waitForLog("WAL fsync stalled; transferring leadership");
+    await slow.member!.waitForLog("transferring leadership");
     await until(async () => (await cluster.leader()) !== slow, "another member becomes leader");
     await checker.load.progress(50, "under the new leader");
     await killMember(slow);
@@ -139,8 +139,8 @@ describe("a cluster", () => {
     await other.callWithRetry("KV/Put", { key });
   });
 
-  test("rejects writes while a member's disk is full, and resumes when there is space again", async (t) => {
-    const cluster = await Cluster.start([ours, ours, ours], [], { hasSmallDisk: true });
+  test("of two rejects writes while a member's disk is full, and resumes when there is space again", async (t) => {
+    const cluster = await Cluster.start([ours, ours], [], { hasSmallDisk: true });
     t.after(() => cluster.stop());
     const [member, other] = cluster.members as [ClusterMember, ClusterMember];
     if (member.disk === null) return t.skip("cannot mount a disk on this machine");

@@ -12,6 +12,7 @@
 - --initial-cluster-state={{ ternary "new" "existing" (and .Values.allowBootstrap (not .Values.recovery.enabled)) }}
 - --rejoin-after-loss
 - --wait-for-peers
+- --withdraw-when-isolated
 {{- /* Growing from one member to five adds four learners. */}}
 - --max-learners=4
 - --auto-maintenance={{ .Values.autoMaintenance }}

@@ -81,7 +81,35 @@ export const quorum: Check = (state, notes) => {
   }
 };
 
+const withdrawalOf = ({ metrics }: MemberState): string | undefined =>
+  metrics.value?.series("etcd_server_withdrawn").find(({ value }) => value === 1)?.labels["reason"];
+
+/** The remedy for each reason for an automatic withdrawal. */
+const withdrawalFixes: Readonly<Record<string, string>> = {
+  "disk-full": "Free space on its volume, or enlarge it.",
+  "cut-off": "Check the network between its peer URL and the leader's.",
+  isolated: "Check that the other members are running, and the network between the peer URLs.",
+  "wal-stalled": "Check the disk that holds its WAL.",
+  "database-stalled": "Check the disk that holds its data directory.",
+};
+
+function checkWithdrawal(member: MemberState, notes: Notes): void {
+  const reason = withdrawalOf(member);
+  if (reason === undefined) return;
+  notes.report({
+    id: "member-withdrawn",
+    severity: "warning",
+    summary: "A member has withdrawn, and sends its clients to the other members",
+    evidence: [`${member.name}: ${reason}`],
+    fix:
+      reason === "drained"
+        ? `After its maintenance, run \`etcdctl member undrain ${member.id?.toString(16)}\`.`
+        : `${withdrawalFixes[reason] ?? "Check its CPU, disk and network."} It returns by itself; until then, stop no other member.`,
+  });
+}
+
 export const failureTolerance: Check = ({ members, memberListError, hasQuorum }, notes) => {
+  for (const member of members) checkWithdrawal(member, notes);
   if (memberListError !== null) return notes.skip(`cannot list the members: ${memberListError}`);
   const voters = members.filter(({ isLearner }) => !isLearner);
   const healthy = voters.filter((member) => isUp(member) && !hasNoLeader(member));
@@ -95,9 +123,11 @@ export const failureTolerance: Check = ({ members, memberListError, hasQuorum },
   if (silent.length > 0) {
     const includesVoter = silent.some(({ isLearner }) => !isLearner);
     const mayHaveDiverged = members.some((member) => divergenceOf(member).length > 0);
-    const remedy = mayHaveDiverged ? "read its log output before you replace it, because it may be the member that has diverged" : isQuorumLost
-      ? "restart it. Members cannot be replaced until there is a quorum"
-      : `restart it or, if it is lost, replace it: \`etcdctl member remove ${silent[0]!.id?.toString(16)}\``;
+    const remedy = mayHaveDiverged
+      ? "read its log output before you replace it, because it may be the member that has diverged"
+      : isQuorumLost
+        ? "restart it. Members cannot be replaced until there is a quorum"
+        : `restart it or, if it is lost, replace it: \`etcdctl member remove ${silent[0]!.id?.toString(16)}\``;
     notes.report({
       id: "member-unreachable",
       severity: isAtLimit && includesVoter ? "critical" : "warning",
