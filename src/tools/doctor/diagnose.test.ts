@@ -69,6 +69,16 @@ test("the removal of a member is suggested only if there is a quorum", () => {
   }
 });
 
+test("without a quorum, the advice preserves the data of the surviving members", () => {
+  const fixFor = (survivor: MemberState): string =>
+    findingsOf("quorum", [survivor, silent(2), silent(3)], { hasQuorum: { value: false } })[0]!.fix;
+  assert.match(fixFor(leaderless(1)), /continue from an intact member.*Restore a backup only if/);
+  assert.match(
+    fixFor(member(1, {}, { etcd_divergence_detected: 1 })),
+    /^Delete nothing yet.*--force-new-cluster-keep-wal/,
+  );
+});
+
 test("an endpoint that does not respond is reported, unless it is that of a member", () => {
   const endpoints = ["http://m3", "http://old"].map((url) => ({ url, clusterId: null, error: "timed out" }));
   const findings = findingsOf("quorum", [member(1), member(2), silent(3)], { endpoints });

@@ -42,6 +42,11 @@ function checkEndpoints({ endpoints, members }: ClusterState, notes: Notes): voi
   });
 }
 
+const noQuorumFix =
+  "Restart or reconnect the missing members. If a majority is lost permanently, copy the remaining data directories " +
+  "and continue from an intact member, as docs/recovery.md describes. Restore a backup only if no member's data " +
+  "survives, or if the backup is newer.";
+
 export const quorum: Check = (state, notes) => {
   const { members, hasQuorum } = state;
   const up = members.filter(isUp);
@@ -65,7 +70,7 @@ export const quorum: Check = (state, notes) => {
       severity: "critical",
       summary: "The cluster has no quorum and cannot serve requests",
       evidence: [...(hasQuorum.value === false ? ["a linearizable read timed out"] : []), ...leaderless, ...silent],
-      fix: "Restart or reconnect the missing members. If a majority is lost permanently, run `etcdutl snapshot restore`.",
+      fix: hasDivergence(members) ? divergenceFix : noQuorumFix,
     });
   } else {
     if (hasQuorum.error !== undefined)
@@ -122,8 +127,7 @@ export const failureTolerance: Check = ({ members, memberListError, hasQuorum },
   const consequence = !isQuorumLost && healthy.length === needed ? ", which leaves no voter to spare" : "";
   if (silent.length > 0) {
     const includesVoter = silent.some(({ isLearner }) => !isLearner);
-    const mayHaveDiverged = members.some((member) => divergenceOf(member).length > 0);
-    const remedy = mayHaveDiverged
+    const remedy = hasDivergence(members)
       ? "read its log output before you replace it, because it may be the member that has diverged"
       : isQuorumLost
         ? "restart it. Members cannot be replaced until there is a quorum"
@@ -179,7 +183,8 @@ export const lag: Check = (state, notes) => {
 const divergenceFix =
   "Delete nothing yet: the member that differs may hold the only good data. Start any member that is down, copy each " +
   "data directory, and decide which side to keep, as docs/divergence.md describes. To keep the majority, replace the " +
-  "member that differs. To keep that member, stop all members and start it with --force-new-cluster.";
+  "member that differs. To keep that member, stop all members and start it once with --force-new-cluster and, " +
+  "on etcd-ts, --force-new-cluster-keep-wal. Without that flag, it may discard acknowledged writes.";
 
 /** Describes what a member's own comparison with its peers has found. */
 function divergenceOf(member: MemberState): string[] {
@@ -191,6 +196,9 @@ function divergenceOf(member: MemberState): string[] {
   const peers = metricOf(member, "etcd_divergence_peers").value ?? 0;
   return peers > 0 ? [`${name} is serving, and reports ${counted(peers, "diverged peer")}`] : [];
 }
+
+const hasDivergence = (members: readonly MemberState[]): boolean =>
+  members.some((member) => divergenceOf(member).length > 0);
 
 export const consistency: Check = (state, notes) => {
   const fix = divergenceFix;
