@@ -202,6 +202,10 @@ test("etcdutl check verifies a whole etcd or etcd-ts data directory and reports 
     cpSync(ofOurs, at("damaged"), { recursive: true });
     return join(at("damaged"), "member");
   };
+  writeFileSync(join(copyMemberDir(), "quarantine"), "the revisions differ\n");
+  const [quarantinedCode, , report] = await check(at("damaged"));
+  assert.equal(quarantinedCode, 1, report);
+  assert.match(report, /^member +diverged .*quarantine: the revisions differ\n.*Delete nothing yet/m);
   const wal = join(copyMemberDir(), "wal");
   flip(
     join(

@@ -2,6 +2,7 @@
  * etcdutl check (an etcd-ts extension): reads all data of a stopped etcd-ts or etcd member, and reports what is
  * corrupt, where, and how to recover.
  */
+import { existsSync, readFileSync } from "node:fs";
 import { checkBolt } from "../../storage/bolt/index.js";
 import { command, CommandError, ExitCode, print, stringFlag } from "../cli/index.js";
 import { findLmdbError } from "../../platform/native/index.js";
@@ -26,6 +27,7 @@ import { isEtcdTsMember, openLmdbDatabase, readBolt, storedMember, type StoredDa
 /** Prints the result for each part of the data as soon as it has been checked. */
 class Report {
   #failureCount = 0;
+  #isQuarantined = false;
 
   /**
    * Checks one part by calling `read`, and prints a status line. Returns the value that `read` found, or null if the
@@ -45,12 +47,26 @@ class Report {
     }
   }
 
+  /** Prints a status line only if the member is quarantined. */
+  checkQuarantine({ quarantineMark: path }: MemberPaths): void {
+    this.#isQuarantined = existsSync(path);
+    if (this.#isQuarantined) this.#printLine("member", "diverged", `${path}: ${readFileSync(path, "utf8").trim()}`);
+  }
+
   #printLine(name: string, state: string, line: string): void {
     print(`${name.padEnd(9)} ${state.padEnd(8)} ${line.replaceAll("\n", `\n${" ".repeat(19)}`)}\n`);
   }
 
-  /** Fails the command with recovery instructions if any part was corrupt. */
+  /** Fails the command with recovery instructions if the member is quarantined or any part was corrupt. */
   end(): void {
+    // This takes precedence, because replacing a quarantined member may destroy the only good data.
+    if (this.#isQuarantined) {
+      throw new CommandError(
+        ExitCode.Error,
+        "this member is quarantined, because its data differs from that of a quorum. Delete nothing yet: either side " +
+          "may hold the only good data. Decide which side to keep before you recover from this member (docs/divergence.md)",
+      );
+    }
     if (this.#failureCount === 0) return;
     throw new CommandError(
       ExitCode.Error,
@@ -79,6 +95,7 @@ export const checkCommand = command({
       const member = storedMember(dirs);
       if (isEtcdTsMember(member)) await checkEtcdTsMember(dirs, report);
       else await checkEtcdMember(member, report, flagSet.values(globalFlags).timeout);
+      report.checkQuarantine(member);
       report.end();
     }),
 });
