@@ -1,5 +1,7 @@
 /** Tests which WAL entries --force-new-cluster keeps. */
 import assert from "node:assert/strict";
+import { existsSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { base64, callAt, Cluster, stableLeaderFlags } from "../support/index.js";
 import { ours, putKeys, Site, summaryOf } from "./data-dir/harness.js";
@@ -12,6 +14,15 @@ test("a sole voter keeps every acknowledged write", async (t) => {
   const summary = await site.fill(ours);
   assert.deepEqual(await site.read(ours, "--force-new-cluster"), summary);
   assert.match(await site.startAndFail(ours, "--force-new-cluster-keep-wal"), /requires --force-new-cluster/);
+});
+
+test("--force-new-cluster-keep-wal refuses to start without data", async (t) => {
+  const site = await Site.create(t);
+  const memberDir = join(site.dataDir, "member");
+  assert.match(await site.startAndFail(ours, ...keepWal), /found no data in .*Check --data-dir/);
+  assert.equal(existsSync(memberDir), false);
+  mkdirSync(memberDir, { recursive: true });
+  assert.match(await site.startAndFail(ours, ...keepWal), /found no data in/);
 });
 
 test("a sole voter with a learner keeps every acknowledged write", async (t) => {
