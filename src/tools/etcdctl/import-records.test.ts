@@ -123,6 +123,19 @@ test("malformed input is rejected with its line number", async () => {
   for (const [input, message] of cases) await assert.rejects(read(input), message);
 });
 
+test("accepts concatenated gzip streams and zero padding, but no data after the padding", async () => {
+  const stream = gzipSync(formats.export);
+  assert.deepEqual(await read(Buffer.concat([stream, stream, Buffer.alloc(512)])), [...pairs, ...pairs]);
+  for (const paddingBytes of [1, 512, 200_000]) {
+    const parts = [gzipSync(formats.export.repeat(1000)), Buffer.alloc(paddingBytes), stream];
+    for (const chunks of [parts, [Buffer.concat(parts)]]) {
+      await assert.rejects(async () => {
+        for await (const _ of jsonValues(chunks));
+      }, /more data after the end of the gzip stream/);
+    }
+  }
+});
+
 test("warns about leases, Consul flags and incomplete results", () => {
   const reader = new RecordReader("auto");
   const partial = { header: {}, kvs: [{ key: "YQ==", value: "YQ==", lease: 7 }], more: true };

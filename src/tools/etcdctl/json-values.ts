@@ -50,15 +50,35 @@ async function decompressed(input: Iterable<Buffer>): Promise<Chunks> {
   return head[0] === 0x1f && head[1] === 0x8b ? gunzipped(chunks) : chunks;
 }
 
+/** Accepts zero padding at the end. zlib stops at the padding, and would silently ignore any data after it. */
 async function* gunzipped(chunks: Chunks): Chunks {
   const { pipeline } = process.getBuiltinModule("node:stream");
-  const { createGunzip } = process.getBuiltinModule("node:zlib");
+  const gunzip = process.getBuiltinModule("node:zlib").createGunzip();
+  const trailingData = "the input has more data after the end of the gzip stream";
+  let unpaddedBytes = 0;
+  const measured = (async function* (): AsyncGenerator<Buffer, void, undefined> {
+    let offset = 0;
+    for await (const chunk of chunks) {
+      const last = chunk.findLastIndex((byte) => byte !== 0);
+      if (last >= 0) unpaddedBytes = offset + last + 1;
+      offset += chunk.length;
+      yield chunk;
+    }
+  })();
+  // Without a `return` method, the pipeline cannot close the input before the rest has been measured.
+  const source: Chunks = { [Symbol.asyncIterator]: () => ({ next: () => measured.next() }) };
   try {
     // The pipeline passes an error on to its last stream.
-    yield* pipeline(chunks, createGunzip(), () => {});
+    yield* pipeline(source, gunzip, () => {});
+    for await (const _ of measured);
+    if (unpaddedBytes > gunzip.bytesWritten) throw new InputError(trailingData);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code?.startsWith("Z_") !== true) throw error;
-    throw new InputError(`the gzip data is corrupt: ${(error as Error).message}`);
+    const { code, message } = error as NodeJS.ErrnoException;
+    // zlib resumes after the padding if another gzip stream starts exactly at a chunk boundary.
+    if (code === "ERR_STREAM_PUSH_AFTER_EOF") throw new InputError(trailingData);
+    throw code?.startsWith("Z_") === true ? new InputError(`the gzip data is corrupt: ${message}`) : error;
+  } finally {
+    await measured.return();
   }
 }
 
