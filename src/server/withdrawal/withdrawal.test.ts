@@ -165,8 +165,21 @@ test("a slow leader hands over to a member that is not drained, and stays in ser
   assert.deepEqual([members.after(1), members.leader], [[null, "drained", null], 2]);
 });
 
-test("a full member stays withdrawn for as long as a quorum has space, even if that quorum is slow", () => {
+test("a full member stays withdrawn while a quorum has space, even if that quorum is briefly slow", () => {
   const members = new Members(3).set(2, "disk-full").set(1, "lagging");
-  assert.deepEqual(members.after(10), [null, null, "disk-full"]);
+  assert.deepEqual(members.after(5), [null, null, "disk-full"]);
   assert.deepEqual(members.set(1, "disk-full").after(0.5), noneWithdrawn);
+});
+
+test("a full leader hands over to a sick peer, and returns if the others stay sick", () => {
+  const members = new Members(3).set(0, "disk-full").set(1, "lagging").set(2, "lagging");
+  assert.deepEqual([members.after(2), members.leader], [["disk-full", null, null], 1]);
+  assert.deepEqual(members.after(10), noneWithdrawn);
+});
+
+test("two full members do not count on each other when a third of five fails", () => {
+  const members = new Members(5).set(3, "disk-full").set(4, "disk-full");
+  assert.deepEqual(members.after(2).slice(3), ["disk-full", "disk-full"]);
+  members.cuts.add("23").add("24");
+  assert.deepEqual(members.after(4).slice(3), [null, null]);
 });

@@ -40,6 +40,8 @@ const periods = {
   poll: 0.25,
   /** A withdrawn member keeps relying on a peer's response for this long, which outlasts an election. */
   evidence: 3,
+  /** A full member relies on a sick peer for this long. After that, the cluster may be unable to commit without it. */
+  sickPeer: 10,
   /** A member with recent storage trouble reports itself as slow, so that equally slow members do not take turns. */
   recovery: 3,
   /** How long a member must be healthy before it returns. It doubles with each relapse. */
@@ -177,7 +179,8 @@ export class Withdrawal {
     if (symptom === "disk-full") {
       // The alternative is to stop all writes, so even a sick peer will do, once it must know that it cannot withdraw.
       const isKnown = this.#reason !== null || peer.hadSpaceMs >= this.#surveyMs! + this.#periodMs;
-      return this.#isWorking(peer) || (isKnown && this.#isWithin(periods.evidence, peer.hadSpaceMs));
+      const mayRecover = this.#isWithin(periods.sickPeer, Math.max(peer.workingMs, this.#surveyMs!));
+      return this.#isWorking(peer) || (isKnown && mayRecover && this.#isWithin(periods.evidence, peer.hadSpaceMs));
     }
     if (this.#reason !== null) return this.#isWithin(periods.evidence, peer.workingMs);
     return this.#isWorking(peer) && (peer.health === "healthy" || symptom === "cut-off");
@@ -263,8 +266,11 @@ export class Withdrawal {
     if (this.#isWithin(pause, this.#transferMs)) return;
     const isEligible = (peer: PeerStatus): boolean =>
       this.#isWorking(peer) && (peer.health === "healthy" || this.reason !== null);
-    const healthy = raft.node.status().progress.filter(({ id }) => isEligible(survey.statusOf(id)));
-    const [successor] = healthy.toSorted((a, b) => b.match - a.match);
+    const peers = raft.node.status().progress.toSorted((a, b) => b.match - a.match);
+    const successor =
+      peers.find(({ id }) => isEligible(survey.statusOf(id))) ??
+      // A leader must store every entry, so a full one hands over even to a sick peer.
+      peers.find(({ id }) => reason === "disk-full" && this.#canTakeOver(survey.statusOf(id), reason));
     if (successor === undefined) return;
     this.#transferMs = nowMs();
     logger.warn("transferring leadership to a healthier member", { reason, to: memberIdText(successor.id) });
