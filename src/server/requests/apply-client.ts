@@ -40,6 +40,9 @@ export type ApplyEvent = Exclude<
   { type: "ready" | "metrics" | "hashes" | "sizes" | "samples" | "flushed" | "stopped" | "log" | "fatal" }
 >;
 
+/** A hung disk can block the apply thread. The other threads' metrics must still arrive within a scrape timeout. */
+const metricsTimeoutMs = 3000;
+
 type HashesMessage = Extract<FromApply, { type: "hashes" }>;
 
 /** Callbacks, invoked on the main thread. */
@@ -56,7 +59,7 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #hooks: ApplyHooks;
   readonly #logger: Logger;
   readonly #jobs: Pick<JobPool, "rebuild">;
-  readonly #pendingMetrics = new Map<number, (text: string) => void>();
+  readonly #pendingMetrics = new Map<number, () => void>();
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
   readonly #pendingSizes: ((sizes: DatabaseSizes) => void)[] = [];
@@ -64,6 +67,7 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #flushes = new Map<number, () => void>();
   readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
   #metricsId = 0;
+  #metricsText = "";
   #profileId = 0;
   #flushId = 0;
   #hashesId = 0;
@@ -123,13 +127,18 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
     });
   }
 
-  /** Returns the apply thread's metrics in text format. */
-  metrics(): Promise<string> {
+  /** Returns the apply thread's metrics in text format, or its previous ones if it does not respond in time. */
+  async metrics(): Promise<string> {
     const id = ++this.#metricsId;
-    return new Promise((resolve) => {
+    let timer: NodeJS.Timeout | undefined;
+    await new Promise<void>((resolve) => {
+      timer = setTimeout(resolve, metricsTimeoutMs).unref();
       this.#pendingMetrics.set(id, resolve);
       this.#worker.postMessage({ type: "metrics", id });
     });
+    clearTimeout(timer);
+    this.#pendingMetrics.delete(id);
+    return this.#metricsText;
   }
 
   /** Returns a `ThreadProfile` of the apply thread as JSON, or null if a profile is already being recorded. */
@@ -205,11 +214,14 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
 
   /** Lets the apply thread apply what it has received, flush and exit. */
   async stop(): Promise<void> {
+    // The ticks have ended, but the last commit may wait for a message that did not fit in the mailbox.
+    const retry = setInterval(() => this.wake(), 100);
     await new Promise<void>((resolve) => {
       this.#stopped = resolve;
       this.#worker.on("exit", () => resolve());
       this.#worker.postMessage({ type: "stop" });
     });
+    clearInterval(retry);
     this.#toApply.close();
     this.#toMain.close();
   }
@@ -223,8 +235,8 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
         this.#jobs.rebuild(message.init, message.port);
         return;
       case "metrics":
-        this.#pendingMetrics.get(message.id)?.(message.text);
-        this.#pendingMetrics.delete(message.id);
+        this.#metricsText = message.text;
+        this.#pendingMetrics.get(message.id)?.();
         return;
       case "profile":
         this.#pendingProfiles.get(message.id)?.(message.profile);

@@ -61,7 +61,8 @@ async function survive(cluster: Cluster, { reason, inject, repair, library }: Fa
   const { header } = await other.callWithRetry("KV/Range", put);
   await until(() => library.watchedRevision >= Number((header as { revision: string }).revision), "the watch keeps up");
   assert.deepEqual((await other.callWithRetry("Maintenance/Alarm"))["alarms"] ?? [], []);
-  await sick.call("KV/Range", { ...put, serializable: true });
+  // A frozen file system also blocks LMDB's readers, which write to the lock file.
+  if (reason !== "database-stalled") await sick.call("KV/Range", { ...put, serializable: true });
   repair();
   await until(async () => (await fetch(`http://127.0.0.1:${sick.clientPort}/readyz`)).ok, "the member returns");
   await checker.finish();
