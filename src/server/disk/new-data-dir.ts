@@ -121,13 +121,13 @@ export async function makeMember(staging: DataDirs, write: (held: HeldDataDir) =
 
 /**
  * Creates a member's WAL. Each of `steps` appends with the token that it is given, and its write is durable before the
- * next step runs.
+ * next step runs. Returns the WAL's metadata.
  */
 export async function createMemberWal(
   { paths, logShares }: HeldDataDir,
   identity: MemberIdentity,
   steps: Iterable<(wal: Wal, token: number) => void>,
-): Promise<void> {
+): Promise<Uint8Array> {
   let settle: { resolve: () => void; reject: (error: Error) => void } | null = null;
   const pairId = randomBytes(pairIdBytes);
   const options = {
@@ -136,7 +136,8 @@ export async function createMemberWal(
     onDurable: () => settle?.resolve(),
     onFatal: (error: Error) => settle?.reject(error),
   };
-  const wal = await Wal.create(options, encodeLogMetadata({ identity, pairId }));
+  const metadata = encodeLogMetadata({ identity, pairId });
+  const wal = await Wal.create(options, metadata);
   try {
     let token = 0;
     for (const append of steps) {
@@ -149,4 +150,5 @@ export async function createMemberWal(
   }
   guardWal(paths);
   writePairId(paths, pairId);
+  return metadata;
 }

@@ -11,6 +11,8 @@ export interface Claim {
   readonly directoryId: string;
   /** See `HistoryFile.identity`. */
   readonly identity: readonly string[];
+  /** See `HistoryFile.restoredRevision`. */
+  readonly restoredRevision?: number | undefined;
   /** A few runs of entries from the sender's committed Raft log. */
   readonly segments: readonly Segment[];
   /** Index that the sender had applied when it started, or 0 once it has joined its cluster. */
@@ -36,7 +38,7 @@ export function decodeClaim(text: string): Claim | null {
     const isValid =
       [identity, rejected].every(Array.isArray) &&
       [...texts, ...segments.flatMap(({ kind, digest }) => [kind, digest])].every((each) => typeof each === "string") &&
-      [claim.startIndex, claim.lastIndex, ...numbers].every(Number.isSafeInteger) &&
+      [claim.startIndex, claim.lastIndex, claim.restoredRevision ?? 0, ...numbers].every(Number.isSafeInteger) &&
       typeof claim.isQuarantined === "boolean";
     return isValid ? claim : null;
   } catch {

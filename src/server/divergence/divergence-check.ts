@@ -37,7 +37,7 @@ interface DivergenceCheckOptions {
   readonly core: MemberCore;
   readonly apply: Pick<ApplyClient, "progress" | "stateSamples" | "hashAt">;
   readonly network: Pick<PeerNetwork, "sendRequest">;
-  readonly history: Pick<HistoryFile, "identity" | "segments" | "setIdentity">;
+  readonly history: Pick<HistoryFile, "identity" | "segments" | "restoredRevision" | "setIdentity">;
   readonly mark: Pick<QuarantineMark, "path" | "read" | "write">;
   readonly logger: Logger;
 }
@@ -152,6 +152,7 @@ export class DivergenceCheck implements PeerGuard {
       runId: this.#runId,
       directoryId,
       identity: history.identity,
+      restoredRevision: history.restoredRevision,
       segments: history.segments,
       startIndex: this.#hasJoined ? 0 : startIndex,
       lastIndex: core.raft.lastIndex,

@@ -27,9 +27,12 @@ interface Content {
   readonly segments: readonly Segment[];
   /** Absent in files of earlier releases. */
   readonly identity?: readonly string[];
+  readonly restoredRevision?: number | undefined;
 }
 
 export class HistoryFile {
+  /** The revision at which this data directory was restored from a snapshot file, if it was. */
+  restoredRevision: number | undefined;
   readonly #path: string;
   readonly #wal: string;
   readonly #logger: Logger;
@@ -64,7 +67,8 @@ export class HistoryFile {
    * will be added when they are committed again.
    */
   load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
-    const { segments, identity = [] } = this.#read();
+    const { segments, identity = [], restoredRevision } = this.#read();
+    this.restoredRevision = restoredRevision;
     this.#identity = identity;
     const lineage = new Lineage(segments).upTo(Math.max(appliedIndex, mark.index));
     lineage.mark(mark.index, mark.term);
@@ -111,7 +115,8 @@ export class HistoryFile {
   }
 
   async #write(): Promise<void> {
-    const content: Content = { wal: this.#wal, segments: this.segments, identity: this.#identity };
+    const { segments, identity, restoredRevision } = this;
+    const content: Content = { wal: this.#wal, segments, identity, restoredRevision };
     await writeFile(`${this.#path}.tmp`, encodeCheckedJson(content), { mode: 0o600, flush: true });
     await rename(`${this.#path}.tmp`, this.#path);
   }

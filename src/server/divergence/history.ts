@@ -1,6 +1,6 @@
 /**
  * Decides whether a peer belongs to this member's history. Cluster and member IDs cannot show that, because members that
- * bootstrap again with the same flags get the same IDs. There are three kinds of evidence:
+ * bootstrap again with the same flags get the same IDs. There are four kinds of evidence:
  *
  * 1. The lineages. Where two committed logs overlap, they either share a request or contradict each other.
  * 2. The identities, for logs that do not overlap. An identity is the set of data directory IDs of a quorum that
@@ -8,6 +8,7 @@
  *    and need no agreement protocol. Later members copy an identity. It never changes.
  * 3. For a directory that has no identity yet: an entry that it has applied must be in the log of one member of any
  *    quorum.
+ * 4. For two restored directories: the revisions at which they were restored, because their logs begin alike.
  *
  * Thread: main.
  */
@@ -17,7 +18,7 @@ import type { Claim } from "./claim.js";
 /** Number of newest segments in a claim. It must fit in an HTTP header, also through proxies. */
 const claimedSegmentsMax = 6;
 
-export type History = Pick<Claim, "identity" | "segments">;
+export type History = Pick<Claim, "identity" | "segments" | "restoredRevision">;
 
 /** Leaves out the bootstrap entries, which each founder encodes itself, and entries whose content is unknown. */
 const isComparable = ({ kind, term }: Segment): boolean => kind !== "mark" && term > 1;
@@ -30,6 +31,8 @@ export function claimedSegments(segments: readonly Segment[]): Segment[] {
 }
 
 export function compareHistories(own: History, peer: History): "same" | "different" | "unknown" {
+  const restoredRevisions = [own, peer].flatMap(({ restoredRevision }) => restoredRevision ?? []);
+  if (new Set(restoredRevisions).size > 1) return "different";
   const segments = own.segments.filter(isComparable);
   if (new Lineage(segments).contradicts(new Lineage(peer.segments))) return "different";
   const isShared = ({ kind, digest }: Segment): boolean =>

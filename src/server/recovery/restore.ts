@@ -25,10 +25,11 @@ import {
   type MemberIdentity,
 } from "../bootstrap/bootstrap.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
-import type { DataDirs } from "../disk/member-paths.js";
+import { memberPaths, type DataDirs } from "../disk/member-paths.js";
 import { createDataDir, createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-data-dir.js";
 import { StartupResolver } from "../bootstrap/peer-url-match.js";
 import { estimatedBytes, requireSpace } from "../disk/staging-space.js";
+import { HistoryFile } from "../divergence/history-file.js";
 
 /** An open snapshot file, and the token of the cluster to create from it. */
 interface OpenSnapshotFile {
@@ -87,20 +88,31 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
       requireSpace(staging, estimatedBytes(file, fileBytes, staging));
       const { members, self } = clusterOf(token);
       const cluster = { identity: planFoundingMember(members, self), members };
-      await makeMember(staging, (held) => writeNewCluster(held, { file, fileBytes }, cluster, options));
+      // This file needs no staging, because it is ignored without its WAL.
+      const { historyFile } = memberPaths(options.dataDir, options.walDir);
+      await makeMember(staging, (held) =>
+        writeNewCluster(held, { file, fileBytes }, cluster, { ...options, historyFile }),
+      );
     });
   });
 }
 
-/** Writes the database and WAL of a member of a new cluster that starts with the snapshot's data. */
+/**
+ * Writes the database and WAL of a member of a new cluster that starts with the snapshot's data. The revision goes to
+ * `historyFile`, so that members that were restored from different snapshots do not join each other.
+ */
 export async function writeNewCluster(
   held: HeldDataDir,
   { file, fileBytes }: Pick<OpenSnapshotFile, "file" | "fileBytes">,
   cluster: NewCluster,
-  options: CopyOptions,
+  options: CopyOptions & { readonly historyFile?: string },
 ): Promise<void> {
-  await writeDatabase(file, fileBytes, held, cluster.members, options);
-  await writeLog(held, cluster);
+  const revision = await writeDatabase(file, fileBytes, held, cluster.members, options);
+  const walMetadata = await writeLog(held, cluster);
+  if (options.historyFile === undefined || cluster.members.length === 1) return;
+  const history = new HistoryFile({ path: options.historyFile, walMetadata, logger: silentLogger });
+  history.restoredRevision = revision;
+  await history.save();
 }
 
 function advertisedOf({ advertisedUrls }: RestoreOptions): readonly EtcdUrl[] {
@@ -127,13 +139,14 @@ function newMeta(members: readonly Member[]): ReadonlyMap<string, Uint8Array> {
 
 const textOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
 
+/** Returns the revision of the last record. */
 async function writeDatabase(
   file: BoltFile,
   fileBytes: number,
   { paths }: HeldDataDir,
   members: readonly Member[],
   { bumpRevision, onProgress, turn: maybeYield }: CopyOptions,
-): Promise<void> {
+): Promise<number> {
   const meta = newMeta(members);
   const copied = await copyFile({
     from: file,
@@ -155,6 +168,7 @@ async function writeDatabase(
     if (tenants !== undefined) into.put(Bucket.Cluster, tenantsKey, tenantsOf(tenants, members), false);
     if (bumpRevision > 0) bump(copied, bumpRevision);
     await into.flush();
+    return copied.lastMain + bumpRevision;
   } finally {
     into.close();
   }
@@ -175,9 +189,9 @@ function bump({ into, lastMain }: CopiedFile, by: number): void {
 
 /**
  * Writes a WAL with one conf change per member, followed by a snapshot mark. The mark prevents these entries from being
- * mistaken for the full history of the state.
+ * mistaken for the full history of the state. Returns the WAL's metadata.
  */
-function writeLog(held: HeldDataDir, { identity, members }: NewCluster): Promise<void> {
+function writeLog(held: HeldDataDir, { identity, members }: NewCluster): Promise<Uint8Array> {
   const index = members.length;
   const hardState = { term: firstTerm, vote: 0n, commit: index };
   const mark = { index, term: firstTerm, confState: confStateOf(members) };

@@ -19,6 +19,7 @@ import {
   type ClusterMember,
   type JsonObject,
 } from "../../support/index.js";
+import { etcdutl, succeed } from "../data-dir/harness.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 
 type Three = [ClusterMember, ClusterMember, ClusterMember];
@@ -115,6 +116,27 @@ test("an intact member does not join two emptied ones, and its data can replace 
   await stop(a);
   await a.launch(ours, `${a.name}=${a.peerUrl}`, "new", ["--force-new-cluster"]).ready();
   assert.deepEqual(await keysOf(a), ["old"]);
+});
+
+test("a member that was restored from another snapshot is not overwritten when it starts late", async (t) => {
+  const [, a, b, c] = await start(t, undefined, shortLog);
+  for (const member of [a, b, c]) {
+    if (member !== b) await write(a, "key", 2);
+    await runOwnEtcdctl([`--endpoints=127.0.0.1:${member.clientPort}`, "snapshot", "save", `${member.dataDir}.db`]);
+  }
+  await stop(a, b, c);
+  await wipe(a, b, c);
+  const initialCluster = `--initial-cluster=${[a, b, c].map(({ name, peerUrl }) => `${name}=${peerUrl}`).join()}`;
+  for (const { name, peerUrl, dataDir } of [a, b, c]) {
+    const flags = [`--name=${name}`, `--data-dir=${dataDir}`, `--initial-advertise-peer-urls=${peerUrl}`];
+    await succeed(etcdutl, "snapshot", "restore", `${dataDir}.db`, initialCluster, ...flags);
+  }
+  await restart(a, b);
+  await write(a, "new", 60);
+  await assertConsistent(a, b);
+  c.relaunch();
+  assert.match(await quarantined(c), /another history/);
+  assert.equal(((await c.status())["header"] as JsonObject)["revision"], "5");
 });
 
 test("a leader that has lost a record ends its streams and steps down, and can be replaced", async (t) => {
