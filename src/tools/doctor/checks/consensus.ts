@@ -44,8 +44,8 @@ function checkEndpoints({ endpoints, members }: ClusterState, notes: Notes): voi
 
 const noQuorumFix =
   "Restart or reconnect the missing members. If a majority is lost permanently, copy the remaining data directories " +
-  "and continue from an intact member, as docs/recovery.md describes. Restore a backup only if no member's data " +
-  "survives, or if the backup is newer.";
+  "and continue from an intact member with `--force-new-cluster`. Read docs/recovery.md first, because that alone can " +
+  "discard the last writes. Restore a backup only if no member's data survives, or if the backup is newer.";
 
 export const quorum: Check = (state, notes) => {
   const { members, hasQuorum } = state;
