@@ -50,9 +50,11 @@ const createsFile = ({ name, args }: SystemCall): boolean => name.startsWith("op
 
 /**
  * Returns whether a crash may safely lose this file. Lock files and sockets hold no data. The spare WAL segment is
- * created in the background, and nothing is written to it before it has been synced.
+ * created in the background, and nothing is written to it before it has been synced. The history file is rebuilt from
+ * the WAL.
  */
-const mayBeLost = (path: string): boolean => /\/(lock(\.mdb)?|http\.sock(-.)?|0{15}2-[^/]*)$/.test(path);
+const mayBeLost = (path: string): boolean =>
+  /\/(lock(\.mdb)?|http\.sock(-.)?|backup-lineage(\.tmp)?|0{15}2-[^/]*)$/.test(path);
 
 /** Tracks which directory entries and which file contents would survive a crash. */
 class DurabilityModel {

@@ -26,6 +26,8 @@ const extensionFlags: readonly string[] = [
   "prefix-rates",
   "user-rates",
   "adopt-etcd-data-dir",
+  "discard-v2-data",
+  "force-new-cluster-keep-wal",
   "divergence-check",
   "auto-withdraw",
   "withdraw-when-isolated",

@@ -133,8 +133,8 @@ describe("a cluster", () => {
     // The request timeout exceeds two election timeouts, so the follower would campaign without heartbeats.
     await assert.rejects(leader.call("KV/Put", { key, value: base64("after") }), /timed out|deadline exceeded/);
     assert.equal(campaigns(), campaignsBefore);
-    for (const member of cluster.members)
-      assert.match(JSON.stringify(await member.call("KV/Range", { key })), new RegExp(base64("before")));
+    // The leader confirms this read. A read of its own database may block, because LMDB writes to its lock file.
+    assert.match(JSON.stringify(await other.call("KV/Range", { key })), new RegExp(base64("before")));
     disk.thaw();
     await other.callWithRetry("KV/Put", { key });
   });
