@@ -1,6 +1,6 @@
 /** Tests a member whose database or WAL is on a frozen file system. */
 import assert from "node:assert/strict";
-import { mkdir } from "node:fs/promises";
+import { mkdir, rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import {
@@ -34,8 +34,16 @@ async function mountDisk(t: TestContext) {
     t.skip(disk);
     return null;
   }
-  const start = async (dataDir: string, flags: string[]): Promise<Member> =>
-    (member = await Member.start(await optionsWithFixedIds(ourCommand(), dataDir, flags)));
+  const start = async (dataDir: string, flags: string[]): Promise<Member> => {
+    const options = await optionsWithFixedIds(ourCommand(), dataDir, flags);
+    member = await Member.start(options);
+    await member.stopCleanly();
+    // Unlike a hung disk, a frozen file system blocks writes to mapped memory, and LMDB's readers write to this file.
+    const lockFile = join(dataDir, "member", "snap", "db-lock");
+    await rm(lockFile, { force: true });
+    await symlink(join(directory.path, "db-lock"), lockFile);
+    return (member = await Member.start(options));
+  };
   return { disk, mount, directory, start };
 }
 

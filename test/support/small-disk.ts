@@ -84,7 +84,7 @@ export class FreezableDisk {
     if (this.#guard === null) return;
     spawnSync("fsfreeze", ["-u", this.path]);
     // Kill the whole process group, including the guard's `sleep`.
-    process.kill(-this.#guard.pid!, "SIGKILL");
+    if (this.#guard.exitCode === null) process.kill(-this.#guard.pid!, "SIGKILL");
     this.#guard = null;
   }
 
