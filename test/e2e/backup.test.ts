@@ -1,6 +1,6 @@
 /**
  * Runs the commands in docs/backup.md as written, with only addresses and directories substituted. Each restored state
- * is compared with what the server reported at that revision or time: HashKV, leases, users and alarms.
+ * is compared with what the server reported at that revision or time: HashKV, leases and users.
  */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -97,15 +97,14 @@ const hashNow = async (client: GrpcClient): Promise<{ hash: unknown; revision: n
   return { hash, revision: Number(revision) };
 };
 
-/** Returns the server's state other than keys: leases, users and alarms. */
+/** Returns the server's state other than keys: leases and users. */
 const readNonKeyState = async (client: GrpcClient): Promise<readonly unknown[]> => {
   const { leases } = await callOn(client, "Lease/LeaseLeases", {});
   const { users } = await callOn(client, "Auth/UserList", {});
-  const { alarms } = await callOn(client, "Maintenance/Alarm", {});
-  return [(leases as JsonObject[]).map(({ ID }) => ID).toSorted(), users, alarms];
+  return [(leases as JsonObject[]).map(({ ID }) => ID).toSorted(), users];
 };
 
-/** Records a restore point, with a user and an alarm that earlier restore points do not have. */
+/** Records a restore point, with a new user and a NOSPACE alarm, which a restored cluster clears. */
 const noteRestorePoint = async (client: GrpcClient): Promise<void> => {
   const key = base64("moment");
   const alarm = { memberID: String(restorePoints.length + 1), alarm: "NOSPACE" };

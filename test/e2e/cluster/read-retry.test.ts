@@ -3,6 +3,7 @@
  * peer is a script, which delays the retry and one heartbeat response until it has stopped confirming the leader.
  */
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { HttpNetwork } from "../../../src/peer/index.js";
 import { EntryBatch, EntryType, silentLogger } from "../../../src/platform/base/index.js";
@@ -10,15 +11,7 @@ import { Registry } from "../../../src/platform/metrics/index.js";
 import { lastIndexOf, message, MessageType, type Message } from "../../../src/raft/index.js";
 import { ReadIndexQueue } from "../../../src/server/index.js";
 import { parseMembers } from "../../../src/state/membership/index.js";
-import {
-  etcdBinaries,
-  extendedTest,
-  freePorts,
-  Member,
-  previousEtcdVersion,
-  temporaryDir,
-  until,
-} from "../../support/index.js";
+import { etcdBinaries, freePorts, Member, previousEtcdVersion, temporaryDir, until } from "../../support/index.js";
 
 /** Follows the leader, but holds back its responses to the heartbeats that confirm reads. */
 class ScriptedFollower {
@@ -119,7 +112,7 @@ async function confirmsWithoutQuorum(
   return follower.confirmed.includes(victim.join());
 }
 
-extendedTest("a delayed ReadIndex retry does not make an etcd 3.6 leader confirm other reads", async (t) => {
+test("a delayed ReadIndex retry does not make an etcd 3.6 leader confirm other reads", async (t) => {
   const cache = await etcdBinaries(previousEtcdVersion);
   if (cache.kind !== "ready") return t.skip(cache.reason);
   const follower = await startLeader(t, cache.binaries.etcd);

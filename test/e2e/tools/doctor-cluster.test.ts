@@ -120,7 +120,8 @@ test("the first endpoint selects the cluster, and an endpoint that leads nowhere
 async function restoreApart(t: TestContext, ...histories: [string[], string[]]): Promise<ClusterMember> {
   const directory = await temporaryDir();
   t.after(() => directory.remove());
-  const cluster = await startCluster(t, [ourCommand(), ourCommand()]);
+  // Like etcd members, these must not notice the difference themselves.
+  const cluster = await startCluster(t, [ourCommand(), ourCommand()], ["--divergence-check=false"]);
   const initialCluster = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
   for (const { member } of cluster.members) await member!.kill();
   for (const [i, { name, dataDir, peerUrl }] of cluster.members.entries()) {
