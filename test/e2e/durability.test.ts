@@ -276,12 +276,12 @@ const slowDisk = inTempDir(async (dir) => {
 test("a deadline or cancellation does not withdraw a proposed write", { skip }, slowDisk);
 
 /**
- * strace injection that fails fdatasync permanently, like a broken disk, starting with each thread's 20th call. A first
+ * strace injection that fails fdatasync permanently, like a broken disk, starting with each thread's 150th call. A first
  * start makes fewer calls than that.
  */
-const failingSync = "fdatasync:error=EIO:when=20+";
+const failingSync = "fdatasync:error=EIO:when=150+";
 const lanes = 4;
-const putsPerLaneMax = 200;
+const putsPerLaneMax = 1000;
 
 /** Sends puts until one fails, and returns the keys that were acknowledged. */
 async function putUntilItFails(port: number, lane: number): Promise<string[]> {

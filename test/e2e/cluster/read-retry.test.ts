@@ -3,8 +3,7 @@
  * peer is a script, which delays the retry and one heartbeat response until it has stopped confirming the leader.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
-import type { TestContext } from "node:test";
+import { test, type TestContext } from "node:test";
 import { HttpNetwork } from "../../../src/peer/index.js";
 import { EntryBatch, EntryType, silentLogger } from "../../../src/platform/base/index.js";
 import { Registry } from "../../../src/platform/metrics/index.js";
