@@ -52,7 +52,18 @@ const inheritedEntries: Requirement = (m, sender) => {
   return m.logTerm < m.term ? entry(sender, m.index, m.logTerm) : null;
 };
 
+/**
+ * Returns whether a later leader's entries have durably replaced those that `m` acknowledges. If both arrived together,
+ * the first were never written, which leaves the same disk as writing and then replacing them.
+ */
+function isSuperseded(m: Message, disk: DurableLog): boolean {
+  for (let later = m.term + 1; later <= disk.hardState.term; later++)
+    if (disk.hasHeld(Math.min(m.index, disk.lastIndex), later)) return true;
+  return false;
+}
+
 const acknowledgedEntries: Requirement = (m, sender) => {
+  if (isSuperseded(m, sender.disk)) return null;
   const entryTerm = sender.leaderEntryTerm(m.term, m.index);
   if (entryTerm !== undefined) return entry(sender, m.index, entryTerm);
   // A follower may respond with its commit index, which this leader need not have sent to any member.
