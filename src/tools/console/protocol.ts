@@ -72,6 +72,8 @@ export interface MemberRow {
   readonly endpoint: string;
   readonly isLearner: boolean;
   readonly error: string | null;
+  /** Why the member sends its clients to the other members, or null. */
+  readonly withdrawal: string | null;
   readonly status: {
     readonly isLeader: boolean;
     readonly version: string;

@@ -18,4 +18,4 @@ export { checkNames, diagnose, type CheckResult } from "./diagnose.js";
 export type { Finding, Severity } from "./checks/check.js";
 export type { Metrics } from "./metrics.js";
 export { StateRefresher } from "./refresh.js";
-export { quotaOf, type ClusterState } from "./state.js";
+export { quotaOf, withdrawalOf, type ClusterState } from "./state.js";

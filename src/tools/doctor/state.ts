@@ -93,3 +93,8 @@ export function quotaOf({ status, metrics }: Pick<MemberState, "status" | "metri
 export function dataShareOf(member: Pick<MemberState, "status" | "metrics">): number {
   return (member.status.value?.dbSizeInUse ?? 0) / (quotaOf(member) ?? Infinity);
 }
+
+/** Returns why the member has withdrawn from service, if it has. */
+export function withdrawalOf({ metrics }: MemberState): string | undefined {
+  return metrics.value?.series("etcd_server_withdrawn").find(({ value }) => value === 1)?.labels["reason"];
+}

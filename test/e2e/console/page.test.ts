@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { bytes } from "../../../src/client/library/index.js";
-import { etcdBinaries } from "../../support/index.js";
+import { etcdBinaries, until } from "../../support/index.js";
+import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { checkView, openPage, press, see, show } from "./browser.js";
 import { RunningConsole, startCluster } from "./harness.js";
 import { deploymentKey, objects, putMany, secretKey, seedKubernetes } from "./kubernetes-store.js";
@@ -200,12 +201,22 @@ test("a key's page is clear about revisions, drafts and failed writes", async (t
   await see(page, "The write may or may not have been applied.");
 });
 
-test("a lost quorum, an unreachable cluster and a stopped console are each explained", async (t) => {
+test("a drained member, a lost quorum, an unreachable cluster and a stopped console are each explained", async (t) => {
   const cluster = await startCluster(t, { members: 3, seed: { greeting: "hello" } });
   const flags = ["--command-timeout=2s"];
   const running = await RunningConsole.start(t, cluster.env, flags);
   const page = await openPage(t, running.link);
   await see(page, "3 of 3");
+  const { id, name, endpoint } = (await running.call("overview", {})).members[1]!;
+  const change = (verb: string): Promise<void> =>
+    until(async () => (await runOwnEtcdctl([`--endpoints=${endpoint}`, "member", verb, id!])).code === 0, verb);
+  await change("drain");
+  const badge = page.getByRole("row", { name }).getByText("Withdrawn: drained");
+  await badge.waitFor();
+  for (const text of ["A member has withdrawn", `${name}: drained`, `member undrain ${id}`]) await see(page, text);
+  await change("undrain");
+  await badge.waitFor({ state: "detached" });
+
   for (const member of cluster.members.slice(1)) await cluster.kill(member);
   await see(page, "The cluster has lost its quorum.");
   await see(page, "1 of 3");

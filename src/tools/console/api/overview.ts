@@ -1,5 +1,5 @@
 /** Converts doctor's state and results to what the overview shows. */
-import { quotaOf, type CheckResult, type ClusterState } from "../../doctor/index.js";
+import { quotaOf, withdrawalOf, type CheckResult, type ClusterState } from "../../doctor/index.js";
 import type { MemberRow, Overview, Sample } from "../protocol.js";
 
 /** etcd's guidance for the 99th percentile of WAL fsyncs. */
@@ -60,5 +60,13 @@ function rowOf(member: ClusterState["members"][number]): MemberRow {
     dbBytesInUse: value.dbSizeInUse,
     quotaBytes: quota === Infinity ? null : quota,
   };
-  return { id: id?.toString(16) ?? null, name, endpoint, isLearner, error, status: status ?? null };
+  return {
+    id: id?.toString(16) ?? null,
+    name,
+    endpoint,
+    isLearner,
+    error,
+    withdrawal: withdrawalOf(member) ?? null,
+    status: status ?? null,
+  };
 }

@@ -1,5 +1,5 @@
 /** Checks of membership and replication. */
-import type { ClusterState, MemberState } from "../state.js";
+import { withdrawalOf, type ClusterState, type MemberState } from "../state.js";
 import { ageText, counted, metricOf, type Check, type Notes } from "./check.js";
 
 const lagEntriesMax = 1000;
@@ -85,9 +85,6 @@ export const quorum: Check = (state, notes) => {
     });
   }
 };
-
-const withdrawalOf = ({ metrics }: MemberState): string | undefined =>
-  metrics.value?.series("etcd_server_withdrawn").find(({ value }) => value === 1)?.labels["reason"];
 
 /** The remedy for each reason for an automatic withdrawal. */
 const withdrawalFixes: Readonly<Record<string, string>> = {

@@ -148,7 +148,7 @@ function Members({ members }: { members: readonly MemberRow[] }) {
   return (
     <Card title="Members">
       <Table label="Members" columns={["Name", "Role", "Endpoint", "Version", "#Lag", "#In use", "#Database", "Quota"]}>
-        {members.map(({ id, name, endpoint, isLearner, status, error }) => (
+        {members.map(({ id, name, endpoint, isLearner, status, error, withdrawal }) => (
           <tr key={name}>
             <th scope="row" title={id ?? ""}>
               {name}
@@ -162,7 +162,8 @@ function Members({ members }: { members: readonly MemberRow[] }) {
                 <Badge tone={status.isLeader ? "info" : "plain"}>
                   {status.isLeader ? "Leader" : isLearner ? "Learner" : "Follower"}
                 </Badge>
-              )}
+              )}{" "}
+              {withdrawal !== null && <Badge tone="warn">Withdrawn: {withdrawal}</Badge>}
             </td>
             <td class="mono muted">{endpoint}</td>
             {status === null ? (
