@@ -1,7 +1,7 @@
 /** The channel of the command-line tools and the server. It has clientv3's defaults, and verifies TLS as Go does. */
 import { EtcdError, grpcCodeNames } from "../proto/errors/index.js";
-import { addressOf, Channel, DeadlineError, metadataOf, requestHeaders } from "./core/index.js";
-import type { CallOptions, ChannelOptions, KeepAliveOptions } from "./core/index.js";
+import { Channel, DeadlineError } from "./core/index.js";
+import type { ChannelOptions, KeepAliveOptions } from "./core/index.js";
 import { secureDialer } from "./load-tls-dialer.js";
 import type { TlsOptions } from "./tls-options.js";
 
@@ -10,14 +10,6 @@ export interface EtcdClientOptions extends Pick<ChannelOptions, "endpoints" | "u
   readonly keepAlive?: KeepAliveOptions | undefined;
   readonly requestBytesMax?: number | undefined;
   readonly responseBytesMax?: number | undefined;
-}
-
-interface BlockingCallOptions extends CallOptions {
-  /**
-   * Set if the process has nothing else to do during the call. The call may then block the thread, which shortens it
-   * (see blocking-call.ts).
-   */
-  readonly mayBlock?: boolean;
 }
 
 const requestBytesMax = 2 << 20;
@@ -47,8 +39,6 @@ function isEtcdServerError(error: EtcdError): boolean {
 }
 
 export class EtcdClient extends Channel {
-  readonly #options: EtcdClientOptions;
-
   constructor(options: EtcdClientOptions) {
     const { everyMs, timeoutMs } = options.keepAlive ?? keepAliveDefault;
     super({
@@ -60,36 +50,5 @@ export class EtcdClient extends Channel {
       responseBytesMax: options.responseBytesMax ?? responseBytesMax,
       retry,
     });
-    this.#options = options;
-  }
-
-  override call(method: string, request: Uint8Array, options: BlockingCallOptions = {}): Promise<Uint8Array> {
-    return options.mayBlock === true
-      ? this.#callBlocking(method, request, options)
-      : super.call(method, request, options);
-  }
-
-  /** Makes the first attempt synchronously in native code, unless the endpoint needs TLS or DNS. */
-  async #callBlocking(method: string, request: Uint8Array, options: CallOptions): Promise<Uint8Array> {
-    this.checkSize(request);
-    const { nextEndpoint: endpoint, token } = this;
-    if (endpoint === null) return super.call(method, request, options);
-    const address = addressOf(endpoint, this.#options.tls !== undefined);
-    const hostPort = /^http:\/\/((?:localhost|[\d.]+|\[[\da-f:]+\]):\d+)\/?$/i.exec(address.url)?.[1];
-    if (hostPort === undefined || !URL.canParse(address.url)) return super.call(method, request, options);
-    const { callBlocking } = await import("./blocking-call.js");
-    const metadata = metadataOf(options, token);
-    try {
-      const response = callBlocking(hostPort, requestHeaders(address, method, metadata), request, {
-        waitMs: metadata.timeoutMs === 0 ? null : metadata.timeoutMs,
-        responseBytesMax: this.#options.responseBytesMax ?? responseBytesMax,
-      });
-      if (response !== null) return response;
-      this.avoid(endpoint);
-    } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-      await this.handleFailure({ method, endpoint, attempt: 0, error }, options, token);
-    }
-    return super.call(method, request, options);
   }
 }

@@ -3,7 +3,6 @@
 
 mod audit;
 mod bounded_write;
-mod client_call;
 mod crash_handler;
 mod datagram;
 mod dir_lock;

@@ -46,7 +46,7 @@ export interface Failure {
   readonly error: EtcdError;
 }
 
-export interface CallOptions extends WaitOptions {
+interface CallOptions extends WaitOptions {
   /** Whether the call is safe to retry even if the server may have executed it. */
   readonly isRepeatable?: boolean;
   /** Whether a member without a leader rejects the call at once. It is then retried, like one rejected for overload. */
@@ -130,7 +130,7 @@ export class Channel {
 
   /** Makes a unary call. Throws EtcdError. */
   async call(method: string, request: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
-    this.checkSize(request);
+    this.#checkSize(request);
     for (let attempt = 0; ; attempt++) {
       let link: Link | undefined;
       let token: string | undefined;
@@ -141,7 +141,7 @@ export class Channel {
         return await link.unary(method, request, metadataOf(options, token, options.needsLeader), options);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
-        await this.handleFailure({ method, endpoint: link?.endpoint ?? "", attempt, error }, options, token, link);
+        await this.#handleFailure({ method, endpoint: link?.endpoint ?? "", attempt, error }, options, token, link);
       }
     }
   }
@@ -167,7 +167,7 @@ export class Channel {
         return yield* stream.messages();
       } catch (error) {
         if (!(error instanceof EtcdError && wasUnsent(error))) throw error;
-        await this.handleFailure({ method, endpoint: stream.endpoint, attempt, error }, options);
+        await this.#handleFailure({ method, endpoint: stream.endpoint, attempt, error }, options);
       } finally {
         detach();
       }
@@ -189,24 +189,14 @@ export class Channel {
     this.#current = null;
   }
 
-  /** The endpoint that the next call will connect to, or null if there is a connection. */
-  protected get nextEndpoint(): string | null {
-    return this.#current === null ? this.#connector.next : null;
-  }
-
-  /** Makes the next connection try the other endpoints before this one. */
-  protected avoid(endpoint: string): void {
-    this.#connector.avoid(endpoint);
-  }
-
-  protected checkSize({ length }: Uint8Array): void {
+  #checkSize({ length }: Uint8Array): void {
     const bytesMax = this.#options.requestBytesMax;
     if (length <= bytesMax) return;
     throw errorOf(GrpcCode.ResourceExhausted, `trying to send message larger than max (${length} vs. ${bytesMax})`);
   }
 
   /** Returns when the call should be attempted again, and otherwise throws. `token` is the one that was sent. */
-  protected async handleFailure(failure: Failure, options: CallOptions, token?: string, link?: Link): Promise<void> {
+  async #handleFailure(failure: Failure, options: CallOptions, token?: string, link?: Link): Promise<void> {
     const { deadline = Infinity, signal } = options;
     const { attempt, endpoint } = failure;
     const { attemptsMax, pauseMsMax, repeatsInvalidToken } = this.#options.retry;

@@ -43,11 +43,6 @@ export class Connector {
     return this.#lastError;
   }
 
-  /** The endpoint that the next connection tries first. */
-  get next(): string {
-    return this.endpoints[this.#first % this.endpoints.length]!;
-  }
-
   /** Makes the next connection start with the endpoint after this one. */
   avoid(endpoint: string): void {
     this.#first = (this.endpoints.indexOf(endpoint) + 1) % this.endpoints.length;

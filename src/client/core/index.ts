@@ -14,7 +14,7 @@
  */
 export { Backoff, LinkedAbortController, onAbort, sleep } from "./abort.js";
 export { addressOf, dial, grpcHeaders, socketTarget, type Address } from "./address.js";
-export { Channel, type CallOptions, type ChannelOptions, type Failure } from "./channel.js";
+export { Channel, type ChannelOptions, type Failure } from "./channel.js";
 export {
   DeadlineError,
   isMisdirected,
@@ -24,13 +24,12 @@ export {
   isUnavailable,
   wasUnsent,
 } from "./failures.js";
-export { framed, MessageReader, noResponse, readingFailed, statusError } from "./grpc-messages.js";
+export { framed } from "./grpc-messages.js";
 export { GrpcStream } from "./grpc-stream.js";
 export { Connection } from "./http2/connection.js";
 export { encodeHeaders } from "./http2/hpack.js";
 export type { KeepAliveOptions } from "./keep-alive.js";
 export { LeaseKeeper, type KeptLease, type LeaseLoss } from "./lease-keeper.js";
-export { metadataOf, requestHeaders } from "./link.js";
 export { ResumableWatch } from "./resumable-watch.js";
 export { SnapshotDigest, snapshotDigestBytes } from "./snapshot-digest.js";
 export { WatchMultiplexer } from "./watch-multiplexer.js";

@@ -30,7 +30,7 @@ export function metadataOf(
   return { token, needsLeader, timeoutMs: deadline === Infinity ? 0 : msUntil(deadline) };
 }
 
-export function requestHeaders(address: Address, method: string, metadata: Metadata): Record<string, string> {
+function requestHeaders(address: Address, method: string, metadata: Metadata): Record<string, string> {
   const { token = "", needsLeader, timeoutMs } = metadata;
   return {
     ...grpcHeaders(address, method),

@@ -33,7 +33,6 @@ export {
   cancelRecord,
   gatewayCallBit,
 } from "./call-batch.js";
-export { clientCall } from "./client-call.js";
 export { crc32c } from "./crc.js";
 export { notifyServiceManager, sendDatagram } from "./datagram.js";
 export { DirLock } from "./dir-lock.js";

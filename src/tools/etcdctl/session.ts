@@ -76,7 +76,7 @@ export class Session {
   /** Connects and makes one call, for commands that make no other. Throws EtcdError. */
   async callOnce(method: string, request: Uint8Array, isRepeatable = false): Promise<Uint8Array> {
     const client = await this.connect();
-    return client.call(method, request, { deadline: this.deadline, isRepeatable, mayBlock: true });
+    return client.call(method, request, { deadline: this.deadline, isRepeatable });
   }
 
   /** Returns an authenticated client for the endpoints. It is closed when the command finishes. */

@@ -220,7 +220,7 @@ Refer to https://github.com/etcd-io/etcd/blob/main/etcdctl/README.md#txn-options
     const success = await readBlock(prompt("success requests (get, put, del):"), parseRequest);
     const failure = await readBlock(prompt("failure requests (get, put, del):"), parseRequest);
     const request = encodeTxnRequest({ compare, success, failure });
-    const responseBytes = await orFail(client.call("/etcdserverpb.KV/Txn", request, { mayBlock: true }));
+    const responseBytes = await orFail(client.call("/etcdserverpb.KV/Txn", request));
     const response = decodeTxnResponse(responseBytes);
     session.display.show({
       simple: () => txnLines(session.display, response),

@@ -11,8 +11,7 @@
 //!   `pacing.rs`, `keepalive.rs` and `redirect.rs`.
 //! * Wire formats: `hpack.rs`, `frame.rs` and `grpc.rs`.
 //!
-//! `shared.rs` holds the only state that JavaScript threads access. `client_call.rs` is a minimal client for the same
-//! protocol.
+//! `shared.rs` holds the only state that JavaScript threads access.
 //!
 //! Usage: call [`Edge::start`] with a wake-up function. After each wake-up, call [`Edge::drain`] until it returns 0,
 //! and respond with [`reply_batch`]. [`Edge::close`] shuts down gracefully.
@@ -26,7 +25,6 @@ mod base64;
 mod batch;
 mod call_stats;
 mod call_table;
-pub mod client_call;
 mod connection;
 mod context;
 mod counters;
