@@ -164,6 +164,7 @@ class ClientApi implements Api {
         reusePort: config.socketReusePort,
         slowAfterMs: this.#requestLog.thresholdMs,
         ...(this.#spans !== null && { tracedPerMillion: config.distributedTracingSamplingRate }),
+        samplesLoad: config.loadAccounting,
         audit: auditRules(config, servedMethods),
         keepalive: {
           minTimeMs: config.grpcKeepaliveMinTime,
@@ -335,6 +336,7 @@ class ClientApi implements Api {
       avoidsUws: config.nodeHttpServer,
       ...this.#probeSettings(),
       logsDebug: this.logsDebug,
+      samplesLoad: config.loadAccounting,
       isAudited: this.#isAudited,
       profiling: this.#servesProfiles
         ? { commandLine: this.#options.commandLine, samplesHeap: config.enablePprof }

@@ -30,6 +30,7 @@ const extensionFlags: readonly string[] = [
   "force-new-cluster-keep-wal",
   "divergence-check",
   "auto-withdraw",
+  "load-accounting",
   "withdraw-when-isolated",
   "rejoin-after-loss",
   "wait-for-peers",

@@ -97,6 +97,7 @@ export class FakeMain {
         avoidsUws,
         logsDebug: false,
         isAudited: false,
+        samplesLoad: false,
         profiling: null,
         slowAfterMs: 300,
         mailboxHandle: mailbox.handle,

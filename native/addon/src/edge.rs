@@ -78,6 +78,7 @@ pub struct EdgeSettings {
     pub slow_after: f64,
     /// Number of unary calls per million to trace. A negative value disables tracing, even if a client requests it.
     pub traced_per_million: i32,
+    pub samples_load: bool,
     pub audit: Option<EdgeAudit>,
     /// Maximum number of file descriptors for client connections. May be `Infinity`.
     pub descriptors_max: f64,
@@ -271,6 +272,7 @@ fn options(settings: EdgeSettings) -> Result<edge::Options> {
     limits.descriptors_max = settings.descriptors_max as usize;
     limits.slow_after = microseconds(settings.slow_after);
     limits.traced_per_million = u32::try_from(settings.traced_per_million).ok();
+    limits.samples_load = settings.samples_load;
     limits.ping_interval_min = microseconds(settings.keepalive.min_time);
     limits.ping_without_stream = settings.keepalive.permit_without_stream;
     limits.probe_after = microseconds(settings.keepalive.interval);

@@ -36,12 +36,13 @@ export function admissionError(
 }
 
 /**
- * Returns true if a learner serves the current call. Learners serve Status, Snapshot and serializable ranges, which
+ * Returns true if a learner serves the current call. Learners serve Status, Snapshot, Load and serializable ranges, which
  * need no peers.
  */
 export function isServedByLearners({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
   const { path } = servedMethods[method]!;
   if (path === "/etcdserverpb.Maintenance/Status" || path === "/etcdserverpb.Maintenance/Snapshot") return true;
+  if (path === "/loadpb.Load/List") return true;
   if (path !== "/etcdserverpb.KV/Range") return false;
   // Admit a malformed request, so that the client gets the parse error.
   if (validate(RangeRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;

@@ -17,6 +17,7 @@ import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js"
 import { ErrDiverged, ErrTooManyRequests, ErrWithdrawn } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
+import { LoadAccounts } from "../load/load-accounts.js";
 import { isServedByLearners, isServedWhileDiverged, admissionError } from "./admission.js";
 import { CallAuthorizer } from "./call-authorizer.js";
 import { CallContext } from "./call-context.js";
@@ -70,6 +71,8 @@ export class Dispatcher {
   readonly #handedOver: HandedOverCalls;
   readonly #router: Router;
   readonly #redirector: Redirector;
+  /** Null with --load-accounting=false. */
+  readonly #load: LoadAccounts | null;
   #isWakeScheduled = false;
 
   constructor(server: EtcdServer, source: CallSource, options: DispatcherOptions) {
@@ -109,7 +112,11 @@ export class Dispatcher {
       // Calls that have arrived in the meantime are dispatched before an immediate runs.
       after: (milliseconds, run) => void setTimeout(() => setImmediate(run), milliseconds).unref(),
     });
-    this.#router = new Router({ server, call, authorizer, identities, handedOver, stopsOnDefragment, logger });
+    const load = server.config.loadAccounting
+      ? new LoadAccounts({ identities, leases: core.leases, nowMs: () => performance.now() })
+      : null;
+    this.#load = load;
+    this.#router = new Router({ server, load, call, authorizer, identities, handedOver, stopsOnDefragment, logger });
   }
 
   /** Called when the edge has records, or when the server can accept calls again after backpressure. */
@@ -157,6 +164,7 @@ export class Dispatcher {
 
   #dispatchRecord(): void {
     const { record } = this.#call;
+    if (record.kind === CallKind.Sample) return this.#load?.sampled(record);
     if (!this.#held.isEmpty && this.#held.enqueueIfHeld(record)) return this.#enforceHeldLimit();
     switch (record.kind) {
       case CallKind.Call:
@@ -165,9 +173,11 @@ export class Dispatcher {
         if (this.#authorizer.identifyOrHold(this.#deliverAfterTokenWait)) this.#router.deliver();
         return;
       case CallKind.Connect:
+        this.#load?.connected(record);
         this.#redirector.opened(record);
         return this.#connections.opened(record);
       case CallKind.Disconnect:
+        this.#load?.disconnected(record.connectionId);
         this.#redirector.closed(record.connectionId);
         return this.#connections.closed(record.connectionId);
       case CallKind.Slow:

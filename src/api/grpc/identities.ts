@@ -26,6 +26,8 @@ interface CachedToken {
 
 /** Number of slots in the token cache. Must be a power of two. */
 const tokenCacheSize = 1024;
+/** Number of recently resolved tokens whose users are remembered for load accounting. */
+const tokenUsersMax = 4 * tokenCacheSize;
 
 /** Callback that receives a token and the user that it belongs to. */
 export type NoteUser = (token: Uint8Array, user: string) => void;
@@ -44,6 +46,7 @@ export class Identities {
   readonly #streams = new Map<number, Credentials>();
   /** Token cache, indexed by the low bits of the token's number. */
   readonly #tokenCache: (CachedToken | undefined)[] = Array.from({ length: tokenCacheSize }, () => undefined);
+  readonly #tokenUsers = new Map<string, string>();
 
   constructor(options: IdentitiesOptions) {
     this.#options = options;
@@ -77,9 +80,23 @@ export class Identities {
     const owner = tokens.find(token);
     if (owner === null) return invalidTokenCaller;
     noteUser?.(Buffer.from(token), owner.user);
+    if (record.kind === CallKind.Call) this.#rememberUser(token, owner.user);
     const caller = callers.ofUser(owner.user, owner.revision);
     if (number !== 0) this.#tokenCache[slot] = { number, owner, caller };
     return caller;
+  }
+
+  /** Returns the user of a record that describes its client, or "". Unlike `callerOf`, this does not extend a token's life. */
+  knownUserOf(record: CallBatchReader): string {
+    if (!this.#options.callers.isAuthOn) return "";
+    const token = record.metadata(MetadataTag.Token);
+    if (token !== undefined) return this.#tokenUsers.get(Buffer.from(token).toString()) ?? "";
+    return Buffer.from(record.metadata(MetadataTag.CommonName) ?? []).toString();
+  }
+
+  #rememberUser(token: string, user: string): void {
+    this.#tokenUsers.set(token, user);
+    if (this.#tokenUsers.size > tokenUsersMax) this.#tokenUsers.delete(this.#tokenUsers.keys().next().value!);
   }
 
   /** Returns the call's token as the client sent it. */

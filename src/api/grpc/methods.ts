@@ -64,6 +64,7 @@ const servedPaths = [
   "/tenantspb.Tenants/Change",
   "/tenantspb.Tenants/List",
   "/usagepb.Usage/List",
+  "/loadpb.Load/List",
   "/withdrawalpb.Withdrawal/Drain",
   "/withdrawalpb.Withdrawal/Undrain",
   ...handedOverPaths,

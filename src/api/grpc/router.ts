@@ -41,12 +41,14 @@ import {
   decodeMemberListRequest,
   decodeUsageRequest,
   DefragmentRequestDescriptor,
+  encodeLoadResponse,
   HashKVRequestDescriptor,
   HashRequestDescriptor,
   LeaseGrantRequestDescriptor,
   LeaseLeasesRequestDescriptor,
   LeaseRevokeRequestDescriptor,
   LeaseTimeToLiveRequestDescriptor,
+  LoadRequestDescriptor,
   MemberListRequestDescriptor,
   type MessageDescriptor,
   RequestField,
@@ -58,6 +60,7 @@ import {
   validate,
 } from "../../proto/index.js";
 import { type EtcdServer, Permission } from "../../server/index.js";
+import type { LoadAccounts } from "../load/load-accounts.js";
 import { AuthService } from "./auth-service.js";
 import type { CallAuthorizer } from "./call-authorizer.js";
 import type { CallContext } from "./call-context.js";
@@ -69,7 +72,7 @@ import type { Identities } from "./identities.js";
 import { KvHandlers } from "./kv-handlers.js";
 import { LeaderStreams } from "./leader-streams.js";
 import { highOf, LeaseService, lowOf, renewedLease } from "./lease-service.js";
-import { type HandedOverPath, servedMethods, type ServedPath } from "./methods.js";
+import { type HandedOverPath, methodIndex, servedMethods, type ServedPath } from "./methods.js";
 import { SnapshotCatchUp } from "./snapshot-catch-up.js";
 
 /** A service that receives the later events of the calls it has started. */
@@ -93,12 +96,14 @@ interface RouterOptions {
   readonly authorizer: CallAuthorizer;
   readonly identities: Identities;
   readonly handedOver: HandedOverCalls;
+  readonly load: LoadAccounts | null;
   /** The StopGRPCServiceOnDefrag feature gate. */
   readonly stopsOnDefragment: boolean;
   readonly logger: Logger;
 }
 
 const alarmActionMax = 2;
+const watchMethod = methodIndex("/etcdserverpb.Watch/Watch");
 
 export class Router {
   readonly #server: EtcdServer;
@@ -106,6 +111,7 @@ export class Router {
   readonly #authorizer: CallAuthorizer;
   readonly #identities: Identities;
   readonly #handedOver: HandedOverCalls;
+  readonly #load: LoadAccounts | null;
   readonly #kv: KvHandlers;
   readonly #health: HealthService;
   readonly #leases: LeaseService;
@@ -127,6 +133,7 @@ export class Router {
     this.#authorizer = options.authorizer;
     this.#identities = options.identities;
     this.#handedOver = options.handedOver;
+    this.#load = options.load;
     this.#kv = new KvHandlers(server, options.call);
     this.#health = new HealthService(server, options);
     this.#leases = new LeaseService(server);
@@ -192,6 +199,7 @@ export class Router {
       "/tenantspb.Tenants/Change": () => this.#tenantChange(),
       "/tenantspb.Tenants/List": () => this.#linearizableCall(TenantListRequestDescriptor),
       "/usagepb.Usage/List": () => this.#usage(),
+      "/loadpb.Load/List": () => this.#loadList(),
       "/withdrawalpb.Withdrawal/Drain": () => this.#clusterCall("drain"),
       "/withdrawalpb.Withdrawal/Undrain": () => this.#clusterCall("undrain"),
       "/grpc.health.v1.Health/Check": () => this.#health.check(...this.#call.idAndRequest()),
@@ -226,6 +234,7 @@ export class Router {
   deliver(): void {
     const { kind, callId, method } = this.#call.record;
     const owner = this.#owners[method]!;
+    if (method === watchMethod) this.#load?.watchRecord(this.#call.record);
     if (kind === CallKind.Cancel) {
       this.#leaderStreams.delete(callId);
       this.#streams.delete(callId);
@@ -287,6 +296,7 @@ export class Router {
   }
 
   #watch(): void {
+    this.#load?.watchRecord(this.#call.record);
     this.#openStream();
     this.#call.serveLocally();
   }
@@ -366,6 +376,17 @@ export class Router {
     if (!this.#call.requireWellFormed(UsageRequestDescriptor)) return;
     if (decodeUsageRequest(...this.#call.request()).serializable) this.#call.serveLocally();
     else this.#call.readLinearizable();
+  }
+
+  #loadList(): void {
+    if (!this.#call.requireWellFormed(LoadRequestDescriptor)) return;
+    this.#authorizer.ifAdministrator(() => {
+      if (this.#load === null)
+        return this.#call.fail(new EtcdError(GrpcCode.Unimplemented, "etcdserver: load accounting is disabled"));
+      const { clusterId, memberId, core, replies } = this.#server;
+      const header = { clusterId, memberId, raftTerm: core.term };
+      replies.respond(this.#call.record.callId, encodeLoadResponse({ header, ...this.#load.report() }));
+    });
   }
 
   #clusterCall(name: ClusterMethod): void {

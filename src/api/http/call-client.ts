@@ -20,6 +20,7 @@ import {
   MetadataTag,
   ReplyKind,
 } from "../../platform/native/index.js";
+import { GatewayLoad, originMetadata } from "../load/gateway-load.js";
 import { CallAudit, type Audit, type CallToAudit } from "./call-audit.js";
 
 /** Sends a batch of call records to the main thread. Returns false if its queue is full. */
@@ -36,6 +37,7 @@ export interface Call {
   readonly clientStreams?: boolean;
   /** Address of the gateway's client, as "ip:port". */
   readonly remote?: string;
+  readonly userAgent?: string;
   /** The connection on whose behalf the call is made. Defaults to the gateway's. */
   readonly connectionId?: number;
   /** Set if the member makes this call to serve another one. It is then exempt from the metrics and from `callsMax`. */
@@ -76,6 +78,7 @@ export interface StreamCall {
 interface CallState {
   /** Undefined if there is no audit log, or the call is internal. */
   readonly audit: CallAudit | undefined;
+  readonly load: GatewayLoad | undefined;
   readonly method: number;
   readonly sinceMs: number;
   /** True while the client may send more messages. */
@@ -103,6 +106,7 @@ interface CallClientOptions {
   readonly counter?: CallCounter;
   /** Receives every call except internal calls and the member's own. */
   readonly audit?: Audit | undefined;
+  readonly samplesLoad?: boolean;
 }
 
 /** Highest sequence number. The two call IDs above it (all ones, and one less) mean "no call" elsewhere. */
@@ -124,12 +128,14 @@ export class CallClient {
   #closed = false;
   readonly #counter: CallCounter | undefined;
   readonly #audit: Audit | undefined;
+  readonly #samplesLoad: boolean;
 
   constructor(submit: Submit, options: CallClientOptions) {
     this.#submit = submit;
     this.#callsMax = options.callsMax;
     this.#counter = options.counter;
     this.#audit = options.audit;
+    this.#samplesLoad = options.samplesLoad ?? false;
   }
 
   /** Number of calls in flight. */
@@ -168,6 +174,7 @@ export class CallClient {
         const state = this.#inFlight.get(id);
         state?.counter?.received(method, message.length);
         state?.audit?.sent(message);
+        state?.load?.requested(message);
         sendRecord(CallKind.Message, message);
       },
       halfClose: () => {
@@ -217,10 +224,17 @@ export class CallClient {
     const counter = isInternal ? undefined : this.#counter;
     if (isInternal) this.#internalCount++;
     const about = { method, sinceMs: performance.now(), receives, isStream, isInternal, counter };
-    this.#inFlight.set(id, { ...listener, ...about, audit, parts: [] });
+    const load =
+      this.#samplesLoad && !isInternal
+        ? new GatewayLoad(method, call.message, (message) =>
+            this.#append(0, CallKind.Sample, { ...withOrigin(call), message }),
+          )
+        : undefined;
+    if (!receives) load?.requested(call.message);
+    this.#inFlight.set(id, { ...listener, ...about, audit, load, parts: [] });
     counter?.started(method, isStream, versionOf(call));
     if (!receives) counter?.received(method, call.message.length);
-    this.#append(id, CallKind.Call, call);
+    this.#append(id, CallKind.Call, load !== undefined && receives ? withOrigin(call) : call);
     return id;
   }
 
@@ -233,6 +247,7 @@ export class CallClient {
     if (state.isInternal) this.#internalCount--;
     state.counter?.ended(state.method, code, (performance.now() - state.sinceMs) / 1000);
     state.audit?.ended(code);
+    if (!this.#closed) state.load?.responded();
     return state;
   }
 
@@ -264,6 +279,7 @@ export class CallClient {
       if (kind === ReplyKind.LastPart) message = Buffer.concat([...state.parts.splice(0), message]);
       state.counter?.sent(state.method, message.length);
       state.audit?.received(message, !isStreamMessage);
+      state.load?.responded(message);
       state.message(message, isStreamMessage && code === 1);
     }
     if (isStreamMessage) return;
@@ -346,6 +362,7 @@ export class CallClient {
       if (view.getUint32(at, true) === 0) fail("call batch: empty record", { at, length });
       const id = view.getUint32(at + 4, true);
       const kind = view.getUint8(at + 8);
+      if (kind === CallKind.Sample) continue;
       const flags = view.getUint8(at + 9);
       const isOwn = (flags & CallFlag.Root) !== 0 && this.#inFlight.has(id);
       if (kind === CallKind.Call && !isOwn) failedIds.add(id);
@@ -367,6 +384,10 @@ export class CallClient {
 }
 
 const emptyMessage: Uint8Array = new Uint8Array(0);
+
+function withOrigin(call: Call): Call {
+  return { ...call, metadata: [...call.metadata, ...originMetadata(call.remote, call.userAgent)] };
+}
 
 function cancelOf(method: number): Call {
   return { method, flags: 0, metadata: [], message: emptyMessage };

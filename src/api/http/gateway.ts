@@ -255,7 +255,14 @@ function callOf(request: HttpRequest, method: number, message: Uint8Array): Call
   if (version !== "") metadata.push({ tag: MetadataTag.ClientApiVersion, value: Buffer.from(version, "latin1") });
   const needsLeader = request.header(`${metadataPrefix}hasleader`) === "true";
   const flags = CallFlag.Gateway | (needsLeader ? CallFlag.RequireLeader : 0);
-  return { method, flags, metadata, message, remote: request.header("remote") };
+  return {
+    method,
+    flags,
+    metadata,
+    message,
+    remote: request.header("remote"),
+    userAgent: request.header("user-agent"),
+  };
 }
 
 const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };

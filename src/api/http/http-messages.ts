@@ -29,6 +29,7 @@ export interface HttpWorkerData {
   readonly logsDebug: boolean;
   /** Whether the gateway's calls are written to the audit log. */
   readonly isAudited: boolean;
+  readonly samplesLoad: boolean;
   /** Settings for /debug/pprof/, or null if it is disabled. */
   readonly profiling: Profiling | null;
   /** Unary gateway calls that take longer than this many milliseconds are logged. */

@@ -75,7 +75,7 @@ export class HttpService {
     this.#state = data.state;
     this.#counter = new GatewayCounter(data.served.length);
     const audit = data.isAudited ? auditCall : undefined;
-    this.client = new CallClient(submit, { callsMax, counter: this.#counter, audit });
+    this.client = new CallClient(submit, { callsMax, counter: this.#counter, audit, samplesLoad: data.samplesLoad });
     const logger = new PortLogger(send, data.logsDebug);
     const { messageBytesMax, served, slowAfterMs, logsDebug } = data;
     this.#logger = logger;

@@ -22,6 +22,7 @@ async function start(
     metricsSocketPath: undefined,
     logsDebug: false,
     isAudited: false,
+    samplesLoad: false,
     profiling: null,
     slowAfterMs: 300,
     mailboxHandle: new Mailbox(1 << 20).handle,

@@ -24,6 +24,7 @@ const headerNames = [
   "upgrade",
   "authorization",
   "accept-encoding",
+  "user-agent",
   "grpc-timeout",
   "grpc-metadata-token",
   "grpc-metadata-hasleader",

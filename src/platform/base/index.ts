@@ -53,3 +53,4 @@ export { lineTable, sourceLocation, sourceStack, type SourceLocation } from "./s
 export { cpuIntervalMs, profileThread, sampleHeap, type ProfileRequest, type ThreadProfile } from "./thread-profile.js";
 export { prestartThread, heapLimits, nameThread, acquireThread, threadFile, threadTask } from "./threads.js";
 export { writeChunks } from "./write-chunks.js";
+export { heaviestOf, HeavyHitters } from "./heavy-hitters.js";

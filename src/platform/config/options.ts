@@ -611,6 +611,11 @@ export const options = {
     default: false,
     help: "Serve profiles for `go tool pprof` under /debug/pprof/ on the client URLs. Also enabled by --log-level=debug.",
   }),
+  "load-accounting": boolean({
+    section: "monitoring",
+    default: true,
+    help: "Estimate the load of each client and key prefix, for etcdctl top, doctor and console. (etcd-ts extension)",
+  }),
   metrics: text({
     section: "monitoring",
     default: "basic",

@@ -57,6 +57,8 @@ export const CallKind = {
   HttpWanted: 9,
   /** A connection was rejected. The metadata has its address, the server name that it requested, and the reason. */
   Rejected: 10,
+  /** A sampled response, for load accounting. It has no call ID. See `src/api/load/sample.ts`. */
+  Sample: 11,
 } as const;
 export type CallKind = (typeof CallKind)[keyof typeof CallKind];
 
@@ -100,6 +102,12 @@ export const MetadataTag = {
   TokenNumber: 10,
   /** On a call with a deadline, while handshakes are delayed: the timeout in milliseconds, as a u32. */
   Timeout: 11,
+  /** With load accounting, samples and the calls of client streams have this, and all tags of their connection. */
+  UserAgent: 12,
+  /** On a connection, with load accounting: the certificate's common name, even if it does not identify a user. */
+  CertificateName: 13,
+  /** Accompanies `CertificateName`. In RFC 3339 format. */
+  CertificateExpiry: 14,
 } as const;
 
 export const callHeaderBytes = 32;

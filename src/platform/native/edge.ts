@@ -95,6 +95,8 @@ export interface EdgeOptions {
    * is disabled.
    */
   readonly tracedPerMillion?: number;
+  /** Whether the edge sends Sample records. */
+  readonly samplesLoad?: boolean;
   /** Audit log settings. If absent, auditing is disabled. */
   readonly audit?: EdgeAudit | null;
   /**
@@ -167,6 +169,7 @@ interface EdgeSettings {
   maxConcurrentStreams: number;
   slowAfter: number;
   tracedPerMillion: number;
+  samplesLoad: boolean;
   audit: EdgeAudit | null;
   descriptorsMax: number;
   bufferShare: number;
@@ -331,6 +334,7 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
     maxConcurrentStreams: options.maxConcurrentStreams,
     slowAfter: options.slowAfterMs ?? Infinity,
     tracedPerMillion: options.tracedPerMillion ?? -1,
+    samplesLoad: options.samplesLoad ?? false,
     audit: options.audit ?? null,
     descriptorsMax: options.descriptorsMax ?? Infinity,
     bufferShare: options.bufferShare ?? 1,

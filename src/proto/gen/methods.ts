@@ -16,6 +16,7 @@ import {
   HealthListRequestDescriptor,
   HealthListResponseDescriptor,
 } from "./health.js";
+import { LoadRequestDescriptor, LoadResponseDescriptor } from "./load.js";
 import {
   LockRequestDescriptor,
   LockResponseDescriptor,
@@ -189,6 +190,15 @@ export const methods: readonly MethodDescriptor[] = [
     serverStreams: true,
     request: HealthCheckRequestDescriptor,
     response: HealthCheckResponseDescriptor,
+  },
+  {
+    path: "/loadpb.Load/List",
+    service: "loadpb.Load",
+    name: "List",
+    clientStreams: false,
+    serverStreams: false,
+    request: LoadRequestDescriptor,
+    response: LoadResponseDescriptor,
   },
   {
     path: "/v3lockpb.Lock/Lock",

@@ -172,6 +172,10 @@ export class LeaseKeeper {
     return this.#clock.count;
   }
 
+  has(id: bigint): boolean {
+    return this.#clock.ttlOf(Number(id & 0xffff_ffffn), Number((id >> 32n) & 0xffff_ffffn)) !== 0;
+  }
+
   /** Loads the leases that the apply thread found at startup, encoded as a LEASES message. */
   restore(message: Uint8Array): void {
     readLeaseEvents(new DataView(message.buffer, message.byteOffset, message.byteLength), 0, this.#clock);

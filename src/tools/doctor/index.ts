@@ -19,3 +19,5 @@ export type { Finding, Severity } from "./checks/check.js";
 export type { Metrics } from "./metrics.js";
 export { StateRefresher } from "./refresh.js";
 export { quotaOf, withdrawalOf, type ClusterState } from "./state.js";
+export { loadTables, type LoadRow } from "./load.js";
+export { MemberProbe, urlOf } from "./member-probe.js";

@@ -3,11 +3,13 @@ import { clientText, DeadlineError, EtcdClient, fetchText, type EtcdClientOption
 import { ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeHashKVResponse,
+  decodeLoadResponse,
   decodeMemberListResponse,
   decodeStatusResponse,
   encodeHashKVRequest,
   encodeRangeRequest,
   type HashKVResponse,
+  type LoadResponse,
   type MemberListResponse,
   type StatusResponse,
 } from "../../proto/index.js";
@@ -65,6 +67,16 @@ export class MemberProbe {
     return observe(this.#call("Cluster/MemberList", emptyRequest).then(decodeMemberListResponse));
   }
 
+  /** The value is null if the member has no load accounting. */
+  load(): Promise<Observed<LoadResponse | null>> {
+    return observe(
+      this.#call("Load/List", emptyRequest, "loadpb").then(decodeLoadResponse, (error: unknown) => {
+        if (error instanceof EtcdError && error.code === GrpcCode.Unimplemented) return null;
+        throw error;
+      }),
+    );
+  }
+
   hash(revision: number): Promise<Observed<HashKVResponse>> {
     return observe(this.#call("Maintenance/HashKV", encodeHashKVRequest({ revision })).then(decodeHashKVResponse));
   }
@@ -101,10 +113,10 @@ export class MemberProbe {
   }
 
   /** The client authenticates when a call requires it, so that calls that need no user work without a quorum. */
-  async #call(method: string, request: Uint8Array): Promise<Uint8Array> {
+  async #call(method: string, request: Uint8Array, protoPackage = "etcdserverpb"): Promise<Uint8Array> {
     const deadline = performance.now() + this.#timeoutMs;
     await this.#connect(deadline);
-    return this.client.call(`/etcdserverpb.${method}`, request, { deadline });
+    return this.client.call(`/${protoPackage}.${method}`, request, { deadline });
   }
 
   /** A silent member gets the whole timeout, which may be long. One that refuses connections does not need it. */

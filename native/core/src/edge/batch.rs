@@ -13,6 +13,7 @@ pub mod call_kind {
     pub const SLOW: u8 = 8;
     pub const HTTP_WANTED: u8 = 9;
     pub const REJECTED: u8 = 10;
+    pub const SAMPLE: u8 = 11;
 }
 
 /// Bits of a call record's flags.
@@ -37,6 +38,9 @@ pub mod tag {
     pub const TRACE_PARENT: u8 = 9;
     pub const TOKEN_NUMBER: u8 = 10;
     pub const TIMEOUT: u8 = 11;
+    pub const USER_AGENT: u8 = 12;
+    pub const CERTIFICATE_NAME: u8 = 13;
+    pub const CERTIFICATE_EXPIRY: u8 = 14;
 }
 
 /// Kinds of reply records.

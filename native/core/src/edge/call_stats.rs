@@ -23,7 +23,9 @@ pub fn record_request(id: u32, message: &[u8], context: &mut Context) {
     let call = context.calls.at(id);
     call.received = now;
     call.request_bytes = message.len() as u32;
-    if !is_logged || call.kind != MethodKind::Unary {
+    call.unsampled.0 += 1;
+    call.unsampled.1 += message.len() as u64;
+    if !is_logged || call.kind.client_streams() {
         return;
     }
     let length = message.len().min(REQUEST_BYTES_KEPT);

@@ -76,6 +76,8 @@ pub struct Call {
     pub arrival: u32,
     /// Size of the request message in bytes.
     pub request_bytes: u32,
+    /// Number and total size of the requests that load accounting has not seen yet.
+    pub unsampled: (u64, u64),
     /// Time at which the request message was complete, in microseconds on the edge's clock.
     pub received: u64,
     /// Whether the call has been reported to JavaScript as slow or traced.
@@ -84,7 +86,7 @@ pub struct Call {
     pub is_audit_done: bool,
     /// The request's summary for the audit log. For a client stream, one line per message that has not been logged yet.
     pub audit_summaries: Vec<u8>,
-    /// A prefix of the request, retained for logging if the call is slow.
+    /// A prefix of the request, retained for logging if the call is slow, and for load accounting.
     pub request_prefix: Vec<u8>,
     /// Time at which the request headers arrived, in microseconds on the edge's clock.
     pub started_at: u64,

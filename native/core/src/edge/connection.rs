@@ -113,6 +113,9 @@ pub struct Connection {
     /// The client's "ip:port" and, below, its certificate's common name. Both are for the audit log.
     pub remote: String,
     pub common_name: String,
+    /// Metadata that describes the client for load accounting. The first call adds its user agent.
+    pub origin: Vec<u8>,
+    pub has_user_agent: bool,
     pub protocols: ServedProtocols,
     pub out: OutBuffer,
     /// Call IDs by stream.
@@ -215,6 +218,8 @@ impl Connection {
             id,
             remote: String::new(),
             common_name: String::new(),
+            origin: Vec::new(),
+            has_user_agent: false,
             protocols: ServedProtocols::Grpc,
             out,
             streams: StreamMap::default(),
@@ -491,6 +496,7 @@ impl Connection {
         context: &mut Context,
     ) {
         self.audit_end(id, response, code, context);
+        self.sample_load(id, response, context);
         let (now, slow_after) = (context.now, context.limits.slow_after);
         let call = context.calls.at(id);
         if let Some(payload) = call_stats::slow_record(call, (response, code), now, slow_after) {
@@ -520,6 +526,7 @@ impl Connection {
                 context.put_record(id, self.id, call_kind::CANCEL, &[]);
             }
             self.audit_end(id, &[], code::CANCELED, context);
+            self.sample_load(id, &[], context);
             if is_http {
                 context.relayed.push(id);
             }

@@ -5,6 +5,7 @@ use super::call_table::{Call, CallTable, MethodKind};
 use super::counters::Counters;
 use super::deadlines::Deadlines;
 use super::header_field::Paths;
+use super::load_samples::LoadSampler;
 use super::request_headers::RequestHead;
 use crate::audit::Lines;
 use std::collections::HashMap;
@@ -79,6 +80,8 @@ pub struct Limits {
     pub slow_after: u64,
     /// Number of unary calls per million to trace when the client makes no sampling decision. `None` disables tracing.
     pub traced_per_million: Option<u32>,
+    /// Whether responses are sampled for load accounting.
+    pub samples_load: bool,
     /// Maximum number of file descriptors for all clients together. See `admission.rs`.
     pub descriptors_max: usize,
 }
@@ -95,9 +98,10 @@ pub struct Context {
     pub counters: Arc<Counters>,
     /// Audit lines buffered in this loop iteration.
     pub audit: Option<Lines>,
+    pub load: Option<LoadSampler>,
     /// The number most recently assigned to an auth token.
     pub last_token_number: u32,
-    /// State of the random number generator for trace sampling.
+    /// State of the random number generator for sampling.
     pub prng: u64,
     /// Call records produced in this loop iteration.
     pub records: Vec<u8>,
@@ -120,6 +124,7 @@ pub struct Context {
 impl Context {
     pub fn new(limits: Limits, methods: Vec<Method>, counters: Arc<Counters>) -> Context {
         Context {
+            load: limits.samples_load.then(|| LoadSampler::new(methods.len())),
             limits,
             paths: Paths::new(methods.iter().map(|method| method.path.as_str())),
             methods,

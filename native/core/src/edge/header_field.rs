@@ -33,6 +33,7 @@ pub enum Field {
     Gateway,
     /// A `user-agent` that names one of the gRPC libraries, which retry a refused stream.
     GrpcUserAgent,
+    OtherUserAgent,
     Token,
     Authorization,
     ClientApiVersion,
@@ -118,6 +119,7 @@ pub fn classify(paths: &Paths, name: &[u8], value: &[u8]) -> Field {
         },
         b"grpcgateway-accept" => Field::Gateway,
         b"user-agent" if value.windows(5).any(|part| part == b"grpc-") => Field::GrpcUserAgent,
+        b"user-agent" => Field::OtherUserAgent,
         b"token" => Field::Token,
         b"authorization" => Field::Authorization,
         b"client-api-version" => Field::ClientApiVersion,

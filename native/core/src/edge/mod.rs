@@ -38,6 +38,7 @@ mod http1;
 mod huffman;
 mod inflate;
 mod keepalive;
+mod load_samples;
 mod pacing;
 mod receive;
 mod redirect;
@@ -172,6 +173,7 @@ impl Limits {
             probe_timeout: 20_000_000,
             slow_after: u64::MAX,
             traced_per_million: None,
+            samples_load: false,
             descriptors_max: usize::MAX,
         }
     }

@@ -10,6 +10,7 @@ use super::grpc::{self, code};
 use super::header_field::{Coding, UNKNOWN_METHOD};
 use super::hpack::DecodeError;
 use super::http1::relay::ServedProtocols;
+use super::load_samples::{self, NAME_BYTES_MAX};
 use super::request_headers::{HeadSink, RequestHead, TokenSource};
 use super::trace_sampling::is_traced;
 
@@ -243,7 +244,15 @@ impl Connection {
                 &milliseconds.to_le_bytes(),
             );
         }
+        if !self.has_user_agent && context.load.is_some() {
+            self.has_user_agent = true;
+            let agent = load_samples::head(&head.user_agent, NAME_BYTES_MAX);
+            put_metadata(&mut self.origin, tag::USER_AGENT, agent);
+        }
         let kind = call.kind;
+        if kind.client_streams() {
+            call.metadata.extend_from_slice(&self.origin);
+        }
         self.overhead_bytes += call.overhead_bytes();
         self.streams.insert(stream, id);
         count_version(context, kind);

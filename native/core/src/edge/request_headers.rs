@@ -42,6 +42,7 @@ pub struct RequestHead {
     pub token: Vec<u8>,
     pub client_version: Vec<u8>,
     pub trace_parent: Vec<u8>,
+    pub user_agent: Vec<u8>,
     /// Name and, below, value of the last `-bin` header that is not valid base64. The name is empty if there is none.
     pub bad_binary_name: Vec<u8>,
     pub bad_binary: Vec<u8>,
@@ -88,6 +89,7 @@ impl RequestHead {
             token: Vec::new(),
             client_version: Vec::new(),
             trace_parent: Vec::new(),
+            user_agent: Vec::new(),
             bad_binary_name: Vec::new(),
             bad_binary: Vec::new(),
             pseudo_seen: 0,
@@ -123,6 +125,7 @@ impl RequestHead {
         self.token.clear();
         self.client_version.clear();
         self.trace_parent.clear();
+        self.user_agent.clear();
         self.bad_binary_name.clear();
         self.bad_binary.clear();
         self.pseudo_seen = 0;
@@ -168,7 +171,10 @@ impl RequestHead {
                 self.require_leader.get_or_insert(required);
             }
             Field::Gateway => self.gateway = true,
-            Field::GrpcUserAgent => self.has_grpc_user_agent = true,
+            Field::GrpcUserAgent | Field::OtherUserAgent => {
+                self.has_grpc_user_agent |= matches!(field, Field::GrpcUserAgent);
+                set(&mut self.user_agent, value);
+            }
             Field::Token => self.token(TokenSource::Token, value),
             Field::Authorization => self.token(TokenSource::Authorization, value),
             Field::ClientApiVersion if !self.has_client_version => {

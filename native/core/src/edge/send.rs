@@ -49,6 +49,7 @@ impl Connection {
             self.report_completion(id, message, code, context);
         } else {
             self.audit_stream_messages(id, context);
+            self.sample_load(id, message, context);
         }
         let call = context.calls.at(id);
         if reply.kind == reply_kind::LAST_PART {

@@ -8,6 +8,7 @@ use super::batch::call_kind;
 use super::context::Context;
 use super::http1::splice::Side;
 use super::keepalive::TickAction;
+use super::load_samples::LoadSampler;
 use super::shared::Shared;
 use super::socket::{Listener, Socket};
 use super::socket_io::{BUFFER_BYTES, Client, ClientState};
@@ -207,6 +208,7 @@ impl Server {
         let times = [
             tick,
             self.context.deadlines.next(),
+            self.context.load.as_ref().and_then(LoadSampler::due_at),
             self.retry_at,
             self.delayed_handshakes.front().map(|&(at, _)| at),
             self.close_at,
@@ -269,6 +271,9 @@ impl Server {
 
     /// Passes the accumulated call records to JavaScript.
     pub(super) fn flush_records(&mut self) {
+        if let Some(load) = &mut self.context.load {
+            load.flush(self.context.now, &mut self.context.records);
+        }
         if !self.context.records.is_empty() {
             self.shared.calls.append(&mut self.context.records);
             self.shared.calls.wake_if_due();

@@ -7,6 +7,7 @@ use super::frame::PREFACE;
 use super::http1::head::HEAD_BYTES_MAX;
 use super::http1::relay::ServedProtocols;
 use super::http1::splice::{Security, Side, Splice, SpliceOptions, Step};
+use super::load_samples::put_certificate;
 use super::server::{Server, mark};
 use super::socket::{ReadResult, Socket, read_some, write_some};
 use mio::net::UnixStream;
@@ -246,8 +247,6 @@ impl Server {
         if self.close_at.is_some() {
             connection.start_shutdown(&self.context);
         }
-        client.state = ClientState::Http2(connection);
-        self.http2_clients += 1;
         let mut metadata = Vec::new();
         put_metadata(&mut metadata, tag::REMOTE_ADDRESS, client.remote.as_bytes());
         if !client.common_name.is_empty() {
@@ -257,6 +256,12 @@ impl Server {
                 client.common_name.as_bytes(),
             );
         }
+        if self.context.load.is_some() {
+            put_certificate(&mut metadata, &client.socket);
+            connection.origin.clone_from(&metadata);
+        }
+        client.state = ClientState::Http2(connection);
+        self.http2_clients += 1;
         self.context
             .put_connection_record(id, call_kind::CONNECT, &metadata);
         self.on_descriptors_freed();

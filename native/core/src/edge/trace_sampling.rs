@@ -6,11 +6,15 @@ pub fn is_traced(parent: &[u8], per_million: u32, prng: &mut u64) -> bool {
     if let Some(sampled) = is_sampled(parent) {
         return sampled;
     }
-    // Marsaglia's xorshift. It is predictable, which is harmless here.
+    next_random(prng) % 1_000_000 < u64::from(per_million)
+}
+
+/// Marsaglia's xorshift. It is predictable, which is harmless for sampling.
+pub fn next_random(prng: &mut u64) -> u64 {
     *prng ^= *prng << 13;
     *prng ^= *prng >> 7;
     *prng ^= *prng << 17;
-    *prng % 1_000_000 < u64::from(per_million)
+    *prng
 }
 
 /// Returns the sampled flag of a "00-<trace>-<span>-<flags>" header, or `None` if the header is invalid.

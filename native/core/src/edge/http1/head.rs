@@ -5,13 +5,14 @@
 //! requests, which load balancer health checks send, are converted to HTTP/1.1.
 
 use super::body::{Body, Malformed};
+use crate::edge::load_samples::NAME_BYTES_MAX;
 
 /// Maximum size of a request head, as in Go.
 pub const HEAD_BYTES_MAX: usize = (1 << 20) + 4096;
 
 /// The headers that are forwarded in addition to those that frame the body. These are the ones that
 /// `src/api/http/uws-exchange.ts` reads.
-const FORWARDED_HEADERS: [&[u8]; 14] = [
+const FORWARDED_HEADERS: [&[u8]; 15] = [
     b"host",
     b"origin",
     b"cookie",
@@ -19,6 +20,7 @@ const FORWARDED_HEADERS: [&[u8]; 14] = [
     b"upgrade",
     b"authorization",
     b"accept-encoding",
+    b"user-agent",
     b"grpc-timeout",
     b"grpc-metadata-token",
     b"grpc-metadata-hasleader",
@@ -304,6 +306,12 @@ impl Fields {
                 return Ok(());
             }
         }
+        // A long user agent must not make a request exceed the HTTP server's limit.
+        let value = if is(b"user-agent") {
+            &value[..value.len().min(NAME_BYTES_MAX)]
+        } else {
+            value
+        };
         if !FORWARDED_HEADERS.iter().any(|field| is(field)) || self.has_authority && is(b"host") {
             return Ok(());
         }
