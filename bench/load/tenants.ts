@@ -4,9 +4,8 @@
  *   node dist/bench/load/tenants.js --turns=5          # or only `… tenants.js cost`, `… tenants.js neighbours`
  *
  * - cost: puts (100 × 10) on a plain server, on one with 1,000 prefix quotas (one of which covers the keys being put),
- *   and on one with an audit log. Throughput and CPU are reported relative to the plain server. The differences are
- *   smaller than the variation of the machine's speed within seconds, and than the variation between processes. Each
- *   run therefore starts fresh processes and alternates between them in many short rounds.
+ *   and on one with an audit log. Throughput and CPU are reported relative to the plain server. Processes differ in
+ *   speed, so each run starts new ones.
  * - neighbours: the latency of one tenant that sends 100 puts per second: alone, next to a tenant that always has 500
  *   puts in flight, and next to that tenant limited to 1,000 puts per second.
  *
@@ -20,6 +19,7 @@ import { parseArgs } from "node:util";
 import { encodeTenantChangeRequest, type TenantSettingInit } from "../../src/proto/index.js";
 import { GrpcClient, ourCommand, packageRoot } from "../../test/support/index.js";
 import { runLoad, type LoadResult, type LoadSettings } from "./generators.js";
+import { relativeCosts, type Load } from "./relative-cost.js";
 import { Server } from "./server.js";
 import { median, percentileMs } from "./statistics.js";
 
@@ -34,7 +34,6 @@ const { values, positionals } = parseArgs({
 });
 const measureMs = Number(values.seconds) * 1000;
 const rounds = 10;
-const roundMs = 250;
 const quotas = 1000;
 const greedyRate = 1000;
 
@@ -71,24 +70,16 @@ async function withServer(flags: readonly string[], run: (server: Server) => Pro
   }
 }
 
-/**
- * Measures each server's cost relative to the first, which must be the plain one. `servers` is keyed by feature name.
- * Each round starts with a different server.
- */
-async function compareCosts(servers: Readonly<Record<string, Server>>, into: Readings): Promise<void> {
-  const sums = Object.entries(servers).map(([name, server]) => ({ name, server, puts: 0, cpuNs: 0, rate: 0 }));
-  for (const { server } of sums) await load(server, { warmupMs: 0, measureMs: 1500 });
-  for (let step = 0; step < rounds * sums.length; step++) {
-    const sum = sums[(step + Math.floor(step / sums.length)) % sums.length]!;
-    const { threads, completed, requestsPerSecond } = await load(sum.server, { warmupMs: 50, measureMs: roundMs });
-    sum.puts += completed;
-    sum.cpuNs += threads.reduce((all, { cpuNs }) => all + cpuNs, 0);
-    sum.rate += requestsPerSecond;
-  }
-  const plain = sums[0]!;
-  for (const { name, puts, cpuNs, rate } of sums.slice(1)) {
-    (into[`puts a second, times plain, ${name}`] ??= []).push({ value: rate / plain.rate });
-    (into[`CPU a put, times plain, ${name}`] ??= []).push({ value: cpuNs / puts / (plain.cpuNs / plain.puts) });
+/** Measures each server's cost relative to `plain`. `servers` is keyed by feature name. */
+async function compareCosts(plain: Server, servers: Readonly<Record<string, Server>>, into: Readings): Promise<void> {
+  const loadOf =
+    (server: Server): Load =>
+    (duration) =>
+      load(server, duration);
+  const costs = await relativeCosts(loadOf(plain), Object.values(servers).map(loadOf), rounds);
+  for (const [i, name] of Object.keys(servers).entries()) {
+    (into[`puts a second, times plain, ${name}`] ??= []).push({ value: costs[i]!.throughput });
+    (into[`CPU a put, times plain, ${name}`] ??= []).push({ value: costs[i]!.cpuPerPut });
   }
 }
 
@@ -98,7 +89,7 @@ async function cost(into: Readings): Promise<void> {
     withServer([], async (withQuotas) => {
       for (const prefix of prefixes) await changeSetting(withQuotas, { quota: { prefix, keys: 1e9, bytes: 1e12 } });
       await withServer([`--audit-log=${join(dir, "audit.log")}`], (audited) =>
-        compareCosts({ plain, "1,000 quotas": withQuotas, "audit log": audited }, into),
+        compareCosts(plain, { "1,000 quotas": withQuotas, "audit log": audited }, into),
       );
     }),
   ).finally(() => rmSync(dir, { recursive: true }));
