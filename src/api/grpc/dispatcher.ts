@@ -27,7 +27,7 @@ import { Connections, logRejectedClient } from "./connections.js";
 import { HandedOverCalls } from "./handed-over-calls.js";
 import { type HeldCall, HeldCalls } from "./held-calls.js";
 import { Identities, type NoteUser } from "./identities.js";
-import { handshakeDelayMs, Redirector, type ServiceState } from "./redirector.js";
+import { handshakeDelayMs, pinnedMsMax, Redirector, type ServiceState } from "./redirector.js";
 import { Router } from "./router.js";
 
 /** Maximum number of batches dispatched before yielding to the event loop. */
@@ -74,6 +74,7 @@ export class Dispatcher {
   /** Null with --load-accounting=false. */
   readonly #load: LoadAccounts | null;
   #isWakeScheduled = false;
+  #moveStreamsTimer: NodeJS.Timeout | undefined;
 
   constructor(server: EtcdServer, source: CallSource, options: DispatcherOptions) {
     const { core, tokens } = server;
@@ -137,7 +138,11 @@ export class Dispatcher {
     if (state !== previous) {
       this.#redirector.state = state;
       this.#source.setHandshakeDelay(state === "serving" ? 0 : handshakeDelayMs);
-      if (state === "impaired" || (state === "standby" && previous === "serving")) this.#router.moveStreams();
+      if (state === "impaired" || state === "late" || (state === "standby" && previous === "serving"))
+        this.#router.moveStreams();
+      clearInterval(this.#moveStreamsTimer);
+      // A late member admits the watches of pinned clients, which may gain another endpoint at any time.
+      if (state === "late") this.#moveStreamsTimer = setInterval(() => this.#router.moveStreams(), pinnedMsMax).unref();
     }
     this.#router.setDiverged(this.#server.core.isDiverged);
     this.#router.setWithdrawn(this.#server.core.withdrawal.reason);
@@ -255,5 +260,6 @@ export class Dispatcher {
 function serviceStateOf({ core: { isDiverged, withdrawal }, config }: EtcdServer): ServiceState {
   if (isDiverged && config.autoWithdraw) return "diverged";
   if (withdrawal.reason === null) return "serving";
-  return withdrawal.canServe ? "standby" : "impaired";
+  if (withdrawal.canServe) return "standby";
+  return withdrawal.reason === "lagging" ? "late" : "impaired";
 }

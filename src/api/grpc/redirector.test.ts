@@ -103,14 +103,14 @@ test("admits calls that are meant for this member, or that the client would not 
 });
 
 test("a retry pins its connection, including the calls that overtook it", () => {
-  for (const state of ["standby", "impaired"] as const) {
+  for (const state of ["standby", "late", "impaired"] as const) {
     const harness = new Harness(state);
     assert.equal(harness.call({ timeoutMs: 5000 }), "refuse");
     harness.reconnect();
     assert.equal(harness.call(other), "held");
     assert.equal(harness.call({ timeoutMs: 4740 }), "admit");
     assert.deepEqual(harness.endHold(), ["admit"]);
-    assert.equal(harness.call(watch), state === "standby" ? "admit" : "fail");
+    assert.equal(harness.call(watch), state === "impaired" ? "fail" : "admit");
     harness.nowMs += 10_000;
     assert.equal(harness.call(other), state === "standby" ? "admit" : "refuse");
   }
@@ -135,6 +135,13 @@ test("a retry without a deadline pins its connection only while the member works
   harness.redirector.state = "impaired";
   assert.deepEqual([harness.call(range), harness.call(), harness.call()], ["fail", "admit", "held"]);
   assert.deepEqual(harness.endHold(), ["refuse"]);
+});
+
+test("a member that responds late serves the retried reads and watches that have no deadline", () => {
+  const harness = new Harness("late");
+  assert.deepEqual([harness.call(range), harness.call(watch)], ["refuse", "refuse"]);
+  harness.reconnect();
+  assert.deepEqual([harness.call(range), harness.call(watch), harness.call(other)], ["admit", "admit", "held"]);
 });
 
 test("forgets the oldest refusals, and admits held calls after a return to service", () => {

@@ -14,8 +14,8 @@ import type { HeldCall, HeldCalls } from "./held-calls.js";
 import { methodIndex } from "./methods.js";
 import { type Attempt, RefusedCalls } from "./refused-calls.js";
 
-/** A "standby" member is withdrawn but works, and an "impaired" one is withdrawn and does not. */
-export type ServiceState = "serving" | "standby" | "impaired" | "diverged";
+/** A withdrawn member is "standby" if it works, "late" if it only responds late, and "impaired" if it does not work. */
+export type ServiceState = "serving" | "standby" | "late" | "impaired" | "diverged";
 
 /** What to do with a new call. "fail" ends it with an error after which clients retry reads and watches. */
 type Verdict = "admit" | "refuse" | "fail" | "held";
@@ -26,14 +26,14 @@ export const handshakeDelayMs = 250;
  * Time after a connection opens within which retries are expected. It is shorter where mistaking a client for a pinned
  * one costs that client a request.
  */
-const retryWindowMs = { impaired: handshakeDelayMs + 250, other: handshakeDelayMs + 1500 } as const;
+const retryWindowMs = { sick: handshakeDelayMs + 250, other: handshakeDelayMs + 1500 } as const;
 /**
  * Time for which the first calls of a connection wait for a retry among them. A pinned client sends its retries and
  * its queued calls in any order, and some of the latter have lost their retry to the closing of the last connection.
  */
 const holdMs = 25;
 /** A member that cannot serve checks this often whether a pinned client has gained another endpoint. */
-const pinnedMsMax = 3000;
+export const pinnedMsMax = 3000;
 /** Largest request that grpc-go keeps for a retry: 256 KiB, including the message prefix. */
 const retriedBytesMax = (256 << 10) - 5;
 
@@ -122,7 +122,8 @@ export class Redirector {
 
   #checkForRetry(record: CallBatchReader, attempt: Attempt, connection: NewConnection): Verdict {
     const isImpaired = this.#state === "impaired";
-    if (attempt.arrivalMs - connection.openedMs > retryWindowMs[isImpaired ? "impaired" : "other"]) return "refuse";
+    const windowMs = retryWindowMs[isImpaired || this.#state === "late" ? "sick" : "other"];
+    if (attempt.arrivalMs - connection.openedMs > windowMs) return "refuse";
     const match = this.#refused.take(attempt);
     if (match === "none") return this.#hold(record, connection);
     connection.hasPossibleRetry = true;
