@@ -1,5 +1,5 @@
 /** Helpers that check how long peers have been connected to this member (etcd's etcdserver/util.go). */
-import type { Member } from "../../state/membership/index.js";
+import { quorumOf, type Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
 type Connections = Pick<PeerNetwork, "activeSince">;
@@ -27,7 +27,7 @@ export function isQuorumConnectedSince(
   localId: bigint,
   members: readonly Member[],
 ): boolean {
-  return countConnectedSince(network, sinceMs, localId, members) >= Math.floor(members.length / 2) + 1;
+  return countConnectedSince(network, sinceMs, localId, members) >= quorumOf(members.length);
 }
 
 /** Returns the ID of the candidate that has been connected the longest, or null if none is connected. */

@@ -14,7 +14,7 @@
 import type { Logger } from "../../platform/base/index.js";
 import { printDuration } from "../../platform/config/index.js";
 import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, EtcdError } from "../../proto/errors/index.js";
-import { memberIdText, type Member } from "../../state/membership/index.js";
+import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
 import type { PeerRpcResponse, PeerHash, PeerNetwork } from "../../peer/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";
@@ -259,7 +259,7 @@ export class CorruptionChecks {
    */
   #reportMismatch(own: KeyValueHash, byHash: Map<number, bigint[]>, members: number): void {
     const { localId, logger } = this.#options;
-    const quorum = Math.floor(members / 2) + 1;
+    const quorum = quorumOf(members);
     const leader = {
       "leader-id": memberIdText(localId),
       "leader-revision": own.revision,

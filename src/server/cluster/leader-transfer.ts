@@ -18,7 +18,7 @@ import {
   ErrUnhealthy,
   type EtcdError,
 } from "../../proto/errors/index.js";
-import { memberIdText } from "../../state/membership/index.js";
+import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { RawNode, Status } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
@@ -180,7 +180,7 @@ export class LeaderTransfer {
     const { electionMs, raft, localId, logger, requests } = this.#options;
     const voters = raft.node.status().progress.filter(({ isLearner }) => !isLearner);
     const active = voters.filter(({ id, recentActive }) => id !== localId && recentActive);
-    if (active.length < Math.floor(voters.length / 2) + 1) return;
+    if (active.length < quorumOf(voters.length)) return;
     const logFields = { "local-member-id": memberIdText(localId), stalled: `${Math.round(stalledMs)}ms` };
     const successor = active
       .filter(({ id }) => !this.#attemptedTargets.has(id))

@@ -20,6 +20,7 @@ import {
   memberIdOf,
   memberIdText,
   parsePeerUrls,
+  quorumOf,
   readyToAddVoter,
   readyToPromote,
   readyToRemoveVoter,
@@ -186,7 +187,7 @@ export class Reconfiguration {
     if (!isLearner && !readyToAddVoter(view.members.values())) return new ErrMemberNotEnoughStarted();
     const { voters } = view;
     // The new member counts toward the quorum size but not as healthy. A single-member cluster may always grow.
-    const isHealthy = voters.length === 1 || this.#countHealthy(voters) >= Math.floor((voters.length + 1) / 2) + 1;
+    const isHealthy = voters.length === 1 || this.#countHealthy(voters) >= quorumOf(voters.length + 1);
     return isHealthy ? null : new ErrUnhealthy();
   }
 

@@ -13,7 +13,7 @@ import type { PeerGuard, PeerNetwork, PeerReport, PeerRpcResponse } from "../../
 import type { Logger } from "../../platform/base/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { none } from "../../raft/index.js";
-import { memberIdText, type Member } from "../../state/membership/index.js";
+import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import type { MemberCore } from "../member/member-core.js";
 import type { ApplyClient } from "../requests/apply-client.js";
@@ -137,7 +137,7 @@ export class DivergenceCheck implements PeerGuard {
   }
 
   get #quorum(): number {
-    return Math.floor(this.#options.core.cluster.view.voters.length / 2) + 1;
+    return quorumOf(this.#options.core.cluster.view.voters.length);
   }
 
   #isVoter(id: bigint): boolean {

@@ -12,7 +12,7 @@ import type { PeerHealth } from "../../peer/index.js";
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { ErrTimeoutLeaderTransfer, ErrUnhealthy, ErrWithdrawn, type EtcdError } from "../../proto/errors/index.js";
-import { memberIdText } from "../../state/membership/index.js";
+import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
@@ -163,7 +163,7 @@ export class Withdrawal {
   }
 
   get #quorum(): number {
-    return Math.floor(this.#options.view.voters.length / 2) + 1;
+    return quorumOf(this.#options.view.voters.length);
   }
 
   #isWithin(count: number, timeMs: number): boolean {

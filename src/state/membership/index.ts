@@ -26,6 +26,7 @@ export {
   parseMembers,
 } from "./member-json.js";
 export {
+  quorumOf,
   readyToAddVoter,
   readyToPromote,
   readyToRemoveVoter,

@@ -87,7 +87,8 @@ function isStarted(member: Member): boolean {
   return member.name !== "";
 }
 
-function quorumOf(voters: number): number {
+/** Returns the size of a majority of `voters` members. */
+export function quorumOf(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
