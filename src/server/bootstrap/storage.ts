@@ -88,8 +88,9 @@ export async function openStorage(dependencies: Dependencies, hooks: StorageHook
     dataDir?.release();
     const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
     const isQuarantined = existsSync(memberPaths(config.dataDir, config.walDir).quarantineMark);
-    if (!isLoss || isQuarantined || !config.rejoinAfterLoss || configuredPeers(config).length === 0)
-      throw withAdvice(error);
+    // With --force-new-cluster, this member's data is the only copy.
+    const mayRejoin = config.rejoinAfterLoss && !config.forceNewCluster && configuredPeers(config).length > 0;
+    if (!isLoss || isQuarantined || !mayRejoin) throw withAdvice(error);
     logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
       error: error.message,
     });
