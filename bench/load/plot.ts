@@ -67,6 +67,28 @@ export function drawCurves(curves: readonly Curve[], caption: string): Map<strin
   return drawn;
 }
 
+/** Draws a pair of horizontal bars for each row. */
+export function drawPercentages(
+  rows: readonly { readonly title: string; readonly ours: number; readonly etcd: number }[],
+  { title, axisTitle, caption }: Readonly<Record<"title" | "axisTitle" | "caption", string>>,
+): string {
+  const left = 140;
+  const barHeight = 10;
+  const drawn = rows.map((row, i) => {
+    const middle = Math.round(((i + 0.7) * inner.height) / rows.length);
+    const bar = (name: keyof typeof colors, top: number): string => {
+      const width = 1 + Math.round((row[name] / 100) * (inner.width - left - margin.right));
+      return (
+        `<rect x="${left}" y="${top}" width="${width}" height="${barHeight}" fill="${colors[name]}"/>` +
+        `<text x="${left + width + 4}" y="${top + barHeight - 1}" font-size="10" fill="${colors[name]}">${row[name].toFixed(1)}%</text>`
+      );
+    };
+    const label = `<text x="${left - 6}" y="${middle + 4}" text-anchor="end" fill="#444">${escapeText(row.title)}</text>`;
+    return `${label}${bar("ours", middle - barHeight)}${bar("etcd", middle + 1)}`;
+  });
+  return svgDocument([frame(title, axisTitle, drawn.join(""))], caption);
+}
+
 function svgDocument(drawn: readonly string[], caption: string): string {
   const rows = Math.ceil(drawn.length / columns);
   const width = panelWidth * Math.min(columns, drawn.length);

@@ -105,6 +105,18 @@ export const fixedBugMutations: readonly Mutation[] = [
     test: { file: "test/e2e/tools/import", name: "rejects an export that lacks any line" },
   },
   {
+    name: "a member joins another history",
+    rule: "members of different histories exchange no Raft messages",
+    edits: [
+      edit(
+        "server/divergence/history",
+        'own.identity.some((id) => peer.identity.includes(id)) ? "same" : "different"',
+        '"same"',
+      ),
+    ],
+    test: { file: "src/server/divergence/evidence", name: "identities decide" },
+  },
+  {
     name: "a V8 flag changes at run time",
     rule: "V8's flags are set only on the command line",
     edits: [edit("apply/apply.worker.ts", 'nameThread("apply");', `${setV8Flags}("--heap-growing-percent=30");`)],

@@ -74,7 +74,14 @@ export const extendedFiles: readonly string[] = [
     "bench-scenarios",
     "hostile-clients",
   ]),
-  ...inDirectory("test/e2e/cluster", ["dns-faults", "failures", "faults", "many-watches", "peer-proxies"]),
+  ...inDirectory("test/e2e/cluster", [
+    "dns-faults",
+    "failures",
+    "faults",
+    "many-watches",
+    "peer-proxies",
+    "sick-member-clients",
+  ]),
   ...inDirectory("test/e2e/power-loss", ["single-member", "under-load", "volatile-disk"]),
   "test/fuzz/tls",
 ];

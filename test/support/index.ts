@@ -92,3 +92,4 @@ export { debianDaemon, debianPrograms } from "./debian-cache.js";
 export { Container, containerUid, unpackImage, type ContainerOptions, type Image } from "./container.js";
 export { hostArchitecture, releaseArtifact, releaseCommand, runRelease } from "./release-cache.js";
 export { Sandbox, sandboxSkip, type CommandResult } from "./sandbox.js";
+export { KubeApiserver, kubernetesVersion } from "./kube-apiserver.js";

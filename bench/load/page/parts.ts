@@ -4,6 +4,7 @@ import { compare, type Report } from "../compare.js";
 import { emptyPipelineTables } from "../empty-pipeline/index.js";
 import type { BenchOptions } from "../options.js";
 import type { Selection } from "../selection.js";
+import { sickMemberRows } from "../sick-members/index.js";
 import { autoMaintenanceRows, compressionRows, featureRows } from "./feature-tables.js";
 
 export interface Part {
@@ -89,6 +90,11 @@ export const parts: readonly Part[] = [
   {
     ...comparison("failover", [cluster("failover-kill", "failover-pause", "failover-stop")]),
     chart: { plot: "failover", file: "failover.svg", title: "Leader failover" },
+  },
+  {
+    ...feature("sick-members", 3, sickMemberRows),
+    comparesWithEtcd: true,
+    chart: { plot: "sick-members", file: "sick-members.svg", title: "Requests that one sick member affects" },
   },
   comparison("startup", [server("content", "wal")]),
   comparison("restart", [server("restart"), cluster("join")]),

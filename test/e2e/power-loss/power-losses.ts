@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { clientv3Program, Prng, type ClusterMember, type JsonObject } from "../../support/index.js";
+import { callAt, clientv3Program, Prng, type ClusterMember, type JsonObject } from "../../support/index.js";
 import { Clientv3Calls } from "../cluster/clientv3-calls.js";
 import { ConsistencyChecker } from "../cluster/consistency-checker.js";
 import { VolatileCluster } from "./volatile-cluster.js";
@@ -26,6 +26,8 @@ export const moments = [
   "recovery",
   "afterKill",
   "shutdown",
+  "aheadOfWal",
+  "withdrawn",
 ] as const;
 
 export type Moment = (typeof moments)[number];
@@ -48,6 +50,8 @@ const flags = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
 const slowDisk: DiskSettings = { syncMsMin: 2, syncMsMax: 30 };
 /** A disk on which a sync takes longer than an election. */
 const stalledDisk: DiskSettings = { syncMsMin: 200, syncMsMax: 300 };
+/** Granting a lease is a write that leaves the checked history alone. */
+const lease = { TTL: "3600" };
 const logLinesShown = 25;
 
 class PowerLossInjector {
@@ -116,6 +120,10 @@ class PowerLossInjector {
         // The new process reads writes that the old one has not synced, and must not take them for durable.
         await machines.cutPower(member, onlyProcessDies);
         return this.#failAt(member, /./, 40, () => machines.launch());
+      case "aheadOfWal":
+        return this.#applyAheadOfWal(member);
+      case "withdrawn":
+        return this.#withdraw(member, this.#prng.pick([/\/wal\//, /\/snap\//]));
       case "shutdown":
         member.member!.signal("SIGTERM");
         await Promise.race([member.member!.exited, delay(this.#prng.below(400))]);
@@ -161,6 +169,32 @@ class PowerLossInjector {
       performance.now() > endMs || (await leader.callWithRetry("Maintenance/Status"))["raftTerm"] !== raftTerm;
     await this.#machines.until(hasEnded, "an election begins");
     await delay(this.#prng.below(300));
+  }
+
+  /** Stalls only the WAL, and waits until the member has acknowledged a write that its own disk does not have. */
+  async #applyAheadOfWal(member: ClusterMember): Promise<void> {
+    // An attempt fails if the member needs a snapshot, which it cannot install without its WAL.
+    const isAcknowledged = async (): Promise<boolean> => {
+      await this.#stall(member, /\/wal\//);
+      return callAt(member.clientPort, "Lease/LeaseGrant", lease, { "grpc-timeout": "2S" }).then(Boolean, () => false);
+    };
+    await this.#machines.until(isAcknowledged, `${member.name} applies an entry ahead of its WAL`);
+  }
+
+  /** Lets the member catch up, and then stalls the syncs of some paths. */
+  async #stall(member: ClusterMember, stalledSyncs: RegExp): Promise<void> {
+    await this.#configure(member, slowDisk);
+    await member.callWithRetry("Lease/LeaseGrant", lease);
+    await this.#configure(member, { ...slowDisk, stalledSyncs });
+  }
+
+  async #withdraw(member: ClusterMember, stalledSyncs: RegExp): Promise<void> {
+    await this.#stall(member, stalledSyncs);
+    const isWithdrawn = (): boolean =>
+      member.member!.log.findLast((line) => /(withdrew from|returned to) service/.test(line))?.includes("-stalled") ===
+      true;
+    await this.#machines.until(isWithdrawn, `${member.name} withdraws`);
+    await this.writes(20);
   }
 
   async #failDuringSnapshot(member: ClusterMember): Promise<void> {

@@ -19,12 +19,13 @@ export class VolatileCluster {
     commands: readonly (readonly string[])[],
     flags: readonly string[],
     seed: number,
+    options: Parameters<typeof Cluster.start>[2] & { readonly volumeBytes?: number } = {},
   ): Promise<VolatileCluster> {
     const disks = new Map<ClusterMember, VolatileDisk>();
     const prepare = async (member: ClusterMember): Promise<unknown> =>
-      disks.set(member, await VolatileDisk.mount(member.dataDir, seed + 1000 * disks.size));
+      disks.set(member, await VolatileDisk.mount(member.dataDir, seed + 1000 * disks.size, options.volumeBytes));
     try {
-      return new VolatileCluster(await Cluster.start(commands, flags, { prepare }), disks);
+      return new VolatileCluster(await Cluster.start(commands, flags, { ...options, prepare }), disks);
     } catch (error) {
       for (const disk of disks.values()) await disk.unmount();
       throw error;

@@ -14,6 +14,8 @@ export interface DiskSettings {
   readonly syncMsMax?: number;
   /** Syncs of these paths do nothing, as if the program did not make them. The path of a directory ends in a slash. */
   readonly ignoredSyncs?: RegExp | undefined;
+  /** Syncs of these paths hang until the settings change. */
+  readonly stalledSyncs?: RegExp;
 }
 
 /** The probabilities with which each unsynced change survives a power loss. */
@@ -55,6 +57,9 @@ export interface PowerLoss {
   readonly counts: Readonly<Record<"lostSectors" | "keptSectors" | "lostDirectoryChanges", number>>;
 }
 
+/** A member sizes its buffers and WAL segments from the volume's size. This gives it the smallest, 1 MiB. */
+const smallVolumeBytes = 32 << 20;
+
 const program = (): Promise<string | null> =>
   goProgram("volatile-disk", join(packageRoot, "test", "e2e", "power-loss", "volatile-disk"));
 
@@ -74,9 +79,9 @@ export class VolatileDisk {
   readonly #exited: Promise<unknown>;
   readonly #pending: (() => void)[] = [];
 
-  private constructor(command: string, path: string, seed: number) {
+  private constructor(command: string, args: readonly string[]) {
     // In its own process group, it outlives a killed test for long enough to unmount itself.
-    this.#child = spawn(command, [path, String(seed)], { stdio: ["pipe", "pipe", "inherit"], detached: true });
+    this.#child = spawn(command, args, { stdio: ["pipe", "pipe", "inherit"], detached: true });
     this.#exited = once(this.#child, "close");
     createInterface(this.#child.stdout).on("line", (line) => {
       if (line === "null") this.#pending.shift()!();
@@ -85,16 +90,22 @@ export class VolatileDisk {
   }
 
   /** Mounts an empty disk on the directory `path`, which it creates if necessary. */
-  static async mount(path: string, seed: number): Promise<VolatileDisk> {
+  static async mount(path: string, seed: number, volumeBytes = smallVolumeBytes): Promise<VolatileDisk> {
     await mkdir(path, { recursive: true });
-    const disk = new VolatileDisk((await program())!, path, seed);
+    const disk = new VolatileDisk((await program())!, [path, String(seed), String(volumeBytes)]);
     await disk.powerOn();
     return disk;
   }
 
   /** Replaces all settings. They outlast a power loss. */
   configure(settings: DiskSettings): Promise<void> {
-    return this.#send({ configure: { ...settings, ignoredSyncs: settings.ignoredSyncs?.source } });
+    return this.#send({
+      configure: {
+        ...settings,
+        ignoredSyncs: settings.ignoredSyncs?.source,
+        stalledSyncs: settings.stalledSyncs?.source,
+      },
+    });
   }
 
   /** Schedules a power loss, which sets `loss`. */

@@ -12,6 +12,7 @@ import (
 type settings struct {
 	SyncMsMin, SyncMsMax int
 	IgnoredSyncs         *regexp.Regexp
+	StalledSyncs         *regexp.Regexp
 }
 
 type survival struct {
@@ -28,6 +29,9 @@ type trigger struct {
 
 // mutex guards all disks and trees.
 var mutex sync.Mutex
+
+// changed wakes stalled syncs after a command.
+var changed = sync.NewCond(&mutex)
 
 // disk is one period with power.
 type disk struct {
@@ -75,6 +79,9 @@ func (d *disk) sync(path string, persist func()) syscall.Errno {
 	mutex.Unlock()
 	time.Sleep(latency)
 	mutex.Lock()
+	for d.survivor == nil && d.StalledSyncs != nil && d.StalledSyncs.MatchString(path) {
+		changed.Wait()
+	}
 	if d.survivor == nil && (d.IgnoredSyncs == nil || !d.IgnoredSyncs.MatchString(path)) {
 		persist()
 	}

@@ -13,11 +13,12 @@ import (
 
 const (
 	blockBytes = 4096
-	// A member sizes its WAL segments from the volume's size. This gives it the smallest, 1 MiB.
-	volumeBytes = 32 << 20
 	// The reported free space is constant, because the disk never fills up.
 	freeBytes = 4 << 30
 )
+
+// volumeBytes is the reported size of the volume.
+var volumeBytes uint64
 
 // node serves the kernel's requests for an inode.
 type node struct {

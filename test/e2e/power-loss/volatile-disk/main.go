@@ -5,7 +5,7 @@
 // It reads one JSON command per line, prints null when it has executed one, and prints an object when the power fails.
 // At the end of its input, it unmounts the file system and exits.
 //
-// Usage: volatile-disk DIRECTORY SEED
+// Usage: volatile-disk DIRECTORY SEED VOLUME_BYTES
 package main
 
 import (
@@ -36,6 +36,7 @@ func report(value any) {
 func (d *disk) execute(c command) {
 	mutex.Lock()
 	defer mutex.Unlock()
+	defer changed.Broadcast()
 	switch {
 	case c.Configure != nil:
 		d.settings = *c.Configure
@@ -75,6 +76,9 @@ func serve(directory string, seed int64) error {
 func main() {
 	signal.Ignore(syscall.SIGPIPE)
 	seed, err := strconv.ParseInt(os.Args[2], 10, 64)
+	if err == nil {
+		volumeBytes, err = strconv.ParseUint(os.Args[3], 10, 64)
+	}
 	if err == nil {
 		err = serve(os.Args[1], seed)
 	}

@@ -1,0 +1,72 @@
+/** A cluster of three in which one member's disk or network can be made slow, stalled or partitioned. */
+import { FaultyNetwork, type Cluster, type ClusterMember } from "../../support/index.js";
+import { VolatileCluster } from "../power-loss/volatile-cluster.js";
+import type { DiskSettings } from "../power-loss/volatile-disk.js";
+
+export interface Sickness {
+  readonly title: string;
+  readonly isLeader?: boolean;
+  readonly disk?: DiskSettings;
+  /** The peers that the member cannot reach, in either direction. */
+  readonly cutFrom?: "leader" | "all";
+}
+
+/** The size from which a member has its full buffers. */
+const volumeBytes = 2 * 1024 ** 3;
+const slow: DiskSettings = { syncMsMin: 300, syncMsMax: 300 };
+const stalled: DiskSettings = { stalledSyncs: /./ };
+
+export const sicknesses = {
+  slowFollower: { title: "follower's fsync takes 300 ms", disk: slow },
+  slowLeader: { title: "leader's fsync takes 300 ms", disk: slow, isLeader: true },
+  stalledFollower: { title: "follower's disk stalls", disk: stalled },
+  stalledDatabase: { title: "follower's database stalls", disk: { stalledSyncs: /\/snap\// } },
+  stalledLeader: { title: "leader's disk stalls", disk: stalled, isLeader: true },
+  cutOff: { title: "follower cannot reach the leader", cutFrom: "leader" },
+  isolated: { title: "follower is isolated", cutFrom: "all" },
+} as const satisfies Record<string, Sickness>;
+
+export class SickCluster {
+  readonly cluster: Cluster;
+  readonly #machines: VolatileCluster;
+  readonly #network: FaultyNetwork;
+
+  private constructor(machines: VolatileCluster, network: FaultyNetwork) {
+    this.cluster = machines.cluster;
+    this.#machines = machines;
+    this.#network = network;
+  }
+
+  static async start(
+    command: readonly string[],
+    flags: readonly string[],
+    options: Parameters<typeof Cluster.start>[2] = {},
+  ): Promise<SickCluster> {
+    const network = new FaultyNetwork();
+    return new SickCluster(
+      await VolatileCluster.start([command, command, command], flags, 1, { ...options, network, volumeBytes }),
+      network,
+    );
+  }
+
+  /** Makes `member` the leader or a follower, as the sickness requires, and then injects it. */
+  async inject(member: ClusterMember, { isLeader = false, disk = {}, cutFrom }: Sickness): Promise<void> {
+    const peers = this.cluster.members.filter((each) => each !== member);
+    const leader = isLeader ? member : peers[0]!;
+    await this.cluster.moveLeader(leader);
+    await this.#machines.diskOf(member).configure(disk);
+    for (const { peerUrl } of cutFrom === undefined ? [] : { leader: [leader], all: peers }[cutFrom]) {
+      this.#network.cut(member.peerUrl, peerUrl);
+      this.#network.cut(peerUrl, member.peerUrl);
+    }
+  }
+
+  async repair(member: ClusterMember): Promise<void> {
+    this.#network.heal();
+    await this.#machines.diskOf(member).configure({});
+  }
+
+  stop(): Promise<void> {
+    return this.#machines.stop();
+  }
+}
