@@ -100,7 +100,7 @@ interface FlagCase {
 const flagCases: readonly FlagCase[] = [
   { name: "unknown flag", args: () => ["--no-such-flag"] },
   { name: "unknown flag with a value", args: () => ["--no-such-flag=1"] },
-  { name: "removed experimental flag", args: () => ["--experimental-initial-corrupt-check=true"] },
+  { name: "removed experimental flag", args: () => ["--experimental-enable-v2v3=prefix"] },
   { name: "stray word", args: () => ["start"] },
   { name: "flag without its value", args: () => ["--name"] },
   { name: "invalid number", args: () => ["--heartbeat-interval=abc"] },

@@ -7,12 +7,11 @@ import { inspect } from "node:util";
 import { openErrorText } from "../base/index.js";
 import { ConfigError } from "./config.js";
 import { readYaml, YamlError, type YamlDocument } from "./go-yaml.js";
-import type { Option } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
-import { options, type OptionName } from "./options.js";
+import { settings, type SettingName } from "./renamed-options.js";
 
 interface ConfigFile {
-  readonly given: Map<OptionName, unknown>;
+  readonly given: Map<SettingName, unknown>;
   /** The top-level keys, and those of them that have no value. */
   readonly keys: readonly string[];
   readonly nullKeys: readonly string[];
@@ -21,9 +20,8 @@ interface ConfigFile {
 /** Reads the file's option values. Throws ConfigError. */
 export function readConfigFile(path: string): ConfigFile {
   const { root, occurrences } = readDocument(path);
-  const given = new Map<OptionName, unknown>();
-  for (const name of Object.keys(options) as OptionName[]) {
-    const { yaml = [name], fromYaml, merge } = options[name] as Option<unknown>;
+  const given = new Map<SettingName, unknown>();
+  for (const [name, { yaml = [name], fromYaml, merge }] of settings) {
     if (yaml.length === 0) continue;
     try {
       const value = yaml.reduce(property, root);

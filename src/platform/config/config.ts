@@ -5,7 +5,7 @@
 import { isIP } from "node:net";
 import { autoCompactionRule } from "./auto-compaction.js";
 import { cipherSuitesError } from "./cipher-suites.js";
-import { hasFeature } from "./feature-gates.js";
+import { hasFeature, normalizeGates } from "./feature-gates.js";
 import { addressText, type EtcdUrl } from "./go-url.js";
 import { printDuration, type Option } from "./kinds.js";
 import { logRotation, readRotation } from "./log-rotation.js";
@@ -51,6 +51,7 @@ export function makeConfig(given: OptionValues): Config {
   // The cast is safe because the loop has set one property per option, each of that option's type.
   const config = values as { -readonly [K in keyof Config]: Config[K] };
   if (config.dataDir === "") config.dataDir = `${config.name}.etcd`;
+  config.featureGates = normalizeGates(config.featureGates);
   normalize(config);
   if (!given.has("initial-cluster")) config.initialCluster = defaultInitialCluster(config);
   validateConfig(config, given);

@@ -16,7 +16,7 @@ const gateDefaults = {
   FastLeaseKeepAlive: true,
   PriorityRequest: false,
 } as const;
-type GateName = keyof typeof gateDefaults;
+export type GateName = keyof typeof gateDefaults;
 
 /** Gates in the BETA stage. All others are ALPHA. */
 const betaGates: ReadonlySet<string> = new Set(["AllBeta", "FastLeaseKeepAlive", "TxnModeWriteWithSharedBuffer"]);
@@ -71,7 +71,7 @@ function readGate(pair: string): readonly [string, boolean] {
  * Validates and normalizes the option's value. The result lists only the gates that differ from their defaults, and may
  * be empty. Throws OptionValueError.
  */
-function parseGates(value: string): string {
+export function normalizeGates(value: string): string {
   const requested = parseGatePairs(value);
   const unknown = [...requested.keys()].find((name) => !Object.hasOwn(gateDefaults, name));
   if (unknown !== undefined) throw new OptionValueError(`unrecognized feature gate: ${unknown}`);
@@ -86,8 +86,12 @@ function parseGates(value: string): string {
     .join(",");
 }
 
-/** Defines the --feature-gates option. Its value lists the gates that differ from their defaults. */
+/** Defines the --feature-gates option. Its value is validated but not yet normalized. */
 export function featureGates(spec: Parameters<typeof text>[0]): Option<string> {
   const base = text({ ...spec, lines: gateLines });
-  return { ...base, parse: parseGates, fromYaml: (value) => parseGates(base.fromYaml(value)) };
+  const parse = (value: string): string => {
+    normalizeGates(value);
+    return value;
+  };
+  return { ...base, parse, fromYaml: (value) => parse(base.fromYaml(value)) };
 }

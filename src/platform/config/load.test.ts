@@ -244,3 +244,13 @@ describe("environment", () => {
     assert.doesNotMatch(JSON.stringify(warnings), /secret/);
   });
 });
+
+test("Bitnami's root password is rejected without being shown, unless another option enables authentication", () => {
+  for (const name of ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"]) {
+    for (const args of [[], ["--config-file=/dev/null"]])
+      assert.match(failure(args, { [name]: "secret" })[1], new RegExp(`^${name} .*--auth-root-password-file`));
+    const { warnings } = load(["--auth-root-password-file=password"], { [name]: "secret" });
+    assert.doesNotMatch(JSON.stringify(warnings), /secret/);
+    assert.deepEqual(load([], { [name]: "" }).warnings, []);
+  }
+});

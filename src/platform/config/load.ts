@@ -12,9 +12,10 @@ import { hasFeature } from "./feature-gates.js";
 import { readCommandLine, UsageError, type CommandLine, type FlagKind } from "./flag-syntax.js";
 import { extensionFlagNames } from "./help.js";
 import { ignoredSettings } from "./ignored-settings.js";
-import { parseBoolean, type Option } from "./kinds.js";
+import { parseBoolean } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
-import { ignoredFlags, options, type OptionName } from "./options.js";
+import { ignoredFlags, type OptionName } from "./options.js";
+import { isSetting, resolveAliases, settings, type SettingName } from "./renamed-options.js";
 import type { ConfigWarning } from "./ignored-settings.js";
 
 type LoadResult =
@@ -30,10 +31,6 @@ export class LoadError extends Error {
     super(message);
     this.fields = fields;
   }
-}
-
-function isOption(name: string): name is OptionName {
-  return Object.hasOwn(options, name);
 }
 
 function variableOf(name: string): string {
@@ -56,19 +53,19 @@ export function loadConfig(args: readonly string[], env: Environment): LoadResul
     warnings.push(otherFlagsIgnored(file, [...given.keys()]));
     const { given: values, keys, nullKeys } = readConfigFile(file);
     warnings.push(...unknownKeyWarnings(file, keys));
-    return finishLoading(values, warnings, (name) => nullKeys.includes(name));
+    return finishLoading(values, env, warnings, (name) => nullKeys.includes(name));
   }
   readEnvironment(env, given, warnings);
   // On the command line, --listen-client-urls requires --advertise-client-urls. A configuration file may omit it.
   if (given.has("listen-client-urls") && !given.has("advertise-client-urls")) given.set("advertise-client-urls", []);
-  return finishLoading(given, warnings, (name) => env[variableOf(name)] === "");
+  return finishLoading(given, env, warnings, (name) => env[variableOf(name)] === "");
 }
 
 /**
  * Returns etcd's log line for a configuration file. If flags were given too, it becomes a warning that lists them,
  * because the user expects them to have an effect.
  */
-function otherFlagsIgnored(path: string, names: readonly OptionName[]): ConfigWarning {
+function otherFlagsIgnored(path: string, names: readonly SettingName[]): ConfigWarning {
   const message =
     "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided";
   if (names.length === 0) return { level: "info", message, fields: { path } };
@@ -82,11 +79,25 @@ const deprecated: Partial<Record<OptionName, string>> = {
     "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.",
 };
 
+/** Bitnami's image enables authentication if one of these variables is set. */
+const bitnamiPasswords = ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"];
+
+/** Ignoring such a variable would serve everyone, although the operator expects a password to be required. */
+function rejectBitnamiPassword({ authRootPasswordFile }: Config, env: Environment): void {
+  const variable = bitnamiPasswords.find((name) => env[name]);
+  if (variable === undefined || authRootPasswordFile !== "") return;
+  throw new ConfigError(
+    `${variable} is not supported, and would not enable authentication; use --auth-root-password-file, or unset the variable if authentication is already enabled`,
+  );
+}
+
 function finishLoading(
-  given: Map<OptionName, unknown>,
+  values: ReadonlyMap<SettingName, unknown>,
+  env: Environment,
   warnings: ConfigWarning[],
   isBlank: (name: OptionName) => boolean,
 ): LoadResult {
+  const given = resolveAliases(values, warnings);
   const host = advertiseDefaultHost(given);
   if (host !== undefined)
     warnings.push({ level: "info", message: "detected default host for advertise", fields: { host } });
@@ -94,6 +105,7 @@ function finishLoading(
     if (given.has(name as OptionName)) warnings.push({ message, fields: {} });
   given.delete("v2-deprecation");
   const config = makeConfig(given);
+  rejectBitnamiPassword(config, env);
   warnings.push(...ignoredSettings(config), ...checkBackupSettings(config, emptySafeguards(given, isBlank)));
   const suites = unsupportedCipherSuites(config.cipherSuites);
   if (suites.length > 0)
@@ -116,22 +128,22 @@ interface SpecialFlags {
 function flagKind(name: string): FlagKind {
   if (name === "version" || ignoredFlags.includes(name)) return "boolean";
   if (name === "config-file") return "value";
-  if (!isOption(name)) return undefined;
-  return options[name].isBoolean ? "boolean" : "value";
+  if (!isSetting(name)) return undefined;
+  return settings.get(name)!.isBoolean ? "boolean" : "value";
 }
 
 /** Returns the values of the flags. Throws UsageError. */
 function readFlags(
   { flags }: CommandLine,
   warnings: ConfigWarning[],
-): { given: Map<OptionName, unknown>; special: SpecialFlags } {
-  const given = new Map<OptionName, unknown>();
+): { given: Map<SettingName, unknown>; special: SpecialFlags } {
+  const given = new Map<SettingName, unknown>();
   const special: SpecialFlags = { version: false, configFile: undefined };
   for (const { name, value } of flags) {
     if (name === "version") special.version = readFlag(name, true, parseBoolean, value);
     else if (name === "config-file") special.configFile = value;
-    else if (isOption(name)) {
-      const { isBoolean, parse, merge } = options[name] as Option<unknown>;
+    else if (isSetting(name)) {
+      const { isBoolean, parse, merge } = settings.get(name)!;
       const parsed = readFlag(name, isBoolean, parse, value);
       given.set(name, merge !== undefined && given.has(name) ? merge(given.get(name), parsed) : parsed);
     } else warnings.push({ message: "ignoring deprecated flag", fields: { flag: name } });
@@ -156,9 +168,9 @@ function readFlag<T>(name: string, isBoolean: boolean, parse: (text: string) => 
  * Adds the values of ETCD_* variables to `given`. A variable whose flag is also set is an error, even if it is empty,
  * because the flag would shadow it.
  */
-function readEnvironment(env: Environment, given: Map<OptionName, unknown>, warnings: ConfigWarning[]): void {
+function readEnvironment(env: Environment, given: Map<SettingName, unknown>, warnings: ConfigWarning[]): void {
   const known = new Set(["config-file", "unsupported-arch", "version", ...ignoredFlags].map(variableOf));
-  for (const name of Object.keys(options) as OptionName[]) {
+  for (const [name, { secret }] of settings) {
     const variable = variableOf(name);
     const value = env[variable];
     if (value === undefined) continue;
@@ -174,11 +186,11 @@ function readEnvironment(env: Environment, given: Map<OptionName, unknown>, warn
     warnings.push({
       level: "info",
       message: "recognized and used environment variable",
-      fields: { "variable-name": variable, "variable-value": options[name].secret === true ? "(not shown)" : value },
+      fields: { "variable-name": variable, "variable-value": secret === true ? "(not shown)" : value },
     });
   }
   for (const [variable, value] of Object.entries(env)) {
-    if (variable.startsWith("ETCD_") && !known.has(variable)) {
+    if (variable.startsWith("ETCD_") && !known.has(variable) && !bitnamiPasswords.includes(variable)) {
       warnings.push({
         message: "unrecognized environment variable",
         fields: { "environment-variable": `${variable}=${value}` },
@@ -187,9 +199,9 @@ function readEnvironment(env: Environment, given: Map<OptionName, unknown>, warn
   }
 }
 
-function readVariable(name: OptionName, variable: string, value: string): unknown {
+function readVariable(name: SettingName, variable: string, value: string): unknown {
   try {
-    return (options[name] as Option<unknown>).parse(value);
+    return settings.get(name)!.parse(value);
   } catch (error) {
     if (!(error instanceof OptionValueError)) throw error;
     throw new ConfigError(`invalid value ${JSON.stringify(value)} for ${variable}: ${error.message}`);
