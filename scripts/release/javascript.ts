@@ -95,11 +95,13 @@ async function bundle(entry: string, path: string, options: BuildOptions = {}): 
 /** Bundles each package that the bundles load by name, as node_modules/NAME/index.js. */
 export function externalPackages(): Promise<Contents[]> {
   const code = filesBelow(bundleDirectory, /\.code\.js$/).map((file) => readFileSync(file, "latin1"));
-  // lmdb is part of the bundles, which only look up its directory (see prebuilt.ts).
-  const isLoaded = (name: string): boolean => name !== "lmdb" && code.some((text) => text.includes(`("${name}")`));
+  const loadedModules = (name: string): string[] =>
+    code.flatMap((text) => text.match(new RegExp(`(?<=\\(")${name}(/\\w+)?(?="\\))`, "g")) ?? []);
   // These are optional addons, without which their packages work too.
   const options = { external: ["@napi-rs/nice", "bufferutil", "utf-8-validate"] };
-  const names = Object.keys(manifest.dependencies).filter(isLoaded);
+  // lmdb is part of the bundles, which only look up its directory (see lmdb-addon.ts).
+  const packages = Object.keys(manifest.dependencies).filter((name) => name !== "lmdb");
+  const names = [...new Set(packages.flatMap(loadedModules))];
   const require = createRequire(import.meta.url);
   return Promise.all([
     ...names.map((name) => bundle(require.resolve(name), `node_modules/${name}/index.js`, options)),

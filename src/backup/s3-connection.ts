@@ -5,6 +5,7 @@
 import type { S3, S3ClientConfig } from "@aws-sdk/client-s3";
 import type { Environment } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
+import { loadAddressing } from "./s3-addressing.js";
 import { defaultRegion, type S3Settings } from "./s3-settings.js";
 import { S3Transport } from "./s3-transport.js";
 import { StoreTimeoutError } from "./store-errors.js";
@@ -101,11 +102,10 @@ export class S3Connection {
 
   async #newClient(): Promise<S3> {
     const { S3 } = await import("@aws-sdk/client-s3");
-    const { endpoint, credentials, forcePathStyle, caFile } = this.#settings;
+    const { credentials, caFile } = this.#settings;
     const config: S3ClientConfig & { readonly ignoreCache: boolean } = {
-      ...(endpoint === undefined ? {} : { endpoint }),
+      ...(await loadAddressing(this.#settings, this.#environment)),
       ...(credentials === undefined ? {} : { credentials: { ...credentials } }),
-      forcePathStyle,
       requestHandler: (this.#transport ??= await S3Transport.open(this.#environment, caFile)),
       maxAttempts: attemptsMax,
       // Passed on to the credential providers, which otherwise read each file only once per process.

@@ -11,12 +11,10 @@ export interface S3Settings {
   readonly bucket: string;
   /** Empty, or ends with a slash. */
   readonly prefix: string;
-  /** Where `endpoint`, `region` or `credentials` is undefined, the AWS SDK resolves it from the profile or the host. */
+  /** Where `endpoint`, `region` or `credentials` is undefined, it comes from the profile or the host. */
   readonly endpoint: string | undefined;
   readonly region: string | undefined;
   readonly credentials: StaticCredentials | undefined;
-  /** Whether the bucket's name goes in the path instead of the host name. */
-  readonly forcePathStyle: boolean;
   readonly caFile: string | undefined;
 }
 
@@ -40,15 +38,17 @@ export function s3SettingsOf(location: string, environment: Environment): S3Sett
     region:
       environment["AWS_REGION"] || environment["AWS_DEFAULT_REGION"] || (isSelfContained ? defaultRegion : undefined),
     credentials,
-    // AWS's wildcard certificate does not match a bucket name with dots, and other stores rarely have wildcard DNS.
-    forcePathStyle: endpoint !== undefined || bucket.includes("."),
     caFile: environment["AWS_CA_BUNDLE"] || undefined,
   };
 }
 
 function endpointOf(environment: Environment): string | undefined {
   const name = environment["AWS_ENDPOINT_URL_S3"] ? "AWS_ENDPOINT_URL_S3" : "AWS_ENDPOINT_URL";
-  const endpoint = environment[name];
+  return checkEndpoint(name, environment[name]);
+}
+
+/** Returns the value of the setting `name`, or undefined if it is empty. Throws BackupError if it is not a URL. */
+export function checkEndpoint(name: string, endpoint: string | undefined): string | undefined {
   if (!endpoint) return undefined;
   if (!/^https?:\/\//i.test(endpoint) || !URL.canParse(endpoint))
     throw new BackupError(`${name} must be an http:// or https:// URL, not ${JSON.stringify(endpoint)}`);

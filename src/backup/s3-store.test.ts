@@ -4,7 +4,6 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { readWhole, type BackupStore, type StoreOptions } from "./backup-store.js";
 import { openBackupStore } from "./open-store.js";
 import { Bucket, s3Error, type BucketResponse } from "./bucket.test-support.js";
-import { s3SettingsOf } from "./s3-settings.js";
 
 let bucket: Bucket;
 
@@ -144,8 +143,6 @@ describe("S3 store", () => {
   });
 
   test("addresses a bucket with dots in its name by path", async () => {
-    assert.equal(s3SettingsOf("s3://backups.example.com/etcd", {}).forcePathStyle, true);
-    assert.equal(s3SettingsOf("s3://backups/etcd.example", {}).forcePathStyle, false);
     bucket.name = "backups.example.com";
     await open("s3://backups.example.com").write("a", chunked(Buffer.from("a")));
     assert.ok(bucket.objects.has("a"));

@@ -72,6 +72,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
     dirs: ["platform/native", "platform/tls", "storage/bolt", "storage/backend", "storage/snap"],
     packages: [
       "@aws-sdk/client-s3",
+      "@smithy/core",
       "@smithy/node-http-handler",
       "age-encryption",
       "http-proxy-agent",
