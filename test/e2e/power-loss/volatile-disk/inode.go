@@ -31,8 +31,14 @@ type dataChange struct {
 
 type contents []byte
 
+// resize keeps the spare capacity zeroed. Unlike append, it does not touch new memory, which would stall the disk when
+// a large file is preallocated.
 func (c *contents) resize(size int) {
-	*c = append(*c, make([]byte, max(0, size-len(*c)))...)[:size]
+	if size > cap(*c) {
+		*c = append(make([]byte, 0, max(size, 2*cap(*c))), *c...)
+	}
+	clear((*c)[min(size, len(*c)):])
+	*c = (*c)[:size]
 }
 
 func (c *contents) apply(change *dataChange) {
