@@ -3,16 +3,16 @@
  * hashes, usage, defragmentation and lease queries. Each call waits until its required index is applied.
  *
  * A turn serves calls in order until it has done a fixed amount of work. A read that needs more than one slice is
- * deferred and then advanced by one slice per turn, so that entries and short calls run in between. At most
- * `longReadsMax` such reads are in progress, because each holds its response in memory. The others wait, holding only
- * their requests.
+ * deferred and then advanced by one slice per turn, so that entries and short calls run in between. Connections take turns.
+ * Few such reads are in progress, because each holds its response in memory. The others wait, holding only their
+ * requests.
  *
  * Limits: the number and bytes of waiting calls are bounded, and further calls are rejected with etcd's "too many
  * requests" error. A response may be as large as gRPC allows (2 GiB − 1) and exists twice while the edge copies it.
- * Memory is therefore bounded by (longReadsMax + 1) × that size, and in practice by the largest range that clients
+ * Memory is therefore bounded by (longReadsMax + 2) × that size, and in practice by the largest range that clients
  * request.
  */
-import { bufferBytes, copyOf, memoryBudget, type Clock, type Logger } from "../platform/base/index.js";
+import { bufferBytes, copyOf, type Clock, type Logger } from "../platform/base/index.js";
 import { ErrAuthOldRevision, ErrTooManyRequests, type EtcdErrorClass } from "../proto/errors/index.js";
 import type { AuthStore } from "../state/auth/index.js";
 import type { LeaseTable } from "../state/lease/index.js";
@@ -32,6 +32,8 @@ import type { CallsHeader } from "./messages/messages.js";
 import { AuthResponder, type AuthQuery } from "./maintenance/auth-responder.js";
 import type { Authorizer } from "./requests/authorizer.js";
 import type { ApplyMetrics, KvCounts } from "./requests/metrics.js";
+import { FairQueue, type QueuedCall } from "./read/fair-queue.js";
+import { WaitingReads } from "./read/waiting-reads.js";
 import { RangeStreams } from "./read/range-streams.js";
 import { diskMsMin, Prefetcher, type PrefetcherOptions } from "./read/prefetcher.js";
 import { LargeRangeReader } from "./read/large-range-reader.js";
@@ -48,8 +50,8 @@ const waitingCallsMax = 100_000;
 const waitingBytesMax = bufferBytes(64 << 20);
 /** Maximum size of a single-key Range request that may be deferred while its record is prefetched from disk. */
 const prefetchRequestBytesMax = 4096;
-/** Maximum number of long reads (those that need several time slices) in progress at once. */
-const longReadsMax = Math.min(2, memoryBudget().largeResponsesMax);
+/** Normal number of long reads (those that need several time slices) in progress at once. See `WaitingReads`. */
+const longReadsMax = 2;
 /** Work that a read may do in one time slice, before it yields to other work: about 1–2 ms. */
 const slice: SliceLimits = { keys: 512, bytes: 256 << 10 };
 /** Maximum number of calls, and bytes of responses, in one iteration of the apply loop. */
@@ -180,9 +182,9 @@ export class Calls {
   /**
    * Long reads in progress, advanced round-robin by one time slice each. Each writes its response to its own buffer.
    */
-  readonly #active: { read: LongRead; call: ReadCall }[] = [];
+  readonly #active = new FairQueue<QueuedCall & { read: LongRead; call: ReadCall }>();
   readonly #idle: ReadCall[] = [];
-  readonly #waitingLongReads: LongRead[] = [];
+  readonly #waitingLongReads: WaitingReads;
   /** Calls that wait for an index to be applied, lowest index first. */
   readonly #waiting: CallGroup[] = [];
   /** Calls whose required Raft index is applied, and that wait for an iteration of the apply loop to serve them. */
@@ -209,6 +211,7 @@ export class Calls {
     this.#options = options;
     this.#handlers = options.methods.map((path) => handlers[path] ?? "unknown");
     this.#pressure = new ReplyPressure(options);
+    this.#waitingLongReads = new WaitingReads(this.#active, longReadsMax, this.#pressure);
     this.hashes = new Hashes(options);
     this.#streams = new RangeStreams(options, new ReplyBatchWriter());
     this.#largeRanges = new LargeRangeReader({
@@ -236,7 +239,7 @@ export class Calls {
   }
   /** Whether work remains, so that the apply loop must run another iteration. */
   get hasWork(): boolean {
-    const canStart = this.#pressure.canStart(this.#waitingLongReads, this.#active.length);
+    const { canStart } = this.#waitingLongReads;
     const isReading = this.#active.length > 0 || this.#streams.hasWork || this.#largeRanges.hasWork;
     return this.#ready.length > 0 || canStart || isReading;
   }
@@ -370,7 +373,8 @@ export class Calls {
       case "rangeStream":
         if (this.#streams.isFull) this.#reject(callId);
         else {
-          const stream = { callId, raftTerm: header.raftTerm, authRevision: this.#authRevision };
+          const { connectionId } = this.#records;
+          const stream = { callId, connectionId, raftTerm: header.raftTerm, authRevision: this.#authRevision };
           this.#streams.enqueue(stream, bytes, messageStart, messageEnd);
         }
         break;
@@ -468,7 +472,8 @@ export class Calls {
         const authRevision = this.#authRevision;
         const request = copyOf(bytes, start, end);
         const limit = method === ReadMethod.Range ? this.#limitOf(request) : 0;
-        const read = { method, callId, raftTerm, request, limit, startedAt, startMs, authRevision };
+        const { connectionId } = this.#records;
+        const read = { method, callId, connectionId, raftTerm, request, limit, startedAt, startMs, authRevision };
         if (isLargeRange) return this.#largeRanges.enqueue(read);
         this.#turnCalls += callsPerSlice;
         this.#waitingLongReads.push(read);
@@ -519,7 +524,7 @@ export class Calls {
   /** Advances the next long read, in round-robin order, by one time slice. */
   #stepLongRead(): void {
     this.#activate();
-    const active = this.#active.shift();
+    const active = this.#active.take();
     if (active === undefined) return;
     const { read, call } = active;
     this.#options.header.raftTerm = read.raftTerm;
@@ -545,13 +550,11 @@ export class Calls {
   }
 
   #activate(): void {
-    while (this.#active.length < longReadsMax) {
-      const read = this.#pressure.takeNext(this.#waitingLongReads, this.#active.length);
-      if (read === undefined) return;
+    for (let read; (read = this.#waitingLongReads.takeNext()) !== undefined;) {
       const call = this.#idle.pop() ?? this.#newCall();
       this.#options.header.raftTerm = read.raftTerm;
       if (!call.start(read.method, read.callId, read.request, 0, read.request.length)) {
-        this.#active.push({ read, call });
+        this.#active.push({ callId: read.callId, connectionId: read.connectionId, read, call });
         continue;
       }
       this.#options.send(call.replies.bytes, call.replies.length);
@@ -576,12 +579,9 @@ export class Calls {
     this.#streams.cancel(callId);
     this.#leaseKeyLists.cancel(callId);
     this.#largeRanges.cancel(callId);
-    const waiting = this.#waitingLongReads.findIndex((read) => read.callId === callId);
-    if (waiting !== -1) this.#waitingLongReads.splice(waiting, 1);
-    const at = this.#active.findIndex(({ read }) => read.callId === callId);
-    if (at === -1) return;
-    const { call } = this.#active[at]!;
-    this.#active.splice(at, 1);
+    this.#waitingLongReads.remove(callId);
+    const call = this.#active.remove(callId)?.call;
+    if (call === undefined) return;
     call.abandon();
     call.replies.clear();
     this.#idle.push(call);

@@ -100,6 +100,7 @@ export const parts: readonly Part[] = [
   comparison("restart", [server("restart"), cluster("join")]),
   comparison("access", [server("tls-puts", "tls-connect", "auth-calls", "auth-logins")]),
   comparison("maintenance", [server("watch-fanout", "lease-calls", "hash", "compaction", "snapshot")]),
+  comparison("fair-lists", [server("fair-lists")]),
   comparison("ranges", [server("list-10000", "beside-lists", "watch-history")]),
   {
     ...comparison("kubernetes", [server("kubernetes")]),

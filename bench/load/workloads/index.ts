@@ -9,6 +9,7 @@ import type { ServerCluster } from "../server-cluster.js";
 import type { ServerKind, GoalResult } from "../summary.js";
 import { accessWorkloads } from "./access-workloads.js";
 import { failoverWorkloads } from "./failover-workloads.js";
+import { fairListsWorkload } from "./fair-lists-workload.js";
 import { joinWorkload } from "./join-workload.js";
 import { kubernetesWorkload } from "./kubernetes-workload.js";
 import { largeWorkloads } from "./large-workloads.js";
@@ -32,6 +33,7 @@ export const serverWorkloads: readonly Workload<Server>[] = [
   ...storeWorkloads,
   ...largeWorkloads,
   sharedConnectionWorkload,
+  fairListsWorkload,
   ...accessWorkloads,
   kubernetesWorkload,
 ];

@@ -15,7 +15,7 @@ const concurrentRanges = 10;
 const events = 200;
 const eventIntervalMs = 20;
 /** The size to which grpc-go grows its flow-control windows. */
-const windowBytes = 16 << 20;
+export const windowBytes = 16 << 20;
 
 function open(session: ClientHttp2Session, method: string): ClientHttp2Stream {
   const path = `/etcdserverpb.${method}`;
@@ -23,7 +23,7 @@ function open(session: ClientHttp2Session, method: string): ClientHttp2Stream {
 }
 
 /** Makes a KV call and returns the size of its response, which it does not decode. */
-async function call(session: ClientHttp2Session, method: "Put" | "Range", request: JsonObject): Promise<number> {
+export async function call(session: ClientHttp2Session, method: "Put" | "Range", request: JsonObject): Promise<number> {
   const stream = open(session, `KV/${method}`);
   let bytes = 0;
   let status: unknown;

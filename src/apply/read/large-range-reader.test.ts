@@ -56,10 +56,12 @@ class Caller {
     this.#mailbox = mailbox;
   }
 
-  send(request: RangeRequestInit, method = rangeMethod): number {
+  send(request: RangeRequestInit, method = rangeMethod, connectionId = 0): number {
     const callId = this.#nextCall++;
     this.#harness.calls.beginTurn();
-    this.#harness.accept(callRecord(callId, method, encodeRangeRequest(request)));
+    const record = callRecord(callId, method, encodeRangeRequest(request));
+    new DataView(record.buffer).setUint32(20, connectionId, true);
+    this.#harness.accept(record);
     return callId;
   }
 
@@ -340,3 +342,26 @@ test("a corrupt record causes the usual fatal error", async (t) => {
   // The first key was created at revision 2.
   assert.match(failure.message, /^backend: revision 79\.0 of the bucket "key" fails its checksum/);
 });
+
+for (const [kind, request, method] of [
+  ["ranges", all, rangeMethod],
+  ["ranges of keys only", { ...all, keysOnly: true }, rangeMethod],
+  ["range streams", { ...all, limit: -1 }, streamMethod],
+] as const) {
+  test(`a list does not wait for 100 ${kind} of another connection`, async (t) => {
+    const { lmdb, caller } = await openPair(t);
+    for (let i = 0; i < 10_000; i++) lmdb.applyAsFollower({ put: { key: keyOf(i) } });
+    const others = Array.from({ length: 100 }, () => caller.send(request, method, 1));
+    await caller.turn();
+    const callId = caller.send(request, method, 2);
+    const ended: number[] = [];
+    while (!ended.includes(callId)) {
+      for (const reply of await caller.turn())
+        if (reply.kind === ReplyKind.End || reply.kind === ReplyKind.MessageAndEnd) ended.push(reply.callId);
+    }
+    // One reader thread may be descheduled while the others work.
+    assert.ok(ended.indexOf(callId) < 20, `${ended.indexOf(callId)} lists ended first`);
+    for (const each of others) caller.cancel(each);
+    while (lmdb.calls.pendingCalls > 0) await caller.turn();
+  });
+}

@@ -4,10 +4,9 @@
  * required, and send the response in parts, so that entries and short calls continue concurrently. Records that are not
  * in the file yet are copied.
  *
- * Limits: per response, at most `slicesMax` slices are dispatched and not yet read. At most `activeRangesMax` responses
- * are in progress, because the network front end buffers each until it is complete.
+ * Limits: per connection, at most `slicesMax` slices are dispatched and not yet read. `WaitingReads` bounds the
+ * responses in progress, because the network front end buffers each until it is complete.
  */
-import { memoryBudget } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../proto/errors/index.js";
 import {
@@ -24,8 +23,10 @@ import { shouldUseReaderThreads, SliceRefs, type SliceRefsOptions } from "./slic
 import { hasMore, readLimit, revisionBounds } from "./range-reader.js";
 import type { LongRead } from "./read-call.js";
 import type { ReplyPressure } from "./reply-pressure.js";
+import { FairQueue, type QueuedCall } from "./fair-queue.js";
+import { WaitingReads } from "./waiting-reads.js";
 
-const activeRangesMax = Math.min(4, memoryBudget().largeResponsesMax);
+const activeRangesMax = 4;
 const slicesMax = 4;
 
 interface LargeRangeReaderOptions extends SliceRefsOptions {
@@ -39,7 +40,7 @@ interface LargeRangeReaderOptions extends SliceRefsOptions {
 }
 
 /** State of one response in progress. */
-interface LargeRange {
+interface LargeRange extends QueuedCall {
   readonly read: LongRead;
   readonly scan: RangeScan;
   response: LargeRangeResponse;
@@ -63,9 +64,9 @@ interface LargeRange {
 
 export class LargeRangeReader {
   readonly #options: LargeRangeReaderOptions;
-  readonly #waiting: LongRead[] = [];
+  readonly #waiting: WaitingReads;
   /** Ranges in progress, served round-robin. */
-  readonly #active: LargeRange[] = [];
+  readonly #active = new FairQueue<LargeRange>();
   readonly #idleScans: RangeScan[] = [];
   readonly #slice: SliceRefs;
   readonly #fields = new RangeFields();
@@ -74,6 +75,7 @@ export class LargeRangeReader {
 
   constructor(options: LargeRangeReaderOptions) {
     this.#options = options;
+    this.#waiting = new WaitingReads(this.#active, activeRangesMax, options.pressure);
     this.#slice = new SliceRefs(options);
   }
 
@@ -81,9 +83,7 @@ export class LargeRangeReader {
     return this.#waiting.length + this.#active.length;
   }
   get hasWork(): boolean {
-    const { length } = this.#active;
-    const canStart = length < activeRangesMax && this.#options.pressure.canStart(this.#waiting, length);
-    return canStart || this.#active.some(canAdvance);
+    return this.#waiting.canStart || this.#active.canTake(firstToAdvance);
   }
 
   /** Returns true if a range of about this many records is large enough for the reader threads. */
@@ -97,9 +97,8 @@ export class LargeRangeReader {
 
   /** Called when the client has canceled the call. */
   cancel(callId: number): void {
-    const waiting = this.#waiting.findIndex((read) => read.callId === callId);
-    if (waiting !== -1) this.#waiting.splice(waiting, 1);
-    const range = this.#active.find(({ read }) => read.callId === callId);
+    this.#waiting.remove(callId);
+    const range = this.#active.find(callId);
     if (range !== undefined) this.#stop(range, "cancelled");
   }
 
@@ -109,19 +108,17 @@ export class LargeRangeReader {
    */
   work(): void {
     this.#activate();
-    const at = this.#active.findIndex(canAdvance);
-    if (at === -1) return;
-    const [range] = this.#active.splice(at, 1);
-    this.#active.push(range!);
-    this.#advance(range!);
+    const range = this.#active.take(firstToAdvance);
+    if (range === undefined) return;
+    this.#active.push(range);
+    this.#advance(range);
   }
 
   #activate(): void {
-    const { pressure } = this.#options;
-    while (this.#active.length < activeRangesMax) {
-      const read = pressure.takeNext(this.#waiting, this.#active.length);
-      if (read === undefined) return;
+    for (let read; (read = this.#waiting.takeNext()) !== undefined;) {
       const range: LargeRange = {
+        callId: read.callId,
+        connectionId: read.connectionId,
         read,
         scan: this.#idleScans.pop() ?? this.#options.store.newRangeScan(),
         response: this.#newResponse(read),
@@ -240,7 +237,7 @@ export class LargeRangeReader {
       range.isStarted = range.isDispatched = range.isStale = false;
       return;
     }
-    this.#active.splice(this.#active.indexOf(range), 1);
+    this.#active.remove(range.callId);
     this.#idleScans.push(range.scan);
     if (ending === "cancelled") return;
     if (ending !== null) this.#discardParts(range, ending);
@@ -261,9 +258,10 @@ export class LargeRangeReader {
   }
 }
 
-/** Returns true if another slice of the range may be dispatched now. */
-function canAdvance(range: LargeRange): boolean {
-  return range.slices < slicesMax && !range.isDispatched && !range.isStale && range.ending === null;
+/** Returns the index of the first of a connection's ranges for which a slice may be dispatched now, or −1. */
+function firstToAdvance(ranges: readonly LargeRange[]): number {
+  if (ranges.reduce((sum, { slices }) => sum + slices, 0) >= slicesMax) return -1;
+  return ranges.findIndex(({ isDispatched, isStale, ending }) => !isDispatched && !isStale && ending === null);
 }
 
 /** Maps each sort target to its field number in KeyValue. */

@@ -24,6 +24,7 @@ import {
   type SliceLimits,
 } from "../../storage/mvcc/index.js";
 import type { ApplyMetrics, KvCounts } from "../requests/metrics.js";
+import { FairQueue, type QueuedCall } from "./fair-queue.js";
 import { FramedSlices, type FramedSlicesOptions } from "./framed-slices.js";
 import { shouldUseReaderThreads } from "./slice-refs.js";
 import { RecordSorter } from "./record-sorter.js";
@@ -59,8 +60,7 @@ interface RangeStreamsOptions extends FramedSlicesOptions {
 }
 
 /** State of one RangeStream call between its response messages. */
-interface Stream {
-  readonly callId: number;
+interface Stream extends QueuedCall {
   readonly raftTerm: number;
   /** Auth revision at which the call was authorized, or 0 if authentication was disabled. */
   readonly authRevision: number;
@@ -113,7 +113,7 @@ export class RangeStreams implements RangeSink {
     keysOnly: false,
   };
   /** Streams whose clients can accept a message. */
-  readonly #ready: Stream[] = [];
+  readonly #ready = new FairQueue<Stream>();
   /** Streams that wait for their clients to read the last message. */
   readonly #waiting = new Map<number, Stream>();
   #stream: Stream | null = null;
@@ -152,7 +152,7 @@ export class RangeStreams implements RangeSink {
 
   /** Queues a RangeRequest that the main thread has validated. */
   enqueue(
-    { callId, raftTerm, authRevision }: Pick<Stream, "callId" | "raftTerm" | "authRevision">,
+    { callId, connectionId, raftTerm, authRevision }: Pick<Stream, keyof QueuedCall | "raftTerm" | "authRevision">,
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -163,6 +163,7 @@ export class RangeStreams implements RangeSink {
     this.#requestBytes += end - start;
     this.#ready.push({
       callId,
+      connectionId,
       raftTerm,
       authRevision,
       requestBytes: end - start,
@@ -190,14 +191,10 @@ export class RangeStreams implements RangeSink {
 
   /** Called when the client has canceled the call. */
   cancel(callId: number): void {
-    const matchesCall = (stream: Stream | null): boolean => stream?.callId === callId;
-    const stream =
-      this.#waiting.get(callId) ?? this.#ready.find(matchesCall) ?? (matchesCall(this.#stream) ? this.#stream : null);
-    if (stream === null) return;
+    const stream = this.#waiting.get(callId) ?? this.#ready.remove(callId) ?? this.#stream;
+    if (stream?.callId !== callId) return;
     this.#requestBytes -= stream.requestBytes;
     this.#waiting.delete(callId);
-    const at = this.#ready.indexOf(stream);
-    if (at !== -1) this.#ready.splice(at, 1);
     if (this.#stream !== stream) return;
     this.#abandon();
     this.#stream = null;
@@ -209,7 +206,7 @@ export class RangeStreams implements RangeSink {
    */
   work(limits: SliceLimits): boolean {
     if (this.#stream === null) {
-      const next = this.#ready.shift();
+      const next = this.#ready.take();
       if (next === undefined) return false;
       if (!this.#begin(next)) return true;
     }

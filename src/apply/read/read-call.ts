@@ -6,6 +6,7 @@
 import { ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
+import type { QueuedCall } from "./fair-queue.js";
 import { RangeReader } from "./range-reader.js";
 import type { Authorizer } from "../requests/authorizer.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
@@ -17,9 +18,8 @@ export const ReadMethod = { Range: 0, Txn: 1 } as const;
 export type ReadMethod = (typeof ReadMethod)[keyof typeof ReadMethod];
 
 /** A read that needs more than one time slice, or is large enough for the native reader threads. */
-export interface LongRead {
+export interface LongRead extends QueuedCall {
   readonly method: ReadMethod;
-  readonly callId: number;
   readonly raftTerm: number;
   readonly request: Uint8Array;
   /** The limit of a Range. Zero or less means no limit. */

@@ -42,21 +42,9 @@ export class ReplyPressure {
     return this.#isActive;
   }
 
-  /** Returns true if a waiting read may start while `active` others are in progress, as of the last `poll`. */
-  canStart(waiting: readonly LongRead[], active: number): boolean {
-    return this.#nextOf(waiting, active) !== -1;
-  }
-
-  /** Removes and returns the next read that may start, if any. */
-  takeNext(waiting: LongRead[], active: number): LongRead | undefined {
-    if (waiting.length === 0) return undefined;
-    this.poll();
-    const at = this.#nextOf(waiting, active);
-    return at === -1 ? undefined : waiting.splice(at, 1)[0];
-  }
-
-  #nextOf(waiting: readonly LongRead[], active: number): number {
-    if (!this.#isActive) return waiting.length > 0 ? 0 : -1;
+  /** Returns the index of the first read that may start next to `active` others, as of the last `poll`, or −1. */
+  firstAllowed(waiting: readonly LongRead[], active: number): number {
+    if (!this.#isActive) return 0;
     if (active > 0 || this.#options.pendingReplyBytes!() >= pagesBytesMax) return -1;
     return waiting.findIndex(({ limit }) => limit > 0 && limit <= pageKeysMax);
   }
