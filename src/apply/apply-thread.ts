@@ -21,7 +21,11 @@ import {
   type MvccStore,
   type KeyValueHash,
   type MvccStoreOptions,
+  type WriteListener,
 } from "../storage/mvcc/index.js";
+import { GrowthMonitor } from "./growth/growth-monitor.js";
+import { addLargestPrefixes } from "./growth/largest-prefixes.js";
+import { quotaBytesOf } from "./write/quota.js";
 import { AlarmStore } from "./write/alarm-store.js";
 import { TenantStore } from "./write/tenant-store.js";
 import { Applier, type ApplierOptions } from "./write/applier.js";
@@ -81,6 +85,7 @@ interface ApplyDependencies {
   readonly openBackend?: (events: BackendEvents) => Backend;
   /** Stores the key index checkpoint. Default: a file next to the database. */
   readonly checkpointFile?: CheckpointFile;
+  readonly writeListener?: WriteListener;
   readonly limits?: ApplyLimits | undefined;
 }
 
@@ -171,6 +176,8 @@ export class ApplyThread {
     this.#dependencies = dependencies;
     this.#backend = backend;
     this.#store = store;
+    store.writeListener = dependencies.writeListener;
+    if (init.containGrowth === true) monitorGrowth(init, dependencies, opened);
     const shared = sharedParts(init, dependencies, opened);
     const { auth, authorizer, replies } = shared;
     auth.initialize();
@@ -274,7 +281,7 @@ export class ApplyThread {
       }
       case "sizes": {
         const compaction = { compactRevision: this.#store.compactRevision, isCompacting: this.#compactor.isRunning };
-        this.#dependencies.post({ type: "sizes", sizes: { ...this.#backend.sizes(), ...compaction } });
+        this.#dependencies.post({ type: "sizes", sizes: { ...this.#backend.sizes(0), ...compaction } });
         return false;
       }
       case "samples":
@@ -374,6 +381,14 @@ function sharedParts(init: ApplyInit, { clock, logger }: ApplyDependencies, open
     clock,
     logger,
   };
+}
+
+function monitorGrowth(init: ApplyInit, dependencies: ApplyDependencies, { store, backend }: OpenedState): void {
+  const { registry, schedule, post } = dependencies;
+  const quotaBytes = quotaBytesOf(init.quotaBackendBytes);
+  addLargestPrefixes(registry, store);
+  if (quotaBytes !== Infinity)
+    store.writeListener = new GrowthMonitor({ store, backend, quotaBytes, prng: prngOf(dependencies), schedule, post });
 }
 
 function newCompactor(

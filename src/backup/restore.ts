@@ -37,8 +37,11 @@ export interface StateBuilder {
    * corrupt.
    */
   load(chunks: AsyncIterable<Uint8Array>): Promise<void>;
-  /** Applies entries until the revision reaches `revisionMax`. Returns the index of the last entry applied so far. */
-  apply(batch: EntryBatch, revisionMax: number): Promise<number>;
+  /**
+   * Applies entries, which were committed at `timeMs`, until the revision reaches `revisionMax`. Returns the index of the
+   * last entry applied so far.
+   */
+  apply(batch: EntryBatch, revisionMax: number, timeMs: number): Promise<number>;
   /** Returns the revision after all entries applied so far. */
   revision(): Promise<number>;
 }
@@ -159,7 +162,7 @@ async function replayLog(options: RestoreOptions, snapshot: StoredSnapshot): Pro
       if (batch.lastIndex <= at.index) continue;
       if (committedMs > timeMs) return { ...at, revision: await builder.revision() };
       const rest = batch.slice(Math.max(batch.firstIndex, at.index + 1), batch.lastIndex);
-      const index = await builder.apply(rest, revision);
+      const index = await builder.apply(rest, revision, committedMs);
       if (index > at.index) at = { ...at, index, timeMs: committedMs };
       if (index < batch.lastIndex) return { ...at, revision: await builder.revision() };
     }

@@ -180,6 +180,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
   "divergence-check": ["has no such option", "test/e2e/cluster/divergence.test.ts", "--divergence-check"],
   "load-accounting": ["has no such option", "test/e2e/tools/load.test.ts", "--load-accounting"],
+  "contain-growth": ["has no such option", "test/e2e/containment.test.ts", "--contain-growth"],
   "auto-withdraw": ["has no such option", "src/server/withdrawal/withdrawal.test.ts", "--auto-withdraw"],
   "withdraw-when-isolated": [
     "has no such option",

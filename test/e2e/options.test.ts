@@ -31,6 +31,7 @@ const extensionFlags: readonly string[] = [
   "divergence-check",
   "auto-withdraw",
   "load-accounting",
+  "contain-growth",
   "withdraw-when-isolated",
   "rejoin-after-loss",
   "wait-for-peers",

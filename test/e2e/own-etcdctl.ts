@@ -18,7 +18,8 @@ export const runOwnEtcdctl = (args: readonly string[], stdin: string | Uint8Arra
 export const withoutExtensionHelp = (help: string): string =>
   help.replace(/\netcd-ts extension (commands|flags):\n.*/s, "");
 
-const extensionName = "export|import|edit|diff|top|du|doctor|console|quota|rate|drain|undrain|--tree|--fail-if-stale";
+const extensionName =
+  "export|import|edit|diff|revert|top|du|doctor|console|quota|rate|drain|undrain|--tree|--fail-if-stale";
 
 /** Removes etcdctl's extensions from help output, suggestions and completions. */
 export const withoutExtensions = (text: string): string =>

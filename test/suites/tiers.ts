@@ -46,6 +46,7 @@ export const extendedFiles: readonly string[] = [
     "clock",
     "durability",
     "install",
+    "kubernetes-incidents",
     "node-versions",
     "npm-etcd3",
     "python-aetcd",

@@ -133,11 +133,12 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   // tls: generating certificates.
   testing: { dirs: ["client/library", "platform/tls"] },
   "tools/cli": { dirs: [] },
+  "tools/bulk": { dirs: ["proto", "proto/errors", "client", "tools/cli"] },
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.
   "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/usage"] },
   "tools/console": {
-    dirs: ["proto", "proto/errors", "client", "client/library", "tools/usage", "tools/doctor"],
+    dirs: ["proto", "proto/errors", "client", "client/library", "tools/bulk", "tools/usage", "tools/doctor"],
     // The last three are bundled into the page.
     packages: ["diff", "yaml", "d3-hierarchy", "preact", "uplot"],
   },
@@ -149,6 +150,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
       "platform/config",
       "client",
       "tools/cli",
+      "tools/bulk",
       "tools/usage",
       "tools/doctor",
       "tools/console",
@@ -207,7 +209,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
  * Files at the directory's top level may import every layer, and no layer may import them.
  */
 export const layerOrder: Readonly<Record<string, readonly string[]>> = {
-  apply: ["messages", "requests", "leases", "read", "write", "watch", "maintenance"],
+  apply: ["messages", "requests", "leases", "read", "write", "watch", "growth", "maintenance"],
 };
 
 /**
@@ -222,5 +224,6 @@ export const allowedDeepImports: ReadonlySet<string> = new Set([
   "scripts/proto/plan.ts → src/proto/descriptor.ts",
   "scripts/generate-docs.ts → src/api/grpc/methods.ts",
   "src/tools/console/api/keys.ts → src/client/library/keys.ts",
+  "src/tools/console/api/revert-prefix.ts → src/client/library/keys.ts",
   "src/tools/console/api/writes.ts → src/client/library/keys.ts",
 ]);

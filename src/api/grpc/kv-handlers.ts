@@ -66,7 +66,10 @@ export class KvHandlers {
     const { callId, bytes, messageStart, messageEnd } = this.#call.record;
     const { space, keyIndex } = this.#server.core;
     const isParsed = error === undefined || error.code !== GrpcCode.Internal;
-    if (isParsed && space.isOutOfSpace(field, bytes, messageStart, messageEnd)) space.rejectWithNoSpace(callId);
+    // This check comes first, so that a restricted client cannot raise the alarm.
+    const contained = isParsed ? this.#server.containment?.check(field, bytes, messageStart, messageEnd) : undefined;
+    if (contained !== undefined) this.#call.fail(contained);
+    else if (isParsed && space.isOutOfSpace(field, bytes, messageStart, messageEnd)) space.rejectWithNoSpace(callId);
     else if (error !== undefined) this.#call.fail(error);
     else if (keyIndex.rejects(field, bytes, messageStart, messageEnd)) this.#call.fail(keyIndexFullError());
     else return true;

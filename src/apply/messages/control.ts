@@ -35,6 +35,7 @@ export interface ApplyInit {
   /** --backend-batch-interval as given: 0 selects the default. */
   backendBatchIntervalMs: number;
   backendCompression?: boolean;
+  containGrowth?: boolean;
   /** Directory that holds the snapshots received from peers. */
   snapshotDir: string;
   /**
@@ -244,6 +245,8 @@ export type FromApply =
    * respond to the call, unless `callId` is 0.
    */
   | { readonly type: "noSpace"; readonly callId: number }
+  /** The keys under `prefix`, a latin1 string, are filling the quota, of which `freeBytes` remain. */
+  | { readonly type: "runaway"; readonly prefix: string; readonly freeBytes: number }
   | {
       readonly type: "log";
       readonly level: "debug" | "info" | "warn" | "error";

@@ -91,13 +91,16 @@ export function requestCost(field: number, bytes: Uint8Array, start: number, end
   return putCost(put);
 }
 
-/** Enforces --quota-backend-bytes. 0 selects the default quota, and a negative value disables it. */
+/** Returns the limit that --quota-backend-bytes sets. 0 selects the default quota, and a negative value disables it. */
+export const quotaBytesOf = (given: number): number => (given < 0 ? Infinity : given || defaultQuotaBytes);
+
+/** Enforces --quota-backend-bytes. */
 export class Quota {
   readonly #bytesMax: number;
   readonly #used: () => number;
 
   constructor(quotaBackendBytes: number, used: () => number) {
-    this.#bytesMax = quotaBackendBytes < 0 ? Infinity : quotaBackendBytes || defaultQuotaBytes;
+    this.#bytesMax = quotaBytesOf(quotaBackendBytes);
     this.#used = used;
   }
 

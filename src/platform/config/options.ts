@@ -236,6 +236,11 @@ export const options = {
     default: 0,
     help: "Maximum number of changes per commit of the backend database. 0 means 10000.",
   }),
+  "contain-growth": boolean({
+    section: "member",
+    default: false,
+    help: "Near the quota, reject puts under the prefix that is filling the database, and keep the rest for other clients. (etcd-ts extension)",
+  }),
   "backend-compression": boolean({
     section: "member",
     default: false,

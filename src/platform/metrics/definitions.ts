@@ -353,6 +353,20 @@ export const definitions = {
     labels: ["To"],
     buckets: exponentialBuckets(0.1, 10),
   },
+  etcd_contained_prefix: {
+    kind: "gauge",
+    help: "1 for each key prefix under which --contain-growth rejects puts.",
+    labels: ["prefix"],
+  },
+  etcd_contained_requests_total: {
+    kind: "counter",
+    help: "Total number of requests that --contain-growth has rejected.",
+  },
+  etcd_largest_prefix_bytes: {
+    kind: "gauge",
+    help: "Total bytes of the current keys and values under each of the 20 largest prefixes. Requires --contain-growth.",
+    labels: ["prefix"],
+  },
   etcd_prefix_quota: {
     kind: "gauge",
     help: "Quota of a key prefix: the maximum number of keys (of=keys) or total bytes of keys and values (of=bytes).",

@@ -388,6 +388,12 @@ export function prefixQuotaExceeded(prefix: string, limit: string): EtcdErrorCla
   return errorClass("ErrPrefixQuotaExceeded", GrpcCode.ResourceExhausted, text);
 }
 
+/** Returns the error for a put that --contain-growth rejects. */
+export function containedPrefixError(prefix: string): EtcdError {
+  const text = `${ErrNoSpace.message}: keys that begin with ${prefix} are filling the database`;
+  return new EtcdError(GrpcCode.ResourceExhausted, text);
+}
+
 /** Returns the error for a write that a member rejects because its key index has used up its share of the memory limit. */
 export function keyIndexFullError(): EtcdError {
   const text = `${ErrNoSpace.message}: the key index is too large for the member's memory limit`;

@@ -101,6 +101,7 @@ export {
   ErrWrongDowngradeVersionFormat,
   tenantsUnsupportedError,
   messageTooLargeError,
+  containedPrefixError,
   keyIndexFullError,
   prefixQuotaExceeded,
   unknownMethodError,

@@ -13,6 +13,7 @@ import { bufferBytes, silentLogger, type EntryBatch } from "../../platform/base/
 import { BoltFile } from "../../storage/bolt/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { crc32c, Mailbox } from "../../platform/native/index.js";
+import type { WriteListener } from "../../storage/mvcc/index.js";
 import { copyFile, digestBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-data-dir.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
@@ -20,6 +21,9 @@ import { writeBoltFile } from "../offline/to-etcd.js";
 const mailboxBytes = bufferBytes(64 << 20);
 /** Maximum number of bytes sent to the apply loop before waiting for it to catch up. */
 const sentBytesMax = 8 << 20;
+
+/** Receives a key that a replayed entry deletes. `key` is valid only during the call. */
+export type DeleteListener = (key: Uint8Array, revision: number, timeMs: number) => void;
 
 /**
  * Builds a database from a backup's snapshot and entries. Its methods throw `BackupError`, `SnapshotFileError` or
@@ -29,7 +33,9 @@ export class BackupStateBuilder implements StateBuilder {
   readonly #directory: string;
   readonly #snapshotPath: string;
   readonly #dbPath: string;
+  readonly #onDelete: DeleteListener | undefined;
   #snapshotRevision = 0;
+  #timeMs = 0;
   /**
    * Applies the Raft entries. Null until the first one, so that a snapshot with no entries to replay is never converted
    * from bbolt to LMDB.
@@ -37,7 +43,8 @@ export class BackupStateBuilder implements StateBuilder {
   #replay: Replay | null = null;
 
   /** Temporary files are created in `directory`, which must exist. */
-  constructor(directory: string) {
+  constructor(directory: string, onDelete?: DeleteListener) {
+    this.#onDelete = onDelete;
     this.#directory = directory;
     this.#snapshotPath = join(directory, "snapshot.db");
     this.#dbPath = join(directory, "db");
@@ -53,8 +60,12 @@ export class BackupStateBuilder implements StateBuilder {
     }
   }
 
-  async apply(batch: EntryBatch, revisionMax: number): Promise<number> {
+  async apply(batch: EntryBatch, revisionMax: number, timeMs: number): Promise<number> {
     this.#replay ??= await this.#startReplay();
+    if (this.#onDelete !== undefined && timeMs !== this.#timeMs) {
+      await this.#replay.settle();
+      this.#timeMs = timeMs;
+    }
     return this.#replay.apply(batch, revisionMax);
   }
 
@@ -62,7 +73,11 @@ export class BackupStateBuilder implements StateBuilder {
     return this.#replay === null ? this.#snapshotRevision : this.#replay.settle();
   }
 
-  /** Returns the path of a bbolt file that holds the resulting state. */
+  async close(): Promise<void> {
+    await this.#replay?.close();
+  }
+
+  /** Closes the database, and returns the path of a bbolt file that holds the resulting state. */
   async finish(): Promise<string> {
     if (this.#replay === null) return this.#snapshotPath;
     await this.#replay.close();
@@ -81,7 +96,11 @@ export class BackupStateBuilder implements StateBuilder {
     } finally {
       file.close();
     }
-    const replay = await Replay.start(this.#dbPath, quotaBytes);
+    const replay = await Replay.start(this.#dbPath, quotaBytes, {
+      keyWritten: (bytes, start, end, valueBytes, revision) => {
+        if (valueBytes === -1) this.#onDelete?.(bytes.subarray(start, end), revision, this.#timeMs);
+      },
+    });
     await replay.settle();
     return replay;
   }
@@ -104,7 +123,7 @@ class Replay {
     this.#failed = failed;
   }
 
-  static async start(dbPath: string, quotaBackendBytes: number): Promise<Replay> {
+  static async start(dbPath: string, quotaBackendBytes: number, writeListener: WriteListener): Promise<Replay> {
     const toApply = new Mailbox(mailboxBytes);
     let lastIndex = 0;
     let fail: (error: Error) => void = () => {};
@@ -132,6 +151,7 @@ class Replay {
       },
       {
         post,
+        writeListener,
         fromMain: toApply,
         toMain: { send: () => true },
         reply: () => {},

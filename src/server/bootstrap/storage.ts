@@ -262,6 +262,7 @@ function startApply(
       quotaBackendBytes: config.quotaBackendBytes,
       backendBatchLimit: config.backendBatchLimit,
       backendCompression: config.backendCompression,
+      containGrowth: config.containGrowth,
       backendBatchIntervalMs: config.backendBatchInterval,
       snapshotDir: paths.snapDir,
       ...(mark === undefined ? {} : { mark }),

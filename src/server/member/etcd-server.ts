@@ -16,6 +16,8 @@ import type { WalStats } from "../../storage/wal/index.js";
 import type { ApplyClient } from "../requests/apply-client.js";
 import { AutoMaintenance } from "../maintenance/auto-maintenance.js";
 import { Defragmentations } from "../maintenance/defragmentations.js";
+import { quotaBytesOf } from "../../apply/index.js";
+import { Containment } from "../disk/containment.js";
 import { markLost } from "../disk/data-dir.js";
 import { Backups } from "../backup/backups.js";
 import { backupQueryOf } from "../backup/leader-check.js";
@@ -57,6 +59,7 @@ interface ServerParts {
   readonly backups: Backups | undefined;
   readonly history: HistoryFile;
   readonly divergence: DivergenceCheck | undefined;
+  readonly containment: Containment | undefined;
   readonly space: DiskSpace;
   readonly tokens: Tokens;
   /** Locks the database's pages in memory. Null without --memory-mlock. */
@@ -83,6 +86,8 @@ export class EtcdServer {
   readonly commitMonitor: CommitMonitor;
   /** Undefined with --divergence-check=false. */
   readonly divergence: DivergenceCheck | undefined;
+  /** Undefined without --contain-growth. */
+  readonly containment: Containment | undefined;
   readonly #history: HistoryFile;
   readonly #network: PeerNetwork;
   readonly #storage: OpenedStorage;
@@ -104,6 +109,7 @@ export class EtcdServer {
   static async start(dependencies: ServerDependencies): Promise<EtcdServer> {
     let core: MemberCore | null = null;
     let backups: Backups | undefined;
+    let containment: Containment | undefined;
     const space = new DiskSpace({
       querySpace: () => volumeSpaceAsync(dependencies.config.dataDir),
       flushedIndex: () => storage.apply.progress.flushedIndex,
@@ -126,6 +132,7 @@ export class EtcdServer {
         leases: (view, start) => core?.leases.handleEvents(view, start),
         event: (event) => {
           if (event.type === "defragmenting" || event.type === "defragmented") return defragmentations.onEvent(event);
+          if (event.type === "runaway") return containment?.restrict(event.prefix, event.freeBytes);
           core?.onApplyEvent(event);
           if (event.type === "installed") void files.dropUpTo(event.index);
         },
@@ -133,6 +140,10 @@ export class EtcdServer {
       },
     );
     const { dataDir, apply } = storage;
+    if (config.containGrowth) {
+      const quotaBytes = quotaBytesOf(config.quotaBackendBytes);
+      containment = new Containment({ quotaBytes, path: dataDir.paths.containmentFile, apply, registry, logger });
+    }
     const databaseLock = config.memoryMlock ? await DatabaseLock.hold(dataDir.paths.dbPath, logger) : null;
     const snapshots = new SnapshotClient({
       dbPath: dataDir.paths.dbPath,
@@ -221,6 +232,7 @@ export class EtcdServer {
       backups,
       history,
       divergence,
+      containment,
       space,
       tokens,
       databaseLock,
@@ -243,6 +255,7 @@ export class EtcdServer {
     backups,
     history,
     divergence,
+    containment,
     space,
     tokens,
     databaseLock,
@@ -263,6 +276,7 @@ export class EtcdServer {
     this.#backups = backups;
     this.#history = history;
     this.divergence = divergence;
+    this.containment = containment;
     this.#maintenance = maintenance;
     this.tokens = tokens;
     this.passwords = new Passwords(jobs, this.config.bcryptCost);
@@ -285,6 +299,7 @@ export class EtcdServer {
       void space.poll();
       void history.saveIfChanged();
       divergence?.tick();
+      void containment?.tick();
       memory.tick();
     }, checkIntervalMs);
     this.#growthTimer =

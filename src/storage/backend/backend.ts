@@ -155,8 +155,8 @@ export interface Backend {
   waitForCapacity(): Promise<void>;
   /** Number of open read transactions, across all threads. */
   readonly openReads: number;
-  /** Sizes as of the last commit. */
-  sizes(): BackendSizes;
+  /** Sizes as of the last commit, or of one that was the last `ageMsMax` ago. */
+  sizes(ageMsMax?: number): BackendSizes;
   /**
    * Returns free pages to the file system. Reads and writes continue, but no record may be removed until the promise
    * resolves. Rejects without changing anything if there is no space for the copy or copying fails. Only one

@@ -372,9 +372,9 @@ export class LmdbBackend implements Backend {
     return this.#stores.openReads;
   }
 
-  sizes(): BackendSizes {
+  sizes(ageMsMax = this.#options.sizesAgeMsMax): BackendSizes {
     const now = performance.now();
-    if (this.#sizes === undefined || (this.#sizesStale && now - this.#sizesMs >= this.#options.sizesAgeMsMax)) {
+    if (this.#sizes === undefined || (this.#sizesStale && now - this.#sizesMs >= ageMsMax)) {
       this.#sizes = this.#stores.sizes();
       this.#sizesStale = false;
       this.#sizesMs = now;

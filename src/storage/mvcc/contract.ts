@@ -131,6 +131,11 @@ export interface ValueListener {
   valueChanged(bytes: Uint8Array, keyStart: number, keyEnd: number, before: number, after: number): void;
 }
 
+/** Notified of each record that is written. `valueBytes` is −1 for a delete. It must not call the store. */
+export interface WriteListener {
+  keyWritten(bytes: Uint8Array, keyStart: number, keyEnd: number, valueBytes: number, revision: number): void;
+}
+
 /**
  * A stored HashKV result: the hash of the records up to `revision`, when the compaction revision was `compactRevision`.
  */

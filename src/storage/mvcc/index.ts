@@ -38,6 +38,7 @@ export {
   type SliceLimits,
   type TxnChanges,
   type ValueListener,
+  type WriteListener,
 } from "./contract.js";
 export type { MvccStoreOptions } from "./store-options.js";
 export { History } from "./history.js";
@@ -52,4 +53,5 @@ export {
 export { cursorItem, KeyIndex, KeyIndexCursor } from "./key-index.js";
 export { KeyValueReader } from "./key-value.js";
 export { RangeScan } from "./range-scan.js";
+export { readRevisions } from "./restore.js";
 export { MvccStore } from "./store.js";

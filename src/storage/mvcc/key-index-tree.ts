@@ -93,6 +93,28 @@ export class KeyTree {
     return live;
   }
 
+  /** Returns a view of the live key at `offset` in the sequence of all live keys and values. `offset` is below `liveBytes`. */
+  keyAtLiveByte(offset: number): Uint8Array {
+    let child = this.#root;
+    for (let depth = 0; depth <= this.#height; depth++) {
+      const node = child;
+      for (let slot = 0; slot < this.nodes.count(node); slot++) {
+        child = this.nodes.value(node, slot);
+        const bytes = depth < this.#height ? this.nodes.liveBytes(child) : this.#records.liveBytes(child);
+        if (offset < bytes) break;
+        offset -= bytes;
+      }
+    }
+    return this.keyOf(child);
+  }
+
+  /** Returns a view of a record's key. */
+  keyOf(record: number): Uint8Array {
+    const ref = this.#records.keyRef(record);
+    const start = (ref & arenaUnitMask) << 2;
+    return this.#arena.chunks[ref >>> arenaChunkShift]!.subarray(start, start + this.#records.keyLength(record));
+  }
+
   /** Number of live keys. */
   get live(): number {
     return this.nodes.live(this.#root);

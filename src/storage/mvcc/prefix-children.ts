@@ -5,7 +5,6 @@
 import { childPrefixLength, prefixEnd } from "../../platform/base/index.js";
 import type { KeyUsage, UsageChild, UsageRequest } from "../../proto/index.js";
 import type { LiveUsage } from "./contract.js";
-import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
 import { KeyIndexCursor, type KeyIndex } from "./key-index.js";
 
 /** The keys from `start` up to but not including `end`. A null `end` means unbounded. */
@@ -74,7 +73,7 @@ class Listing {
     const { records } = this.#index;
     this.#seek({ start, end });
     for (let record = this.#cursor.nextRecord(); record !== 0; record = this.#cursor.nextRecord()) {
-      const key = this.#keyOf(record);
+      const key = this.#index.tree.keyOf(record);
       if (this.#work >= workMax) return Uint8Array.from(key);
       this.#work += workPerKey + key.length / keyBytesPerWork;
       if (!history && records.isClosed(record)) continue;
@@ -98,7 +97,7 @@ class Listing {
     if (this.#request.history) {
       this.#seek(group);
       for (let record = this.#cursor.nextRecord(); record !== 0; record = this.#cursor.nextRecord()) {
-        if (this.#work >= workMax && this.#cursor.visited > 1) return Uint8Array.from(this.#keyOf(record));
+        if (this.#work >= workMax && this.#cursor.visited > 1) return Uint8Array.from(this.#index.tree.keyOf(record));
         this.#work++;
         this.#addRecord(usage, record);
       }
@@ -113,13 +112,6 @@ class Listing {
   #seek({ start, end }: KeyInterval): void {
     const until = end ?? openEnd;
     this.#cursor.seek(start, 0, start.length, until, 0, until.length, Infinity);
-  }
-
-  #keyOf(record: number): Uint8Array {
-    const { arena, records } = this.#index;
-    const ref = records.keyRef(record);
-    const start = (ref & arenaUnitMask) << 2;
-    return arena.chunks[ref >>> arenaChunkShift]!.subarray(start, start + records.keyLength(record));
   }
 
   /** Returns the sums to which `key` belongs, adding a child if necessary. */

@@ -17,6 +17,7 @@ import {
   type Revisions,
   type TxnChanges,
   type ValueListener,
+  type WriteListener,
 } from "./contract.js";
 import type { MvccStoreOptions } from "./store-options.js";
 import { hashKv } from "./hash-kv.js";
@@ -87,6 +88,8 @@ export class MvccStore implements Revisions {
   changeListener: ChangeListener | undefined = undefined;
   /** Notified of value sizes if prefix quotas are configured (`PrefixQuotas`). */
   valueListener: ValueListener | undefined = undefined;
+  /** Observes writes without affecting them. */
+  writeListener: WriteListener | undefined = undefined;
 
   private constructor(options: MvccStoreOptions) {
     this.#options = options;
@@ -173,6 +176,11 @@ export class MvccStore implements Revisions {
     return { keys: this.#index.liveBetween(...range), bytes: this.#index.liveBytesBetween(...range) };
   }
 
+  /** See `KeyTree.keyAtLiveByte`. */
+  keyAtLiveByte(offset: number): Uint8Array {
+    return this.#index.tree.keyAtLiveByte(offset);
+  }
+
   /** Returns some of the children of a prefix, with their sizes. See `listChildren`. */
   childrenOf(request: UsageRequest, intervals: readonly KeyInterval[]): ChildrenPage {
     return listChildren(this.#index, request, intervals);
@@ -226,6 +234,7 @@ export class MvccStore implements Revisions {
     );
     this.#options.keyLeases?.keyPut(bytes, keyStart, keyEnd, leaseLow, leaseHigh);
     this.valueListener?.valueChanged(bytes, keyStart, keyEnd, index.replacedBytes, valueEnd - valueStart);
+    this.writeListener?.keyWritten(bytes, keyStart, keyEnd, valueEnd - valueStart, revision);
     this.#changed(false);
   }
 
@@ -284,6 +293,7 @@ export class MvccStore implements Revisions {
     assert(deleted, "mvcc: key to delete does not exist");
     this.#options.keyLeases?.keyDeleted(bytes, start, end);
     this.valueListener?.valueChanged(bytes, start, end, this.#index.replacedBytes, -1);
+    this.writeListener?.keyWritten(bytes, start, end, -1, revision);
     this.#changed(true);
   }
 

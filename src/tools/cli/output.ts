@@ -28,8 +28,8 @@ export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly code: number;
 
-  constructor(code: number, text = "") {
-    super(text);
+  constructor(code: number, text = "", options?: ErrorOptions) {
+    super(text, options);
     this.code = code;
   }
 }

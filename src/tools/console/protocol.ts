@@ -28,6 +28,13 @@ export interface Calls {
   delete(request: { key: string; expected: number }): WriteResult;
   /** Fails with a conflict if any key under the prefix was written after `revision`. */
   deletePrefix(request: { prefix: string; revision: number }): { ok: boolean; deleted: number };
+  /** Only previews, unless `previewedAt` is the `revision` that a preview has returned. */
+  revertPrefix(request: { prefix: string; revision: number; onlyMissing: boolean; previewedAt?: number }): Record<
+    "created" | "changed" | "deleted" | "untouched" | "skipped" | "revision",
+    number
+  > & {
+    skippedKeys: { key: string; reason: "conflict" | "lease-ended" }[];
+  };
   compact(request: { revision: number }): object;
 }
 

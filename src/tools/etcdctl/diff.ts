@@ -1,4 +1,6 @@
 /** etcdctl diff (an etcd-ts extension): shows how keys changed between two revisions. */
+import type { Environment } from "../../platform/base/index.js";
+import { alignKeys, type Change, type RangeReader } from "../bulk/index.js";
 import {
   command,
   CommandError,
@@ -15,7 +17,6 @@ import type { Paint } from "../cli/index.js";
 import { KeyValueDescriptor } from "../../proto/index.js";
 import type { KeyValue } from "../../proto/index.js";
 import { messageJson } from "./display.js";
-import { RangeReader } from "./range-reader.js";
 import { keyRange } from "./range.js";
 import { Session } from "./session.js";
 
@@ -27,26 +28,6 @@ function revisionOf(given: string): number {
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
     throw new CommandError(ExitCode.BadArgs, `bad revision (${error.message})`);
-  }
-}
-
-interface Change {
-  readonly before: KeyValue | undefined;
-  readonly after: KeyValue | undefined;
-}
-
-type Keys = AsyncGenerator<KeyValue, void, undefined>;
-
-/** Merges two ordered key lists, and yields the keys that were created, deleted or written. */
-async function* changesOf(old: Keys, now: Keys): AsyncGenerator<Change, void, undefined> {
-  const nextOf = async (keys: Keys): Promise<KeyValue | undefined> => (await keys.next()).value ?? undefined;
-  let [before, after] = [await nextOf(old), await nextOf(now)];
-  while (before !== undefined || after !== undefined) {
-    const order = before === undefined ? 1 : after === undefined ? -1 : Buffer.compare(before.key, after.key);
-    if (order !== 0 || before!.modRevision !== after!.modRevision)
-      yield { before: order <= 0 ? before : undefined, after: order >= 0 ? after : undefined };
-    if (order <= 0) before = await nextOf(old);
-    if (order >= 0) after = await nextOf(now);
   }
 }
 
@@ -65,13 +46,22 @@ async function patchOf({ before, after }: Change, paint: Paint): Promise<string>
   const { hunkLines } = await import("./unified-diff.js");
   const name = (kv: KeyValue): string => printable(textOf(kv.key));
   const header = (kv?: KeyValue): string =>
-    kv === undefined ? "/dev/null" : `${name(kv)}\trevision ${kv.modRevision}`;
+    kv === undefined ? "/dev/null" : `${name(kv)}${kv.modRevision === 0 ? "" : `\trevision ${kv.modRevision}`}`;
   const value = (kv?: KeyValue): string => (kv === undefined ? "" : textOf(kv.value));
   const [from, to] = [value(before), value(after)];
   if (from.includes("\0") || to.includes("\0")) return `Binary values of ${name((after ?? before)!)} differ\n`;
   return [`--- ${header(before)}`, `+++ ${header(after)}`, ...hunkLines(from, to).map((line) => printable(line, "\t"))]
     .map((line) => `${line[0]! in styles ? paint(styles[line[0] as keyof typeof styles], line) : line}\n`)
     .join("");
+}
+
+export async function showChange({ display }: Session, change: Change, environment: Environment): Promise<void> {
+  const json = (kv: KeyValue | undefined): string => (kv === undefined ? "null" : messageJson(KeyValueDescriptor, kv));
+  const patch = display.format === "json" ? "" : await patchOf(change, painter(environment));
+  display.show({
+    simple: () => patch,
+    json: () => `{"before":${json(change.before)},"after":${json(change.after)}}\n`,
+  });
 }
 
 export const diffCommand = command({
@@ -84,25 +74,19 @@ export const diffCommand = command({
     if (from === undefined || invocation.args.length > 2)
       throw new CommandError(ExitCode.BadArgs, "diff requires one or two revisions");
     const session = await Session.of(invocation);
-    const reader = await RangeReader.open(session);
+    const reader = await session.rangeReader();
     const range = keyRange(invocation.flags.prefix, undefined, { prefix: true, "from-key": false });
     const revision = to ?? (await reader.get({ ...range, limit: 1, keysOnly: true })).header!.revision;
-    const keys = (at: number): Keys => reader.keys({ ...range, revision: at, keysOnly: true });
-    const paint = painter(invocation.environment);
-    for await (const found of changesOf(keys(from), keys(revision))) {
+    const keys = (at: number): AsyncIterator<KeyValue, void> => reader.keys({ ...range, revision: at, keysOnly: true });
+    for await (const found of alignKeys(keys(from), keys(revision))) {
+      if (found.before?.modRevision === found.after?.modRevision) continue;
       const [before, after] = [
         await withValue(reader, found.before, from),
         await withValue(reader, found.after, revision),
       ];
       // Rewritten with the same value.
       if (before !== undefined && after !== undefined && Buffer.compare(before.value, after.value) === 0) continue;
-      const json = (kv: KeyValue | undefined): string =>
-        kv === undefined ? "null" : messageJson(KeyValueDescriptor, kv);
-      const patch = session.display.format === "json" ? "" : await patchOf({ before, after }, paint);
-      session.display.show({
-        simple: () => patch,
-        json: () => `{"before":${json(before)},"after":${json(after)}}\n`,
-      });
+      await showChange(session, { before, after }, invocation.environment);
     }
   },
 });

@@ -3,7 +3,6 @@ import { command, CommandError, ExitCode, print, printable, printError } from ".
 import { KeyValueDescriptor } from "../../proto/index.js";
 import { messageJson } from "./display.js";
 import { ExportMarker } from "./export-markers.js";
-import { RangeReader } from "./range-reader.js";
 import { keyRange } from "./range.js";
 import { Session } from "./session.js";
 
@@ -34,7 +33,7 @@ const withField = (json: string, name: string, value: number | boolean): string 
 
 /** Returns the number of keys. */
 async function printKeys(session: Session, prefix: string): Promise<number> {
-  const reader = await RangeReader.open(session);
+  const reader = await session.rangeReader();
   let count = 0;
   let lines = "";
   // Each record is held back until it is known whether it is the last.

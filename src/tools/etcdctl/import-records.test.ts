@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { RecordReader, type Encoding } from "./import-records.js";
 import { jsonValues } from "./json-values.js";
-import { PairSpool } from "./pair-spool.js";
+import { Spool } from "../bulk/index.js";
 
 const b64 = (text: string): string => Buffer.from(text).toString("base64");
 
@@ -144,7 +144,7 @@ test("warns about leases, Consul flags and incomplete results", () => {
 });
 
 test("the spool returns pairs in order after spilling them to a file", () => {
-  const spool = new PairSpool(1000);
+  const spool = new Spool(1000);
   const added = Array.from({ length: 21 }, (_, i) => ({ key: Buffer.of(i), value: Buffer.alloc(i, i) }));
   for (const pair of added) spool.add(pair);
   const blocks = [...spool.blocks()];

@@ -6,7 +6,7 @@ import { ErrCompacted } from "../../proto/errors/index.js";
 import { encodeTxnRequest, EventType } from "../../proto/index.js";
 import type { Event, RequestOpInit } from "../../proto/index.js";
 import { ProgressBar } from "./load.js";
-import { RangeReader } from "./range-reader.js";
+import { RangeReader } from "../bulk/index.js";
 import { keyRange } from "./range.js";
 import { Session, tlsFrom, userOf } from "./session.js";
 import { keyWatch } from "./watch.js";

@@ -20,6 +20,7 @@ import { alarmCommand, defragCommand, downgradeCommand, moveLeaderCommand } from
 import { makeMirrorCommand } from "./make-mirror.js";
 import { memberCommand } from "./member.js";
 import { putCommand } from "./put.js";
+import { revertCommand } from "./revert.js";
 import { snapshotCommand } from "./snapshot.js";
 import { quotaCommand, rateCommand } from "./tenants.js";
 import { topCommand } from "./top.js";
@@ -95,6 +96,7 @@ export function etcdctl(): Command {
       importCommand,
       editCommand,
       diffCommand,
+      revertCommand,
       topCommand,
       duCommand,
       doctorCommand,

@@ -10,6 +10,7 @@ import {
   tlsOptionsError,
   type TlsOptions,
 } from "../../client/index.js";
+import { RangeReader } from "../bulk/index.js";
 import { promptPassword, CommandError, ExitCode, FlagSet, log, printError, readEnvironment } from "../cli/index.js";
 import type { Invocation, Flags, Values } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
@@ -77,6 +78,10 @@ export class Session {
   async callOnce(method: string, request: Uint8Array, isRepeatable = false): Promise<Uint8Array> {
     const client = await this.connect();
     return client.call(method, request, { deadline: this.deadline, isRepeatable });
+  }
+
+  async rangeReader(): Promise<RangeReader> {
+    return new RangeReader(await this.connect(), this.flags["command-timeout"]);
   }
 
   /** Returns an authenticated client for the endpoints. It is closed when the command finishes. */

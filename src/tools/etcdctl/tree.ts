@@ -2,7 +2,6 @@
 import { CommandError, ExitCode, painter, print, printable, textOf, boolFlag } from "../cli/index.js";
 import type { Invocation, Flags, Paint } from "../cli/index.js";
 import { base64 } from "./display.js";
-import { RangeReader } from "./range-reader.js";
 import { keyRange } from "./range.js";
 import { Session } from "./session.js";
 
@@ -82,7 +81,7 @@ export async function showTree(invocation: Invocation<Flags>, { limit, ...read }
   if (form !== "simple" && form !== "json")
     throw new CommandError(ExitCode.BadFeature, `${form} not supported as output format`);
   const format = form === "json" ? new JsonFormat() : textFormat(painter(invocation.environment));
-  const reader = await RangeReader.open(session);
+  const reader = await session.rangeReader();
   const range = keyRange(prefix, undefined, { prefix: true, "from-key": false });
   let output = format.start;
   let previous: readonly string[] = [];

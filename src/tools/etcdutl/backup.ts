@@ -30,10 +30,11 @@ import {
   type Invocation,
   type Flags,
 } from "../cli/index.js";
-import { BackupStateBuilder } from "../../server/index.js";
+import { BackupStateBuilder, type DeleteListener } from "../../server/index.js";
 import { keyFlag, keysOf } from "./encryption.js";
 import { withCommandErrors } from "./failure.js";
 import { Progress } from "./progress.js";
+import { withScratchDirectory } from "./scratch-directory.js";
 import { globalFlags, show } from "./show.js";
 
 const historyFlag = { history: stringFlag("History to use if the backup location holds several; see snapshot list") };
@@ -121,6 +122,10 @@ export interface BuiltState extends Point {
   readonly history: string;
 }
 
+function onUnusable(file: string, { message }: Error): void {
+  log("warn", "cannot use a backup file; looking for another", { file, error: message });
+}
+
 /** Rebuilds the target state in `directory`. Throws BackupError. */
 export async function buildState(
   location: string,
@@ -138,13 +143,39 @@ export async function buildState(
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const builder = new BackupStateBuilder(directory);
   const progress = new Progress("applying Raft entries", (entries) => `${entries} entries`);
-  const onUnusable = (file: string, { message }: Error): void =>
-    log("warn", "cannot use a backup file; looking for another", { file, error: message });
   try {
     const point = await restoreState({ store, history, target, builder, onUnusable, onProgress: progress.update });
     return { ...point, path: await builder.finish(), history: history.id };
   } finally {
     progress.end();
+  }
+}
+
+/** Replays everything that a backup can restore, and reports each key that is deleted. Throws BackupError. */
+export async function replayDeletions(
+  location: string,
+  invocation: Invocation<Flags>,
+  onDelete: DeleteListener,
+): Promise<void> {
+  const { store, histories } = await openLocation(location, invocation);
+  const whole = chooseHistory(histories, targetOf(invocation.flagSet).history);
+  if (whole.snapshots.length === 0) throw new BackupError("the backup has no snapshot");
+  for (const { from, to } of rangesOf(whole)) {
+    log("info", "searching the backup", { "from-revision": from.revision, "to-revision": to.revision });
+    const history = { ...whole, snapshots: whole.snapshots.filter(({ index }) => index === from.index) };
+    const progress = new Progress("applying Raft entries", (entries) => `${entries} entries`);
+    await withScratchDirectory(async (directory) => {
+      const builder = new BackupStateBuilder(directory, onDelete);
+      await restoreState({
+        store,
+        history,
+        target: { revision: to.revision },
+        builder,
+        onUnusable,
+        onProgress: progress.update,
+      });
+      await builder.close();
+    }).finally(() => progress.end());
   }
 }
 

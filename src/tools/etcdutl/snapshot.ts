@@ -20,6 +20,7 @@ import {
 } from "./backup.js";
 import { checkDigest, databaseBytes, openChecked, requireFile } from "./database.js";
 import { keyFlag, keysOf } from "./encryption.js";
+import { eventsCommand } from "./events.js";
 import { toCommandError, withCommandErrors } from "./failure.js";
 import { Progress } from "./progress.js";
 import { show } from "./show.js";
@@ -216,5 +217,5 @@ const restoreCommand = command({
 export const snapshotCommand = command({
   use: "snapshot <subcommand>",
   short: "Manages etcd node snapshots",
-  commands: [restoreCommand, statusCommand, listCommand, verifyCommand],
+  commands: [restoreCommand, statusCommand, listCommand, verifyCommand, eventsCommand],
 });

@@ -74,7 +74,8 @@ class Runbook {
 }
 
 test("every command block of the page is run here", async () => {
-  assert.equal((await blocksOf("recovery.md", "sh")).length, 13);
+  // kubernetes-incidents.test.ts runs two of them.
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 15);
 });
 
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {

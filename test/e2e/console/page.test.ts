@@ -147,11 +147,22 @@ test("create, edit, delete and revert show conflicts, on a real etcd", async (t)
   await show(page, "keys?prefix=app/");
   await press(page, "Delete prefix…");
   await see(page, "This deletes 1 key");
-  await client.put("app/late", "");
+  const beforeDelete = await client.put("app/late", "");
   await press(page, "Delete 1 key");
   await see(page, "Conflict: nothing was deleted.");
   await confirm("Delete 2 keys");
   assert.equal(await client.count(), 0);
+
+  await press(page, "Revert prefix…");
+  await dialog.getByLabel("Revision").fill(String(beforeDelete));
+  await press(page, "Preview");
+  await see(page, "Untouched");
+  await checkView(page, "revert-prefix");
+  assert.equal(await client.count(), 0);
+  await client.put("app/late", "newer");
+  await press(page, "Revert 2 keys");
+  await see(page, "app/late was changed by another client");
+  assert.deepEqual([await stored(), (await client.get("app/late"))?.value], ["replicas: 1\n", "newer"]);
 });
 
 test("a key's page is clear about revisions, drafts and failed writes", async (t) => {

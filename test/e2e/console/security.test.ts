@@ -80,7 +80,7 @@ test("the console is read-only by default, and rejects malformed calls", async (
     encoding: "text",
     content: "2",
   };
-  for (const name of ["put", "revert", "delete", "deletePrefix", "compact"])
+  for (const name of ["put", "revert", "delete", "deletePrefix", "revertPrefix", "compact"])
     assert.equal((await running.post(name, fields)).status, 403, name);
   assert.deepEqual(await client.get("a"), before);
   const malformed = [

@@ -76,6 +76,7 @@ const argumentsOf: Readonly<Record<string, string>> = {
   "etcdctl import": "<empty>",
   "etcdctl edit": "k",
   "etcdctl diff": "3",
+  "etcdctl revert": "k --from <snapshot.db>",
   "etcdctl top": "--interval=1ms",
   "etcdctl quota set": "/q/ --keys=1",
   "etcdctl quota delete": "/q/",
@@ -90,6 +91,7 @@ const argumentsOf: Readonly<Record<string, string>> = {
   "etcdutl hashkv": "<snapshot.db>",
   "etcdutl snapshot status": "<snapshot.db>",
   "etcdutl snapshot restore": "<snapshot.db> --data-dir <restored>",
+  "etcdutl snapshot events": "<snapshot.db> 6b",
   "etcdutl snapshot list": "<backup>",
   "etcdutl snapshot verify": "<backup>",
 };

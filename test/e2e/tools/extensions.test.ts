@@ -124,7 +124,7 @@ test("quota set prints the resulting limits, and warns when it removes one", asy
 
 /** The expected extensions, by tool and parent command. */
 const extensions: readonly (readonly [() => Command, string, readonly string[]])[] = [
-  [etcdctl, "", ["console", "diff", "doctor", "du", "edit", "export", "import", "quota", "rate", "top"]],
+  [etcdctl, "", ["console", "diff", "doctor", "du", "edit", "export", "import", "quota", "rate", "revert", "top"]],
   [etcdctl, "role", ["anonymous", "exclude", "include", "inclusions"]],
   [etcdctl, "get", ["--tree"]],
   [etcdutl, "", ["check", "convert", "disk-check"]],

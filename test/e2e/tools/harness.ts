@@ -19,11 +19,14 @@ export class ToolHarness {
   }
 
   /** Starts a member. `flagsIn` receives the temporary directory and returns additional flags. */
-  static async start(flagsIn: (directory: string) => readonly string[] = () => []): Promise<ToolHarness> {
+  static async start(
+    flagsIn: (directory: string) => readonly string[] = () => [],
+    command = ourCommand(),
+  ): Promise<ToolHarness> {
     const { path, remove } = await temporaryDir();
     const flags = ["--unsafe-no-fsync", ...flagsIn(path)];
     return new ToolHarness(
-      await Member.start(await optionsWithFixedIds(ourCommand(), join(path, "data"), flags)),
+      await Member.start(await optionsWithFixedIds(command, join(path, "data"), flags)),
       path,
       remove,
     );

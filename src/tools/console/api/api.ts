@@ -9,6 +9,7 @@ import type { Fields } from "./fields.js";
 import { children, search, sizes } from "./keys.js";
 import { lease, leases } from "./leases.js";
 import { Monitor } from "./monitor.js";
+import { revertPrefix } from "./revert-prefix.js";
 import { diff, history, source, value } from "./values.js";
 import { compact, countPrefix, deleteKey, deletePrefix, put, revert, revision } from "./writes.js";
 
@@ -31,7 +32,7 @@ const reads = tableOf({
   revision,
   countPrefix,
 });
-const writes = tableOf({ put, revert, delete: deleteKey, deletePrefix, compact });
+const writes = tableOf({ put, revert, delete: deleteKey, deletePrefix, revertPrefix, compact });
 
 export class Api {
   readonly #options: ClusterOptions;
@@ -64,7 +65,7 @@ export class Api {
     if (handler === undefined) throw new RequestError("invalid", "There is no such call.");
     const serializable = reads.has(name) && this.#monitor.isQuorumLost;
     const response = await handler(await this.#connection.context({ signal, serializable }), fields);
-    if (name === "deletePrefix" || name === "compact") this.#monitor.forgetSizes();
+    if (["deletePrefix", "revertPrefix", "compact"].includes(name)) this.#monitor.forgetSizes();
     return response;
   }
 

@@ -60,7 +60,7 @@ export function deleteKey(context: Context, fields: Fields): Promise<WriteResult
   return compareAndSwap(context, fields, (transaction, key) => transaction.delete(key));
 }
 
-function rangeOf(fields: Fields): { key: Uint8Array; rangeEnd: Uint8Array } {
+export function rangeOf(fields: Fields): { key: Uint8Array; rangeEnd: Uint8Array } {
   const key = keyToBytes(fields.nonEmpty("prefix"));
   return { key, rangeEnd: prefixEnd(key) };
 }

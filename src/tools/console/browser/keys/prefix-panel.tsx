@@ -9,6 +9,7 @@ import { Empty, Facts, Loader, Meter, Notice, Table, Tabs } from "../ui/parts.js
 import { Changes } from "./changes.js";
 import { DeletePrefixDialog } from "./delete-prefix-dialog.js";
 import { Heading } from "./heading.js";
+import { RevertPrefixDialog } from "./revert-prefix-dialog.js";
 import { Treemap, weightOf } from "./treemap.js";
 import { CreateDialog } from "./write-dialogs.js";
 
@@ -17,7 +18,7 @@ const restShareMax = 0.9;
 
 export function PrefixPanel({ prefix, tab }: { prefix: string; tab: string | undefined }) {
   const { allowWrites } = useShared();
-  const [dialog, setDialog] = useState<"create" | "delete">();
+  const [dialog, setDialog] = useState<"create" | "revert" | "delete">();
   const close = (): void => setDialog(undefined);
   const tabs = [
     { title: "Sizes", link: linkTo("keys", { prefix }), isCurrent: tab !== "changes" },
@@ -32,6 +33,11 @@ export function PrefixPanel({ prefix, tab }: { prefix: string; tab: string | und
           </button>
         )}
         {allowWrites && prefix !== "" && (
+          <button type="button" onClick={() => setDialog("revert")}>
+            Revert prefix…
+          </button>
+        )}
+        {allowWrites && prefix !== "" && (
           <button type="button" class="danger" onClick={() => setDialog("delete")}>
             <Icon name="trash" /> Delete prefix…
           </button>
@@ -40,6 +46,7 @@ export function PrefixPanel({ prefix, tab }: { prefix: string; tab: string | und
       <Tabs label="Views of the prefix" tabs={tabs} />
       {tab === "changes" ? <Changes prefix={prefix} /> : <SizesTab prefix={prefix} />}
       {dialog === "create" && <CreateDialog name={prefix} onClose={close} />}
+      {dialog === "revert" && <RevertPrefixDialog prefix={prefix} onClose={close} />}
       {dialog === "delete" && <DeletePrefixDialog prefix={prefix} onClose={close} />}
     </>
   );

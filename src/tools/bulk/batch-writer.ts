@@ -1,10 +1,12 @@
 /**
- * Puts pairs in order, in transactions whose size adapts to the server's limits on operations, bytes and request rate.
- * Invariant: the first `writtenCount` pairs are stored. After a failure, only the next `uncertainCount` may also be.
+ * Writes keys in order, in transactions whose size adapts to the server's limits on operations, bytes and request rate.
+ * Invariant: the first `writtenCount` writes that were not skipped are stored.
+ * After a failure, only the next `uncertainCount` may also be.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { EtcdClient } from "../../client/index.js";
 import {
+  ErrLeaseNotFound,
   ErrRequestTooLarge,
   ErrTooManyOps,
   ErrTooManyRequests,
@@ -12,8 +14,20 @@ import {
   GrpcCode,
 } from "../../proto/errors/index.js";
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
-import { encodeTxnRequest } from "../../proto/index.js";
-import type { Pair } from "./import-records.js";
+import { CompareResult, CompareTarget, decodeTxnResponse, encodeTxnRequest } from "../../proto/index.js";
+import type { CompareInit, RequestOpInit } from "../../proto/index.js";
+import { retryPauseMs, throttledMsMax } from "./range-reader.js";
+
+export interface Write {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly lease?: bigint;
+  readonly isDelete?: boolean;
+  /** If set, the write is skipped unless the key has this revision. 0 means that it must not exist. */
+  readonly modRevision?: number;
+}
+
+export type SkipReason = "conflict" | "lease-ended";
 
 /** The default of --max-txn-ops, and a size below the default of --max-request-bytes. */
 const defaultOpsMax = 128;
@@ -22,9 +36,6 @@ const defaultBytesMax = 1 << 20;
 const firstOps = 8;
 /** A transaction that takes this much longer than the fastest one has probably waited for a rate limit. */
 const throttledAfterMs = 250;
-const retryPauseMs = 100;
-/** How long to retry while the server rejects every request as too frequent. */
-const throttledMsMax = 5 * 60_000;
 
 /** After other errors, the transaction may have been committed. */
 const rejectionCodes: ReadonlySet<GrpcCode> = new Set([
@@ -35,14 +46,29 @@ const rejectionCodes: ReadonlySet<GrpcCode> = new Set([
   GrpcCode.Unauthenticated,
 ]);
 
-const sizeOf = ({ key, value }: Pair): number => key.length + value.length;
+const sizeOf = ({ key, value }: Write): number => key.length + value.length;
 const half = (count: number): number => Math.ceil(count / 2);
+
+function operationOf({ key, value, lease, isDelete }: Write): RequestOpInit {
+  return {
+    request:
+      isDelete === true
+        ? { case: "requestDeleteRange", value: { key } }
+        : { case: "requestPut", value: { key, value, lease } },
+  };
+}
+
+function guardsOf({ key, modRevision: value }: Write): CompareInit[] {
+  return value === undefined
+    ? []
+    : [{ key, target: CompareTarget.MOD, result: CompareResult.EQUAL, targetUnion: { case: "modRevision", value } }];
+}
 
 export class BatchWriter {
   writtenCount = 0;
   uncertainCount = 0;
-  /** The pair that the server rejected even in a transaction of its own. */
-  rejectedPair: Pair | null = null;
+  /** The write that the server rejected even in a transaction of its own. */
+  rejectedWrite: Write | null = null;
   readonly #client: Pick<EtcdClient, "call">;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
@@ -60,17 +86,20 @@ export class BatchWriter {
   }
 
   /** Throws EtcdError, or the signal's reason. */
-  async write(pairs: readonly Pair[]): Promise<void> {
-    for (let at = 0; at < pairs.length;) {
+  async write(writes: readonly Write[], onSkip?: (write: Write, reason: SkipReason) => void): Promise<void> {
+    for (let at = 0; at < writes.length;) {
       this.#signal.throwIfAborted();
-      const batch = this.#batchAt(pairs, at);
+      const batch = this.#batchAt(writes, at);
       try {
-        await this.#commit(batch);
-        at += batch.length;
+        const reason = await this.#commit(batch);
+        if (reason === null) at += batch.length;
+        else if (batch.length === 1) onSkip?.(writes[at++]!, reason);
+        // Smaller batches find the write that must be skipped.
+        else this.#ops = half(batch.length);
       } catch (error) {
         if (!this.#shrink(error, batch)) {
           this.uncertainCount = error instanceof EtcdError && rejectionCodes.has(error.code) ? 0 : batch.length;
-          if (this.uncertainCount === 0 && batch.length === 1) this.rejectedPair = batch[0]!;
+          if (this.uncertainCount === 0 && batch.length === 1) this.rejectedWrite = batch[0]!;
           throw error;
         }
         if (error instanceof ErrTooManyRequests) await delay(retryPauseMs);
@@ -78,33 +107,43 @@ export class BatchWriter {
     }
   }
 
-  #batchAt(pairs: readonly Pair[], at: number): readonly Pair[] {
-    const batch = new Map<string, Pair>();
+  #batchAt(writes: readonly Write[], at: number): readonly Write[] {
+    const batch = new Map<string, Write>();
     let bytes = 0;
-    for (const pair of pairs.slice(at, at + this.#ops)) {
-      const name = pair.key.toString("latin1");
-      bytes += sizeOf(pair);
+    for (const write of writes.slice(at, at + this.#ops)) {
+      const name = write.key.toString("latin1");
+      bytes += sizeOf(write);
       // A transaction must not put a key twice.
       if (batch.size > 0 && (bytes > this.#bytesMax || batch.has(name))) break;
-      batch.set(name, pair);
+      batch.set(name, write);
     }
     return [...batch.values()];
   }
 
-  async #commit(batch: readonly Pair[]): Promise<void> {
-    const request = encodeTxnRequest({ success: batch.map((value) => ({ request: { case: "requestPut", value } })) });
+  /** Returns null if the batch is stored, and otherwise why one of its writes prevents that. */
+  async #commit(batch: readonly Write[]): Promise<SkipReason | null> {
+    const request = encodeTxnRequest({ compare: batch.flatMap(guardsOf), success: batch.map(operationOf) });
     const startMs = performance.now();
-    await this.#client.call("/etcdserverpb.KV/Txn", request, { deadline: startMs + this.#timeoutMs });
+    try {
+      const response = await this.#client.call("/etcdserverpb.KV/Txn", request, {
+        deadline: startMs + this.#timeoutMs,
+      });
+      this.#progressAtMs = performance.now();
+      if (!decodeTxnResponse(response).succeeded) return "conflict";
+    } catch (error) {
+      if (error instanceof ErrLeaseNotFound) return "lease-ended";
+      throw error;
+    }
     this.writtenCount += batch.length;
-    this.#progressAtMs = performance.now();
     const tookMs = this.#progressAtMs - startMs;
     this.#fastestMs = Math.min(this.#fastestMs, tookMs);
     const isThrottled = tookMs > this.#fastestMs + throttledAfterMs;
     this.#ops = isThrottled ? half(this.#ops) : Math.min(this.#opsMax, this.#ops + half(this.#ops));
+    return null;
   }
 
   /** Lowers the limit that `error` is about, and returns whether to retry. */
-  #shrink(error: unknown, batch: readonly Pair[]): boolean {
+  #shrink(error: unknown, batch: readonly Write[]): boolean {
     if (!(error instanceof EtcdError)) return false;
     const is = (kind: EtcdErrorClass): boolean => error instanceof kind;
     if (is(ErrTooManyRequests)) {
@@ -115,7 +154,7 @@ export class BatchWriter {
     if (is(ErrTooManyOps)) this.#ops = this.#opsMax = half(batch.length);
     // ResourceExhausted is gRPC's message size limit, or a quota that a smaller batch may still fit.
     else if (is(ErrRequestTooLarge) || error.code === GrpcCode.ResourceExhausted)
-      this.#bytesMax = Math.floor(batch.reduce((bytes, pair) => bytes + sizeOf(pair), 0) / 2);
+      this.#bytesMax = Math.floor(batch.reduce((bytes, write) => bytes + sizeOf(write), 0) / 2);
     else return false;
     return true;
   }

@@ -1,8 +1,19 @@
 /** Reads for commands that make many requests. Long ranges are read in pages, all at one revision. */
-import type { EtcdClient } from "../../client/index.js";
-import { decodeRangeResponse, encodeRangeRequest } from "../../proto/index.js";
+import { setTimeout as delay } from "node:timers/promises";
+import { clientText, type EtcdClient } from "../../client/index.js";
+import { ErrTooManyRequests, EtcdError } from "../../proto/errors/index.js";
+import {
+  decodeLeaseTimeToLiveResponse,
+  decodeRangeResponse,
+  encodeLeaseTimeToLiveRequest,
+  encodeRangeRequest,
+} from "../../proto/index.js";
 import type { KeyValue, RangeRequestInit, RangeResponse } from "../../proto/index.js";
-import { orFail, type Session } from "./session.js";
+import { CommandError, ExitCode } from "../cli/index.js";
+
+/** How long, and at which interval, to retry while the server rejects every request as too frequent. */
+export const throttledMsMax = 5 * 60_000;
+export const retryPauseMs = 100;
 
 const firstPageKeys = 16;
 const pageKeysMax = 1000;
@@ -21,16 +32,34 @@ export class RangeReader {
     this.#timeoutMs = timeoutMs;
   }
 
-  static async open(session: Session): Promise<RangeReader> {
-    return new RangeReader(await session.connect(), session.flags["command-timeout"]);
+  /** Throws CommandError. */
+  async get(request: RangeRequestInit): Promise<RangeResponse> {
+    return decodeRangeResponse(await this.#call("/etcdserverpb.KV/Range", encodeRangeRequest(request)));
   }
 
   /** Throws CommandError. */
-  async get(request: RangeRequestInit): Promise<RangeResponse> {
-    const options = { isRepeatable: true, deadline: performance.now() + this.#timeoutMs };
-    const response = await orFail(this.#client.call("/etcdserverpb.KV/Range", encodeRangeRequest(request), options));
-    this.#timeoutMs = Math.max(this.#timeoutMs, laterTimeoutMsMin);
-    return decodeRangeResponse(response);
+  async hasLease(ID: bigint): Promise<boolean> {
+    const response = await this.#call("/etcdserverpb.Lease/LeaseTimeToLive", encodeLeaseTimeToLiveRequest({ ID }));
+    return decodeLeaseTimeToLiveResponse(response).TTL >= 0;
+  }
+
+  /** Waits out rate limits. The cause of the CommandError that it throws is the EtcdError. */
+  async #call(method: string, request: Uint8Array): Promise<Uint8Array> {
+    for (const endMs = performance.now() + throttledMsMax; ; await delay(retryPauseMs)) {
+      try {
+        const response = await this.#client.call(method, request, {
+          isRepeatable: true,
+          deadline: performance.now() + this.#timeoutMs,
+        });
+        this.#timeoutMs = Math.max(this.#timeoutMs, laterTimeoutMsMin);
+        return response;
+      } catch (error) {
+        if (error instanceof ErrTooManyRequests && performance.now() < endMs) continue;
+        throw error instanceof EtcdError
+          ? new CommandError(ExitCode.Error, clientText(error), { cause: error })
+          : error;
+      }
+    }
   }
 
   /** Yields the keys of a range in order. Throws CommandError. */

@@ -1,0 +1,57 @@
+/** Turns a sequence of puts and deletes into the state that it leaves, with an external merge sort. */
+import type { KeyValue } from "../../proto/index.js";
+import { defaultMemoryBytesMax, memoryBytesOf, Spool } from "./spool.js";
+
+export interface KeyEvent extends KeyValue {
+  readonly isDelete?: boolean;
+}
+
+type Run = Iterable<KeyEvent>;
+
+/** One block of each run is in memory during the merge. */
+const runBlockBytes = 256 << 10;
+
+const byKey = (a: KeyEvent, b: KeyEvent): number => Buffer.compare(a.key, b.key);
+
+/** Merges sorted runs. Events of the same key keep their order. */
+function* merged(runs: readonly Run[]): Generator<KeyEvent, undefined, undefined> {
+  if (runs.length === 1) return void (yield* runs[0]!);
+  const middle = runs.length >> 1;
+  const [earlier, later] = [merged(runs.slice(0, middle)), merged(runs.slice(middle))];
+  let next = later.next().value;
+  for (const event of earlier) {
+    for (; next !== undefined && byKey(next, event) < 0; next = later.next().value) yield next;
+    yield event;
+  }
+  for (; next !== undefined; next = later.next().value) yield next;
+}
+
+/** Reads all events, oldest first, and then yields the remaining keys in order. */
+export async function* finalState(
+  events: AsyncIterable<KeyEvent> | Iterable<KeyEvent>,
+  memoryBytesMax = defaultMemoryBytesMax,
+): AsyncGenerator<KeyValue, void, undefined> {
+  const runs: Spool<KeyEvent>[] = [];
+  const pending: KeyEvent[] = [];
+  let pendingBytes = 0;
+  try {
+    for await (const event of events) {
+      pending.push(event);
+      pendingBytes += memoryBytesOf(event);
+      if (pendingBytes <= memoryBytesMax) continue;
+      const run = new Spool<KeyEvent>(runBlockBytes);
+      runs.push(run);
+      for (const each of pending.splice(0).sort(byKey)) run.add(each);
+      run.spill();
+      pendingBytes = 0;
+    }
+    let last: KeyEvent | undefined;
+    for (const event of merged([...runs, pending.sort(byKey)])) {
+      if (last !== undefined && byKey(last, event) !== 0) yield last;
+      last = event.isDelete === true ? undefined : event;
+    }
+    if (last !== undefined) yield last;
+  } finally {
+    for (const run of runs) run.close();
+  }
+}

@@ -1,0 +1,108 @@
+/** Reverts a prefix to a revision. It previews first, and overwrites nothing that was written after the preview. */
+import { useState } from "preact/hooks";
+import type { ResponseOf } from "../../protocol.js";
+import { call } from "../api.js";
+import { counted, keyText, numberText } from "../format.js";
+import { useAction, useShared } from "../state.js";
+import { Dialog } from "../ui/dialog.js";
+import { Facts, Notice } from "../ui/parts.js";
+
+type Result = ResponseOf<"revertPrefix">;
+
+const reasons = { conflict: "was changed by another client", "lease-ended": "had a lease that has ended" };
+
+const writesOf = ({ created, changed, deleted }: Result): number => created + changed + deleted;
+
+export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClose: () => void }) {
+  const { refresh } = useShared();
+  const action = useAction();
+  const [input, setInput] = useState({ revision: "", onlyMissing: true });
+  const [previewed, setPreviewed] = useState<{ input: object; result: Result }>();
+  const [applied, setApplied] = useState<Result>();
+  const request = { prefix, revision: Number(input.revision), onlyMissing: input.onlyMissing };
+  const preview = previewed?.input === input ? previewed.result : undefined;
+
+  if (applied !== undefined) {
+    const summary = `Reverted ${counted(writesOf(applied), "key")}.`;
+    const close = (): void => {
+      onClose();
+      refresh(summary);
+    };
+    return (
+      <Dialog title="Revert prefix" onClose={close}>
+        <p>
+          {summary} To undo this, revert to revision <strong>{applied.revision}</strong>.
+        </p>
+        <Skipped result={applied} />
+      </Dialog>
+    );
+  }
+  const load = async (): Promise<void> => setPreviewed({ input, result: await call("revertPrefix", request) });
+  const apply = async (): Promise<void> => {
+    try {
+      setApplied(await call("revertPrefix", { ...request, previewedAt: preview!.revision }));
+    } finally {
+      setPreviewed(undefined);
+    }
+  };
+  const confirm =
+    preview === undefined
+      ? { label: "Preview", action, body: load }
+      : {
+          label: `Revert ${counted(writesOf(preview), "key")}`,
+          action,
+          isDanger: true,
+          body: writesOf(preview) === 0 ? undefined : apply,
+        };
+  return (
+    <Dialog title="Revert prefix" onClose={onClose} confirm={confirm}>
+      <p>
+        This writes the keys under <code>{keyText(prefix)}</code> as they were at an earlier revision.
+      </p>
+      <label>
+        Revision{" "}
+        <input
+          type="number"
+          min="1"
+          required
+          value={input.revision}
+          onInput={(event) => setInput({ ...input, revision: event.currentTarget.value })}
+        />
+      </label>
+      <label class="row">
+        <input
+          type="checkbox"
+          checked={input.onlyMissing}
+          onChange={(event) => setInput({ ...input, onlyMissing: event.currentTarget.checked })}
+        />
+        Only create missing keys
+      </label>
+      {preview && (
+        <>
+          <Facts
+            of={{
+              Create: numberText(preview.created),
+              Change: numberText(preview.changed),
+              Delete: numberText(preview.deleted),
+              Untouched: numberText(preview.untouched),
+            }}
+          />
+          <Skipped result={preview} />
+        </>
+      )}
+    </Dialog>
+  );
+}
+
+function Skipped({ result: { skipped, skippedKeys } }: { result: Result }) {
+  if (skipped === 0) return null;
+  return (
+    <Notice tone="bad" title={`${counted(skipped, "key")} skipped.`}>
+      {skippedKeys.map(({ key, reason }) => (
+        <div>
+          <code>{keyText(key)}</code> {reasons[reason]}.
+        </div>
+      ))}
+    </Notice>
+  );
+}

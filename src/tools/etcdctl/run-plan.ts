@@ -1,0 +1,101 @@
+/** What revert and import share: writing in batches, and previewing, applying and reporting a plan. */
+import { clientText, type EtcdClient } from "../../client/index.js";
+import { quoteBytes } from "../../platform/base/index.js";
+import {
+  BatchWriter,
+  Plan,
+  type RangeReader,
+  type Change,
+  type Counts,
+  type PlanListener,
+  type SkipReason,
+} from "../bulk/index.js";
+import { boolFlag, CommandError, ExitCode, printError, type Flags, type Invocation } from "../cli/index.js";
+import { showChange } from "./diff.js";
+import type { Session } from "./session.js";
+
+export const planFlags = {
+  diff: boolFlag("Show each change, like diff -u"),
+  "only-missing": boolFlag("Only create missing keys, and touch nothing that exists"),
+};
+
+const stopSignals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+
+const skipTexts: Readonly<Record<SkipReason, string>> = {
+  conflict: "conflict: another client has changed it in the meantime",
+  "lease-ended": "its lease has ended",
+};
+
+/** The server decides how large a value may be. Rejections that the writer recovers from are not logged. */
+function connectForWriting(session: Session): Promise<EtcdClient> {
+  const requestBytesMax = session.flags["max-request-bytes"] || Infinity;
+  return session.connect(session.endpoints, session.security, { requestBytesMax, onFailure: undefined });
+}
+
+/** Calls `write` with a writer that a signal stops. If it fails, the error ends with the result of `advice`. */
+export async function withWriter(
+  session: Session,
+  write: (writer: BatchWriter) => Promise<void>,
+  advice: (writer: BatchWriter) => string,
+): Promise<void> {
+  const stop = new AbortController();
+  const interrupt = (): void => stop.abort(new Error("interrupted"));
+  const writer = new BatchWriter(await connectForWriting(session), session.flags["command-timeout"], stop.signal);
+  for (const signal of stopSignals) process.once(signal, interrupt);
+  try {
+    await write(writer);
+  } catch (error) {
+    throw new CommandError(
+      stop.signal.aborted ? ExitCode.Interrupted : ExitCode.Error,
+      `${clientText(error)}\n${advice(writer)}`,
+    );
+  } finally {
+    for (const signal of stopSignals) process.off(signal, interrupt);
+  }
+}
+
+/** Reads all changes into a plan, according to `planFlags`. */
+export async function makePlan(
+  invocation: Invocation<Flags>,
+  session: Session,
+  changesOf: (reader: RangeReader) => AsyncIterable<Change>,
+): Promise<Plan> {
+  const { format } = session.display;
+  // Otherwise the command would fail only after its writes.
+  if (format !== "simple" && format !== "json")
+    throw new CommandError(ExitCode.BadFeature, `${format} not supported as output format`);
+  const { diff, "only-missing": onlyMissing } = invocation.flagSet.values(planFlags);
+  const listener: PlanListener = {
+    ...(diff && { planned: (change) => showChange(session, change, invocation.environment) }),
+    skipped: (key, reason) => printError(`Skipping ${quoteBytes(key)}: ${skipTexts[reason]}\n`),
+  };
+  const reader = await session.rangeReader();
+  const plan = new Plan({ reader, listener, onlyMissing });
+  invocation.cleanups.push(() => plan.close());
+  for await (const change of changesOf(reader)) await plan.add(change);
+  return plan;
+}
+
+export function applyPlan(session: Session, plan: Plan): Promise<void> {
+  const total = plan.writeCount;
+  const advice = ({ writtenCount, uncertainCount, rejectedWrite }: BatchWriter): string =>
+    (rejectedWrite === null ? "" : `The server rejected the key ${quoteBytes(rejectedWrite.key)}. `) +
+    `${writtenCount} of ${total} changes were made${uncertainCount === 0 ? "" : `, and possibly ${uncertainCount} more`}. To finish, repeat the command.`;
+  return withWriter(session, (writer) => plan.apply(writer), advice);
+}
+
+/** Prints the result of a plan. Throws CommandError if it has skipped a key. */
+export function showResult(
+  { display }: Session,
+  result: Counts & { readonly applied: boolean; readonly undoRevision?: number },
+): void {
+  const { applied, created, changed, deleted, untouched, skipped } = result;
+  const summary = applied
+    ? `Keys: ${created} created, ${changed} changed, ${deleted} deleted`
+    : `Preview; nothing was written. Keys: ${created} to create, ${changed} to change, ${deleted} to delete`;
+  display.show({
+    simple: () => `${summary}, ${untouched} untouched, ${skipped} skipped\n`,
+    json: () => `${JSON.stringify(result)}\n`,
+  });
+  if (skipped > 0) throw new CommandError(ExitCode.Incomplete);
+}
