@@ -1,5 +1,5 @@
 // Configuration that is reloaded when it changes. An invalid edit is reported, and the last valid one stays in effect.
-import { connect } from "etcd-ts/client";
+import { connect, optionsFromEnv } from "etcd-ts/client";
 
 interface Config {
   readonly poolSize: number;
@@ -11,7 +11,7 @@ function parseConfig(text = '{ "poolSize": 4 }'): Config {
   return { poolSize };
 }
 
-await using etcd = await connect({ endpoints: process.env["ETCDCTL_ENDPOINTS"] });
+await using etcd = await connect(optionsFromEnv(process.env));
 const settings = etcd.prefix("config/");
 await using view = await settings.live();
 const changes = view.changes();

@@ -1,5 +1,5 @@
 // A lock with fencing. A holder that was paused past its TTL cannot overwrite the work of its successor.
-import { connect, type Lock } from "etcd-ts/client";
+import { connect, optionsFromEnv, type Lock } from "etcd-ts/client";
 
 /** Stands in for a database, where this is `UPDATE … SET fence = $1 WHERE fence <= $1`. */
 const storage = {
@@ -11,7 +11,7 @@ const storage = {
   },
 };
 
-await using etcd = await connect({ endpoints: process.env["ETCDCTL_ENDPOINTS"] });
+await using etcd = await connect(optionsFromEnv(process.env));
 
 async function write(name: string, lock: Lock): Promise<void> {
   const { ok } = await etcd.atomic().check(lock).put("reports/latest", name).commit();

@@ -1,6 +1,6 @@
 // Leader election. Of several replicas, one runs the scheduler. Another takes over when it stops or fails.
 import { setTimeout as delay } from "node:timers/promises";
-import { connect, EtcdError, type Client } from "etcd-ts/client";
+import { connect, optionsFromEnv, EtcdError, type Client } from "etcd-ts/client";
 
 async function runScheduler(signal: AbortSignal): Promise<void> {
   for (;;) await delay(1000, undefined, { signal });
@@ -21,7 +21,7 @@ async function runReplica(etcd: Client, name: string, stop: AbortSignal): Promis
   }
 }
 
-await using etcd = await connect({ endpoints: process.env["ETCDCTL_ENDPOINTS"] });
+await using etcd = await connect(optionsFromEnv(process.env));
 const stoppers = new Map(["a", "b", "c"].map((name) => [name, new AbortController()]));
 const replicas = Array.from(stoppers, ([name, { signal }]) => runReplica(etcd, name, signal));
 

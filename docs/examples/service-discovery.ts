@@ -1,7 +1,7 @@
 // Service discovery. An instance stays registered while its process runs, and disappears one TTL after a crash.
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
-import { connect, EtcdError, type Client } from "etcd-ts/client";
+import { connect, optionsFromEnv, EtcdError, type Client } from "etcd-ts/client";
 
 /** Keeps `addr` registered until `stop` is aborted. After an outage it registers again. */
 async function advertise(etcd: Client, addr: string, stop: AbortSignal): Promise<void> {
@@ -19,7 +19,7 @@ async function advertise(etcd: Client, addr: string, stop: AbortSignal): Promise
   }
 }
 
-await using etcd = await connect({ endpoints: process.env["ETCDCTL_ENDPOINTS"] });
+await using etcd = await connect(optionsFromEnv(process.env));
 await using instances = await etcd.discover("services/api");
 
 async function showWhenThereAre(count: number): Promise<void> {

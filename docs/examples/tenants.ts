@@ -1,10 +1,9 @@
 // Tenants by prefix. Each gets a user who may access only its prefix and, on etcd-ts, a quota.
 // The permissions are enforced once authentication is enabled. Set ETCDCTL_USER to root:password in that case.
-import { connect, EtcdError } from "etcd-ts/client";
+import { connect, EtcdError, optionsFromEnv } from "etcd-ts/client";
 
-const endpoints = process.env["ETCDCTL_ENDPOINTS"];
-const [, name, password] = /^([^:]+):(.+)$/.exec(process.env["ETCDCTL_USER"] ?? "") ?? [];
-await using admin = await connect({ endpoints, user: name && password ? { name, password } : undefined });
+const options = optionsFromEnv(process.env);
+await using admin = await connect(options);
 
 const user = { name: "acme", password: crypto.randomUUID() };
 const prefix = "tenants/acme/";
@@ -25,9 +24,9 @@ try {
 const outcome = (request: Promise<unknown>): Promise<string> => request.then(() => "allowed", (error: EtcdError) => error.code);
 
 // With a namespace, the tenant's code does not need to know its prefix.
-await using tenant = await connect({ endpoints, user, namespace: prefix });
+await using tenant = await connect({ ...options, user, namespace: prefix });
 for (const key of ["a", "b", "c"]) console.log(`${key}: ${await outcome(tenant.put(key, "1"))}`);
-await using intruder = await connect({ endpoints, user });
+await using intruder = await connect({ ...options, user });
 console.log(`outside the prefix: ${await outcome(intruder.get("tenants/globex/a"))}`);
 
 if (hasQuota) await admin.tenants.remove(quota);

@@ -43,13 +43,19 @@ export class TlsDialer {
 
   /**
    * Returns the plaintext end of a connection to an https:// URL, or to the Unix socket `path`. Writes wait until the
-   * server is verified. A failure arrives as the socket's "error" event.
+   * server is verified. A failure arrives as the socket's "error" event. `ip` replaces the lookup of the host.
    */
-  connect(url: string, path?: string): Socket {
+  connect(url: string, path?: string, ip?: string): Socket {
     const { hostname, port } = new URL(url);
     const host = hostname.replace(/^\[|\]$/g, "");
     const serverName = this.#serverName || host;
-    const destination = { host, port: Number(port || defaultPort), path: path ?? null, serverName, localAddress: null };
+    const destination = {
+      host: ip ?? host,
+      port: Number(port || defaultPort),
+      path: path ?? null,
+      serverName,
+      localAddress: null,
+    };
     try {
       return dial(destination, this.#config);
     } catch (error) {

@@ -20,6 +20,9 @@ class BorrowedTokenError extends EtcdError {
   }
 }
 
+/** Progress notifications would appear in a tool's output. */
+const liveness = { everyMs: 20_000, timeoutMs: 10_000, requestsProgress: false };
+
 export class Watch {
   readonly #multiplexer: WatchMultiplexer;
   readonly #watch: ResumableWatch;
@@ -30,6 +33,8 @@ export class Watch {
     this.#multiplexer = new WatchMultiplexer(channel, {
       headers: { ...(needsLeader && { hasleader: "true" }), ...(token !== undefined && { token }) },
       isTransient: (error) => isUnavailable(error) && !(error instanceof ErrNoLeader),
+      // A borrowed token may have expired, and the server would log each probe.
+      liveness: token === undefined ? liveness : undefined,
     });
     this.#watch = new ResumableWatch(this.#multiplexer, request);
     this.#isTokenBorrowed = token !== undefined;

@@ -1,5 +1,5 @@
 /** Public types of the test server. */
-import type { Client, Closable, ConnectOptions, Session } from "../client/library/index.js";
+import type { Client, Closable, Session, TlsOptions } from "../client/library/index.js";
 
 export interface StartOptions {
   /** Default: 1. */
@@ -20,10 +20,14 @@ export interface StartOptions {
 export interface TestCluster extends Closable {
   readonly endpoints: readonly string[];
   /** The endpoints, certificates and credentials, for `connect()`. */
-  readonly connectOptions: Pick<ConnectOptions, "tls" | "user"> & { readonly endpoints: readonly string[] };
+  readonly connectOptions: {
+    readonly endpoints: readonly string[];
+    readonly tls?: TlsOptions | undefined;
+    readonly user?: { readonly name: string; readonly password: string } | undefined;
+  };
   /** The same as ETCDCTL_* variables, for child processes. */
   readonly env: Readonly<Record<string, string>>;
-  /** A connected client, which is closed with the cluster. */
+  /** A connected client, which is closed with the cluster. If a test closes it, `reset()` replaces it. */
   readonly client: Client;
   readonly members: readonly TestMember[];
   /** Waits for a leader, and returns it. Partitioned members then know that they have none, and reject writes. */
@@ -45,7 +49,8 @@ export interface TestCluster extends Closable {
   expireLease(lease: Session | bigint): Promise<void>;
   /**
    * Heals, starts killed members, deletes all keys, leases, alarms, tenant settings, users and roles except root, and
-   * writes the seed. Revisions keep increasing. Other clients must be idle.
+   * writes the seed. Other clients must be idle. Revisions keep increasing, unless a test has enabled authentication or
+   * changed the root password: the members then start again with empty data directories.
    */
   reset(): Promise<void>;
 }

@@ -1,4 +1,5 @@
 /** A running test cluster, and the faults that a test can inject into it. */
+import { rm } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import {
   AuthError,
@@ -63,7 +64,7 @@ export class LocalCluster implements TestCluster {
   async start(): Promise<void> {
     await this.#parts.network?.isolate([]);
     await this.#launch(this.members);
-    this.#client = await connect(this.connectOptions);
+    await this.#connect();
     await populate(this.client, this.#parts.options);
   }
 
@@ -118,7 +119,16 @@ export class LocalCluster implements TestCluster {
     await this.heal();
     const stopped = this.members.filter(({ pid }) => pid === undefined);
     if (stopped.length > 0) await this.#launch(stopped);
-    await clear(this.client, this.#parts.options.auth === true);
+    try {
+      await this.#clear();
+    } catch (error) {
+      if (!(error instanceof AuthError)) throw error;
+      // Only the test knows the credentials.
+      await this.kill();
+      for (const { dataDir } of this.members) await rm(dataDir, { recursive: true });
+      await this.#launch(this.members);
+      await this.#clear();
+    }
     await populate(this.client, this.#parts.options);
   }
 
@@ -136,6 +146,21 @@ export class LocalCluster implements TestCluster {
     await this.#parts.network?.close();
     for (const { ports } of this.members) ports.release();
     await this.#parts.directory.remove();
+  }
+
+  /** The listener suppresses the warning about a restored cluster, which `reset` may cause. */
+  async #connect(): Promise<void> {
+    this.#client = await connect({ ...this.connectOptions, onEvent: () => {} });
+  }
+
+  async #clear(): Promise<void> {
+    try {
+      await this.client.count({ prefix: "\0" });
+    } catch (error) {
+      if (!(error instanceof ClosedError)) throw error;
+      await this.#connect();
+    }
+    await clear(this.client, this.#parts.options.auth === true);
   }
 
   #select(member: TestMember | undefined): readonly MemberProcess[] {

@@ -8,6 +8,11 @@ import { packageRoot } from "./package-root.js";
 type Body = (t: TestContext, programs: EtcdBinaries) => Promise<void>;
 
 const ourProgram = (name: string): string => join(packageRoot, "dist", "bin", name);
+export const ourBinaries: EtcdBinaries = {
+  etcd: ourProgram("etcd"),
+  etcdctl: ourProgram("etcdctl"),
+  etcdutl: ourProgram("etcdutl"),
+};
 
 /** Registers an extended test that receives etcd's programs. It is skipped where Go is missing. */
 export function etcdTest(name: string, body: Body): void {
@@ -19,7 +24,6 @@ export function etcdTest(name: string, body: Body): void {
 
 /** Registers a basic test that receives our programs, and an extended test that receives etcd's. */
 export function testWithBoth(name: string, body: Body): void {
-  const ours = { etcd: ourProgram("etcd"), etcdctl: ourProgram("etcdctl"), etcdutl: ourProgram("etcdutl") };
-  test(`${name} (with etcd-ts)`, (t) => body(t, ours));
+  test(`${name} (with etcd-ts)`, (t) => body(t, ourBinaries));
   etcdTest(`${name} (with etcd)`, body);
 }

@@ -24,7 +24,7 @@ export {
   type EtcdBinaries,
 } from "./etcd-cache.js";
 export { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
-export { etcdTest, testWithBoth } from "./etcd-test.js";
+export { etcdTest, ourBinaries, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { canMockLimits, MemoryCgroup, withMockLimits } from "./cgroup.js";
 export { Cluster, ClusterMember, stableLeaderFlags } from "./cluster.js";

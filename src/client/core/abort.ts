@@ -105,3 +105,17 @@ export class Backoff {
     return sleep(this.#pauseMs * (0.5 + Math.random() / 2), signal);
   }
 }
+
+/** Waits for `work`, which continues if the wait is interrupted. The result is then that of `otherwise`. */
+export async function waitOr<T>(work: Promise<T>, wait: WaitOptions, otherwise: () => T): Promise<T> {
+  let stopWaiting = doNothing;
+  const interrupted = new Promise<unknown>((resolve) => {
+    if (wait.signal?.aborted === true) resolve("signal");
+    else stopWaiting = onInterrupt(wait, resolve);
+  });
+  try {
+    return await Promise.race([work, interrupted.then(otherwise)]);
+  } finally {
+    stopWaiting();
+  }
+}

@@ -6,6 +6,8 @@ export interface Address {
   readonly url: string;
   /** The Unix socket to connect to instead of the URL's host. */
   readonly path?: string;
+  /** The IP address to connect to, if the URL's host is a name. */
+  readonly ip?: string;
 }
 
 /** Opens a TLS connection that offers HTTP/2. A failed handshake arrives as the socket's "error" event. */
@@ -20,11 +22,20 @@ export function addressOf(endpoint: string, hasTls: boolean): Address {
 }
 
 /** Returns the options for `net.connect` or `tls.connect`. Throws if the URL is invalid. */
-export function socketTarget({ url, path }: Address): { path: string } | { host: string; port: number } {
+export function socketTarget({ url, path, ip }: Address): { path: string } | { host: string; port: number } {
   if (path !== undefined) return { path };
   const { protocol, hostname, port } = new URL(url);
   if (protocol !== "http:" && protocol !== "https:") throw new Error(`unsupported scheme in endpoint ${url}`);
-  return { host: hostname.replace(/^\[|\]$/g, ""), port: Number(port || (protocol === "https:" ? 443 : 80)) };
+  return { host: ip ?? hostname.replace(/^\[|\]$/g, ""), port: Number(port || (protocol === "https:" ? 443 : 80)) };
+}
+
+/** Returns a candidate for each IP address that the host has now. */
+export async function resolve(address: Address): Promise<Address[]> {
+  const target = socketTarget(address);
+  if (!("host" in target) || /^[\d.]+$|:/.test(target.host)) return [address];
+  const { promises, ADDRCONFIG } = await import("node:dns");
+  const found = await promises.lookup(target.host, { all: true, hints: ADDRCONFIG });
+  return Array.from(new Set(found.map((each) => each.address)), (ip) => ({ ...address, ip }));
 }
 
 export async function dial(address: Address, dialSecure: SecureDialer): Promise<Socket> {

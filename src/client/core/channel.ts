@@ -20,8 +20,15 @@ import type { KeepAliveOptions } from "./keep-alive.js";
 import { Link, metadataOf } from "./link.js";
 import { SharedTask } from "./shared-task.js";
 
+interface User {
+  readonly name: string;
+  readonly password: string;
+}
+
 export interface ChannelOptions extends ConnectorOptions {
-  readonly user?: { readonly name: string; readonly password: string } | undefined;
+  readonly user?: User | undefined;
+  /** Returns the current user or token, whenever the channel needs a new token. It replaces `user`. */
+  readonly credentials?: (() => Promise<User | string>) | undefined;
   readonly token?: string | undefined;
   readonly keepAlive: KeepAliveOptions;
   readonly requestBytesMax: number;
@@ -35,6 +42,8 @@ export interface ChannelOptions extends ConnectorOptions {
   };
   /** Called for each failed attempt, whether or not it is retried, except a first one that the member refused. */
   readonly onFailure?: ((failure: Failure) => void) | undefined;
+  /** Called when the channel gives up a connection. */
+  readonly onFailOver?: (() => void) | undefined;
   /** Called with the endpoint of each new connection. */
   readonly onConnect?: ((endpoint: string) => void) | undefined;
 }
@@ -64,6 +73,8 @@ interface OpenOptions extends WaitOptions {
 const pauseMsMin = 25;
 /** A member that lets this many consecutive calls time out is left, even if it responds to pings. */
 const timeoutsMax = 3;
+const renewTokenMsMin = 4000;
+const renewTokenMsMax = 60_000;
 
 export class Channel {
   readonly #options: ChannelOptions;
@@ -71,7 +82,8 @@ export class Channel {
   readonly #closed = new AbortController();
   /** All open connections: the current one, and earlier ones that still have calls in flight. */
   readonly #links = new Set<Link>();
-  readonly #connecting: SharedTask<Link>;
+  readonly #streamLinks = new WeakMap<GrpcStream, Link>();
+  readonly #connecting: SharedTask<void>;
   readonly #authenticating: SharedTask<void>;
   #current: Link | null = null;
   #token: string | undefined;
@@ -88,10 +100,7 @@ export class Channel {
     this.#token = options.token;
     const deadlineError = (): EtcdError => new DeadlineError(this.#connector.lastError);
     this.#connecting = new SharedTask((signal) => this.#connect(signal), deadlineError);
-    this.#authenticating = new SharedTask(
-      (signal) => this.#requestToken({ signal, isRepeatable: true, needsLeader: true }),
-      deadlineError,
-    );
+    this.#authenticating = new SharedTask((signal) => this.#renewToken(signal), deadlineError);
   }
 
   get endpoints(): readonly string[] {
@@ -104,9 +113,9 @@ export class Channel {
   }
 
   /** Whether the channel can replace an expired token. */
-  get hasUser(): boolean {
-    const { user } = this.#options;
-    return user !== undefined && user.name !== "" && user.password !== "";
+  get canAuthenticate(): boolean {
+    const { user, credentials } = this.#options;
+    return credentials !== undefined || (user !== undefined && user.name !== "" && user.password !== "");
   }
 
   get token(): string | undefined {
@@ -120,7 +129,7 @@ export class Channel {
 
   /** Obtains an auth token for the configured user. Throws EtcdError. */
   async authenticate(deadline: number, options: CallOptions = {}): Promise<void> {
-    if (this.hasUser) await this.#requestToken({ ...options, deadline });
+    if (this.canAuthenticate) await this.#requestToken({ ...options, deadline });
   }
 
   /** Waits until there is a connection. Throws EtcdError. */
@@ -151,9 +160,11 @@ export class Channel {
    * has expired. Throws EtcdError.
    */
   async open(method: string, options: OpenOptions = {}): Promise<GrpcStream> {
-    if (this.hasUser && options.reusesToken !== true) await this.#authenticating.join(options);
+    if (this.canAuthenticate && options.reusesToken !== true) await this.#authenticating.join(options);
     const link = await this.#link(options, true);
-    return link.stream(method, metadataOf(options, this.#token), options.headers);
+    const stream = link.stream(method, metadataOf(options, this.#token), options.headers);
+    this.#streamLinks.set(stream, link);
+    return stream;
   }
 
   /** Yields the responses of a server-streaming call. It is retried if the member refuses it. Throws EtcdError. */
@@ -174,12 +185,14 @@ export class Channel {
     }
   }
 
-  /** Makes the next call use an endpoint other than `endpoint`, if there is one. Defaults to the current endpoint. */
-  failOver(endpoint = this.#current?.endpoint): void {
-    if (this.#current === null || this.#current.endpoint !== endpoint) return;
-    this.#connector.avoid(endpoint);
-    this.#current.connection.drain();
+  /** Makes the next call use another member, unless the channel has already left the one that `stream` is on. */
+  failOver(stream?: GrpcStream): void {
+    const link = this.#current;
+    if (link === null || (stream !== undefined && this.#streamLinks.get(stream) !== link)) return;
+    this.#connector.avoid(link.endpoint, link.address.ip);
+    link.connection.drain();
     this.#current = null;
+    this.#options.onFailOver?.();
   }
 
   /** Fails all calls and streams, and closes all connections. */
@@ -207,10 +220,13 @@ export class Channel {
     if (link !== undefined && link === this.#current && this.#shouldLeave(link, error, options)) this.failOver();
     if (error instanceof DeadlineError || performance.now() >= deadline || signal?.aborted === true) throw error;
     if (attempt + 1 >= attemptsMax || this.closed.aborted) throw error;
-    if (options.token === undefined && (isStaleToken(error) || (this.hasUser && error instanceof ErrUserEmpty))) {
-      if (error instanceof ErrInvalidAuthToken && !this.hasUser && !repeatsInvalidToken) throw error;
+    if (
+      options.token === undefined &&
+      (isStaleToken(error) || (this.canAuthenticate && error instanceof ErrUserEmpty))
+    ) {
+      if (error instanceof ErrInvalidAuthToken && !this.canAuthenticate && !repeatsInvalidToken) throw error;
       // Another call may have replaced the token already.
-      if (this.hasUser && token === this.#token) await this.#authenticating.join(options);
+      if (this.canAuthenticate && token === this.#token) await this.#authenticating.join(options);
     } else {
       if (!isRetriable(error, options)) throw error;
       if (link === undefined) this.#connector.avoid(endpoint);
@@ -227,16 +243,40 @@ export class Channel {
 
   /** Returns whether later calls should go to another member after this failure. */
   #shouldLeave(link: Link, error: EtcdError, { needsLeader = false }: CallOptions): boolean {
-    if (error instanceof DeadlineError) return ++link.timeouts >= timeoutsMax && this.endpoints.length > 1;
+    if (error instanceof DeadlineError)
+      return ++link.timeouts >= timeoutsMax && (this.endpoints.length > 1 || link.hasSiblings);
     return isUnavailable(error) || (needsLeader && isMisdirected(error));
+  }
+
+  /** Behind a proxy, only a timeout reveals a hung member. Each attempt gets twice as long as the previous one. */
+  async #renewToken(signal: AbortSignal): Promise<void> {
+    for (let timeoutMs = renewTokenMsMin; ; timeoutMs *= 2) {
+      const attempt = new LinkedAbortController(signal);
+      const timer = setTimeout(() => attempt.abort(), Math.min(timeoutMs, renewTokenMsMax));
+      try {
+        return await this.#requestToken({ signal: attempt.signal, isRepeatable: true, needsLeader: true });
+      } catch (error) {
+        if (signal.aborted || !attempt.signal.aborted) throw error;
+      } finally {
+        clearTimeout(timer);
+        attempt.detach();
+      }
+    }
+  }
+
+  async #logIn(options: CallOptions): Promise<string> {
+    const { user, credentials } = this.#options;
+    const current = credentials === undefined ? user! : await credentials();
+    if (typeof current === "string") return current;
+    const request = encodeAuthenticateRequest(current);
+    // Some versions of etcd reject even this call if it carries an expired token.
+    const response = await this.call("/etcdserverpb.Auth/Authenticate", request, { ...options, token: "" });
+    return decodeAuthenticateResponse(response).token;
   }
 
   async #requestToken(options: CallOptions): Promise<void> {
     try {
-      const request = encodeAuthenticateRequest(this.#options.user!);
-      // Some versions of etcd reject even this call if it carries an expired token.
-      const response = await this.call("/etcdserverpb.Auth/Authenticate", request, { ...options, token: "" });
-      this.#token = decodeAuthenticateResponse(response).token;
+      this.#token = await this.#logIn(options);
     } catch (error) {
       if (!(error instanceof ErrAuthNotEnabled)) throw error instanceof EtcdError ? markUnsent(error) : error;
       this.#token = undefined;
@@ -246,9 +286,7 @@ export class Channel {
 
   #usableLink({ signal }: WaitOptions, checksToken: boolean): Link | undefined {
     if (signal?.aborted === true) throw markUnsent(canceled());
-    return this.#current?.connection.isUsable === true && !(checksToken && this.#isTokenSuspect)
-      ? this.#current
-      : undefined;
+    return this.#current?.isReady === true && !(checksToken && this.#isTokenSuspect) ? this.#current : undefined;
   }
 
   /** With `checksToken`, also replaces a suspect token. That needs a quorum, which other calls may not. */
@@ -257,12 +295,14 @@ export class Channel {
       if (this.closed.aborted) throw markUnsent(clientClosed());
       const link = this.#usableLink(wait, checksToken);
       if (link !== undefined) return link;
-      await (this.#current?.connection.isUsable === true ? this.#authenticating : this.#connecting).join(wait);
+      await (this.#current?.isReady === true ? this.#authenticating : this.#connecting).join(wait);
     }
   }
 
-  async #connect(signal: AbortSignal): Promise<Link> {
-    if (this.#current !== null) this.failOver();
+  /** Verifies the current connection, or replaces it. */
+  async #connect(signal: AbortSignal): Promise<void> {
+    if (this.#current?.connection.isUsable === true && (await this.#current.keepAlive.verify())) return;
+    this.failOver();
     const interrupted = new LinkedAbortController(signal, this.closed);
     const connected = await this.#connector.connect(interrupted.signal);
     interrupted.detach();
@@ -270,13 +310,12 @@ export class Channel {
       connected?.connection.destroy(new Error("abandoned"));
       throw markUnsent(this.closed.aborted ? clientClosed() : canceled());
     }
-    this.#isTokenSuspect = this.#hasConnected && this.hasUser;
+    this.#isTokenSuspect = this.#hasConnected && this.canAuthenticate;
     this.#hasConnected = true;
     const link = (this.#current = new Link(connected, this.#options.keepAlive, this.#options.responseBytesMax));
     this.#links.add(link);
     void link.connection.closed.then(() => this.#links.delete(link));
     this.#options.onConnect?.(link.endpoint);
-    return link;
   }
 }
 

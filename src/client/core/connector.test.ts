@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { promises as dns } from "node:dns";
 import { once } from "node:events";
 import { createServer as createHttp2Server } from "node:http2";
 import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
@@ -27,3 +28,42 @@ test("skips an endpoint that accepts connections but stays silent, and closes it
   socket.on("error", () => {}).resume();
   await once(socket, "close");
 });
+
+test(
+  "tries each address of a name, prefers those that it has not left, and resolves the name again",
+  { skip: process.platform !== "linux" },
+  async (t) => {
+    const endpoint = (
+      await listening(
+        t,
+        createServer((socket) => socket.on("error", () => {}).resume()),
+      )
+    ).replace("127.0.0.1", "etcd.test");
+    for (const host of ["127.0.0.2", "127.0.0.3"]) {
+      const server = createHttp2Server().listen(Number(endpoint.split(":")[1]), host);
+      t.after(() => server.close());
+      await once(server, "listening");
+    }
+    const connector = new Connector({
+      endpoints: ["hung.test:1", endpoint],
+      hasTls: false,
+      dialSecure: () => assert.fail("not a TLS endpoint"),
+    });
+    let records: number[] = [];
+    t.mock.method(dns, "lookup", async (name: string) =>
+      name === "hung.test" ? new Promise(() => {}) : records.map((n) => ({ address: `127.0.0.${n}` })),
+    );
+    const visited = [];
+    for (records of [
+      [1, 2],
+      [2, 3],
+      [3, 2],
+    ]) {
+      const { address, connection } = (await connector.connect(new AbortController().signal))!;
+      connection.destroy(new Error("done"));
+      connector.avoid(endpoint, address.ip);
+      visited.push(address.ip);
+    }
+    assert.deepEqual(visited, ["127.0.0.2", "127.0.0.3", "127.0.0.2"]);
+  },
+);

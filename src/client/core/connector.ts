@@ -1,14 +1,17 @@
 /**
  * Connects to the first endpoint that responds. Attempts are staggered across all endpoints and retried with backoff.
+ * Each attempt resolves the endpoint's name again, and tries its addresses in the same way.
  */
 import { LinkedAbortController, sleep } from "./abort.js";
-import { addressOf, dial, type Address, type SecureDialer } from "./address.js";
+import { addressOf, dial, resolve, type Address, type SecureDialer } from "./address.js";
 import { Connection } from "./http2/connection.js";
 
 export interface Connected {
   readonly endpoint: string;
   readonly address: Address;
   readonly connection: Connection;
+  /** Whether the endpoint's name has other addresses too. */
+  readonly hasSiblings: boolean;
 }
 
 export interface ConnectorOptions {
@@ -23,6 +26,7 @@ const headStartMs = 200;
 /** Time after which silent endpoints are given up, so that those that refused the connection are tried again. */
 const attemptMsMin = 2000;
 const attemptMsMax = 20_000;
+const avoidedIpsMax = 32;
 const pauseMsMin = 50;
 const pauseMsMax = 1000;
 
@@ -31,6 +35,8 @@ export class Connector {
   endpoints: readonly string[];
   readonly #options: ConnectorOptions;
   #first = 0;
+  /** The IP addresses that were left, most recent last. Positions would not do, because DNS servers shuffle records. */
+  #avoidedIps: readonly (string | undefined)[] = [];
   #lastError = "";
 
   constructor(options: ConnectorOptions) {
@@ -43,8 +49,10 @@ export class Connector {
     return this.#lastError;
   }
 
-  /** Makes the next connection start with the endpoint after this one. */
-  avoid(endpoint: string): void {
+  /** Makes the next connection start with the endpoint after this one, and try `ip` last among its addresses. */
+  avoid(endpoint: string, ip?: string): void {
+    if (ip !== undefined)
+      this.#avoidedIps = [...this.#avoidedIps.filter((each) => each !== ip), ip].slice(-avoidedIpsMax);
     this.#first = (this.endpoints.indexOf(endpoint) + 1) % this.endpoints.length;
   }
 
@@ -61,13 +69,7 @@ export class Connector {
   async #tryAll(timeoutMs: number, signal: AbortSignal): Promise<Connected | null> {
     const order = this.endpoints.map((_, i) => this.endpoints[(this.#first + i) % this.endpoints.length]!);
     const round: Round = { winner: null, opened: [], ended: new LinkedAbortController(signal) };
-    const attempts: Promise<void>[] = [];
-    for (const endpoint of order) {
-      if (round.ended.signal.aborted) break;
-      const attempt = this.#try(endpoint, round);
-      attempts.push(attempt);
-      await Promise.race([attempt, sleep(headStartMs, round.ended.signal)]);
-    }
+    const attempts = await stagger(order, round, (endpoint) => this.#tryEndpoint(endpoint, round));
     await Promise.race([Promise.all(attempts), sleep(timeoutMs, round.ended.signal)]);
     round.ended.abort();
     for (const connection of round.opened)
@@ -75,16 +77,29 @@ export class Connector {
     return round.winner;
   }
 
-  async #try(endpoint: string, round: Round): Promise<void> {
+  async #tryEndpoint(endpoint: string, round: Round): Promise<void> {
     try {
-      const address = addressOf(endpoint, this.#options.hasTls);
+      const addresses = await resolve(addressOf(endpoint, this.#options.hasTls));
+      addresses.sort((a, b) => this.#avoidedIps.indexOf(a.ip) - this.#avoidedIps.indexOf(b.ip));
+      const hasSiblings = addresses.length > 1;
+      await Promise.all(
+        await stagger(addresses, round, (address) => this.#try({ endpoint, address, hasSiblings }, round)),
+      );
+    } catch (error) {
+      if (!round.ended.signal.aborted) this.#lastError = dialText(error as Error);
+    }
+  }
+
+  async #try(candidate: Omit<Connected, "connection">, round: Round): Promise<void> {
+    const { endpoint, address } = candidate;
+    try {
       const connection = new Connection(await dial(address, this.#options.dialSecure));
       if (round.ended.signal.aborted) return connection.destroy(new Error("abandoned"));
       round.opened.push(connection);
       // The reason for a timeout, unless an error replaces it.
       this.#lastError ||= `${endpoint} did not complete the ${/^https:/i.test(address.url) ? "TLS and " : ""}HTTP/2 handshake`;
-      if (!(await connection.ready)) throw await connection.closed;
-      round.winner ??= { endpoint, address, connection };
+      if (!(await connection.ready) || !connection.isUsable) throw await connection.closed;
+      round.winner ??= { ...candidate, connection };
       this.#lastError = "";
       round.ended.abort();
     } catch (error) {
@@ -100,10 +115,24 @@ interface Round {
   readonly ended: AbortController;
 }
 
+/** Starts each attempt when the previous one has failed or had its head start. Resolves once all have started. */
+async function stagger<T>(
+  candidates: readonly T[],
+  { ended }: Round,
+  attempt: (candidate: T) => Promise<void>,
+): Promise<Promise<void>[]> {
+  const attempts: Promise<void>[] = [];
+  for (const candidate of candidates) {
+    if (ended.signal.aborted) break;
+    const started = attempt(candidate);
+    attempts.push(started);
+    await Promise.race([started, sleep(headStartMs, ended.signal)]);
+  }
+  return attempts;
+}
+
 /** Formats a connection error in Go's wording, which is what operators search for. */
 function dialText(error: Error): string {
-  // Node tries each address of a name, and reports all failures.
-  if (error instanceof AggregateError) return dialText(error.errors.at(-1) as Error);
   const { code, syscall, address, port } = error as NodeJS.ErrnoException & { address?: string; port?: number };
   if (error.message.startsWith("tls: ")) return `authentication handshake failed: ${error.message}`;
   if (/^(EOF$|http2: )/.test(error.message)) return `error reading server preface: ${error.message}`;

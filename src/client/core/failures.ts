@@ -35,6 +35,32 @@ export function markUnsent(error: EtcdError): EtcdError {
   return error;
 }
 
+/** A proxy, or a server that is not etcd, sent a response that a retry would not change. */
+class HttpRejection extends EtcdError {}
+
+/** From doc/http-grpc-status-mapping.md of gRPC. All other statuses mean Unknown. */
+const codesByHttpStatus: Readonly<Record<number, GrpcCode>> = {
+  400: GrpcCode.Internal,
+  401: GrpcCode.Unauthenticated,
+  403: GrpcCode.PermissionDenied,
+  404: GrpcCode.Unimplemented,
+  429: GrpcCode.Unavailable,
+  502: GrpcCode.Unavailable,
+  503: GrpcCode.Unavailable,
+  504: GrpcCode.Unavailable,
+};
+/** Statuses that reject the request itself. Others, such as 408 and 502, may follow its execution. */
+const rejectingStatuses = [301, 302, 307, 308, 400, 401, 403, 404, 405, 407, 411, 413, 414, 415, 426, 431];
+
+/** Returns the error for an HTTP response that is not a gRPC response. */
+export function httpError(status: number, contentType: string | undefined): EtcdError {
+  const code = codesByHttpStatus[status] ?? GrpcCode.Unknown;
+  if (status === 200) return new HttpRejection(code, `received unexpected content-type ${JSON.stringify(contentType)}`);
+  const message = `unexpected HTTP status code received from server: ${status}`;
+  if (rejectingStatuses.includes(status)) return markUnsent(new HttpRejection(code, message));
+  return status === 429 ? markUnsent(errorOf(code, message)) : errorOf(code, message);
+}
+
 /** Returns whether the server rejected a token that has expired or predates a change of permissions. */
 export function isStaleToken(error: unknown): boolean {
   return error instanceof ErrInvalidAuthToken || error instanceof ErrAuthOldRevision;
@@ -51,6 +77,7 @@ export function isMisdirected(error: EtcdError): boolean {
 
 /** Returns whether a stream that failed with `error` may work if it is opened again, possibly on another member. */
 export function isTransient(error: EtcdError): boolean {
+  if (error instanceof HttpRejection) return false;
   return inconclusiveCodes.includes(error.code) || isMisdirected(error);
 }
 

@@ -34,6 +34,10 @@ export class GrpcStream {
     });
   }
 
+  get bytesRead(): number {
+    return this.#call.bytesRead;
+  }
+
   send(message: Uint8Array, isCompressed = false): void {
     this.#call.send(message, false, isCompressed);
   }

@@ -12,7 +12,7 @@
  *   const watch = new ResumableWatch(new WatchMultiplexer(channel, policy), { key });
  *   const lease = new LeaseKeeper(channel, policy).keep(id, term, { lost });
  */
-export { Backoff, LinkedAbortController, onAbort, sleep } from "./abort.js";
+export { Backoff, LinkedAbortController, onAbort, waitOr, type WaitOptions } from "./abort.js";
 export { addressOf, dial, grpcHeaders, socketTarget, type Address } from "./address.js";
 export { Channel, type ChannelOptions, type Failure } from "./channel.js";
 export {
@@ -32,5 +32,6 @@ export type { KeepAliveOptions } from "./keep-alive.js";
 export { LeaseKeeper, type KeptLease, type LeaseLoss } from "./lease-keeper.js";
 export { ResumableWatch } from "./resumable-watch.js";
 export { SnapshotDigest, snapshotDigestBytes } from "./snapshot-digest.js";
+export type { StreamPolicy } from "./supervise-stream.js";
 export { WatchMultiplexer } from "./watch-multiplexer.js";
 export { tokenErrorOf } from "./watch-stream.js";

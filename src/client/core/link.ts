@@ -47,23 +47,35 @@ export class Link {
   readonly connection: Connection;
   /** The number of calls that have timed out since the last success. */
   timeouts = 0;
-  readonly #address: Address;
-  readonly #keepAlive: KeepAlive;
+  readonly address: Address;
+  readonly hasSiblings: boolean;
+  readonly keepAlive: KeepAlive;
   readonly #responseBytesMax: number;
   /** The last header block of each method. Consecutive calls nearly always have the same. */
   readonly #blocks = new Map<string, Metadata & { readonly block: Uint8Array }>();
 
-  constructor({ endpoint, address, connection }: Connected, keepAlive: KeepAliveOptions, responseBytesMax: number) {
+  constructor(
+    { endpoint, address, connection, hasSiblings }: Connected,
+    keepAlive: KeepAliveOptions,
+    responseBytesMax: number,
+  ) {
     this.endpoint = endpoint;
     this.connection = connection;
-    this.#address = address;
-    this.#keepAlive = new KeepAlive(connection, keepAlive);
+    this.hasSiblings = hasSiblings;
+    this.address = address;
+    this.keepAlive = new KeepAlive(connection, keepAlive);
     this.#responseBytesMax = responseBytesMax;
+  }
+
+  /** Whether a call can be sent without verifying the connection first. */
+  get isReady(): boolean {
+    return this.connection.isUsable && !this.keepAlive.needsVerification;
   }
 
   /** Makes a unary call. Rejects with EtcdError. */
   unary(method: string, request: Uint8Array, metadata: Metadata, wait: WaitOptions): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
+      const sentMs = Date.now();
       let response: Uint8Array | undefined;
       const listener = {
         message: (bytes: Uint8Array) => void (response = bytes),
@@ -71,11 +83,12 @@ export class Link {
           stopWaiting();
           if (error !== null || response === undefined) return reject(error ?? noResponse());
           this.timeouts = 0;
+          this.keepAlive.confirm(sentMs);
           resolve(response);
         },
       };
       const stopWaiting = onInterrupt(wait, (cause) => {
-        this.#keepAlive.probe();
+        this.keepAlive.probe();
         call.cancel(cause === "deadline" ? new DeadlineError() : canceled());
       });
       const call = this.connection.call(this.#headerBlock(method, metadata), listener, this.#responseBytesMax);
@@ -84,7 +97,7 @@ export class Link {
   }
 
   stream(method: string, metadata: Metadata, more: Readonly<Record<string, string>> = {}): GrpcStream {
-    const block = encodeHeaders({ ...requestHeaders(this.#address, method, metadata), ...more });
+    const block = encodeHeaders({ ...requestHeaders(this.address, method, metadata), ...more });
     return new GrpcStream(this.endpoint, (listener) => this.connection.call(block, listener, this.#responseBytesMax));
   }
 
@@ -92,7 +105,7 @@ export class Link {
     const { token, needsLeader, timeoutMs } = metadata;
     const last = this.#blocks.get(method);
     if (last?.timeoutMs === timeoutMs && last.token === token && last.needsLeader === needsLeader) return last.block;
-    const block = encodeHeaders(requestHeaders(this.#address, method, metadata));
+    const block = encodeHeaders(requestHeaders(this.address, method, metadata));
     this.#blocks.set(method, { ...metadata, block });
     return block;
   }

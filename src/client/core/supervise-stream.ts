@@ -38,9 +38,9 @@ export async function superviseStream(
     } catch (error) {
       if (signal.aborted) return;
       if (channel.closed.aborted) throw clientClosed();
-      if (channel.hasUser && (isStaleToken(error) || error instanceof ErrUserEmpty)) needsToken = true;
+      if (channel.canAuthenticate && (isStaleToken(error) || error instanceof ErrUserEmpty)) needsToken = true;
       else if (!(error instanceof EtcdError && policy.isTransient(error))) throw error;
-      else if (stream !== undefined) channel.failOver(stream.endpoint);
+      else if (stream !== undefined) channel.failOver(stream);
     } finally {
       detach();
       stream?.cancel();

@@ -1,8 +1,10 @@
 /** Runs any number of watches on one stream, which is open while there are any, and replaced when it fails. */
 import { decodeWatchResponse, type ResponseHeader } from "../../proto/index.js";
 import type { Channel } from "./channel.js";
+import { readingFailed } from "./grpc-messages.js";
 import type { GrpcStream } from "./grpc-stream.js";
 import { superviseStream, type StreamPolicy } from "./supervise-stream.js";
+import { untilStalled, type LivenessPolicy } from "./watch-liveness.js";
 import { tokenErrorOf, WatchStream, type WatchReceiver } from "./watch-stream.js";
 
 export interface MultiplexedWatch extends WatchReceiver {
@@ -12,13 +14,15 @@ export interface MultiplexedWatch extends WatchReceiver {
 }
 
 interface WatchPolicy extends StreamPolicy {
-  /** Interval of progress requests. They advance idle watches, which could otherwise not resume after a compaction. */
-  readonly progressEveryMs?: number;
+  /** Without it, a stalled stream is not detected. */
+  readonly liveness?: LivenessPolicy | undefined;
   /** Called before watches are created on a stream, with a key that one of them covers. */
   beforeCreate?(key: Uint8Array | undefined, isReplacement: boolean, signal: AbortSignal): Promise<void>;
   /** Called for each response as it arrives. */
   onHeader?(header: ResponseHeader | undefined): void;
 }
+
+const stallsMax = 5;
 
 export class WatchMultiplexer {
   readonly #channel: Channel;
@@ -27,10 +31,18 @@ export class WatchMultiplexer {
   /** Null while there are no watches. */
   #running: AbortController | null = null;
   #stream: WatchStream | null = null;
+  #isInterrupted = false;
+  /** Stalls since the last response. Each lengthens the timeout, so that a cluster that is merely slow gets to respond. */
+  #stalls = 0;
 
   constructor(channel: Channel, policy: WatchPolicy) {
     this.#channel = channel;
     this.#policy = policy;
+  }
+
+  /** Whether a stream has failed, and no replacement has responded yet. */
+  get isInterrupted(): boolean {
+    return this.#isInterrupted;
   }
 
   add(watch: MultiplexedWatch): void {
@@ -50,6 +62,7 @@ export class WatchMultiplexer {
     if (this.#watches.size > 0) return this.#stream?.remove(watch);
     this.#running?.abort();
     this.#running = this.#stream = null;
+    this.#isInterrupted = false;
   }
 
   requestProgress(): void {
@@ -57,15 +70,11 @@ export class WatchMultiplexer {
   }
 
   async #serve(grpcStream: GrpcStream, isReplacement: boolean, signal: AbortSignal): Promise<void> {
-    const { progressEveryMs } = this.#policy;
     await this.#policy.beforeCreate?.(this.#watches.values().next().value?.key, isReplacement, signal);
     if (signal.aborted) return;
     const stream = (this.#stream = new WatchStream(grpcStream));
-    const requestProgress = (): void => {
-      // etcd's gRPC proxy logs an error for each progress request.
-      if (stream.acceptsIds) stream.requestProgress();
-    };
-    const timer = progressEveryMs === undefined ? undefined : setInterval(requestProgress, progressEveryMs).unref();
+    const ended = new AbortController();
+    void this.#cancelIfStalled(stream, grpcStream, ended.signal);
     try {
       for (const watch of this.#watches) stream.add(watch);
       for await (const message of grpcStream.messages()) {
@@ -73,14 +82,28 @@ export class WatchMultiplexer {
         // Copy the message, or a buffered event would keep the socket's whole chunk in memory.
         const response = decodeWatchResponse(new Uint8Array(message));
         // The server checks the stream's token for each new watch. Only a new stream can carry a new token.
-        const tokenError = response.canceled && this.#channel.hasUser ? tokenErrorOf(response) : undefined;
-        if (tokenError !== undefined) throw tokenError;
+        const tokenError = response.canceled && this.#channel.canAuthenticate ? tokenErrorOf(response) : undefined;
+        if (tokenError !== undefined && !stream.isUnwanted(response)) throw tokenError;
+        this.#isInterrupted = false;
+        this.#stalls = 0;
         this.#policy.onHeader?.(response.header);
         stream.handle(response);
       }
     } finally {
-      clearInterval(timer);
-      if (this.#stream === stream) this.#stream = null;
+      ended.abort();
+      if (this.#stream === stream) {
+        this.#stream = null;
+        this.#isInterrupted = true;
+      }
     }
+  }
+
+  async #cancelIfStalled(stream: WatchStream, grpcStream: GrpcStream, ended: AbortSignal): Promise<void> {
+    const { liveness } = this.#policy;
+    if (liveness === undefined) return;
+    await untilStalled(stream, { ...liveness, timeoutMs: liveness.timeoutMs * 1.5 ** this.#stalls }, ended);
+    if (ended.aborted) return;
+    this.#stalls = Math.min(this.#stalls + 1, stallsMax);
+    grpcStream.cancel(readingFailed("the watch stream has stalled"));
   }
 }

@@ -5,6 +5,7 @@ import { decodeWatchRequest, newKeyValue, newResponseHeader, newWatchResponse } 
 import type { WatchRequest, WatchResponse } from "../../proto/index.js";
 import type { GrpcStream } from "./grpc-stream.js";
 import { WatchBuffer } from "./watch-buffer.js";
+import { untilStalled } from "./watch-liveness.js";
 import { WatchStream } from "./watch-stream.js";
 
 function response(revision: number, fields: Partial<WatchResponse>, ...eventRevisions: number[]): WatchResponse {
@@ -68,4 +69,26 @@ test("a revision that is cut between two fragments is withheld, and requested ag
     delivered.map((item) => item?.response.events.map(({ kv }) => kv?.modRevision)),
     [[2, 2], [3, 3, 3, 4], undefined],
   );
+});
+
+test("a stream has stalled if its member responds but stays behind a revision that the client has seen", async () => {
+  let revision = 0;
+  const grpcStream = {
+    bytesRead: 0,
+    send(bytes: Uint8Array): void {
+      const request = decodeWatchRequest(bytes).requestUnion;
+      if (request?.case !== "createRequest") return;
+      this.bytesRead++;
+      revision = Math.min(revision + 1, 5);
+      queueMicrotask(() => stream.handle(response(revision, { created: true, watchId: request.value.watchId })));
+    },
+  };
+  const stream = new WatchStream(grpcStream as unknown as GrpcStream);
+  stream.add({ restart: () => ({}), receive: () => {} });
+  await untilStalled(
+    stream,
+    { everyMs: 1, timeoutMs: 1, requestsProgress: true, knownRevision: () => 9 },
+    new AbortController().signal,
+  );
+  assert.equal(revision, 5, "a member that is catching up is not left");
 });

@@ -12,6 +12,7 @@ export interface WatchReceiver {
 /** One incarnation of a watch on the stream. */
 interface Slot {
   readonly receiver: WatchReceiver;
+  readonly request: WatchCreateRequestInit;
   /** The ID that was proposed, and after creation the one that the server assigned. */
   id: bigint;
   /** Number of progress requests sent before the create request. Their responses say nothing about this watch. */
@@ -30,6 +31,10 @@ export function tokenErrorOf({ cancelReason }: WatchResponse): EtcdError | undef
 }
 
 export class WatchStream {
+  /** The highest revision that the member has reported. */
+  revision = 0;
+  /** Number of responses without events. */
+  emptyResponses = 0;
   readonly #stream: GrpcStream;
   readonly #unsent = new Set<WatchReceiver>();
   /** Create requests without a response, oldest first, by proposed ID. */
@@ -54,6 +59,10 @@ export class WatchStream {
     return this.#acceptsIds;
   }
 
+  get bytesRead(): number {
+    return this.#stream.bytesRead;
+  }
+
   add(receiver: WatchReceiver): void {
     this.#unsent.add(receiver);
     this.#sendCreates();
@@ -71,7 +80,27 @@ export class WatchStream {
     this.#stream.send(encodeWatchRequest({ requestUnion: { case: "progressRequest", value: {} } }));
   }
 
+  /**
+   * Makes the server respond, by creating a watch that is canceled at once. A progress request does not, because etcd
+   * ignores it while any watch is replaying or starts after the current revision.
+   */
+  probe(): void {
+    // The user is allowed to read the key of an existing watch.
+    const key = this.#slots.values().next().value?.request.key;
+    const receiver = { restart: () => ({ key }), receive: () => {} };
+    this.add(receiver);
+    this.remove(receiver);
+  }
+
+  /** Returns whether this is the result of a create request that no receiver waits for, such as a probe. */
+  isUnwanted({ created }: WatchResponse): boolean {
+    const slot = this.#pending.values().next().value;
+    return created && slot !== undefined && this.#slots.get(slot.receiver) !== slot;
+  }
+
   handle(response: WatchResponse): void {
+    this.revision = Math.max(this.revision, response.header?.revision ?? 0);
+    if (response.events.length === 0) this.emptyResponses++;
     if (response.created) this.#handleCreation(response);
     else if (response.watchId !== noWatchId) this.#created.get(response.watchId)?.receiver.receive(response);
     else if (!response.canceled) {
@@ -100,11 +129,16 @@ export class WatchStream {
   #sendCreates(): void {
     for (const receiver of this.#unsent) {
       if (!this.#acceptsIds && this.#pending.size > 0) return;
-      const slot = { receiver, id: this.#nextId++, earlierProgressRequests: this.#progressRequests };
+      const slot = {
+        receiver,
+        request: receiver.restart(),
+        id: this.#nextId++,
+        earlierProgressRequests: this.#progressRequests,
+      };
       this.#unsent.delete(receiver);
       this.#pending.set(slot.id, slot);
       this.#slots.set(receiver, slot);
-      const value = { ...receiver.restart(), watchId: slot.id };
+      const value = { ...slot.request, watchId: slot.id };
       this.#stream.send(encodeWatchRequest({ requestUnion: { case: "createRequest", value } }));
     }
   }

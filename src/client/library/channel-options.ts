@@ -1,11 +1,11 @@
 /** Validates the options of `connect`, and derives those of the channel. */
-import { Buffer } from "node:buffer";
-import type { Socket } from "node:net";
-import type { ConnectionOptions } from "node:tls";
-import { addressOf, socketTarget, type Address, type ChannelOptions } from "../core/index.js";
-import type { ConnectOptions, TlsOptions } from "./api/client.js";
+import { addressOf, type ChannelOptions } from "../core/index.js";
+import type { ConnectOptions } from "./api/client.js";
 import { checkDuration, checkNames, checkString } from "./arguments.js";
+import { credentialsOf } from "./credentials.js";
 
+/** Long enough for etcd's own request timeout, or a failed ping, and then a retry on another member. */
+const defaultTimeoutMs = 15_000;
 const defaultEndpoint = "127.0.0.1:2379";
 /** The interval exceeds etcd's default --grpc-keepalive-min-time of 5 s. */
 const defaultKeepAlive = { everyMs: 6000, timeoutMs: 3000 };
@@ -19,6 +19,7 @@ const names = [
   "token",
   "namespace",
   "timeoutMs",
+  "closeTimeoutMs",
   "syncIntervalMs",
   "keepAlive",
   "onEvent",
@@ -27,25 +28,15 @@ const names = [
 
 export async function channelOptions(options: ConnectOptions): Promise<ChannelOptions> {
   checkNames("connect", options, names);
-  const { endpoints = defaultEndpoint, tls, user, token, keepAlive = {} } = options;
+  const { endpoints = defaultEndpoint, tls, keepAlive = {} } = options;
   checkNames("keepAlive", keepAlive, ["intervalMs", "timeoutMs"]);
-  if (
-    user !== undefined &&
-    (checkString("user.name", user.name) === "" || checkString("user.password", user.password) === "")
-  )
-    throw new TypeError("the user's name and password must not be empty");
-  if (token !== undefined && (user !== undefined || !/^[!-~]+$/.test(checkString("the token", token))))
-    throw new TypeError("the token must be printable ASCII, and cannot be combined with a user");
   const list = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
   if (!(list.length > 0)) throw new TypeError("endpoints must be a string, or an array of at least one string");
   const hasTls = tls !== undefined;
-  const secure = hasTls ? await secureOptions(tls) : {};
   return {
     endpoints: list.map((endpoint) => checkEndpoint(endpoint, hasTls)),
     hasTls,
-    dialSecure: (address) => dialSecure(address, secure),
-    user,
-    token,
+    ...(await credentialsOf(options, { deadline: performance.now() + timeoutOf(options), signal: options.signal })),
     keepAlive: {
       everyMs: timerMs("keepAlive.intervalMs", keepAlive.intervalMs) ?? defaultKeepAlive.everyMs,
       timeoutMs: timerMs("keepAlive.timeoutMs", keepAlive.timeoutMs) ?? defaultKeepAlive.timeoutMs,
@@ -54,6 +45,10 @@ export async function channelOptions(options: ConnectOptions): Promise<ChannelOp
     responseBytesMax: messageBytesMax,
     retry: { attemptsMax: Infinity, pauseMsMax: 500, repeatsInvalidToken: false },
   };
+}
+
+export function timeoutOf({ timeoutMs }: ConnectOptions): number {
+  return checkDuration("timeoutMs", timeoutMs) ?? defaultTimeoutMs;
 }
 
 /** Checks a duration, and limits it to what a timer supports. */
@@ -73,34 +68,4 @@ export function checkEndpoint(given: string, hasTls: boolean): string {
     throw new TypeError(`invalid endpoint ${JSON.stringify(given)}; expected host:port, or an http or https URL`);
   if (hasTls && url.startsWith("http:")) throw new TypeError(`the endpoint ${endpoint} would ignore the tls option`);
   return endpoint;
-}
-
-/** Rejects if the certificate or the key is unusable, which would otherwise only show as a timeout. */
-async function secureOptions(tls: TlsOptions): Promise<ConnectionOptions> {
-  checkNames("tls", tls, ["ca", "cert", "key", "serverName", "skipVerify"]);
-  if ((tls.cert === undefined) !== (tls.key === undefined))
-    throw new TypeError("tls.cert and tls.key must be given together");
-  const options: ConnectionOptions = {};
-  for (const name of ["ca", "cert", "key"] as const) {
-    const given = tls[name];
-    if (given === undefined) continue;
-    options[name] = typeof given === "string" ? given : Buffer.from(given).toString();
-    if (!options[name].includes("-----BEGIN ")) throw new TypeError(`tls.${name} must be the contents of a PEM file`);
-  }
-  try {
-    (await import("node:tls")).createSecureContext(options);
-  } catch (cause) {
-    throw new TypeError(`tls.cert and tls.key must be a certificate and its key`, {
-      cause,
-    });
-  }
-  if (tls.serverName !== undefined) options.servername = tls.serverName;
-  return { ...options, rejectUnauthorized: tls.skipVerify !== true };
-}
-
-async function dialSecure(address: Address, options: ConnectionOptions): Promise<Socket> {
-  const [{ connect }, { isIP }] = await Promise.all([import("node:tls"), import("node:net")]);
-  const target = socketTarget(address);
-  const name = "host" in target && isIP(target.host) === 0 ? { servername: target.host } : {};
-  return connect({ ...target, ...name, ...options, ALPNProtocols: ["h2"] }).setNoDelay(true);
 }

@@ -19,6 +19,8 @@ interface FollowOptions {
   readonly revision?: number | undefined;
   /** If set, the first snapshot fails, rather than waits, if the cluster is unavailable. */
   readonly failFast?: { readonly timeoutMs: number | undefined };
+  /** Called when the range has to be listed again. */
+  readonly onReload?: () => void;
 }
 
 export const wholeKeyspace = new Scope("", bytes);
@@ -28,12 +30,12 @@ export async function* follow<T>(
   context: Context,
   scope: Scope<T>,
   span: Span,
-  { signal, revision, failFast }: FollowOptions,
+  { signal, revision, failFast, onReload }: FollowOptions,
 ): AsyncGenerator<Update<T>, never> {
   for (let isFirst = true; ; isFirst = false) {
     try {
       const options = isFirst ? { signal, revision, ...failFast } : { signal };
-      const listing = new PagedListing(context.rpc, span, options, (kv) => scope.entry(kv));
+      const listing = new PagedListing(context.rpc, span, options, (kv) => scope.rangeEntry(kv));
       const list = (): Promise<Entry<T>[]> => listing.toArray();
       const snapshot = await (isFirst && failFast !== undefined ? list() : persistently(signal, list));
       const watcher = new RevisionWatcher(context, scope, { ...span, startRevision: listing.revision + 1 }, { signal });
@@ -47,9 +49,14 @@ export async function* follow<T>(
     } catch (error) {
       if (!(error instanceof CompactedError || error instanceof ClusterRestoredError)) throw error;
       signal?.throwIfAborted();
+      onReload?.();
     }
   }
 }
+
+/** Returns how an event with this entry changes the number of keys. */
+export const countChange = (entry: Entry<unknown> | undefined): number =>
+  entry === undefined ? -1 : entry.version === 1 ? 1 : 0;
 
 /** Waits until the number of keys in `span` satisfies `condition` at some revision, starting at `options.revision`. */
 export async function untilCount(
@@ -61,7 +68,7 @@ export async function untilCount(
   let count = 0;
   for await (const update of follow(context, wholeKeyspace, span, options)) {
     if ("snapshot" in update) count = update.snapshot.length;
-    else for (const { entry } of update.events) count += entry === undefined ? -1 : entry.version === 1 ? 1 : 0;
+    else for (const { entry } of update.events) count += countChange(entry);
     if (condition(count)) return;
   }
 }

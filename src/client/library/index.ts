@@ -12,7 +12,8 @@
  *   await config.atomic().check(lock).put("a", next).commit();
  */
 export { connect } from "./connect.js";
-export type { Client, ClientEvent, ConnectOptions, TlsOptions } from "./api/client.js";
+export { optionsFromEnv } from "./environment.js";
+export type { Client, ClientEvent, ConnectOptions, RequestTrace, Rotating, TlsOptions } from "./api/client.js";
 export type { Abortable, CallOptions, Closable, Codec, KeyRange, Subscription } from "./api/common.js";
 export { bytes, json, text } from "./codecs.js";
 export type {
@@ -34,6 +35,7 @@ export type {
   Watcher,
   WatchEvent,
   WatchOptions,
+  WriteResult,
 } from "./api/keyspace.js";
 export type {
   Barrier,

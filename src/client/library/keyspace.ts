@@ -1,11 +1,12 @@
 /** The operations on the keys under a prefix. */
+import type { KeyValue } from "../../proto/index.js";
 import type { Abortable, CallOptions, Codec, KeyRange, Subscription } from "./api/common.js";
 import type { Barrier, Leader, Queue, ServiceEndpoint, Session, SessionOptions } from "./api/coordination.js";
 import type * as api from "./api/keyspace.js";
 import { callNames, checkCallOptions, checkInteger, checkNames, signalOf } from "./arguments.js";
 import { text } from "./codecs.js";
 import type { Context } from "./context.js";
-import { PagedListing } from "./listing.js";
+import { PagedListing, sortNames } from "./listing.js";
 import { MapView } from "./live-view.js";
 import { transact } from "./optimistic-transaction.js";
 import { KeyBarrier } from "./recipes/barriers.js";
@@ -23,8 +24,19 @@ import { RevisionWatcher } from "./watcher.js";
 
 const readNames = [...callNames, "revision", "serializable"];
 const putNames = [...callNames, "lease"];
-const listNames = [...readNames, ...rangeNames, "limit", "pageSize"];
+const listNames = [...readNames, ...rangeNames, ...sortNames, "limit", "pageSize"];
 const watchNames = ["signal", "key", ...rangeNames, "from", "previous", "bufferBytes"];
+
+/** The entry is decoded on demand, so that a DecodeError cannot hide that the write was applied. */
+function writeResult<T>(scope: Scope<T>, revision: number, replaced: KeyValue | undefined): api.WriteResult<T> {
+  let previous: api.Entry<T> | undefined;
+  return {
+    revision,
+    get previous() {
+      return (previous ??= replaced && scope.entry(replaced));
+    },
+  };
+}
 
 export class PrefixKeyspace<T> implements api.Keyspace<T> {
   readonly #context: Context;
@@ -61,6 +73,20 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
     return (await this.#context.rpc.call(kv.deleteRange, { key: this.#scope.key(key) }, "write", options)).deleted > 0;
   }
 
+  async getAndPut(key: string, value: T, options: CallOptions & api.PutOptions = {}): Promise<api.WriteResult<T>> {
+    checkNames("put", options, putNames);
+    const request = { ...this.#scope.putRequest(key, value, options), prevKv: true };
+    const response = await this.#context.rpc.call(kv.put, request, "write", options);
+    return writeResult(this.#scope, revisionOf(response), response.prevKv);
+  }
+
+  async getAndDelete(key: string, options: CallOptions = {}): Promise<api.WriteResult<T>> {
+    checkNames("delete", options, callNames);
+    const request = { key: this.#scope.key(key), prevKv: true };
+    const response = await this.#context.rpc.call(kv.deleteRange, request, "write", options);
+    return writeResult(this.#scope, revisionOf(response), response.prevKvs[0]);
+  }
+
   async deleteAll(range: KeyRange, options?: CallOptions): Promise<number> {
     checkCallOptions(options);
     return (await this.#context.rpc.call(kv.deleteRange, this.#scope.explicitRange(range), "write", options)).deleted;
@@ -76,7 +102,7 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
   list(options: api.ListOptions = {}): api.Listing<api.Entry<T>> {
     checkNames("list", options, listNames);
     return new PagedListing(this.#context.rpc, this.#scope.range(options), options, (found) =>
-      this.#scope.entry(found),
+      this.#scope.rangeEntry(found),
     );
   }
 

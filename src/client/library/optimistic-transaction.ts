@@ -2,12 +2,14 @@
 import type { KeyValue, PutRequestInit, RangeResponse } from "../../proto/index.js";
 import { Backoff } from "../core/index.js";
 import type { CallOptions } from "./api/common.js";
+import type { Fence } from "./api/coordination.js";
 import type { OptimisticTransaction, PutOptions } from "./api/keyspace.js";
-import { checkCallOptions, checkNames } from "./arguments.js";
-import { ClosedError, CompactedError } from "./errors.js";
+import { checkCallOptions, checkInteger, checkNames, checkString } from "./arguments.js";
+import { ClosedError, CompactedError, SessionLostError } from "./errors.js";
+import { keyToBytes } from "./keys.js";
 import { kv, revisionOf, type Rpc } from "./rpc.js";
 import type { Scope } from "./scope.js";
-import { deleteOp, modifiedAt, putOp } from "./txn-parts.js";
+import { createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf } from "./txn-parts.js";
 
 export async function transact<T, R>(
   rpc: Rpc,
@@ -39,12 +41,18 @@ class Attempt<T> implements OptimisticTransaction<T> {
   readonly #reads = new Map<string, KeyValue | undefined>();
   /** Null is a deletion. */
   readonly #writes = new Map<string, PutRequestInit | null>();
+  readonly #fences: Fence[] = [];
   #isFinished = false;
 
   constructor(rpc: Rpc, scope: Scope<T>, options: CallOptions) {
     this.#rpc = rpc;
     this.#scope = scope;
     this.#options = options;
+  }
+
+  check({ key, fence }: Fence): void {
+    if (this.#isFinished) throw new ClosedError("transaction");
+    this.#fences.push({ key: checkString("the lock's key", key), fence: checkInteger("fence", fence ?? 0, 1) });
   }
 
   async get(key: string): Promise<T | undefined> {
@@ -67,13 +75,27 @@ class Attempt<T> implements OptimisticTransaction<T> {
   /** Returns false if a key that was read has changed. */
   async commit(): Promise<boolean> {
     this.#isFinished = true;
-    if (this.#writes.size === 0) return true;
+    const isWrite = this.#writes.size > 0;
+    if (!isWrite && this.#fences.length === 0) return true;
     const scope = this.#scope;
-    const compare = Array.from(this.#reads, ([key, found]) => modifiedAt(scope.key(key), found?.modRevision ?? 0));
+    const compare = Array.from(isWrite ? this.#reads : [], ([key, found]) =>
+      modifiedAt(scope.key(key), found?.modRevision ?? 0),
+    );
     const success = Array.from(this.#writes, ([key, put]) =>
       put === null ? deleteOp({ key: scope.key(key) }) : putOp(put),
     );
-    return (await this.#rpc.call(kv.txn, { compare, success }, "write", this.#options)).succeeded;
+    compare.push(...this.#fences.map(({ key, fence }) => createdAt(keyToBytes(key), fence)));
+    const failure = this.#fences.map(({ key }) => rangeOp({ key: keyToBytes(key) }));
+    const response = await this.#rpc.call(
+      kv.txn,
+      { compare, success, failure },
+      isWrite ? "write" : "repeatable",
+      this.#options,
+    );
+    if (response.succeeded) return true;
+    const lost = this.#fences.find(({ fence }, i) => rangesOf(response)[i]?.kvs[0]?.createRevision !== fence);
+    if (lost !== undefined) throw new SessionLostError(`the lock ${JSON.stringify(lost.key)} is no longer held`);
+    return false;
   }
 
   /** A write after the body has returned, as from a forgotten `await`, would be lost silently. */

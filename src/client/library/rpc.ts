@@ -1,12 +1,17 @@
 /** Makes typed calls on a channel, with the library's timeouts and errors. */
 import { Buffer } from "node:buffer";
+import { tracingChannel } from "node:diagnostics_channel";
 import { errorOf, GrpcCode } from "../../proto/errors/index.js";
 import * as proto from "../../proto/index.js";
-import type { Channel } from "../core/index.js";
+import { LinkedAbortController, waitOr, type Channel } from "../core/index.js";
+import type { RequestTrace } from "./api/client.js";
 import type { CallOptions } from "./api/common.js";
 import { checkDuration, signalOf } from "./arguments.js";
+import type { Availability } from "./availability.js";
+import { ClosedError, UnavailableError } from "./errors.js";
 import type { HistoryMonitor } from "./history-monitor.js";
 import { publicError } from "./public-error.js";
+import { WaitGroup } from "./wait-group.js";
 
 export interface Method<Request, Response> {
   readonly path: string;
@@ -49,12 +54,27 @@ type CallKind = keyof typeof callKinds;
 
 export const revisionOf = ({ header }: WithHeader): number => header?.revision ?? 0;
 
+const requests = tracingChannel<unknown, RequestTrace>("etcd-ts:request");
+const requestChannels = [requests.start, requests.end, requests.asyncStart, requests.asyncEnd, requests.error];
+
+/** The response is kept out of the trace, because it may hold secrets and its type is not public. */
+async function traced<R>(method: string, call: () => Promise<R>): Promise<R> {
+  let response: Promise<R> | undefined;
+  const run = async (): Promise<void> => void (await (response = call()));
+  await Promise.resolve(requests.tracePromise(run, { method }));
+  return response!;
+}
+
 export class Rpc {
   readonly channel: Channel;
   readonly monitor: HistoryMonitor;
   readonly timeoutMs: number;
+  readonly #writes = new WaitGroup();
+  readonly #availability: Availability | undefined;
+  #acceptsWrites = true;
 
-  constructor(channel: Channel, monitor: HistoryMonitor, timeoutMs: number) {
+  constructor(channel: Channel, monitor: HistoryMonitor, timeoutMs: number, availability?: Availability) {
+    this.#availability = availability;
     this.channel = channel;
     this.monitor = monitor;
     this.timeoutMs = timeoutMs;
@@ -62,6 +82,26 @@ export class Rpc {
 
   deadline({ timeoutMs }: CallOptions): number {
     return performance.now() + (checkDuration("timeoutMs", timeoutMs) ?? this.timeoutMs);
+  }
+
+  /** Runs an operation of several requests under one timeout, after which its signal is aborted with UnavailableError. */
+  async within<R>(options: CallOptions, operation: (signal: AbortSignal) => Promise<R>): Promise<R> {
+    const deadline = this.deadline(options);
+    const interrupted = new LinkedAbortController(signalOf(options));
+    try {
+      const result = operation(interrupted.signal);
+      const timeOut = (): void => interrupted.abort(new UnavailableError("DeadlineExceeded", "the request timed out"));
+      await waitOr<unknown>(result, { deadline }, timeOut);
+      return await result;
+    } finally {
+      interrupted.detach();
+    }
+  }
+
+  /** Rejects new writes, and waits for those in flight. */
+  finishWrites(): Promise<void> {
+    this.#acceptsWrites = false;
+    return this.#writes.idle();
   }
 
   async range(request: proto.RangeRequestInit, options?: CallOptions): Promise<proto.RangeResponse> {
@@ -82,7 +122,17 @@ export class Rpc {
   }
 
   /** Rejects with one of the library's errors, or with the signal's reason. */
-  async call<Request, Response extends WithHeader>(
+  call<Request, Response extends WithHeader>(
+    method: Method<Request, Response>,
+    request: Request,
+    kind: CallKind,
+    options?: CallOptions,
+  ): Promise<Response> {
+    if (!requestChannels.some((channel) => channel.hasSubscribers)) return this.#call(method, request, kind, options);
+    return traced(method.path, () => this.#call(method, request, kind, options));
+  }
+
+  async #call<Request, Response extends WithHeader>(
     { path, encode, decode }: Method<Request, Response>,
     request: Request,
     kind: CallKind,
@@ -94,14 +144,19 @@ export class Rpc {
     const hasCurrentRevision = kind === "currentRead" || (kind === "write" && path.startsWith("/etcdserverpb.KV/"));
     const revisionMin = hasCurrentRevision ? history.revision : 0;
     const policy = { deadline: this.deadline(options), signal, isRepeatable: !isWrite, needsLeader };
+    if (isWrite && !this.#acceptsWrites) throw new ClosedError("client");
+    if (isWrite) this.#writes.add();
     try {
       const response = decode(await this.channel.call(path, encode(request), policy));
       this.monitor.observe(response.header, history, revisionMin);
+      if (needsLeader) this.#availability?.confirm();
       return response;
     } catch (error) {
       const isGarbled = error instanceof proto.ProtoError;
       const failure = isGarbled ? errorOf(GrpcCode.Internal, `invalid response: ${error.message}`) : error;
       throw this.publicError(failure, signal, isWrite);
+    } finally {
+      if (isWrite) this.#writes.done();
     }
   }
 

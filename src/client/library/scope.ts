@@ -48,6 +48,16 @@ class StoredEntry<T> extends StoredKey implements Entry<T> {
     this.value = value;
     this.lease = kv.lease === 0n ? undefined : kv.lease;
   }
+
+  toJSON(): object {
+    const { key, createRevision, modRevision, version, value, lease } = this;
+    return { key, createRevision, modRevision, version, value, lease: lease?.toString() };
+  }
+}
+
+/** Contenders are named after their lease, both here and in clientv3. */
+function isRecipeKey(key: string, lease: bigint): boolean {
+  return lease !== 0n && new RegExp(`/(${lease.toString(16)}(-\\d+)?|claims/[\\da-f-]{36})$`).test(key);
 }
 
 export class Scope<T> {
@@ -134,6 +144,16 @@ export class Scope<T> {
     return new StoredKey(this.prefix, this.keyOf(kv), kv);
   }
 
+  /** Like `entry`, but returns undefined if the rejected value belongs to a lock, an election or a claim. */
+  rangeEntry(kv: KeyValue): Entry<T> | undefined {
+    try {
+      return this.entry(kv);
+    } catch (error) {
+      if (!isRecipeKey(keyToString(kv.key), kv.lease)) throw error;
+      return undefined;
+    }
+  }
+
   /** Throws DecodeError. */
   entry(kv: KeyValue): Entry<T> {
     const key = this.keyOf(kv);
@@ -142,5 +162,12 @@ export class Scope<T> {
     } catch (error) {
       throw new DecodeError(key, kv.modRevision, error);
     }
+  }
+}
+
+/** A scope that leaves out no key, and instead gives the keys of recipes the value undefined. */
+export class CompleteScope<T> extends Scope<T | undefined> {
+  override rangeEntry(kv: KeyValue): Entry<T | undefined> {
+    return super.rangeEntry(kv) ?? new StoredEntry(this.prefix, this.keyOf(kv), undefined, kv);
   }
 }

@@ -1,18 +1,28 @@
 /** Builds and commits a transaction. */
-import { CompareResult, type CompareInit, type KeyValue, type RequestOpInit } from "../../proto/index.js";
+import { CompareResult, type CompareInit, type RequestOpInit } from "../../proto/index.js";
 import type { CallOptions, KeyRange } from "./api/common.js";
 import type { Fence } from "./api/coordination.js";
-import type { CommitResult, Condition, Entry, KeyInfo, Keyspace, PutOptions, Transaction } from "./api/keyspace.js";
+import type {
+  CommitResult,
+  Condition,
+  Entry,
+  KeyInfo,
+  Keyspace,
+  ListOptions,
+  PutOptions,
+  Transaction,
+} from "./api/keyspace.js";
 import { checkCallOptions, checkId, checkInteger, checkNames } from "./arguments.js";
 import { keyToBytes } from "./keys.js";
+import { sortingOf, sortNames } from "./listing.js";
 import { kv, revisionOf, type Rpc } from "./rpc.js";
-import { StoredKey, type Scope } from "./scope.js";
+import { rangeNames, StoredKey, type Scope } from "./scope.js";
 import { compare, createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf, type Operand } from "./txn-parts.js";
 
 interface Branch {
   readonly operations: RequestOpInit[];
-  /** The decoder of each range operation. */
-  readonly decoders: ((kv: KeyValue) => Entry<unknown>)[];
+  /** How to decode each range operation. */
+  readonly reads: { readonly kind: "get" | "list"; readonly scope: Scope<unknown> }[];
 }
 
 /** What the builders of one transaction have collected. There is a builder for each keyspace that it spans. */
@@ -21,8 +31,8 @@ export class Draft {
   /** Returns the scope of a keyspace. Throws if it belongs to another client. */
   readonly scopeOf: <U>(keyspace: Keyspace<U>) => Scope<U>;
   readonly compares: CompareInit[] = [];
-  readonly success: Branch = { operations: [], decoders: [] };
-  readonly failure: Branch = { operations: [], decoders: [] };
+  readonly success: Branch = { operations: [], reads: [] };
+  readonly failure: Branch = { operations: [], reads: [] };
   branch = this.success;
 
   constructor(rpc: Rpc, scopeOf: Draft["scopeOf"]) {
@@ -70,7 +80,15 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
 
   get(key: string): Transaction<T, Read | T> {
     this.#add(rangeOp({ key: this.#scope.key(key) }));
-    this.#draft.branch.decoders.push((found) => this.#scope.entry(found));
+    this.#draft.branch.reads.push({ kind: "get", scope: this.#scope });
+    return new TransactionBuilder(this.#draft, this.#scope);
+  }
+
+  list(options: ListOptions = {}): Transaction<T, Read | T> {
+    checkNames("list", options, [...rangeNames, ...sortNames, "limit"]);
+    const limit = checkInteger("limit", options.limit, 1);
+    this.#add(rangeOp({ ...this.#scope.range(options), ...sortingOf(options), limit }));
+    this.#draft.branch.reads.push({ kind: "list", scope: this.#scope });
     return new TransactionBuilder(this.#draft, this.#scope);
   }
 
@@ -96,16 +114,26 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
     const isWrite = operations.some((operation) => operation.request?.case !== "requestRange");
     const response = await rpc.call(kv.txn, request, isWrite ? "write" : "repeatable", options);
     const ranges = rangesOf(response);
-    const { decoders } = response.succeeded ? success : failure;
-    let entries: (Entry<unknown> | undefined)[] | undefined;
+    const reads = (response.succeeded ? success : failure).reads.map(({ kind, scope }, i) => ({
+      kind,
+      // `get` and `list` have added the type of each scope to `Read`.
+      scope: scope as Scope<Read>,
+      kvs: ranges[i]?.kvs ?? [],
+    }));
+    let entries: (Entry<Read> | undefined)[] | undefined;
+    let lists: Entry<Read>[][] | undefined;
+    const ofKind = (kind: "get" | "list"): typeof reads => reads.filter((read) => read.kind === kind);
     return {
       ok: response.succeeded,
       revision: revisionOf(response),
       // Decoded on demand, so that a DecodeError cannot hide that the transaction was applied.
       get entries() {
-        entries ??= decoders.map((decode, i) => ranges[i]?.kvs.map(decode)[0]);
-        // `get` has added the type of each decoder to `Read`.
-        return entries as (Entry<Read> | undefined)[];
+        return (entries ??= ofKind("get").map(({ scope, kvs }) => kvs[0] && scope.entry(kvs[0])));
+      },
+      get lists() {
+        return (lists ??= ofKind("list").map(({ scope, kvs }) =>
+          kvs.flatMap((found) => scope.rangeEntry(found) ?? []),
+        ));
       },
     };
   }

@@ -18,6 +18,8 @@ export class RevisionWatcher<T> implements Watcher<T> {
   /** Set when the watcher is closed or interrupted. */
   #end: { readonly error: unknown } | "closed" | undefined;
   #isIterated = false;
+  /** The keys whose put was left out, so that their deletion is too. */
+  readonly #hidden = new Set<string>();
 
   constructor(
     context: Context,
@@ -50,9 +52,9 @@ export class RevisionWatcher<T> implements Watcher<T> {
       for (let response; (response = await this.#next()) !== null;) {
         for (const events of byRevision(response.events)) {
           if (this.#end !== undefined) break;
-          const converted = events.map((event) => this.#convert(event));
-          this.revision = converted[0]!.revision;
-          yield converted;
+          const converted = events.flatMap((event) => this.#convert(event) ?? []);
+          this.revision = events[0]!.kv!.modRevision;
+          if (converted.length > 0) yield converted;
         }
         if (this.#end === undefined) this.revision = this.#watch.nextRevision - 1;
       }
@@ -94,13 +96,17 @@ export class RevisionWatcher<T> implements Watcher<T> {
     return this.#end === "closed" ? null : response;
   }
 
-  #convert({ type, kv, prevKv }: Event): WatchEvent<T> {
+  #convert({ type, kv, prevKv }: Event): WatchEvent<T> | undefined {
     const revision = kv!.modRevision;
-    const previous = prevKv === undefined ? undefined : this.#scope.entry(prevKv);
+    const previous = prevKv === undefined ? undefined : this.#scope.rangeEntry(prevKv);
+    const entry = type === EventType.DELETE ? undefined : this.#scope.rangeEntry(kv!);
+    const key = entry?.key ?? this.#scope.keyOf(kv!);
+    const wasHidden = this.#hidden.delete(key) || (prevKv !== undefined && previous === undefined);
     if (type === EventType.DELETE)
-      return { type: "delete", key: this.#scope.keyOf(kv!), revision, entry: undefined, previous };
-    const entry = this.#scope.entry(kv!);
-    return { type: "put", key: entry.key, revision, entry, previous };
+      return wasHidden ? undefined : { type: "delete", key, revision, entry: undefined, previous };
+    if (entry !== undefined) return { type: "put", key, revision, entry, previous };
+    this.#hidden.add(key);
+    return undefined;
   }
 
   #stop(end: { readonly error: unknown } | "closed"): void {

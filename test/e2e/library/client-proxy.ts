@@ -89,6 +89,17 @@ export class ClientProxy {
     this.#mode = "silent";
   }
 
+  /** Drops all traffic of the existing connections, as a NAT gateway that has lost its state does. */
+  forget(): void {
+    for (const pair of this.#pairs) pair.held = [];
+  }
+
+  /** Like `forget`, and also stops listening, so that a balancer's health check fails. */
+  hang(): void {
+    this.forget();
+    this.#server.close();
+  }
+
   heal(): void {
     if (this.#mode === "silent") this.cut();
     this.#mode = "forward";

@@ -5,16 +5,20 @@ import type { TestContext } from "node:test";
 import { connect, type Client, type ConnectOptions } from "../../../src/client/library/index.js";
 import { startEtcd, type StartOptions, type TestCluster, type TestMember } from "../../../src/testing/index.js";
 import { etcdTest, hangMs, ourCommand, testWithBoth, until, type EtcdBinaries } from "../../support/index.js";
+import { debianDaemon, extendedTest, ourBinaries } from "../../support/index.js";
+import { balancerNames, startBalancer, type BalancerName } from "./balancer.js";
 import { ClientProxy } from "./client-proxy.js";
 
 export class Fixture {
   readonly t: TestContext;
   readonly cluster: TestCluster;
   readonly programs: EtcdBinaries;
+  readonly #balancer: BalancerName | undefined;
   readonly #clients: Client[] = [];
   readonly #proxies: ClientProxy[] = [];
 
-  constructor(t: TestContext, cluster: TestCluster, programs: EtcdBinaries) {
+  constructor(t: TestContext, cluster: TestCluster, programs: EtcdBinaries, balancer?: BalancerName) {
+    this.#balancer = balancer;
     this.t = t;
     this.cluster = cluster;
     this.programs = programs;
@@ -26,7 +30,12 @@ export class Fixture {
   }
 
   async connect(options: ConnectOptions = {}): Promise<Client> {
-    const client = await connect({ ...this.cluster.connectOptions, timeoutMs: hangMs, ...options });
+    const client = await connect({
+      ...this.cluster.connectOptions,
+      timeoutMs: hangMs,
+      closeTimeoutMs: hangMs,
+      ...options,
+    });
     this.#clients.push(client);
     return client;
   }
@@ -37,10 +46,12 @@ export class Fixture {
     return proxy;
   }
 
-  /** Returns a client that reaches the first member only through a proxy. */
+  /** Returns a client that reaches the first member only through a proxy, which is behind the test's balancer, if any. */
   async proxied(options: ConnectOptions = {}): Promise<{ client: Client; proxy: ClientProxy }> {
     const proxy = await this.proxy();
-    return { client: await this.connect({ endpoints: proxy.endpoint, ...options }), proxy };
+    const endpoints =
+      this.#balancer === undefined ? proxy.endpoint : await startBalancer(this.t, this.#balancer, [proxy.endpoint]);
+    return { client: await this.connect({ endpoints, ...options }), proxy };
   }
 
   untilCount(prefix: string, count: number): Promise<void> {
@@ -61,9 +72,28 @@ export function libraryTest(name: string, options: StartOptions, body: TestBody)
   testWithBoth(name, (t, programs) => runWithFixture(t, programs, options, body));
 }
 
+/** Registers an extended test for each balancer. */
+export function balancerTest(
+  name: string,
+  options: StartOptions,
+  body: (fixture: Fixture, balancer: BalancerName) => Promise<void>,
+): void {
+  for (const balancer of balancerNames)
+    extendedTest(`${name} (through ${balancer})`, async (t) => {
+      if ((await debianDaemon(balancer)) === null) return t.skip("needs Debian's packages");
+      await runWithFixture(t, ourBinaries, options, (fixture) => body(fixture, balancer), balancer);
+    });
+}
+
+/** Runs a test that uses `Fixture.proxied` both directly and through each balancer. */
+export function faultTest(name: string, options: StartOptions, body: TestBody): void {
+  libraryTest(name, options, body);
+  balancerTest(name, options, body);
+}
+
 /** Like `libraryTest`, but also combines the etcd-ts server with etcd's etcdctl, which is built on clientv3. */
-export function etcdctlTest(name: string, body: TestBody): void {
-  libraryTest(name, {}, body);
+export function etcdctlTest(name: string, body: TestBody, register = libraryTest): void {
+  register(name, {}, body);
   etcdTest(`${name} (with etcd-ts and etcd's etcdctl)`, (t, programs) =>
     runWithFixture(t, { ...programs, etcd: ourCommand()[0]! }, {}, body),
   );
@@ -74,8 +104,9 @@ async function runWithFixture(
   programs: EtcdBinaries,
   options: StartOptions,
   body: TestBody,
+  balancer?: BalancerName,
 ): Promise<void> {
-  const fixture = new Fixture(t, await startEtcd({ ...options, program: programs.etcd }), programs);
+  const fixture = new Fixture(t, await startEtcd({ ...options, program: programs.etcd }), programs, balancer);
   // The timer also keeps the process alive, so that a promise that never settles is reported as a timeout.
   let timer: NodeJS.Timeout | undefined;
   const hung = new Promise<never>((_, reject) => (timer = setTimeout(reject, hangMs, new Error("the test hangs"))));

@@ -1,11 +1,12 @@
 /** The client library's reads, writes and transactions. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { getEventListeners } from "node:events";
 import { bytes, json, AuthError, ClosedError, CompactedError, DecodeError } from "../../../src/client/library/index.js";
 import { connect, EtcdError, OutcomeUnknownError, UnavailableError } from "../../../src/client/library/index.js";
 import { freePorts, hangMs, test, until } from "../../support/index.js";
-import { libraryTest, range, reader } from "./harness.js";
+import { faultTest, libraryTest, range, reader } from "./harness.js";
 
 libraryTest("gets, puts and deletes with codecs and namespaces", {}, async ({ admin, cluster }) => {
   await using etcd = await connect({ ...cluster.connectOptions, namespace: "app/" });
@@ -219,7 +220,7 @@ libraryTest("transact retries on conflicts and compactions, and preserves an inv
   assert.ok(runs > 11);
 });
 
-libraryTest("a write whose response is lost has an unknown outcome, and is never repeated", {}, async (fixture) => {
+faultTest("a write whose response is lost has an unknown outcome, and is never repeated", {}, async (fixture) => {
   const { client, proxy } = await fixture.proxied();
   const writes = {
     put: () => client.put("put", "1"),
@@ -248,6 +249,7 @@ libraryTest("a write whose response is lost has an unknown outcome, and is never
   await fixture.untilCount("aborted", 1);
   aborter.abort("too late");
   await assert.rejects(aborted, { name: "OutcomeUnknownError", cause: "too late" });
+  proxy.loseResponseTo("timed out");
   await assert.rejects(client.put("timed out", "1", { timeoutMs: 50 }), OutcomeUnknownError);
 });
 
@@ -395,3 +397,41 @@ libraryTest(
     await client.close();
   },
 );
+
+libraryTest("previous entries, sorted lists, ranges in transactions, renewals and traces", {}, async ({ admin, t }) => {
+  const keysOf = (entries: readonly { key: string }[]): string => entries.map(({ key }) => key).join("");
+  for (const key of "bca") assert.equal((await admin.getAndPut(key, "old")).previous, undefined);
+  assert.equal((await admin.getAndPut("b", "new")).previous?.value, "old");
+  assert.equal(keysOf(await admin.keys({ descending: true, pageSize: 1 }).toArray()), "cba");
+  assert.equal(keysOf(await admin.list({ sortBy: "createRevision" }).toArray()), "bca");
+  assert.equal(keysOf(await admin.list({ sortBy: "modRevision", descending: true, limit: 2 }).toArray()), "ba");
+  assert.throws(() => admin.list({ sortBy: "size" as never }), TypeError);
+  const { lists, entries } = await admin
+    .atomic()
+    .list({ start: "b" })
+    .get("a")
+    .list({ sortBy: "value", limit: 1 })
+    .commit();
+  assert.deepEqual([lists.map(keysOf), entries.map((entry) => entry?.key)], [["bc", "b"], ["a"]]);
+  assert.equal((await admin.getAndDelete("b")).previous?.value, "new");
+  const undecodable = await admin.prefix("", json()).getAndDelete("c");
+  assert.throws(() => undecodable.previous, DecodeError);
+
+  const { id } = await admin.leases.grant(600);
+  await admin.put("a", "leased", { lease: id });
+  assert.match(JSON.stringify(await admin.get("a")), new RegExp(`"value":"leased","lease":"${id}"`));
+  assert.equal(await admin.leases.renew(id), 600);
+  await admin.leases.revoke(id);
+  await assert.rejects(admin.leases.renew(id), { name: "SessionLostError" });
+
+  const traces: unknown[] = [];
+  const record = (trace: unknown): void => void traces.push(trace);
+  subscribe("tracing:etcd-ts:request:asyncEnd", record);
+  t.after(() => unsubscribe("tracing:etcd-ts:request:asyncEnd", record));
+  await admin.get("a");
+  const error = await admin.put("a", "", { lease: id }).catch((thrown: unknown) => thrown);
+  assert.deepEqual(traces, [
+    { method: "/etcdserverpb.KV/Range", result: undefined },
+    { method: "/etcdserverpb.KV/Put", error },
+  ]);
+});

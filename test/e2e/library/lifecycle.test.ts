@@ -5,7 +5,7 @@ import { rm, writeFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import { ClusterRestoredError, connect, SessionLostError } from "../../../src/client/library/index.js";
 import { Cluster, hangMs, testWithBoth, until } from "../../support/index.js";
-import { abortOf, libraryTest, longTtl, reader } from "./harness.js";
+import { abortOf, faultTest, libraryTest, longTtl, reader } from "./harness.js";
 
 const run = promisify(execFile);
 
@@ -31,7 +31,7 @@ testWithBoth("the client follows when all members are replaced", async (t, progr
 });
 
 for (const keepsClusterId of [true, false]) {
-  libraryTest(
+  faultTest(
     `a restore to an older revision is reported (${keepsClusterId ? "same" : "new"} cluster ID)`,
     { seed: { a: "old" }, auth: true },
     async (fixture) => {

@@ -16,6 +16,7 @@ import { extendedTest as test, packageRoot, temporaryDir } from "../../support/i
 const project = await temporaryDir();
 const inProject = (...path: string[]): string => join(project.path, ...path);
 const docs = join(packageRoot, "docs");
+const openTelemetry = ["@opentelemetry/api@1.9.0", "@opentelemetry/sdk-trace-base@2.12.2"];
 const node24 = join((await nodeBinDir(nodeVersions[2]))!, "node");
 
 async function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<string> {
@@ -40,7 +41,7 @@ before(async () => {
   const flags = ["--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund"];
   await run(
     "npm",
-    ["install", ...flags, ...tarballs.map((name) => `./${name}`), "@types/node@20.19.43"],
+    ["install", ...flags, ...tarballs.map((name) => `./${name}`), "@types/node@20.19.43", ...openTelemetry],
     npmEnvironment(),
   );
   cpSync(join(docs, "examples"), project.path, { recursive: true });
@@ -56,6 +57,7 @@ const outputs: Readonly<Record<string, (isEtcd: boolean) => RegExp>> = {
   "leader-election.ts": () => /^(?=[^]*a leads)(?=[^]*b leads)(?=[^]*c leads)(. leads\n){3}$/,
   "fenced-lock.ts": () =>
     /^first: (\w+ accepted(, |\n)){2}second: (\w+ accepted(, |\n)){2}first: (\w+ rejected(, |\n)){2}$/,
+  "opentelemetry.ts": () => /name: .etcdserverpb.KV\/Range[^]*code: 0[^]*name: .etcdserverpb.KV\/Put[^]*code: 2/,
   "tenants.ts": (isEtcd) =>
     new RegExp(
       `^a: allowed\nb: allowed\nc: ${isEtcd ? "allowed" : "ResourceExhausted"}\noutside the prefix: PermissionDenied\n$`,
@@ -109,6 +111,19 @@ test("the examples, the snippets in the docs and the declarations pass the type 
   const old = await npmTools(["typescript@5.9.3"]);
   for (const modules of [join(packageRoot, "node_modules"), old])
     assert.equal(await run(process.execPath, [join(modules, "typescript/bin/tsc"), "-p", "all.json"]), "");
+  writeFileSync(inProject("snippets", "node10.ts"), `import { connect } from "etcd-ts/client";\n${commonJs}${mistake}`);
+  const node10 = [
+    "--module",
+    "commonjs",
+    "--moduleResolution",
+    "node10",
+    "--target",
+    "es2022",
+    "--strict",
+    "--noEmit",
+    "--skipLibCheck",
+  ];
+  assert.equal(await run(process.execPath, [join(old, "typescript/bin/tsc"), ...node10, "snippets/node10.ts"]), "");
 });
 
 test("the standalone client runs on Node.js 20 and later, Bun and Deno, and in bundles", async () => {
@@ -118,7 +133,14 @@ test("the standalone client runs on Node.js 20 and later, Bun and Deno, and in b
     [],
   );
   await using server = await startEtcd({ tls: true, auth: true });
-  writeFileSync(inProject("options.json"), JSON.stringify({ ...server.connectOptions, timeoutMs: hangMs }));
+  writeFileSync(
+    inProject("options.json"),
+    JSON.stringify({
+      ...server.connectOptions,
+      endpoints: server.endpoints[0]!.replace("127.0.0.1", "localhost"),
+      timeoutMs: hangMs,
+    }),
+  );
   const isArm = process.arch === "arm64";
   const [bun, deno] = [`@oven/bun-linux-${isArm ? "aarch64" : "x64"}`, `@deno/linux-${process.arch}-glibc`];
   const runtimes = await npmTools([`${bun}@1.5.0`, `${deno}@2.9.6`]);

@@ -4,10 +4,26 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { ClosedError, json, SessionLostError } from "../../../src/client/library/index.js";
+import {
+  ClosedError,
+  DecodeError,
+  json,
+  OutcomeUnknownError,
+  SessionLostError,
+} from "../../../src/client/library/index.js";
 import { startEtcd } from "../../../src/testing/index.js";
 import { etcdTest, clientv3Program, until } from "../../support/index.js";
-import { abortOf, etcdctlTest, libraryTest, longTtl, range, reader, track, type Fixture } from "./harness.js";
+import {
+  abortOf,
+  etcdctlTest,
+  faultTest,
+  libraryTest,
+  longTtl,
+  range,
+  reader,
+  track,
+  type Fixture,
+} from "./harness.js";
 
 function blockEventLoop(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -111,7 +127,7 @@ libraryTest(
   },
 );
 
-libraryTest("a lost or delayed lock request leaves no orphan key", {}, async (fixture) => {
+faultTest("a lost or delayed lock request leaves no orphan key", {}, async (fixture) => {
   const { admin } = fixture;
   const { client, proxy } = await fixture.proxied();
   const session = await client.session(longTtl);
@@ -151,38 +167,42 @@ libraryTest("a lost or delayed lock request leaves no orphan key", {}, async (fi
   assert.equal(session.signal.aborted, false);
 });
 
-etcdctlTest("there are never two holders, with cut connections and etcdctl as a competitor", async (fixture) => {
-  const { admin, programs, cluster } = fixture;
-  const { client, proxy } = await fixture.proxied();
-  const sessions = await Promise.all(range(3).map(() => client.session(longTtl)));
-  const env = { PATH: process.env["PATH"], ...cluster.env };
-  const rounds = 5;
-  // Each holder writes "in" and then "out". Overlapping holders would break the alternation.
-  const script = `"$0" put turn in && "$0" put turn out`;
-  const external = async (): Promise<void> => {
-    const child = spawn(programs.etcdctl, ["lock", "l", "--", "sh", "-c", script, programs.etcdctl], {
-      env,
-      stdio: "ignore",
+etcdctlTest(
+  "there are never two holders, with cut connections and etcdctl as a competitor",
+  async (fixture) => {
+    const { admin, programs, cluster } = fixture;
+    const { client, proxy } = await fixture.proxied();
+    const sessions = await Promise.all(range(3).map(() => client.session(longTtl)));
+    const env = { PATH: process.env["PATH"], ...cluster.env };
+    const rounds = 5;
+    // Each holder writes "in" and then "out". Overlapping holders would break the alternation.
+    const script = `"$0" put turn in && "$0" put turn out`;
+    const external = async (): Promise<void> => {
+      const child = spawn(programs.etcdctl, ["lock", "l", "--", "sh", "-c", script, programs.etcdctl], {
+        env,
+        stdio: "ignore",
+      });
+      assert.deepEqual(await once(child, "exit"), [0, null]);
+    };
+    const contenders = sessions.map((session) => async (): Promise<void> => {
+      await using _ = await session.lock("l");
+      await admin.put("turn", "in");
+      proxy.cut();
+      await admin.put("turn", "out");
     });
-    assert.deepEqual(await once(child, "exit"), [0, null]);
-  };
-  const contenders = sessions.map((session) => async (): Promise<void> => {
-    await using _ = await session.lock("l");
-    await admin.put("turn", "in");
-    proxy.cut();
-    await admin.put("turn", "out");
-  });
-  const all = [external, external, ...contenders];
-  await Promise.all(
-    all.map(async (contend) => {
-      for (const _ of range(rounds)) await contend();
-    }),
-  );
-  const next = reader(admin.watch({ key: "turn", from: 1 }));
-  for (const i of range(2 * rounds * all.length))
-    assert.equal((await next())[0]?.entry?.value, i % 2 === 0 ? "in" : "out");
-  assert.equal(await admin.count({ prefix: "l/" }), 0);
-});
+    const all = [external, external, ...contenders];
+    await Promise.all(
+      all.map(async (contend) => {
+        for (const _ of range(rounds)) await contend();
+      }),
+    );
+    const next = reader(admin.watch({ key: "turn", from: 1 }));
+    for (const i of range(2 * rounds * all.length))
+      assert.equal((await next())[0]?.entry?.value, i % 2 === 0 ? "in" : "out");
+    assert.equal(await admin.count({ prefix: "l/" }), 0);
+  },
+  faultTest,
+);
 
 etcdctlTest("an election is shared with etcdctl elect", async (fixture) => {
   const { admin } = fixture;
@@ -258,7 +278,7 @@ libraryTest("barriers hold waiters back, and a double barrier can be reused", {}
   assert.deepEqual(log, log.toSorted());
 });
 
-libraryTest("a queue delivers in order, and again if a consumer fails or its response is lost", {}, async (fixture) => {
+faultTest("a queue delivers in order, and again if a consumer fails or its response is lost", {}, async (fixture) => {
   const { admin, cluster } = fixture;
   const queue = admin.prefix("", json<number>()).queue("q");
   const [session, doomed] = [await admin.session(longTtl), await admin.session(longTtl)];
@@ -268,17 +288,24 @@ libraryTest("a queue delivers in order, and again if a consumer fails or its res
   assert.deepEqual([abandoned.value, returned.value], [0, 1]);
   await returned.close();
   await cluster.expireLease(doomed);
+  assert.ok((await abortOf(abandoned.signal)) instanceof SessionLostError);
+  assert.equal(await queue.size(), 12);
   await assert.rejects(abandoned.complete(), SessionLostError);
 
   const { client, proxy } = await fixture.proxied();
   const remote = await client.session(longTtl);
-  proxy.loseResponseTo("KV/Txn");
+  proxy.loseResponseTo((await admin.keys({ prefix: "q/items/", sortBy: "createRevision" }).toArray())[0]!.key);
   const taking = client.prefix("", json<number>()).queue("q").take(remote);
   await fixture.untilCount("q/claims/", 1);
   proxy.cut();
   const again = await taking;
   assert.deepEqual([again.value, again.deliveries], [0, 2]);
+  const { signal } = again;
+  await client.watch({ key: "ready" }).ready;
+  // The first attempt never arrives.
+  void proxy.delayRequest("q/items/");
   await again.complete();
+  assert.ok(signal.reason instanceof ClosedError);
 
   const consume = async (): Promise<number> => {
     await using item = await queue.take(session);
@@ -340,5 +367,92 @@ libraryTest(
       "the quota is exceeded",
     );
     await until(async () => (await admin.count()) === 0, "no key is left");
+  },
+);
+
+libraryTest(
+  "a failed job returns after its delay, and an unconfirmed completion is not undone",
+  {},
+  async (fixture) => {
+    const { admin, cluster } = fixture;
+    const { client, proxy } = await fixture.proxied();
+    const [queue, first, second] = [client.queue("q"), await client.session(longTtl), await client.session(longTtl)];
+    for (const value of ["fails", "next"]) await queue.push(value);
+    const failed = await queue.take(first);
+    await failed.retryAfter(500);
+    await failed.close();
+    await first.close();
+    const [delayed] = await admin.list({ prefix: "q/claims/" }).toArray();
+    assert.equal((await admin.leases.get(delayed!.lease!))?.grantedTtl, 500);
+    const next = await queue.take(second);
+    await cluster.expireLease(delayed!.lease!);
+    const again = await queue.take(second);
+    assert.deepEqual([next.value, again.value, again.deliveries], ["next", "fails", 2]);
+
+    proxy.loseResponseTo("q/items/");
+    const completing = next.complete();
+    await fixture.untilCount("q/items/", 1);
+    proxy.cut();
+    await completing;
+    const aborter = new AbortController();
+    void proxy.delayRequest("q/items/").then(() => aborter.abort());
+    await assert.rejects(again.complete({ signal: aborter.signal }), OutcomeUnknownError);
+    await again.close();
+    assert.equal(await queue.size(), 0);
+  },
+);
+
+libraryTest("a semaphore admits waiters in order as any holder leaves, and fences transact()", {}, async (fixture) => {
+  const { admin } = fixture;
+  const session = await admin.session(longTtl);
+  await assert.rejects(session.semaphore("s", 0), RangeError);
+  const [first, second] = [await session.semaphore("s", 2), await session.semaphore("s", 2)];
+  const third = track(session.semaphore("s", 2));
+  await fixture.untilCount("s/", 3);
+  const fourth = track(session.semaphore("s", 2));
+  await fixture.untilCount("s/", 4);
+  let runs = 0;
+  const append = (): Promise<void> =>
+    admin.transact(async (keys) => {
+      keys.check(first);
+      keys.put("log", `${await keys.get("log")}+`);
+      if (++runs === 1) await admin.put("log", "conflict");
+    });
+  await append();
+  assert.equal(third.isSettled, false);
+  await first.close();
+  const permit = await third.promise;
+  await assert.rejects(append(), SessionLostError);
+  await assert.rejects(
+    admin.transact((keys) => keys.check(first)),
+    SessionLostError,
+  );
+  assert.deepEqual([(await admin.get("log"))?.value, fourth.isSettled], ["conflict+", false]);
+  await permit.close();
+  await fourth.promise;
+  assert.equal(second.signal.aborted, false);
+});
+
+libraryTest(
+  "the keys of recipes do not break the views, lists and watchers of a JSON keyspace",
+  {},
+  async ({ admin }) => {
+    const users = admin.prefix("users/", json<number>());
+    const [view, session, next] = [await users.live(), await users.session(longTtl), reader(users.watch({ from: 1 }))];
+    await (await session.lock("ada")).close();
+    await session.campaign("boss", "not JSON");
+    await users.put("eve", 1);
+    assert.equal((await next())[0]?.key, "eve");
+    for (const sortBy of ["key", "createRevision"] as const)
+      assert.deepEqual(
+        (await users.list({ sortBy, limit: 1 }).toArray()).map(({ key }) => key),
+        ["eve"],
+      );
+    await users.queue("q").push(2);
+    await users.queue("q").take(session);
+    await view.waitFor(await admin.put("elsewhere", ""));
+    for (const each of [view, await users.live()]) assert.deepEqual([...each.values()], [1, 2]);
+    await admin.put("users/bad", "", { lease: session });
+    await assert.rejects(users.list().toArray(), DecodeError);
   },
 );

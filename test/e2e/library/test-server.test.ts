@@ -130,3 +130,22 @@ test("leader() waits until a partitioned member knows that it has no leader", as
   assert.equal(await server.leader(), leader);
   assert.ok(!(await server.client.maintenance.status(isolated.endpoint)).leaderId);
 });
+
+test("reset() recovers from unknown credentials and from a closed client", async () => {
+  for (const hasAuth of [false, true]) {
+    await using server = await startEtcd({ auth: hasAuth, seed: { a: "seed" } });
+    await server.client.close();
+    await server.reset();
+    const { auth } = server.client;
+    await server.client.put("a", "changed");
+    if (hasAuth) await auth.changePassword("root", "secret");
+    else {
+      await auth.addUser("root", "secret");
+      await auth.grantRole("root", "root");
+      await auth.enable();
+    }
+    if (hasAuth) await server.client.close();
+    await server.reset();
+    assert.deepEqual([(await server.client.get("a"))?.value, await server.client.auth.isEnabled()], ["seed", hasAuth]);
+  }
+});

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import { ClosedError, CompactedError, DecodeError, json, type Client } from "../../../src/client/library/index.js";
 import { until } from "../../support/index.js";
-import { abortOf, libraryTest, range, reader } from "./harness.js";
+import { abortOf, faultTest, libraryTest, range, reader } from "./harness.js";
 
 /** Writes `count` revisions with `width` keys each, and returns the first revision. */
 async function writeHistory(client: Client, count: number, width: number, value = "v"): Promise<number> {
@@ -52,7 +52,7 @@ libraryTest(
   },
 );
 
-libraryTest("a watch that is cut at any point has no gap and no duplicate", {}, async (fixture) => {
+faultTest("a watch that is cut at any point has no gap and no duplicate", {}, async (fixture) => {
   const count = 40;
   const first = await writeHistory(fixture.admin, count, 2);
   const { client, proxy } = await fixture.proxied();
@@ -73,7 +73,7 @@ libraryTest("a watch that is cut at any point has no gap and no duplicate", {}, 
   assert.ok(proxy.connections > 12);
 });
 
-libraryTest("a watch from now that is cut before its first event misses nothing", {}, async (fixture) => {
+faultTest("a watch from now that is cut before its first event misses nothing", {}, async (fixture) => {
   const { client, proxy } = await fixture.proxied();
   const watcher = client.watch({ prefix: "w/" });
   await watcher.ready;
@@ -110,7 +110,7 @@ libraryTest(
   },
 );
 
-libraryTest(
+faultTest(
   "after a compaction a watch fails with a typed error, and a live view emits the difference",
   {},
   async (fixture) => {
@@ -158,7 +158,7 @@ libraryTest(
   },
 );
 
-libraryTest(
+faultTest(
   "an idle watch advances, so that it can resume after a compaction",
   { flags: ["--watch-progress-notify-interval=200ms"] },
   async (fixture) => {
@@ -238,3 +238,19 @@ libraryTest(
     assert.match(String(await abortOf(session.signal)), /SessionLostError.*revoked/);
   },
 );
+
+libraryTest("waitFor() returns once a view includes a write, inside or outside its range", {}, async ({ admin }) => {
+  const view = await admin.live({ prefix: "in/" });
+  await view.waitFor(await admin.put("in/a", "1"));
+  assert.equal(view.get("in/a"), "1");
+  await admin.delete("in/a");
+  // This watch makes the server ignore progress requests.
+  await admin.watch({ from: 1000 }).ready;
+  const revision = await admin.put("out", "");
+  await view.waitFor(revision);
+  assert.deepEqual([view.revision, view.size], [revision, 0]);
+  await assert.rejects(view.waitFor(revision + 1, { timeoutMs: 100 }), { name: "UnavailableError" });
+  const waiting = assert.rejects(view.waitFor(revision + 1), ClosedError);
+  await view.close();
+  await waiting;
+});

@@ -1,8 +1,16 @@
 /** One gRPC call on a connection: an HTTP/2 stream with its flow control in both directions. */
 import { errorOf, GrpcCode, type EtcdError } from "../../../proto/errors/index.js";
-import { markUnsent } from "../failures.js";
+import { httpError, markUnsent } from "../failures.js";
 import { framed, MessageReader, readingFailed, statusError } from "../grpc-messages.js";
-import { Flag, FrameType, payloadBytesMax, ResetCode, type FrameWriter } from "./frames.js";
+import {
+  Flag,
+  FrameType,
+  payloadBytesMax,
+  ProtocolError,
+  ResetCode,
+  windowBytesMax,
+  type FrameWriter,
+} from "./frames.js";
 import type { ResponseStatus } from "./hpack.js";
 
 export interface CallListener {
@@ -24,13 +32,15 @@ export interface CallOwner {
 
 /** Bytes that a server may send on one call ahead of its consumer. */
 export const receiveWindowBytes = 4 << 20;
-/** HTTP statuses with which a proxy reports that it has no usable server. */
-const unavailableStatuses = ["429", "502", "503", "504"];
 const noBytes = new Uint8Array(0);
+
+const malformed = (what: string): EtcdError => errorOf(GrpcCode.Internal, `malformed response: ${what}`);
 
 export class Call {
   /** The stream ID, or 0 while the call waits for the server's limit on concurrent streams. */
   id = 0;
+  /** Total bytes of response messages received, including incomplete ones. */
+  bytesRead = 0;
   readonly #owner: CallOwner;
   readonly #headers: Uint8Array;
   readonly #listener: CallListener;
@@ -41,6 +51,7 @@ export class Call {
   /** Received bytes for which the server has not been given new window. */
   #unacknowledgedBytes = 0;
   #isPaused = false;
+  #hasResponse = false;
   #isOver = false;
 
   constructor(owner: CallOwner, headers: Uint8Array, listener: CallListener, responseBytesMax: number) {
@@ -90,6 +101,7 @@ export class Call {
 
   growSendWindow(bytes: number): void {
     this.#sendWindow += bytes;
+    if (this.#sendWindow > windowBytesMax) throw new ProtocolError("window overflow", ResetCode.FlowControl);
     this.flush();
   }
 
@@ -114,6 +126,8 @@ export class Call {
   }
 
   handleData(data: Buffer, windowBytes: number, isLast: boolean): void {
+    if (!this.#hasResponse) return this.cancel(malformed("DATA before HEADERS"));
+    this.bytesRead += data.length;
     const error = this.#reader.read(data, this);
     if (error !== null) return this.cancel(error);
     if (isLast) return this.cancel(readingFailed("EOF"));
@@ -125,12 +139,17 @@ export class Call {
     if (!this.#isOver) this.#listener.message(bytes);
   }
 
-  handleHeaders({ httpStatus = "200", grpcStatus, grpcMessage }: ResponseStatus, isLast: boolean): void {
-    if (httpStatus !== "200" && grpcStatus === undefined) {
-      const code = unavailableStatuses.includes(httpStatus) ? GrpcCode.Unavailable : GrpcCode.Unknown;
-      return this.cancel(errorOf(code, `unexpected HTTP status code received from server: ${httpStatus}`));
-    }
-    if (!isLast) return;
+  handleHeaders({ httpStatus, contentType, grpcStatus, grpcMessage }: ResponseStatus, isLast: boolean): void {
+    if (!this.#hasResponse) {
+      if (httpStatus === undefined) return this.cancel(malformed("no HTTP status"));
+      if (httpStatus.startsWith("1") && !isLast) return;
+      this.#hasResponse = true;
+      if (httpStatus !== "200" || contentType?.startsWith("application/grpc") === false) {
+        const reported = grpcStatus === undefined ? null : statusError(grpcStatus, grpcMessage);
+        return this.cancel(reported ?? httpError(Number(httpStatus), contentType));
+      }
+      if (!isLast) return;
+    } else if (!isLast) return this.cancel(malformed("trailers do not end the stream"));
     if (this.#request !== "ended") this.#owner.writer.numberFrame(FrameType.Reset, this.id, ResetCode.Cancel);
     const error = statusError(grpcStatus, grpcMessage);
     this.#finish(error ?? (this.#reader.isInsideMessage ? readingFailed("unexpected EOF") : null));
@@ -139,6 +158,11 @@ export class Call {
   /** Ends the call with `error`, without telling the server. */
   fail(error: EtcdError): void {
     this.#finish(this.id === 0 ? markUnsent(error) : error);
+  }
+
+  /** Ends a call that the server claims not to have processed. The start of a response disproves that. */
+  refuse(error: EtcdError): void {
+    this.#finish(this.#hasResponse ? error : markUnsent(error));
   }
 
   #finish(error: EtcdError | null): void {

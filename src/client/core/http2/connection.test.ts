@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type ServerHttp2Stream, type ServerOptions } from "node:http2";
-import { connect, createServer as createTcpServer, type AddressInfo, type Server } from "node:net";
+import { connect, createServer as createTcpServer, type AddressInfo, type Server, type Socket } from "node:net";
 import { test, type TestContext } from "node:test";
 import { GrpcCode, type EtcdError } from "../../../proto/errors/index.js";
 import { grpcHeaders } from "../address.js";
-import { isOutcomeUnknown } from "../failures.js";
+import { isOutcomeUnknown, isTransient } from "../failures.js";
 import { framed, MessageReader } from "../grpc-messages.js";
 import { GrpcStream } from "../grpc-stream.js";
 import { Connection } from "./connection.js";
@@ -140,4 +140,83 @@ test("a small message of a stream does not retain the data that arrived with it"
     assert.ok(message.buffer.byteLength <= 2 * message.length);
   }
   assert.deepEqual(lengths, []);
+});
+
+test("confirms a smaller header table, also when the server shrinks it later", async (t) => {
+  for (const headerTableSize of [0, 100, 4096]) {
+    const echo = (stream: ServerHttp2Stream): void =>
+      stream.session!.settings({ headerTableSize: headerTableSize >> 1 }, () => stream.pipe(respond(stream)));
+    const connection = await serve(t, echo, { settings: { headerTableSize } });
+    for (const text of "abc") assert.equal(String(await call(connection, Buffer.from(text))), text);
+  }
+});
+
+test("maps HTTP statuses as gRPC specifies, and skips informational responses", async (t) => {
+  const connection = await serve(t, (stream, note) => {
+    stream.additionalHeaders({ ":status": 103 });
+    stream.respond({ ":status": Number(note), "content-type": "text/html" });
+    stream.end("<html>");
+  });
+  // The status, its code, whether the outcome is unknown, and whether a stream is opened again.
+  for (const [status, ...expected] of [
+    [200, GrpcCode.Unknown, true, false],
+    [400, GrpcCode.Internal, false, false],
+    [401, GrpcCode.Unauthenticated, false, false],
+    [403, GrpcCode.PermissionDenied, false, false],
+    [404, GrpcCode.Unimplemented, false, false],
+    [408, GrpcCode.Unknown, true, true],
+    [413, GrpcCode.Unknown, false, false],
+    [429, GrpcCode.Unavailable, false, true],
+    [500, GrpcCode.Unknown, true, true],
+    [502, GrpcCode.Unavailable, true, true],
+    [503, GrpcCode.Unavailable, true, true],
+    [504, GrpcCode.Unavailable, true, true],
+  ]) {
+    const classify = (error: EtcdError): unknown[] => [error.code, isOutcomeUnknown(error), isTransient(error)];
+    assert.deepEqual(await call(connection, Buffer.alloc(0), String(status)).catch(classify), expected, String(status));
+  }
+});
+
+test("ends the connection with GOAWAY when the server violates RFC 9113 or RFC 7541", async (t) => {
+  const frame = (type: number, flags: number, streamId: number, hex: string): Buffer =>
+    Buffer.concat([Buffer.of(0, 0, hex.length / 2, type, flags, 0, 0, 0, streamId), Buffer.from(hex, "hex")]);
+  const violations: readonly (readonly [what: string, errorCode: number, ...frames: Buffer[]])[] = [
+    ["DATA on stream 0", 1, frame(0, 0, 0, "")],
+    ["HEADERS on an idle stream", 1, frame(1, 4, 3, "88")],
+    ["CONTINUATION on another stream", 1, frame(1, 0, 1, ""), frame(9, 4, 3, "88")],
+    ["short RST_STREAM", 6, frame(3, 0, 1, "07")],
+    ["short GOAWAY", 6, frame(7, 0, 0, "00000000")],
+    ["short PING", 6, frame(6, 0, 0, "00")],
+    ["excessive initial window", 3, frame(4, 0, 0, "000480000000")],
+    ["small maximum frame size", 1, frame(4, 0, 0, "000500000001")],
+    ["empty WINDOW_UPDATE", 1, frame(8, 0, 0, "00000000")],
+    ["window overflow", 3, frame(8, 0, 1, "7fffffff")],
+    ["late table size update", 9, frame(1, 4, 1, "8820")],
+    ["Huffman padding of zeros", 9, frame(1, 4, 1, "088100")],
+  ];
+  for (const [what, errorCode, ...frames] of violations) {
+    const server = createTcpServer((socket) => socket.write(frame(4, 0, 0, "")));
+    const accepted = once(server, "connection") as Promise<[Socket]>;
+    const failed = assert.rejects(
+      open(await connectTo(t, server))
+        .messages()
+        .next(),
+      (error: EtcdError) => isOutcomeUnknown(error),
+      what,
+    );
+    const [socket] = await accepted;
+    socket.write(Buffer.concat(frames));
+    const goAway = frame(7, 0, 0, String(errorCode).padStart(16, "0"));
+    assert.deepEqual(Buffer.concat(await socket.toArray()).subarray(-goAway.length), goAway, what);
+    await failed;
+  }
+});
+
+test("a server that limits streams, as HAProxy does, must prove to be a member before its refusals count", async (t) => {
+  const refuse = (stream: ServerHttp2Stream, note: string): void =>
+    void stream.session!.ping(Buffer.from(note, "hex"), () => stream.close(7));
+  const connection = await serve(t, refuse, { settings: { maxConcurrentStreams: 100 } });
+  const isUnknown = (ping: string): Promise<unknown> =>
+    call(connection, Buffer.alloc(0), ping).catch((error: EtcdError) => isOutcomeUnknown(error));
+  assert.deepEqual([await isUnknown("0000000000000000"), await isUnknown("0106010800030309")], [true, false]);
 });

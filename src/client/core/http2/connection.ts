@@ -4,18 +4,19 @@
  */
 import type { Socket } from "node:net";
 import { errorOf, GrpcCode, type EtcdError } from "../../../proto/errors/index.js";
-import { markUnsent } from "../failures.js";
 import { readingFailed } from "../grpc-messages.js";
 import { Call, receiveWindowBytes, type CallListener, type CallOwner } from "./call.js";
 import { FrameReader, type FrameHandler } from "./frame-reader.js";
 import { connectionPreface, defaultWindowBytes, Flag, FrameType, FrameWriter, ResetCode, Setting } from "./frames.js";
-import type { ResponseStatus } from "./hpack.js";
+import { pingBytes, ProtocolError, settingBytes, payloadBytesMax, windowBytesMax } from "./frames.js";
+import { tableBytesMax, type ResponseStatus } from "./hpack.js";
 
 /** The connection's window is replenished on receipt, so that a paused call does not hold up the others. */
 const connectionWindowBytes = 16 << 20;
 const streamIdMax = 2 ** 31 - 1;
-const settingBytes = 6;
-const pingBytes = 8;
+/** The payload of the ping with which etcd and etcd-ts follow a GOAWAY frame. */
+const drainPing = Buffer.of(1, 6, 1, 8, 0, 3, 3, 9);
+const payloadLimitMax = 2 ** 24 - 1;
 
 function settingsPayload(settings: readonly (readonly [id: number, value: number])[]): Buffer {
   const payload = Buffer.alloc(settings.length * settingBytes);
@@ -23,7 +24,16 @@ function settingsPayload(settings: readonly (readonly [id: number, value: number
   return payload;
 }
 
-const draining = (): EtcdError => markUnsent(errorOf(GrpcCode.Unavailable, "the connection is draining"));
+function checkSetting(id: number, value: number): void {
+  const text = `invalid value ${value} of setting ${id}`;
+  if (id === Setting.InitialWindowSize && value > windowBytesMax) throw new ProtocolError(text, ResetCode.FlowControl);
+  if (id === Setting.MaxFrameSize && (value < payloadBytesMax || value > payloadLimitMax))
+    throw new ProtocolError(text);
+  // RFC 7540 allowed servers to send 1.
+  if (id === Setting.EnablePush && value > 1) throw new ProtocolError(text);
+}
+
+const draining = (): EtcdError => errorOf(GrpcCode.Unavailable, "the connection is draining");
 
 export class Connection implements CallOwner, FrameHandler {
   readonly writer: FrameWriter;
@@ -48,6 +58,15 @@ export class Connection implements CallOwner, FrameHandler {
   #streamsMax = Infinity;
   #streamWindowBytes = defaultWindowBytes;
   #unacknowledgedBytes = 0;
+  /** The callbacks of unacknowledged pings, oldest first. */
+  readonly #pings: (() => void)[] = [];
+  /** Describes the error in the server's GOAWAY frame, if there was one. */
+  #goAwayText = "";
+  /**
+   * Contrary to RFC 9113, HAProxy sends REFUSED_STREAM when it loses a server that has already received the request. A
+   * refusal therefore proves nothing if the settings could be HAProxy's, until a member identifies itself by `drainPing`.
+   */
+  #trustsRefusals = true;
   #resolveReady!: (isReady: boolean) => void;
   #resolveClosed!: (reason: Error) => void;
 
@@ -63,6 +82,8 @@ export class Connection implements CallOwner, FrameHandler {
       try {
         reader.read(chunk);
       } catch (error) {
+        if (error instanceof ProtocolError)
+          this.writer.frame(FrameType.GoAway, 0, 0, Uint8Array.of(0, 0, 0, 0, 0, 0, 0, error.resetCode));
         this.destroy(error as Error);
       }
     });
@@ -95,8 +116,9 @@ export class Connection implements CallOwner, FrameHandler {
     return call;
   }
 
-  /** Sends a ping. Its acknowledgment increases `bytesRead`. */
-  ping(): void {
+  /** Sends a ping. `done` is called when it is acknowledged or the connection closes. */
+  ping(done: () => void): void {
+    this.#pings.push(done);
     this.writer.frame(FrameType.Ping, 0, 0, new Uint8Array(pingBytes));
   }
 
@@ -109,14 +131,19 @@ export class Connection implements CallOwner, FrameHandler {
   }
 
   /** Closes at once. Calls in flight fail with the result of `callError`. */
-  destroy(reason: Error, callError = (): EtcdError => readingFailed(reason.message)): void {
+  destroy(reason: Error, callError = (): EtcdError => readingFailed(reason.message + this.#goAwayText)): void {
     if (this.#state === "closed") return;
     this.#state = "closed";
     this.writer.flush();
     this.#socket.destroy();
     this.#resolveReady(false);
     this.#resolveClosed(reason);
+    for (const done of this.#pings.splice(0)) done();
     for (const call of [...this.#queued, ...this.#calls.values()]) call.fail(callError());
+  }
+
+  hasOpened(streamId: number): boolean {
+    return streamId % 2 === 1 && streamId < this.#nextStreamId;
   }
 
   remove(call: Call): void {
@@ -146,18 +173,27 @@ export class Connection implements CallOwner, FrameHandler {
   handleControl(type: number, flags: number, streamId: number, payload: Buffer): void {
     const isAck = (flags & Flag.Ack) !== 0;
     if (type === FrameType.Settings && !isAck) this.#handleSettings(payload);
-    else if (type === FrameType.Ping && !isAck) this.writer.frame(FrameType.Ping, Flag.Ack, 0, payload);
+    else if (type === FrameType.Ping && !isAck) this.#handlePing(payload);
+    else if (type === FrameType.Ping) this.#pings.shift()?.();
     else if (type === FrameType.WindowUpdate) this.#handleWindowUpdate(streamId, payload.readUInt32BE() & 0x7fffffff);
     else if (type === FrameType.Reset) this.#handleReset(streamId, payload.readUInt32BE());
-    else if (type === FrameType.GoAway) this.#handleGoAway(payload.readUInt32BE() & 0x7fffffff);
-    else if (type === FrameType.PushPromise) throw new Error("http2: unexpected PUSH_PROMISE");
+    else if (type === FrameType.GoAway) this.#handleGoAway(payload);
+    else if (type === FrameType.PushPromise) throw new ProtocolError("unexpected PUSH_PROMISE");
+  }
+
+  #handlePing(payload: Buffer): void {
+    this.#trustsRefusals ||= payload.equals(drainPing);
+    this.writer.frame(FrameType.Ping, Flag.Ack, 0, payload);
   }
 
   #handleSettings(payload: Buffer): void {
     this.writer.begin(FrameType.Settings, Flag.Ack, 0, 0);
     for (let at = 0; at < payload.length; at += settingBytes) {
       const [id, value] = [payload.readUInt16BE(at), payload.readUInt32BE(at + 2)];
+      checkSetting(id, value);
+      if (id === Setting.HeaderTableSize && value < tableBytesMax) this.writer.owesTableSize = true;
       if (id === Setting.MaxConcurrentStreams) this.#streamsMax = value;
+      if (id === Setting.EnableConnectProtocol || this.#streamsMax <= streamIdMax) this.#trustsRefusals = false;
       if (id !== Setting.InitialWindowSize) continue;
       for (const call of this.#calls.values()) call.growSendWindow(value - this.#streamWindowBytes);
       this.#streamWindowBytes = value;
@@ -170,8 +206,10 @@ export class Connection implements CallOwner, FrameHandler {
   }
 
   #handleWindowUpdate(streamId: number, bytes: number): void {
+    if (bytes === 0) throw new ProtocolError("WINDOW_UPDATE without an increment");
     if (streamId !== 0) return this.#calls.get(streamId)?.growSendWindow(bytes);
     this.sendWindow += bytes;
+    if (this.sendWindow > windowBytesMax) throw new ProtocolError("window overflow", ResetCode.FlowControl);
     for (const call of this.blocked) {
       if (this.sendWindow <= 0) break;
       call.flush();
@@ -180,13 +218,17 @@ export class Connection implements CallOwner, FrameHandler {
 
   #handleReset(streamId: number, code: number): void {
     const error = readingFailed(`stream terminated by RST_STREAM with error code: ${code}`);
-    this.#calls.get(streamId)?.fail(code === ResetCode.RefusedStream ? markUnsent(error) : error);
+    if (code === ResetCode.RefusedStream && this.#trustsRefusals) this.#calls.get(streamId)?.refuse(error);
+    else this.#calls.get(streamId)?.fail(error);
   }
 
-  /** The server has not processed the streams after `lastStreamId`, and never will. */
-  #handleGoAway(lastStreamId: number): void {
+  /** The server has not processed the streams after the one that the frame names, and never will. */
+  #handleGoAway(payload: Buffer): void {
+    const [lastStreamId, code] = [payload.readUInt32BE() & 0x7fffffff, payload.readUInt32BE(4)];
+    if (code !== 0)
+      this.#goAwayText = `, after GOAWAY with error code ${code} ${JSON.stringify(payload.toString("latin1", 8, 200))}`;
     this.drain();
-    for (const call of this.#calls.values()) if (call.id > lastStreamId) call.fail(draining());
+    for (const call of this.#calls.values()) if (call.id > lastStreamId) call.refuse(draining());
   }
 
   #start(call: Call): void {

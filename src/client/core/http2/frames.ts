@@ -4,6 +4,7 @@ import type { Socket } from "node:net";
 export const FrameType = {
   Data: 0,
   Headers: 1,
+  Priority: 2,
   Reset: 3,
   Settings: 4,
   PushPromise: 5,
@@ -13,9 +14,36 @@ export const FrameType = {
   Continuation: 9,
 } as const;
 export const Flag = { EndStream: 1, Ack: 1, EndHeaders: 4, Padded: 8, Priority: 32 } as const;
-export const Setting = { EnablePush: 2, MaxConcurrentStreams: 3, InitialWindowSize: 4 } as const;
-export const ResetCode = { RefusedStream: 7, Cancel: 8 } as const;
+export const Setting = {
+  HeaderTableSize: 1,
+  EnablePush: 2,
+  MaxConcurrentStreams: 3,
+  InitialWindowSize: 4,
+  MaxFrameSize: 5,
+  EnableConnectProtocol: 8,
+} as const;
+export const ResetCode = {
+  Protocol: 1,
+  FlowControl: 3,
+  FrameSize: 6,
+  RefusedStream: 7,
+  Cancel: 8,
+  Compression: 9,
+} as const;
 
+/** A violation of the protocol that ends the connection (RFC 9113, section 5.4.1). */
+export class ProtocolError extends Error {
+  readonly resetCode: number;
+
+  constructor(message: string, resetCode: number = ResetCode.Protocol) {
+    super(`http2: ${message}`);
+    this.resetCode = resetCode;
+  }
+}
+
+export const settingBytes = 6;
+export const pingBytes = 8;
+export const windowBytesMax = 2 ** 31 - 1;
 export const frameHeaderBytes = 9;
 /** The default maximum payload of a frame. This client neither raises it nor uses a server's higher limit. */
 export const payloadBytesMax = 16_384;
@@ -24,7 +52,12 @@ export const connectionPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 const slabBytes = 64 << 10;
 
+/** The HPACK instruction that sets the size of the dynamic table to 0. */
+const emptyTable = Uint8Array.of(0x20);
+
 export class FrameWriter {
+  /** Set when the server limits its header table. The next header block must confirm that (RFC 7541, section 4.2). */
+  owesTableSize = false;
   readonly #socket: Socket;
   #slab = Buffer.allocUnsafe(slabBytes);
   /** `#slab[#start, #end)` has not been passed to the socket yet. The socket may still be sending the part before it. */
@@ -70,6 +103,8 @@ export class FrameWriter {
 
   /** Writes a HEADERS frame, followed by CONTINUATION frames if the block is large. */
   headers(streamId: number, block: Uint8Array): void {
+    if (this.owesTableSize) block = Buffer.concat([emptyTable, block]);
+    this.owesTableSize = false;
     if (block.length <= payloadBytesMax) return this.frame(FrameType.Headers, Flag.EndHeaders, streamId, block);
     for (let at = 0; at < block.length; at += payloadBytesMax) {
       const type = at === 0 ? FrameType.Headers : FrameType.Continuation;

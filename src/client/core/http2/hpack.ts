@@ -1,9 +1,11 @@
 /** HPACK (RFC 7541) for a gRPC client, which sends every header as a literal and reads only a response's status. */
+import { ProtocolError, ResetCode } from "./frames.js";
 import { decodeHuffman } from "./huffman.js";
 
 /** The fields of a header block that a gRPC client needs. */
 export interface ResponseStatus {
   httpStatus: string | undefined;
+  contentType: string | undefined;
   grpcStatus: string | undefined;
   grpcMessage: string | undefined;
 }
@@ -11,14 +13,16 @@ export interface ResponseStatus {
 type Field = readonly [name: string, value: string];
 
 const staticTableLength = 61;
-/** The `:status` values at indexes 8 to 14 of the static table. Its other entries are of no interest. */
+/** The `:status` values at indexes 8 to 14 of the static table. */
 const staticStatuses = ["200", "204", "206", "304", "400", "404", "500"];
+const contentTypeIndex = 31;
+/** Entries that are of no interest have an empty name. */
 const staticTable = Array.from({ length: staticTableLength + 1 }, (_, index): Field => {
   const status = staticStatuses[index - 8];
-  return status === undefined ? ["", ""] : [":status", status];
+  return status === undefined ? [index === contentTypeIndex ? "content-type" : "", ""] : [":status", status];
 });
 /** The protocol's default, which this client does not change. */
-const tableBytesMax = 4096;
+export const tableBytesMax = 4096;
 const entryOverheadBytes = 32;
 
 function encodeString(text: string): Buffer {
@@ -31,8 +35,9 @@ function encodeString(text: string): Buffer {
 
 /** Encodes headers without using the dynamic table, so blocks can be cached, concatenated and sent in any order. */
 export function encodeHeaders(headers: Readonly<Record<string, string>>): Buffer {
-  const literal = Buffer.of(0);
-  return Buffer.concat(Object.entries(headers).flatMap((field) => [literal, ...field.map(encodeString)]));
+  // Proxies must never index a credential either (section 7.1.3).
+  const literal = (name: string): Buffer => Buffer.of(name === "token" ? 0x10 : 0);
+  return Buffer.concat(Object.entries(headers).flatMap((field) => [literal(field[0]), ...field.map(encodeString)]));
 }
 
 /** Decodes the header blocks of one connection, all of which it must see, in order. */
@@ -47,13 +52,22 @@ export class HeaderDecoder {
 
   /** Decodes `block[start, end)`. Throws if it is malformed. */
   decode(block: Buffer, start: number, end: number): ResponseStatus {
-    const status: ResponseStatus = { httpStatus: undefined, grpcStatus: undefined, grpcMessage: undefined };
+    const status: ResponseStatus = {
+      httpStatus: undefined,
+      contentType: undefined,
+      grpcStatus: undefined,
+      grpcMessage: undefined,
+    };
     this.#block = block;
     this.#at = start;
     this.#end = end;
-    while (this.#at < end) {
+    for (let hasField = false; this.#at < end;) {
       const field = this.#readField();
+      if (field === null && hasField)
+        throw new ProtocolError("hpack: table size update after a field", ResetCode.Compression);
+      hasField = field !== null;
       if (field?.[0] === ":status") status.httpStatus = field[1];
+      else if (field?.[0] === "content-type") status.contentType = field[1];
       else if (field?.[0] === "grpc-status") status.grpcStatus = field[1];
       else if (field?.[0] === "grpc-message") status.grpcMessage = field[1];
     }
@@ -67,7 +81,8 @@ export class HeaderDecoder {
     if (first >= 0x40) return this.#insert(this.#readLiteral(0x3f));
     if (first < 0x20) return this.#readLiteral(0x0f);
     this.#capacity = this.#readInteger(0x1f);
-    if (this.#capacity > tableBytesMax) throw new Error("hpack: dynamic table size is too large");
+    if (this.#capacity > tableBytesMax)
+      throw new ProtocolError("hpack: dynamic table size is too large", ResetCode.Compression);
     this.#evict();
     return null;
   }
@@ -79,7 +94,8 @@ export class HeaderDecoder {
 
   #lookUp(index: number): Field {
     const field = index > staticTableLength ? this.#table[index - staticTableLength - 1] : staticTable[index];
-    if (field === undefined || index === 0) throw new Error(`hpack: invalid index ${index}`);
+    if (field === undefined || index === 0)
+      throw new ProtocolError(`hpack: invalid index ${index}`, ResetCode.Compression);
     return field;
   }
 
@@ -102,7 +118,7 @@ export class HeaderDecoder {
   }
 
   #readByte(): number {
-    if (this.#at >= this.#end) throw new Error("hpack: truncated header block");
+    if (this.#at >= this.#end) throw new ProtocolError("hpack: truncated header block", ResetCode.Compression);
     return this.#block[this.#at++]!;
   }
 
@@ -114,7 +130,7 @@ export class HeaderDecoder {
       value += (byte & 127) << shift;
       if (byte < 128) return value;
     }
-    throw new Error("hpack: integer is too large");
+    throw new ProtocolError("hpack: integer is too large", ResetCode.Compression);
   }
 
   #readString(): string {
@@ -122,7 +138,7 @@ export class HeaderDecoder {
     const length = this.#readInteger(0x7f);
     const start = this.#at;
     this.#at += length;
-    if (this.#at > this.#end) throw new Error("hpack: truncated header block");
+    if (this.#at > this.#end) throw new ProtocolError("hpack: truncated header block", ResetCode.Compression);
     return isHuffman
       ? decodeHuffman(this.#block.subarray(start, this.#at))
       : this.#block.toString("latin1", start, this.#at);

@@ -1,4 +1,5 @@
 /** Decodes strings in HPACK's Huffman code (RFC 7541, appendix B). */
+import { ProtocolError, ResetCode } from "./frames.js";
 
 /** The code length of each byte value. The code is canonical, so the lengths determine it. */
 // oxfmt-ignore
@@ -35,13 +36,15 @@ export function decodeHuffman(bytes: Uint8Array): string {
     for (let shift = 7; shift >= 0; shift--) {
       rank = rank * 2 + ((byte >> shift) & 1);
       const symbols = groups[++length];
-      if (symbols === undefined) throw new Error("hpack: invalid Huffman code");
+      if (symbols === undefined) throw new ProtocolError("hpack: invalid Huffman code", ResetCode.Compression);
       if (rank < symbols.length) {
         text += String.fromCharCode(symbols[rank]!);
         rank = length = 0;
       } else rank -= symbols.length;
     }
   }
-  if (length > 7) throw new Error("hpack: invalid Huffman padding");
+  const padding = (1 << length) - 1;
+  if (length > 7 || ((bytes.at(-1) ?? 0) & padding) !== padding)
+    throw new ProtocolError("hpack: invalid Huffman padding", ResetCode.Compression);
   return text;
 }

@@ -1,9 +1,11 @@
-/** The Lease service, apart from renewals. */
+/** The Lease service. */
 import { hasPrefix } from "../../../platform/base/index.js";
 import * as proto from "../../../proto/index.js";
+import { LeaseKeeper, waitOr, type KeptLease, type StreamPolicy } from "../../core/index.js";
 import type { LeaseInfo, Leases } from "../api/admin.js";
 import type { CallOptions } from "../api/common.js";
-import { checkId, checkInteger } from "../arguments.js";
+import { checkCallOptions, checkId, checkInteger } from "../arguments.js";
+import type { Context } from "../context.js";
 import { SessionLostError } from "../errors.js";
 import { leaseGrant, leaseRevoke } from "../recipes/session-lease.js";
 import { method, type Rpc } from "../rpc.js";
@@ -19,8 +21,10 @@ const leases = method("Lease/LeaseLeases", proto.encodeLeaseLeasesRequest, proto
 export class LeaseCalls implements Leases {
   readonly #rpc: Rpc;
   readonly #namespace: Scope<unknown>;
+  readonly #streamPolicy: StreamPolicy;
 
-  constructor(rpc: Rpc, namespace: Scope<unknown>) {
+  constructor({ rpc, streamPolicy }: Context, namespace: Scope<unknown>) {
+    this.#streamPolicy = streamPolicy;
     this.#rpc = rpc;
     this.#namespace = namespace;
   }
@@ -28,6 +32,33 @@ export class LeaseCalls implements Leases {
   async grant(ttl: number, options?: CallOptions): Promise<{ id: bigint; ttl: number }> {
     const { ID, TTL } = await this.#rpc.call(leaseGrant, { TTL: checkInteger("ttl", ttl ?? 0, 1) }, "write", options);
     return { id: ID, ttl: TTL };
+  }
+
+  async renew(id: bigint, options: CallOptions = {}): Promise<number> {
+    checkCallOptions(options);
+    const signedId = BigInt.asIntN(64, checkId("the lease", id));
+    return this.#rpc.within(options, (signal) => this.#renew(signedId, signal));
+  }
+
+  /** Uses a keeper of its own, because a session may be renewing the same lease. */
+  async #renew(id: bigint, signal: AbortSignal): Promise<number> {
+    signal.throwIfAborted();
+    const term = { sinceMs: performance.now(), ttlMs: Infinity, renewsAtOnce: true };
+    let kept: KeptLease | undefined;
+    const renewal = new Promise<number>((resolve, reject) => {
+      kept = new LeaseKeeper(this.#rpc.channel, this.#streamPolicy).keep(id, term, {
+        renewed: ({ TTL }) => resolve(TTL),
+        lost: (loss) =>
+          reject(
+            loss.kind === "rejected"
+              ? this.#rpc.publicError(loss.error, signal)
+              : new SessionLostError("the lease has expired or been revoked"),
+          ),
+      });
+    });
+    return waitOr(renewal, { signal }, () => {
+      throw signal.reason;
+    }).finally(() => kept?.abandon());
   }
 
   async revoke(id: bigint, options?: CallOptions): Promise<boolean> {

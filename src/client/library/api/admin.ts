@@ -5,6 +5,8 @@ import type { Abortable, CallOptions, KeyRange } from "./common.js";
 export interface Leases {
   /** `ttl` is in seconds. */
   grant(ttl: number, options?: CallOptions): Promise<{ readonly id: bigint; readonly ttl: number }>;
+  /** Restarts the TTL once, and returns it. Rejects with `SessionLostError` if the lease does not exist. */
+  renew(id: bigint, options?: CallOptions): Promise<number>;
   /** Deletes the lease and its keys. Returns whether it existed. */
   revoke(id: bigint, options?: CallOptions): Promise<boolean>;
   /** Returns undefined if the lease does not exist. */

@@ -22,15 +22,18 @@ export interface Session extends Closable {
   readonly signal: AbortSignal;
   /** Waits for an exclusive lock, which is granted in order of arrival. It is not reentrant. */
   lock(name: string, options?: Abortable): Promise<Lock>;
-  /** Returns the exclusive lock, or undefined if it is held or awaited by others. */
-  tryLock(name: string, options?: Abortable): Promise<Lock | undefined>;
+  /** Returns the exclusive lock, or undefined if it is held or awaited by others. `timeoutMs` limits the whole call. */
+  tryLock(name: string, options?: CallOptions): Promise<Lock | undefined>;
   /** Waits for a shared lock. It excludes `lock(name)`, but not other shared locks. */
   readLock(name: string, options?: Abortable): Promise<Lock>;
+  /** Waits for a lock that has up to `permits` holders. All contenders must pass the same number. */
+  semaphore(name: string, permits: number, options?: Abortable): Promise<Lock>;
   /** Waits to become the leader of an election. `value` is what observers see, such as an address. */
   campaign(name: string, value: string, options?: Abortable): Promise<Leadership>;
   /**
    * Campaigns, runs `task` as the leader, and resigns when it ends. The task must stop when its signal is aborted.
-   * Rejects with the signal's reason if that happened, even if the task returned normally.
+   * Rejects with the signal's reason if that happened, even if the task returned normally. Closing the session
+   * aborts the signal, but keeps the leadership until the task ends.
    */
   lead<R>(
     name: string,
@@ -51,7 +54,7 @@ export interface Fence {
   readonly fence: number;
 }
 
-/** A held lock. Closing it releases it. */
+/** A held lock. Closing it releases it. During an outage, that continues in the background. */
 export interface Lock extends Fence, Closable {
   /** Aborted with `SessionLostError` if the lock is or may be lost, or with `ClosedError` when it is released. */
   readonly signal: AbortSignal;
@@ -100,6 +103,8 @@ export interface Barrier {
 /** A first-in, first-out work queue. Each item is delivered until a consumer completes it. */
 export interface Queue<T> {
   push(value: T, options?: CallOptions): Promise<void>;
+  /** Returns the number of items that have not been completed, including claimed and delayed ones. */
+  size(options?: CallOptions): Promise<number>;
   /** Waits for the oldest unclaimed item, and claims it for as long as `session` lives. */
   take(session: Session, options?: Abortable): Promise<QueueItem<T>>;
 }
@@ -110,6 +115,10 @@ export interface QueueItem<T> extends Closable {
   readonly value: T;
   /** The number of times that the item has been claimed, including this one. */
   readonly deliveries: number;
+  /** Aborted with `SessionLostError` if the claim is or may be lost, or with `ClosedError` when it is given up. */
+  readonly signal: AbortSignal;
+  /** Returns the item to the queue after at least this many seconds, even if this process has exited by then. */
+  retryAfter(seconds: number, options?: CallOptions): Promise<void>;
   /** Removes the item. Rejects with `SessionLostError` if the claim was lost, and another consumer may get the item. */
   complete(options?: CallOptions): Promise<void>;
 }

@@ -15,10 +15,14 @@ export interface Keyspace<T> {
   put(key: string, value: T, options?: CallOptions & PutOptions): Promise<number>;
   /** Returns whether the key existed. */
   delete(key: string, options?: CallOptions): Promise<boolean>;
+  /** Like `put`, but also returns the entry that it replaced. */
+  getAndPut(key: string, value: T, options?: CallOptions & PutOptions): Promise<WriteResult<T>>;
+  /** Like `delete`, but returns the deleted entry. */
+  getAndDelete(key: string, options?: CallOptions): Promise<WriteResult<T>>;
   /** Returns the number of deleted keys. The range must be explicit: `{ prefix: "" }` deletes the whole keyspace. */
   deleteAll(range: KeyRange, options?: CallOptions): Promise<number>;
   count(options?: KeyRange & ReadOptions): Promise<number>;
-  /** Lists entries in key order. All pages are read at the same revision. */
+  /** Lists entries, by default in key order. All pages are read at the same revision. */
   list(options?: ListOptions): Listing<Entry<T>>;
   /** Like `list`, without transferring the values. */
   keys(options?: ListOptions): Listing<KeyInfo>;
@@ -59,7 +63,14 @@ export interface KeyInfo {
 
 export interface Entry<T> extends KeyInfo {
   readonly value: T;
+  /** In JSON, it is a decimal string. */
   readonly lease: bigint | undefined;
+}
+
+export interface WriteResult<T> {
+  readonly revision: number;
+  /** Undefined if the key did not exist. Throws `DecodeError` if the codec rejects the value. */
+  readonly previous: Entry<T> | undefined;
 }
 
 export interface ReadOptions extends CallOptions {
@@ -75,6 +86,9 @@ export interface PutOptions {
 }
 
 export interface ListOptions extends KeyRange, ReadOptions {
+  /** Default: "key". Any order but ascending keys is read in one request, and makes the server sort the whole range. */
+  readonly sortBy?: "key" | "createRevision" | "modRevision" | "version" | "value" | undefined;
+  readonly descending?: boolean | undefined;
   /** Maximum number of results. */
   readonly limit?: number | undefined;
   /** Maximum number of results per request. Default: 1,000. */
@@ -127,6 +141,7 @@ export interface Transaction<T, Read = never> {
   delete(key: string): this;
   deleteAll(range: KeyRange): this;
   get(key: string): Transaction<T, Read | T>;
+  list(options?: KeyRange & Pick<ListOptions, "limit" | "sortBy" | "descending">): Transaction<T, Read | T>;
   /** The operations that follow are applied if a condition fails, instead of those before. */
   otherwise(): this;
   /** The conditions and operations that follow use the prefix and codec of another keyspace of the same client. */
@@ -140,10 +155,14 @@ export interface CommitResult<Read> {
   readonly revision: number;
   /** The result of each `get` that was applied, in order. */
   readonly entries: readonly (Entry<Read> | undefined)[];
+  /** The result of each `list` that was applied, in order. */
+  readonly lists: readonly (readonly Entry<Read>[])[];
 }
 
 /** The view of the keyspace in `transact`. Reads see the transaction's own writes. */
 export interface OptimisticTransaction<T> {
+  /** Commits only while the lock is held. Otherwise, `transact` rejects with `SessionLostError`. */
+  check(lock: Fence): void;
   get(key: string): Promise<T | undefined>;
   put(key: string, value: T, options?: PutOptions): void;
   delete(key: string): void;
@@ -181,6 +200,10 @@ export type WatchEvent<T> = {
  */
 export interface LiveView<T> extends Iterable<[key: string, value: T]>, Closable {
   readonly revision: number;
+  /** Whether the view is receiving changes. False once an interruption is detected, and after it has ended. */
+  readonly isCurrent: boolean;
+  /** Waits until the view includes all writes up to `revision`. `timeoutMs` limits the whole wait. */
+  waitFor(revision: number, options?: CallOptions): Promise<void>;
   readonly size: number;
   has(key: string): boolean;
   get(key: string): T | undefined;

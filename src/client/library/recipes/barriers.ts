@@ -2,7 +2,7 @@
  * Barriers. A single barrier is one key, as in clientv3's recipe. A double barrier counts the keys under
  * "name/waiters/" at every revision since a participant's own write, so a slow participant does not miss its turn.
  */
-import { LinkedAbortController } from "../../core/index.js";
+import { LinkedAbortController, waitOr } from "../../core/index.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import type { Barrier, BarrierParticipant, Session } from "../api/coordination.js";
 import { callNames, checkInteger, checkLease, checkNames, signalOf } from "../arguments.js";
@@ -54,10 +54,10 @@ export async function enterBarrier(
   await own.createAndWait(new Uint8Array(), options.signal, (signal) =>
     untilCount(context, span, (entered) => entered >= count, { signal, revision: own.revision }),
   );
-  const close = async (): Promise<void> => void (await own.close());
+  const close = (): Promise<void> => context.awaitRelease(own.close());
   const leave = async (leaveOptions?: Abortable): Promise<void> => {
     const signal = signalOf(leaveOptions);
-    const revision = await own.close();
+    const revision = await waitOr(own.close(), { signal }, () => 0);
     const interrupted = new LinkedAbortController(signal, lease.signal);
     try {
       interrupted.signal.throwIfAborted();

@@ -1,7 +1,7 @@
 /**
  * Locks and leadership, compatible with clientv3's concurrency package. Each contender creates a key under "name/", and
  * waits until no conflicting key with a lower create revision is left. It watches only the last of those, so a release
- * wakes one waiter.
+ * wakes one waiter. A contender for a semaphore waits until fewer keys than permits are ahead of it.
  */
 import { SortOrder, SortTarget, type KeyValue } from "../../../proto/index.js";
 import type { CallOptions } from "../api/common.js";
@@ -9,7 +9,7 @@ import type { Leadership } from "../api/coordination.js";
 import { text } from "../codecs.js";
 import type { Context } from "../context.js";
 import { SessionLostError } from "../errors.js";
-import { untilDeleted } from "../follow.js";
+import { follow, untilDeleted, wholeKeyspace } from "../follow.js";
 import { persistently } from "../persistently.js";
 import { kv, revisionOf } from "../rpc.js";
 import type { Scope, Span } from "../scope.js";
@@ -21,6 +21,8 @@ export interface LockRequest {
   /** The scope of the keys under "name/". */
   readonly queue: Scope<unknown>;
   readonly mode: "exclusive" | "shared" | "try";
+  /** Maximum number of exclusive holders. */
+  readonly permits: number;
   readonly value: string;
   readonly signal: AbortSignal | undefined;
 }
@@ -42,7 +44,7 @@ export class HeldLock implements Leadership {
 
   /** Returns undefined only in the mode "try". */
   static async acquire(context: Context, lease: SessionLease, request: LockRequest): Promise<HeldLock | undefined> {
-    const { queue, mode, value } = request;
+    const { queue, mode, permits, value } = request;
     const isShared = mode === "shared";
     const conflicts = isShared
       ? [queue.range({ end: readerPrefix }), queue.range({ start: afterReaders })]
@@ -50,6 +52,7 @@ export class HeldLock implements Leadership {
     const encoded = text.encode(value);
     const lock = new HeldLock(context, new SessionKey(context, lease, queue.prefix + (isShared ? readerPrefix : "")));
     const isAcquired = await lock.#own.createAndWait(encoded, request.signal, async (signal) => {
+      if (permits > 1) return lock.#awaitPermit(queue.range(), permits, signal);
       for (;;) {
         const { last, revision } = await persistently(signal, () => lock.#findPredecessor(conflicts, signal));
         if (last === undefined || mode === "try") return last === undefined;
@@ -83,11 +86,24 @@ export class HeldLock implements Leadership {
   }
 
   async close(): Promise<void> {
-    await this.#own.close();
+    await this.#context.awaitRelease(this.#own.close());
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #awaitPermit(span: Span, permits: number, signal: AbortSignal): Promise<true> {
+    // The keys of this contender and of those ahead of it.
+    let keys = new Set<string>();
+    for await (const update of follow(this.#context, wholeKeyspace, span, { signal })) {
+      if ("snapshot" in update)
+        keys = new Set(update.snapshot.filter((entry) => entry.createRevision <= this.fence).map(({ key }) => key));
+      else for (const { type, key } of update.events) if (type === "delete") keys.delete(key);
+      if (!keys.has(this.key)) throw this.#lost();
+      if (keys.size <= permits) break;
+    }
+    return true;
   }
 
   /** Finds the last conflicting key ahead of this one, at a revision at which this one still exists. */

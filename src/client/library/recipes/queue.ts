@@ -3,20 +3,20 @@
  * creating the key of the same name under "name/claims/" with its lease. The claim also rewrites the item, which counts
  * the delivery and makes a delayed copy of the same request fail.
  */
-import { SortOrder, SortTarget, type KeyValue, type TxnRequestInit } from "../../../proto/index.js";
+import { SortOrder, SortTarget, type KeyValue } from "../../../proto/index.js";
 import { LinkedAbortController } from "../../core/index.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import type { Queue, QueueItem, Session } from "../api/coordination.js";
 import { checkCallOptions, checkNames } from "../arguments.js";
 import { text } from "../codecs.js";
 import type { Context } from "../context.js";
-import { ClosedError, ClusterRestoredError, CompactedError, SessionLostError } from "../errors.js";
+import { ClusterRestoredError, CompactedError } from "../errors.js";
 import { wholeKeyspace } from "../follow.js";
 import { persistently } from "../persistently.js";
 import { kv, revisionOf } from "../rpc.js";
 import type { Scope } from "../scope.js";
-import { compare, createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf } from "../txn-parts.js";
 import { RevisionWatcher } from "../watcher.js";
+import { Claim } from "./claim.js";
 
 export class WorkQueue<T> implements Queue<T> {
   readonly #context: Context;
@@ -35,6 +35,11 @@ export class WorkQueue<T> implements Queue<T> {
   async push(value: T, options?: CallOptions): Promise<void> {
     checkCallOptions(options);
     await this.#context.rpc.call(kv.put, this.#items.putRequest(crypto.randomUUID(), value), "write", options);
+  }
+
+  async size(options?: CallOptions): Promise<number> {
+    checkCallOptions(options);
+    return (await this.#context.rpc.range({ ...this.#items.range(), countOnly: true }, options)).count;
   }
 
   async take(session: Session, options: Abortable = {}): Promise<QueueItem<T>> {
@@ -84,90 +89,5 @@ export class WorkQueue<T> implements Queue<T> {
     } catch (error) {
       if (!(error instanceof CompactedError || error instanceof ClusterRestoredError)) throw error;
     }
-  }
-}
-
-class Claim<T> implements QueueItem<T> {
-  readonly #context: Context;
-  readonly #session: Session;
-  readonly #items: Scope<T>;
-  readonly #key: Uint8Array;
-  /** The claim's value, by which a retry recognizes that an earlier attempt succeeded. */
-  readonly #token = text.encode(crypto.randomUUID());
-  #item: KeyValue;
-  #state: "held" | "completed" | "closed" = "held";
-  #wasCompletionAttempted = false;
-
-  constructor(context: Context, session: Session, items: Scope<T>, item: KeyValue, key: Uint8Array) {
-    this.#context = context;
-    this.#session = session;
-    this.#items = items;
-    this.#item = item;
-    this.#key = key;
-  }
-
-  get value(): T {
-    return this.#items.entry(this.#item).value;
-  }
-
-  get deliveries(): number {
-    return this.#item.version - 1;
-  }
-
-  /** Returns whether the item is now claimed. Only the session's end interrupts this, so no claim is left behind. */
-  async acquire(): Promise<boolean> {
-    const { signal, id: lease } = this.#session;
-    const { key, modRevision } = this.#item;
-    const reads = [rangeOp({ key: this.#key }), rangeOp({ key })];
-    const request = {
-      compare: [modifiedAt(key, modRevision), createdAt(this.#key, 0)],
-      success: [putOp({ key: this.#key, value: this.#token, lease }), putOp({ key, ignoreValue: true }), ...reads],
-      failure: reads,
-    };
-    const response = await persistently(signal, () =>
-      this.#context.rpc.call(kv.txn, request, "repeatable", { signal }),
-    );
-    const [claim, item] = rangesOf(response).map(({ kvs }) => kvs[0]);
-    if (claim === undefined || item === undefined || text.decode(claim.value) !== text.decode(this.#token))
-      return false;
-    this.#item = item;
-    return true;
-  }
-
-  async complete(options?: CallOptions): Promise<void> {
-    if (this.#state === "completed") return;
-    if (this.#state === "closed") throw new ClosedError("queue item");
-    checkCallOptions(options);
-    const { key } = this.#item;
-    const request = { ...this.#whileClaimed([this.#key, key]), failure: [rangeOp({ key, countOnly: true })] };
-    const isRetry = this.#wasCompletionAttempted;
-    this.#wasCompletionAttempted = true;
-    const response = await this.#context.rpc.call(kv.txn, request, "write", options);
-    // An earlier attempt with an unknown outcome may have removed the item.
-    if (!response.succeeded && !(isRetry && rangesOf(response)[0]?.count === 0))
-      throw new SessionLostError("the claim on the queue item is lost");
-    this.#state = "completed";
-  }
-
-  async close(): Promise<void> {
-    if (this.#state !== "held") return;
-    this.#state = "closed";
-    const { signal } = this.#session;
-    const request = this.#whileClaimed([this.#key]);
-    try {
-      await persistently(signal, () => this.#context.rpc.call(kv.txn, request, "repeatable", { signal }));
-    } catch (error) {
-      if (!signal.aborted) throw error;
-    }
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
-  }
-
-  /** Returns a request that deletes `keys` if the claim is still held. */
-  #whileClaimed(keys: readonly Uint8Array[]): TxnRequestInit {
-    const isHeld = compare(this.#key, { case: "value", value: this.#token });
-    return { compare: [isHeld], success: keys.map((key) => deleteOp({ key })) };
   }
 }

@@ -44,7 +44,7 @@ export async function register(
   const ended = new LinkedAbortController(lease.signal);
   const close = (): Promise<void> => {
     ended.abort(new ClosedError("registration"));
-    return withdraw(context, lease, key);
+    return context.awaitRelease(withdraw(context, lease, key));
   };
   // Repeating the put is harmless. After a failure the caller has no handle, so the key is removed here.
   const interrupted = new LinkedAbortController(options.signal, lease.signal);

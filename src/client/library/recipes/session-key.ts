@@ -2,7 +2,7 @@
  * A unique key that exists from its creation until it is closed or its session ends: a place in the queue of a lock, or
  * in a barrier. Lost responses leave no key behind.
  */
-import { LinkedAbortController, sleep } from "../../core/index.js";
+import { LinkedAbortController, waitOr } from "../../core/index.js";
 import type { Context } from "../context.js";
 import {
   AuthError,
@@ -64,9 +64,8 @@ export class SessionKey {
       this.signal.throwIfAborted();
       return result;
     } catch (error) {
-      const waited = new AbortController();
-      await Promise.race([this.close().catch(() => {}), sleep(cleanupWaitMs, waited.signal)]);
-      waited.abort();
+      const cleanup = this.close().catch(() => 0);
+      await waitOr(cleanup, { deadline: performance.now() + cleanupWaitMs }, () => 0);
       throw error;
     } finally {
       interrupted.detach();

@@ -1,11 +1,12 @@
 /** The lease of a session: grants it, has it renewed, and signals its end. */
 import * as proto from "../../../proto/index.js";
-import { onAbort, type KeptLease, type LeaseLoss } from "../../core/index.js";
+import { onAbort, waitOr, type KeptLease, type LeaseLoss } from "../../core/index.js";
 import type { SessionOptions } from "../api/coordination.js";
 import { checkInteger, checkNames } from "../arguments.js";
 import type { Context } from "../context.js";
 import { ClosedError, EtcdError, SessionLostError, UnavailableError } from "../errors.js";
 import { method } from "../rpc.js";
+import { WaitGroup } from "../wait-group.js";
 
 export const leaseGrant = method("Lease/LeaseGrant", proto.encodeLeaseGrantRequest, proto.decodeLeaseGrantResponse);
 export const leaseRevoke = method("Lease/LeaseRevoke", proto.encodeLeaseRevokeRequest, proto.decodeLeaseRevokeResponse);
@@ -22,6 +23,7 @@ export class SessionLease {
   readonly #kept: KeptLease;
   readonly #ended = new AbortController();
   readonly #detach: () => void;
+  readonly #tasks = new WaitGroup();
   #revoked: Promise<void> | undefined;
 
   private constructor(context: Context, { ID, TTL }: proto.LeaseGrantResponse, sinceMs: number) {
@@ -55,6 +57,18 @@ export class SessionLease {
     return this.#ended.signal;
   }
 
+  /** Runs a task that relies on the lease, which is therefore not revoked before the task has ended. */
+  async protect<R>(task: () => Promise<R>): Promise<R> {
+    this.signal.throwIfAborted();
+    const groups = [this.#tasks, this.#context.tasks];
+    for (const group of groups) group.add();
+    try {
+      return await task();
+    } finally {
+      for (const group of groups) group.done();
+    }
+  }
+
   close(): Promise<void> {
     return this.#end(new ClosedError("session"));
   }
@@ -62,16 +76,28 @@ export class SessionLease {
   /** The lease is revoked even after a loss, because it may still exist and keep others waiting. */
   #end(reason: Error): Promise<void> {
     if (this.#revoked !== undefined) return this.#revoked;
-    this.#kept.abandon();
     this.#detach();
-    this.#revoked = this.#revoke();
+    this.#revoked = this.#revokeAfterTasks();
     this.#ended.abort(reason);
     return this.#revoked;
   }
 
+  /** The owner's abort listeners run during the first wait, before others can acquire its locks. */
+  async #revokeAfterTasks(): Promise<void> {
+    const stopped = this.#tasks.idle().then(() => true);
+    const hasStopped = await waitOr(
+      stopped,
+      { deadline: performance.now() + this.#context.closeTimeoutMs },
+      () => false,
+    );
+    await this.#context.drained;
+    this.#kept.abandon();
+    // A task that is still running gets the rest of the TTL.
+    const revoked = stopped.then(() => this.#revoke());
+    if (hasStopped) await revoked;
+  }
+
   async #revoke(): Promise<void> {
-    // Let the owner's abort listeners run before others can acquire its locks.
-    await Promise.resolve();
     try {
       await this.#context.rpc.call(leaseRevoke, { ID: this.id }, "repeatable", { timeoutMs: revokeMsMax });
     } catch (error) {

@@ -1,6 +1,6 @@
 /** A session: a renewed lease, and the entry point of the recipes that depend on one. */
 import { LinkedAbortController } from "../../core/index.js";
-import type { Abortable } from "../api/common.js";
+import type { Abortable, CallOptions } from "../api/common.js";
 import type {
   BarrierParticipant,
   Leadership,
@@ -9,7 +9,7 @@ import type {
   ServiceEndpoint,
   Session,
 } from "../api/coordination.js";
-import { checkNames, checkString } from "../arguments.js";
+import { checkCallOptions, checkInteger, checkNames, checkString } from "../arguments.js";
 import { bytes } from "../codecs.js";
 import type { Context } from "../context.js";
 import type { Scope } from "../scope.js";
@@ -43,8 +43,13 @@ export class LeasedSession implements Session {
     return (await this.#acquire(name, "exclusive", "", options))!;
   }
 
-  async tryLock(name: string, options?: Abortable): Promise<Lock | undefined> {
-    return this.#acquire(name, "try", "", options);
+  async tryLock(name: string, options: CallOptions = {}): Promise<Lock | undefined> {
+    checkCallOptions(options);
+    return this.#context.rpc.within(options, (signal) => this.#acquire(name, "try", "", { signal }));
+  }
+
+  async semaphore(name: string, permits: number, options?: Abortable): Promise<Lock> {
+    return (await this.#acquire(name, "exclusive", "", options, checkInteger("permits", permits ?? 0, 1)))!;
   }
 
   async readLock(name: string, options?: Abortable): Promise<Lock> {
@@ -69,7 +74,7 @@ export class LeasedSession implements Session {
       signal?.throwIfAborted();
     };
     try {
-      const result = await task(interrupted.signal, leadership);
+      const result = await this.#lease.protect(() => task(interrupted.signal, leadership));
       throwIfInterrupted();
       return result;
     } catch (error) {
@@ -104,9 +109,10 @@ export class LeasedSession implements Session {
     mode: LockRequest["mode"],
     value: string,
     options: Abortable = {},
+    permits = 1,
   ): Promise<HeldLock | undefined> {
     checkNames("lock", options, ["signal"]);
-    const request = { queue: this.#scope.named(name, bytes), mode, value, signal: options.signal };
+    const request = { queue: this.#scope.named(name, bytes), mode, permits, value, signal: options.signal };
     return HeldLock.acquire(this.#context, this.#lease, request);
   }
 }

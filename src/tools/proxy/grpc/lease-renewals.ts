@@ -113,7 +113,7 @@ class SharedStream {
       this.#fail(new Error("the cluster closed the keepalive stream"));
     } catch (error) {
       const isBroken = this.callCount > 0 && error instanceof EtcdError && error.code === GrpcCode.Unavailable;
-      if (isBroken) this.#client.failOver(stream.endpoint);
+      if (isBroken) this.#client.failOver(stream);
       if (isBroken && (error instanceof ErrWithdrawn || wasUnsent(error))) this.#resend();
       else this.#fail(error);
     }
