@@ -122,6 +122,7 @@ export class ApplyThread {
   readonly #store: MvccStore;
   readonly #defragmenter: Defragmenter;
   readonly #calls: Calls;
+  readonly #auth: AuthStore;
   readonly #sampler: StateSampler;
   #failed = false;
 
@@ -175,6 +176,7 @@ export class ApplyThread {
     leases.observer = leaseEvents;
     this.#dependencies = dependencies;
     this.#backend = backend;
+    this.#auth = opened.auth;
     this.#store = store;
     store.writeListener = dependencies.writeListener;
     if (init.containGrowth === true) monitorGrowth(init, dependencies, opened);
@@ -284,6 +286,9 @@ export class ApplyThread {
         this.#dependencies.post({ type: "sizes", sizes: { ...this.#backend.sizes(0), ...compaction } });
         return false;
       }
+      case "rootHash":
+        this.#dependencies.post({ type: "rootHash", hash: this.#auth.userOf("root")?.password ?? new Uint8Array(0) });
+        return false;
       case "samples":
         this.#dependencies.post({ type: "samples", samples: this.#sampler.collect() });
         return false;

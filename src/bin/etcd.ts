@@ -65,6 +65,8 @@ const stopMsMax = 1000;
 const stopMsMaxPerGiB = 10_000;
 /** Delay between this member's removal from the cluster and its shutdown, as in etcd. */
 const removedDelayMs = 1000;
+/** Memory for the child process of a continuous backup, which shares the member's limit. */
+const backupProcessBytes = 128 << 20;
 
 /** The log message for each class of startup error. The error itself gives the details. */
 const startFailures = [
@@ -164,7 +166,7 @@ class Member {
   }
 
   async start(config: Config): Promise<void> {
-    this.#checkMemoryLimit();
+    this.#checkMemoryLimit(config);
     const fatal = (message: string, fields: Readonly<Record<string, unknown>>): never => this.fail(message, fields);
     const dependencies = { logger: this.#logger, expiry: new CertificateExpiry(registry) };
     const rootPassword = config.authRootPasswordFile === "" ? null : readRootPassword(config.authRootPasswordFile);
@@ -212,17 +214,25 @@ class Member {
     });
     void server.core.ready.then(() => (this.#isReady = true));
     if (rootPassword !== null) await requireAuth(server.core, server.passwords, rootPassword);
+    if (rootPassword !== null && !(await server.isRootPassword(rootPassword))) {
+      this.#logger.warn("the password of root differs from --auth-root-password-file", {
+        path: config.authRootPasswordFile,
+        hint: 'the file sets the password only once; correct the file, or run "etcdctl user passwd root"',
+      });
+    }
     await api.serve(server);
     this.#notifyReady();
   }
 
   /** Logs how the memory limit, if there is one, is divided. Exits if it is too low. */
-  #checkMemoryLimit(): void {
+  #checkMemoryLimit({ backupTo }: Config): void {
     const { limitBytes, keyIndexBytesMax, responseBytesMax } = memoryBudget();
     if (limitBytes === Infinity) return;
     const limit = { "memory-limit-bytes": limitBytes };
-    if (limitBytes < memoryLimitBytesMin) {
-      const error = `the cgroup allows ${Math.floor(limitBytes / 2 ** 20)} MiB, but a member needs at least ${memoryLimitBytesMin / 2 ** 20} MiB`;
+    const bytesMin = memoryLimitBytesMin + (backupTo === "" ? 0 : backupProcessBytes);
+    if (limitBytes < bytesMin) {
+      const member = backupTo === "" ? "a member" : "a member with --backup-to";
+      const error = `the cgroup allows ${Math.floor(limitBytes / 2 ** 20)} MiB, but ${member} needs at least ${bytesMin / 2 ** 20} MiB`;
       this.fail("memory limit is too low", { ...limit, error });
     }
     this.#logger.info("sized buffers for the memory limit", {

@@ -21,6 +21,7 @@ export const legacyMetrics: readonly string[] = [
 /** Metrics of etcd-ts extensions that are exported with the default options. */
 export const extensionMetrics: readonly string[] = [
   "etcd_divergence_detected",
+  "etcd_divergence_history_info",
   "etcd_divergence_peers",
   "etcd_divergence_quarantined",
   "etcd_divergence_verified_index",

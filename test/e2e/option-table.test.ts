@@ -188,6 +188,8 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "--withdraw-when-isolated",
   ],
   "wait-for-peers": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--wait-for-peers"],
+  "check-membership": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--check-membership"],
+  "expected-history": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--expected-history"],
   "auth-root-password-file": [
     "has no such option",
     "test/e2e/cluster/wait-for-peers.test.ts",

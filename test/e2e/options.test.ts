@@ -35,6 +35,8 @@ const extensionFlags: readonly string[] = [
   "withdraw-when-isolated",
   "rejoin-after-loss",
   "wait-for-peers",
+  "check-membership",
+  "expected-history",
   "auth-root-password-file",
   "client-cert-allowed-cn",
   "client-skip-client-san-verification",

@@ -180,12 +180,24 @@ test("puts are rejected while the key index is full, and resume after a compacti
   assertWithinLimit(t, peakBytes());
 });
 
-async function launch(t: TestContext, limits: Parameters<typeof withMockLimits>[0]): Promise<Member> {
+async function launch(
+  t: TestContext,
+  limits: Parameters<typeof withMockLimits>[0],
+  flags: string[] = [],
+): Promise<Member> {
   const dir = await temporaryDir();
-  const member = Member.launch(await optionsWithFixedIds(withMockLimits(limits, ourCommand()), dir.path));
+  const member = Member.launch(await optionsWithFixedIds(withMockLimits(limits, ourCommand()), dir.path, flags));
   t.after(() => member.kill().then(dir.remove));
   return member;
 }
+
+test("the minimum includes the backup process", { skip }, async (t) => {
+  const backups = await temporaryDir();
+  t.after(backups.remove);
+  const member = await launch(t, { memoryBytes: 383 * mib }, [`--backup-to=${backups.path}`]);
+  assert.equal((await member.exited).code, 1);
+  assert.match(member.log.at(-1)!, /a member with --backup-to needs at least 384 MiB/);
+});
 
 test("a member does not start below the minimum, and writes nothing", { skip }, async (t) => {
   const member = await launch(t, { memoryBytes: 255 * mib });

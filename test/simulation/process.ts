@@ -304,7 +304,7 @@ export class MemberProcess {
     if (message.type === "samples") return checker.sampled(this.member, message.samples);
     const { type } = message;
     if (type === "log" || type === "metrics" || type === "stopped") return;
-    if (type === "flushed" || type === "hashes" || type === "sizes") return;
+    if (type === "flushed" || type === "hashes" || type === "sizes" || type === "rootHash") return;
     if (message.type === "confChange") checker.confChanged(this.member, message);
     const { now } = world.timeline;
     this.#lastPost = Math.max(this.#lastPost, now + world.threadRandom.around(0.05));

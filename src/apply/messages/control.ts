@@ -264,6 +264,7 @@ export type FromApply =
       readonly hashes: readonly KeyValueHash[];
     }
   | { readonly type: "samples"; readonly samples: readonly StateSample[] }
+  | { readonly type: "rootHash"; readonly hash: Uint8Array }
   | { readonly type: "sizes"; readonly sizes: DatabaseSizes }
   /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
@@ -309,6 +310,8 @@ export type ToApply =
   | { readonly type: "sizes" }
   /** Requests the samples of the replicated state. The response is "samples". */
   | { readonly type: "samples" }
+  /** Requests the hash of root's password. The response is "rootHash". */
+  | { readonly type: "rootHash" }
   /** Starts a defragmentation that no call waits for. Its "defragmented" event has the call ID 0. */
   | { readonly type: "defragment"; readonly pace: CopyPace }
   /** Commits everything applied so far. The response is "flushed" with the same ID. */

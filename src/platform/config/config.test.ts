@@ -147,6 +147,9 @@ describe("the option table", () => {
 
 test("--wait-for-peers is rejected with options under which it cannot work", () => {
   const both = ["--wait-for-peers", "--rejoin-after-loss"];
+  assert.match(String(failure(["--check-membership"])), /requires --wait-for-peers/);
+  assert.match(String(failure([...both, "--expected-history=any"])), /requires --check-membership/);
+  assert.match(String(failure([...both, "--check-membership", "--expected-history=x"])), /hexadecimal/);
   assert.deepEqual(failure(["--wait-for-peers"]), [1, "--wait-for-peers requires --rejoin-after-loss"]);
   assert.deepEqual(failure([...both, "--pre-vote=false"]), [1, "--wait-for-peers requires --pre-vote"]);
   assert.match(failure([...both, "--discovery-token=a", "--discovery-endpoints=http://a:1"])[1], /--discovery-token$/);

@@ -149,7 +149,14 @@ function checkDiscovery(config: Config, given: OptionValues): void {
     throw new ConfigError("both --discovery-token and --discovery-endpoints must be set");
 }
 
-function checkWaitForPeers({ waitForPeers, rejoinAfterLoss, preVote, discoveryToken }: Config): void {
+function checkWaitForPeers(config: Config): void {
+  const { waitForPeers, rejoinAfterLoss, preVote, discoveryToken, checkMembership, expectedHistory } = config;
+  if (!/^(any|[\da-f]+(,[\da-f]+)*)?$/.test(expectedHistory))
+    throw new ConfigError('--expected-history must be "any" or comma-separated hexadecimal IDs');
+  if (expectedHistory !== "" && !checkMembership)
+    throw new ConfigError("--expected-history requires --check-membership");
+  if (checkMembership && (!waitForPeers || config.discoverySrv !== ""))
+    throw new ConfigError("--check-membership requires --wait-for-peers and --initial-cluster");
   if (!waitForPeers) return;
   if (!rejoinAfterLoss) throw new ConfigError("--wait-for-peers requires --rejoin-after-loss");
   // Without pre-vote, a founder's term rises although it has no quorum, and its peers would never join it.

@@ -393,6 +393,16 @@ export const options = {
     default: false,
     help: "Without data, wait until this member can rejoin its cluster, or until all members of --initial-cluster confirm that there is none. Requires --rejoin-after-loss. (etcd-ts extension)",
   }),
+  "check-membership": boolean({
+    section: "clustering",
+    default: false,
+    help: "Refuse to start on data whose peer URLs differ from --initial-cluster or, without --expected-history, whose cluster has another size. Requires --wait-for-peers. (etcd-ts extension)",
+  }),
+  "expected-history": text({
+    section: "clustering",
+    default: "",
+    help: "Identity of the existing cluster, from the metric etcd_divergence_history_info, or any. The member never bootstraps, rejects data of another history, and can be added again after its removal. Requires --check-membership. (etcd-ts extension)",
+  }),
   "pre-vote": boolean({
     section: "clustering",
     scope: "cluster",

@@ -221,6 +221,11 @@ export const definitions = {
     kind: "gauge",
     help: "1 if this member rejects client requests because its data differs from that of its peers, 0 otherwise.",
   },
+  etcd_divergence_history_info: {
+    kind: "gauge",
+    help: "Always 1. The label is the identity of this member's history, and is empty until it has one.",
+    labels: ["identity"],
+  },
   etcd_divergence_peers: {
     kind: "gauge",
     help: "The number of peers that differ from this member or are quarantined.",

@@ -51,7 +51,7 @@ export async function planMember({
   const { members, self } = initialMembers(config, spec);
   const peers = members.filter((member) => member !== self);
   if (config.waitForPeers) {
-    const mayBootstrap = config.initialClusterState === "new" && !isRejoining;
+    const mayBootstrap = config.initialClusterState === "new" && config.expectedHistory === "" && !isRejoining;
     // A mistake in the URLs would otherwise show only once every peer is running.
     if (mayBootstrap) await checkAdvertised(config, self, names);
     return waitForPeers({ members, self, mayBootstrap }, { config, logger, network });

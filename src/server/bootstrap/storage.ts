@@ -20,6 +20,7 @@ import { HistoryFile } from "../divergence/history-file.js";
 import { memberPaths } from "../disk/member-paths.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
+import { checkMembership, hasExpectedHistory } from "./check-membership.js";
 import { planMember } from "./join.js";
 import { configuredPeers, restoreFromPeer, type RestoredState } from "../recovery/repair.js";
 import { prepareDataDir } from "./prepare-data-dir.js";
@@ -71,6 +72,9 @@ export interface OpenedStorage {
   readonly logBytesMax: number;
 }
 
+/** The data is that of a former member of the expected cluster, as after that cluster has shrunk and grown again. */
+class MemberRemovedError extends DataDirError {}
+
 type OpenedFiles = Omit<OpenedStorage, "isNew">;
 
 /**
@@ -86,14 +90,17 @@ export async function openStorage(dependencies: Dependencies, hooks: StorageHook
     return { ...(await (isNew ? create : reopen)(dependencies, hooks, held)), isNew };
   } catch (error) {
     dataDir?.release();
-    const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
+    const isRemoved = error instanceof MemberRemovedError;
+    const isLoss = isRemoved || error instanceof LogLossError || error instanceof WalCorruptError;
     const isQuarantined = existsSync(memberPaths(config.dataDir, config.walDir).quarantineMark);
     // With --force-new-cluster, this member's data is the only copy.
     const mayRejoin = config.rejoinAfterLoss && !config.forceNewCluster && configuredPeers(config).length > 0;
     if (!isLoss || isQuarantined || !mayRejoin) throw withAdvice(error);
-    logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
-      error: error.message,
-    });
+    if (isRemoved) logger.warn("this member was removed; moving its data to member.lost, to join as a new member");
+    else
+      logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
+        error: (error as Error).message,
+      });
     setAside(memberPaths(config.dataDir, config.walDir));
     return openStorage(dataDir === undefined ? dependencies : { ...dependencies, dataDirHeld: () => {} }, hooks);
   }
@@ -208,6 +215,13 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
   endRepair(dataDir.paths, pairId);
   try {
     verifyWalMatchesBackend(dataDir, log, ready);
+    if (config.checkMembership) {
+      const history = new HistoryFile({ path: dataDir.paths.historyFile, walMetadata: wal.metadata, logger });
+      history.load(log, ready.consistentIndex);
+      await checkMembership(config, dependencies.network, { identity, log, ready, history });
+      if (hasExpectedHistory(config, history) && existsSync(dataDir.paths.removedMark) && !config.forceNewCluster)
+        throw new MemberRemovedError("this member has been removed from its cluster");
+    }
   } catch (error) {
     await apply.stop();
     await wal.close();

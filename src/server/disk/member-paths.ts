@@ -41,6 +41,8 @@ export interface MemberPaths {
   readonly repairMark: string;
   /** Exists once the cluster has shown that the WAL lacks entries that this member had acknowledged. */
   readonly lostMark: string;
+  /** With --check-membership, exists once the member has learned of its removal from the cluster. */
+  readonly removedMark: string;
   /** Exists while NOSPACE is raised because the disk is nearly full. */
   readonly lowDiskMark: string;
   /** The identity of the history and a summary of the Raft log; see divergence/history-file.ts. */
@@ -81,6 +83,7 @@ export function memberPaths(dataDir: string, walDir: string): MemberPaths {
     bootstrapMark: join(memberDir, "bootstrap"),
     repairMark: join(memberDir, "mending"),
     lostMark: join(memberDir, "lost"),
+    removedMark: join(memberDir, "removed"),
     lowDiskMark: join(memberDir, "shortage"),
     historyFile: join(memberDir, "backup-lineage"),
     quarantineMark: join(memberDir, "quarantine"),

@@ -3,6 +3,7 @@
  *
  * Thread: main.
  */
+import { rmSync } from "node:fs";
 import { AlarmBoard, SeededPrng, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
 import { openTokens, type Tokens } from "../../state/auth/index.js";
@@ -27,6 +28,7 @@ import { DivergenceCheck } from "../divergence/divergence-check.js";
 import { HistoryFile } from "../divergence/history-file.js";
 import { QuarantineMark } from "../divergence/quarantine-mark.js";
 import { DatabaseLock } from "../disk/database-lock.js";
+import { writeDurably } from "../disk/durable-files.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { LowDiskMark } from "../disk/low-disk-mark.js";
 import { GrowthCollector, growthPollMs } from "./growth-collector.js";
@@ -88,7 +90,7 @@ export class EtcdServer {
   readonly divergence: DivergenceCheck | undefined;
   /** Undefined without --contain-growth. */
   readonly containment: Containment | undefined;
-  readonly #history: HistoryFile;
+  readonly history: HistoryFile;
   readonly #network: PeerNetwork;
   readonly #storage: OpenedStorage;
   readonly #logger: Logger;
@@ -117,7 +119,7 @@ export class EtcdServer {
     });
     const replies = new Replies();
     const defragmentations = new Defragmentations(replies);
-    const { config, logger, fatal, removed, network } = dependencies;
+    const { config, logger, fatal, network } = dependencies;
     const tokens = openTokens(config.authToken, { ttlSeconds: config.authTokenTtl, logger });
     const destination = await destinationOptionsOf(config);
     const jobs = new JobPool({ logger, fatal });
@@ -171,7 +173,11 @@ export class EtcdServer {
       );
     }
     const garbage = GrowthCollector.forProcess();
-    core = makeCore(dependencies, storage, {
+    const removed = (): void => {
+      if (config.checkMembership) writeDurably(dataDir.paths.removedMark, "");
+      dependencies.removed();
+    };
+    core = makeCore({ ...dependencies, removed }, storage, {
       network,
       snapshots: files,
       replies,
@@ -180,6 +186,8 @@ export class EtcdServer {
       history,
       garbage,
     });
+    // Another installation with the same IDs can have reported the removal, and --force-new-cluster overrides it.
+    if (config.checkMembership) rmSync(dataDir.paths.removedMark, { force: true });
     const divergence = makeDivergenceCheck(dependencies, storage, core, history);
     void files.dropUpTo(storage.ready.consistentIndex);
     // A new member has no data to check yet.
@@ -274,7 +282,7 @@ export class EtcdServer {
     this.#detach = detach;
     this.#jobs = jobs;
     this.#backups = backups;
-    this.#history = history;
+    this.history = history;
     this.divergence = divergence;
     this.containment = containment;
     this.#maintenance = maintenance;
@@ -327,6 +335,11 @@ export class EtcdServer {
     return this.#storage.apply.metrics();
   }
 
+  /** Returns whether this is the password of the user root. */
+  async isRootPassword(password: string): Promise<boolean> {
+    return this.passwords.verify(password, await this.#storage.apply.rootPasswordHash());
+  }
+
   /** Returns a `ThreadProfile` of the apply thread as JSON, or null if a profile is already being recorded. */
   applyProfile(request: ProfileRequest): Promise<string | null> {
     return this.#storage.apply.profile(request);
@@ -361,7 +374,7 @@ export class EtcdServer {
     await this.#network.close();
     this.core.stop();
     await this.snapshots.stop();
-    await Promise.all([this.#storage.apply.stop(), this.#history.save()]);
+    await Promise.all([this.#storage.apply.stop(), this.history.save()]);
     await this.#jobs.close();
     // WAL writes that complete from here on must not make Raft write more.
     this.#detach();

@@ -42,13 +42,16 @@ function addWithdrawalMetrics(to: Registry, { core }: EtcdServer): void {
   });
 }
 
-function addDivergenceMetrics(to: Registry, { core, divergence }: EtcdServer): void {
+function addDivergenceMetrics(to: Registry, { core, divergence, history }: EtcdServer): void {
   if (divergence === undefined) return;
   const diverged = to.gauge("etcd_divergence_detected");
   const quarantined = to.gauge("etcd_divergence_quarantined");
   const peers = to.gauge("etcd_divergence_peers");
   const verified = to.gauge("etcd_divergence_verified_index");
+  const info = to.gaugeVector("etcd_divergence_history_info");
   to.onCollect(() => {
+    info.clear();
+    info.with({ identity: history.identity.join() }).set(1);
     diverged.set(Number(core.isDiverged));
     quarantined.set(Number(core.isQuarantined));
     peers.set(divergence.divergedPeers);

@@ -20,7 +20,8 @@ const changeTimeoutMs = 10_000;
 const unhealthyMsMax = 30_000;
 const retryMs = 1000;
 
-const urlsOf = ({ peerURLs }: Member): string => peerURLs.toSorted().join();
+/** Returns the peer URLs in a form that can be compared. */
+export const urlsOf = ({ peerURLs }: Member): string => peerURLs.toSorted().join();
 /** Returns whether the member has published its attributes, and so may have voted. */
 export const hasStarted = ({ name, clientURLs }: Member): boolean => name !== "" && clientURLs.length > 0;
 

@@ -37,7 +37,7 @@ export type ApplyReady = Extract<FromApply, { type: "ready" }>;
 /** An event that the apply thread reports as it applies entries. */
 export type ApplyEvent = Exclude<
   FromApply,
-  { type: "ready" | "metrics" | "hashes" | "sizes" | "samples" | "flushed" | "stopped" | "log" | "fatal" }
+  { type: "ready" | "metrics" | "hashes" | "sizes" | "samples" | "rootHash" | "flushed" | "stopped" | "log" | "fatal" }
 >;
 
 /** A hung disk can block the apply thread. The other threads' metrics must still arrive within a scrape timeout. */
@@ -63,6 +63,7 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
   readonly #pendingSizes: ((sizes: DatabaseSizes) => void)[] = [];
+  readonly #pendingRootHashes: ((hash: Uint8Array) => void)[] = [];
   readonly #pendingSamples: ((samples: readonly StateSample[]) => void)[] = [];
   readonly #flushes = new Map<number, () => void>();
   readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
@@ -199,6 +200,14 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
     });
   }
 
+  /** Returns the hash of root's password, which is empty if there is none. */
+  rootPasswordHash(): Promise<Uint8Array> {
+    return new Promise((resolve) => {
+      this.#pendingRootHashes.push(resolve);
+      this.#worker.postMessage({ type: "rootHash" });
+    });
+  }
+
   /** Returns the samples of the replicated state, in index order. */
   stateSamples(): Promise<readonly StateSample[]> {
     return new Promise((resolve) => {
@@ -248,6 +257,9 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
         return;
       case "sizes":
         this.#pendingSizes.shift()?.(message.sizes);
+        return;
+      case "rootHash":
+        this.#pendingRootHashes.shift()?.(message.hash);
         return;
       case "samples":
         this.#pendingSamples.shift()?.(message.samples);

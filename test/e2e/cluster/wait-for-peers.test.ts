@@ -1,7 +1,7 @@
-/** Tests members that start without an operator: --wait-for-peers and --auth-root-password-file. */
+/** Tests members that start without an operator: --wait-for-peers, --check-membership and --auth-root-password-file. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { rmSync, writeFileSync } from "node:fs";
+import { cpSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
@@ -167,4 +167,40 @@ test("authentication is enabled before the first client is served, and a member 
   await site.launch(second, flag).ready();
   await site.allVote();
   assert.notEqual(await idOf(second), formerId);
+  await second.member!.waitForLog("the password of root differs from --auth-root-password-file");
+  assert.doesNotMatch(first.member!.log.join(), /the password of root differs/);
+});
+
+test("--check-membership rejects and keeps data that does not fit the installation", async (t) => {
+  const [site, elsewhere] = [await Site.open(t), await Site.open(t)];
+  const [first, second, third] = site.members;
+  const check = "--check-membership";
+  const assertRejected = async (member: Member, reason: RegExp): Promise<void> => {
+    assert.equal((await member.exited).code, 1);
+    assert.match(member.log.at(-1)!, reason);
+  };
+  const historyOf = async ({ clientPort }: ClusterMember): Promise<string | undefined> =>
+    /history_info\{identity="(.+)"/.exec(await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text())?.[1];
+  await site.startAll(check);
+  await first.callWithRetry("KV/Put", { key });
+  for (const member of site.members)
+    await until(async () => (await historyOf(member)) !== undefined, "it has a history");
+  const original = `--expected-history=${await historyOf(first)}`;
+  for (const { member } of site.members) await member!.stop();
+
+  cpSync(first.dataDir, elsewhere.members[0].dataDir, { recursive: true });
+  await assertRejected(elsewhere.launch(elsewhere.members[0], check, original), /belongs to the cluster at/);
+  await assertRejected(site.launch(first, check, `--initial-cluster=n0=${first.peerUrl}`), /a cluster of size 3/);
+
+  await site.launch(first, check, "--force-new-cluster").ready();
+  assert.equal((await first.callWithRetry("KV/Range", { key }))["count"], "1");
+  const recovered = `--expected-history=${await historyOf(first)}`;
+  await assertRejected(site.launch(second, check, recovered), /predates a recovery/);
+  await first.callWithRetry("Cluster/MemberAdd", { peerURLs: [third.peerUrl], isLearner: true });
+  await assertRejected(site.launch(third, check), /the cluster of n0 expects a new one/);
+
+  await loseData(first);
+  await site
+    .launch(first, check, recovered, `--initial-cluster=n0=${first.peerUrl}`)
+    .waitForLog("may only join an existing cluster");
 });

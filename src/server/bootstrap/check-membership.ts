@@ -1,0 +1,98 @@
+/**
+ * Implements --check-membership and --expected-history. A member with data normally ignores its cluster flags. Where
+ * volumes are attached automatically, a copied or leftover one would then join a cluster elsewhere, or revive an old
+ * one. These checks run before the member sends a Raft message.
+ *
+ * Thread: main, at startup.
+ */
+import { randomBytes } from "node:crypto";
+import type { PeerNetwork } from "../../peer/index.js";
+import { EntryType } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
+import { ConfChangeType, decodeRaftConfChange } from "../../proto/index.js";
+import { parseConfChangeContext, type Member } from "../../state/membership/index.js";
+import { DataDirError } from "../disk/data-access.js";
+import type { HistoryFile } from "../divergence/history-file.js";
+import { hasStarted, urlsOf } from "../recovery/rejoin.js";
+import type { ApplyReady } from "../requests/apply-client.js";
+import { initialMembers, type MemberIdentity, type ReplayedLog } from "./bootstrap.js";
+import { fetchClusterMembers } from "./peer-requests.js";
+
+interface StoredState {
+  readonly identity: MemberIdentity;
+  readonly log: ReplayedLog;
+  readonly ready: ApplyReady;
+  readonly history: HistoryFile;
+}
+
+function reject(reason: string): never {
+  throw new DataDirError(`${reason}. The data was kept; see docs/helm.md#old-volumes`);
+}
+
+/** Returns whether the data is known to belong to the cluster that --expected-history names. */
+export const hasExpectedHistory = ({ expectedHistory }: Config, { identity }: HistoryFile): boolean =>
+  expectedHistory.split(",").some((id) => identity.includes(id));
+
+/** Throws `DataDirError` unless the stored state fits the configuration. */
+export async function checkMembership(config: Config, network: PeerNetwork, stored: StoredState): Promise<void> {
+  const { identity, history } = stored;
+  const { members: configured, self } = initialMembers(config);
+  const { members, removed } = committedMembership(stored);
+  const own = members.find(({ id }) => id === identity.memberId);
+  // A learner that is still catching up, and a removed member, know only their peers.
+  const [found, allowed] = own === undefined ? [members, configured] : [[own], [self]];
+  if (found.length > 0 && !found.some((member) => allowed.map(urlsOf).includes(urlsOf(member))))
+    reject(
+      `the data belongs to the cluster at ${found.map(urlsOf).join()}, but this member's peer URL is ${urlsOf(self)}`,
+    );
+
+  if (config.forceNewCluster) {
+    if (members.length === 1) return;
+    // The former peers share the old identity, and their volumes could continue the old cluster.
+    history.setIdentity([randomBytes(16).toString("hex")]);
+    return history.save();
+  }
+  if (hasExpectedHistory(config, history)) return;
+  if (config.expectedHistory === "") {
+    if (own?.isLearner === false && members.length !== configured.length)
+      reject(
+        `the data belongs to a cluster of size ${members.length}, but this installation has size ${configured.length}`,
+      );
+  } else if (config.expectedHistory !== "any" && history.identity.length > 0) {
+    reject(
+      `the data belongs to another installation, or predates a recovery: its history is ${history.identity.join()}, not ${config.expectedHistory}`,
+    );
+  }
+
+  // Without proof of the history, the peers are the remaining evidence.
+  const checkPeer = async (peer: Member): Promise<void> => {
+    const cluster = await fetchClusterMembers(network, [peer]);
+    const listed = cluster?.members.find((member) => urlsOf(member) === urlsOf(self));
+    if (listed !== undefined && listed.id !== identity.memberId && !hasStarted(listed) && !removed.has(listed.id))
+      reject(`the data belongs to an earlier member: the cluster of ${peer.name} expects a new one at ${urlsOf(self)}`);
+  };
+  if (own !== undefined) await Promise.all(configured.filter((peer) => peer !== self).map(checkPeer));
+}
+
+/** Returns the membership in the database, with the committed changes that are only in the WAL so far. */
+function committedMembership({ log, ready }: StoredState): { members: Member[]; removed: Set<bigint> } {
+  const members = new Map(ready.members.map((member) => [member.id, member]));
+  const removed = new Set(ready.removedMembers);
+  for (const { firstIndex, count, types, bytes, ends } of log.batches) {
+    const end = Math.min(count, (log.hardState?.commit ?? 0) + 1 - firstIndex);
+    for (let i = Math.max(0, ready.consistentIndex + 1 - firstIndex); i < end; i++) {
+      if (types[i] !== EntryType.ConfChange) continue;
+      const { type, nodeId = 0n, context } = decodeRaftConfChange(bytes, i === 0 ? 0 : ends[i - 1], ends[i]);
+      if (type === ConfChangeType.RemoveNode) {
+        members.delete(nodeId);
+        removed.add(nodeId);
+      } else if (context !== undefined && !removed.has(nodeId)) {
+        const { member, isPromote } = parseConfChangeContext(context);
+        const known = members.get(nodeId);
+        if (isPromote && known !== undefined) members.set(nodeId, { ...known, isLearner: false });
+        else if (!isPromote && ![...members.values()].map(urlsOf).includes(urlsOf(member))) members.set(nodeId, member);
+      }
+    }
+  }
+  return { members: [...members.values()], removed };
+}
