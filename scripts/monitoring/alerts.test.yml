@@ -102,3 +102,56 @@ tests:
             exp_annotations:
               summary: "The backup of etcd-a lacks at least the last 5 minutes of writes"
               description: "See the leader's log. Only an etcd-ts leader with --backup-to makes backups."
+  # A member of etcd-a leaves service discovery, etcd-b removes a member, and etcd-c disappears.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="etcd-a",instance="1"}', values: "1x120" }
+      - { series: 'up{job="etcd-a",instance="2"}', values: "1x9 stale" }
+      - { series: 'etcd_network_known_peers{job="etcd-a",instance="1",Remote="1"}', values: "1x120" }
+      - { series: 'etcd_network_known_peers{job="etcd-a",instance="1",Remote="2"}', values: "1x120" }
+      - { series: 'etcd_network_active_peers{job="etcd-a",instance="1",Remote="2"}', values: "1x9 0x110" }
+      - { series: 'up{job="etcd-b",instance="1"}', values: "1x120" }
+      - { series: 'up{job="etcd-b",instance="2"}', values: "1x9 stale" }
+      - { series: 'etcd_network_known_peers{job="etcd-b",instance="1",Remote="1"}', values: "1x120" }
+      - { series: 'etcd_network_known_peers{job="etcd-b",instance="1",Remote="2"}', values: "1x9 0x110" }
+      - { series: 'etcd_network_active_peers{job="etcd-b",instance="1",Remote="2"}', values: "1x9 0x110" }
+      - { series: 'up{job="etcd-c",instance="1"}', values: "1x9 stale" }
+      - { series: 'etcd_auto_maintenance_blocked{job="etcd-a",instance="1"}', values: "1x120" }
+    alert_rule_test:
+      - { alertname: EtcdMembersMissing, eval_time: 12m }
+      - alertname: EtcdMembersMissing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a }
+            exp_annotations:
+              summary: "Service discovery lacks 1 of the members of etcd-a"
+      - { alertname: EtcdClusterMissing, eval_time: 12m }
+      - alertname: EtcdClusterMissing
+        eval_time: 120m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd-c }
+            exp_annotations:
+              summary: "Service discovery finds no member of etcd-c"
+      - { alertname: EtcdPeerUnreachable, eval_time: 12m }
+      - alertname: EtcdPeerUnreachable
+        eval_time: 120m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a, instance: "1" }
+            exp_annotations:
+              summary: "1 of etcd-a cannot reach 1 of its peers"
+      - { alertname: EtcdMaintenanceBlocked, eval_time: 12m }
+      - alertname: EtcdMaintenanceBlocked
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a }
+            exp_annotations:
+              summary: "Automatic maintenance of etcd-a has been blocked for 30 minutes"
+              description: "The members log the reason."
+  # No target has ever existed.
+  - interval: 1m
+    alert_rule_test:
+      - alertname: EtcdClusterMissing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations: { summary: "Service discovery finds no member of any etcd cluster" }

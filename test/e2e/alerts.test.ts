@@ -6,7 +6,7 @@
  *   ALERTS=FILE node --test dist/test/e2e/alerts.test.js
  */
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -19,6 +19,7 @@ import {
   base64,
   callAt,
   Cluster,
+  debianPrograms,
   FaultyNetwork,
   GrpcClient,
   hasStrace,
@@ -35,6 +36,9 @@ const rulesFile = process.env["ALERTS"] ?? join(packageRoot, "scripts", "monitor
 
 /** Alerts in our rules file whose conditions this test does not create. */
 const notTriggered = new Set([
+  "EtcdMembersMissing",
+  "EtcdClusterMissing",
+  "EtcdMaintenanceBlocked",
   "EtcdAlarm",
   "EtcdMemberWithdrawn",
   "EtcdMembersDiverged",
@@ -165,4 +169,13 @@ test("alerts fire on deliberately broken clusters", async (t) => {
   await Promise.all([loseQuorum(three, prometheus), fillSlowDisk(one)]);
   await until(() => prometheus.isDone, "all alerts have fired or the deadline has passed");
   assert.deepEqual(prometheus.missing, []);
+});
+
+test("the rules pass their unit tests", async () => {
+  const args = ["test", "rules", join(packageRoot, "scripts", "monitoring", "alerts.test.yml")];
+  const { status, stdout, stderr } = spawnSync("promtool", args, {
+    env: await debianPrograms("prometheus"),
+    encoding: "utf8",
+  });
+  assert.equal(status, 0, stdout + stderr);
 });
