@@ -5,6 +5,7 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { buildArchives } from "./archive.js";
+import { buildChart } from "./chart.js";
 import { buildDebianPackages } from "./debian-package.js";
 import { progress, ReleaseError, sha256 } from "./host.js";
 import { buildImages } from "./image.js";
@@ -18,6 +19,7 @@ const artifacts: Readonly<Record<string, (release: Release) => Promise<void>>> =
   image: buildImages,
   deb: buildDebianPackages,
   npm: buildNpmPackages,
+  chart: buildChart,
 };
 
 /** Writes SHA256SUMS, as the last file: a directory without it is the remainder of a failed build. */

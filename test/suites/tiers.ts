@@ -39,7 +39,7 @@ export const extendedFiles: readonly string[] = [
     "snapshot",
   ]),
   // Other external programs: Kubernetes, Prometheus, client libraries, strace, faketime, npm, other versions of Node.
-  ...inDirectory("test/e2e/helm", ["helm-page", "templates"]),
+  ...inDirectory("test/e2e/helm", ["helm-page", "templates", "upgrades"]),
   ...inDirectory("test/e2e", [
     "alerts",
     "apiserver",

@@ -137,6 +137,8 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.
   "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/usage"] },
+  // doctor: its parser for /metrics.
+  "tools/statefulset": { dirs: ["proto", "client", "tools/cli", "tools/doctor"] },
   "tools/console": {
     dirs: ["proto", "proto/errors", "client", "client/library", "tools/bulk", "tools/usage", "tools/doctor"],
     // The last three are bundled into the page.
@@ -154,6 +156,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
       "tools/usage",
       "tools/doctor",
       "tools/console",
+      "tools/statefulset",
     ],
     packages: ["diff"],
   },

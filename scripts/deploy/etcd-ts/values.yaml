@@ -1,10 +1,12 @@
 # docs/helm.md explains these values.
 
-# Number of members: 1, 3 or 5. Changing it takes the steps in docs/helm.md#resize-the-cluster.
+# Number of members: 1, 3 or 5. Changing it resizes the cluster (docs/helm.md#resize-the-cluster).
 members: 3
 
-# Whether the members may create a new, empty cluster when none of them has data. Set it to false after the
-# installation, so that a cluster that has lost all its volumes stays down until you restore it.
+# Only for `helm template` and GitOps tools: the size that the release had under a chart without a controller.
+legacyMembers: 3
+
+# Whether a new installation may create an empty cluster. Once it has a cluster, it never creates another.
 allowBootstrap: true
 
 image:
@@ -17,15 +19,17 @@ image:
   pullSecrets: []
 
 # Name of the StatefulSet and the client Service. Default: the release name, plus "-etcd" unless it contains "etcd".
+# Under an alias other than "etcd", the default is RELEASE-ALIAS.
 fullnameOverride: ""
 clusterDomain: cluster.local
 
 persistence:
   size: 8Gi
-  # Default: the cluster's default class.
+  # Default: global.storageClass, or the cluster's default class.
   storageClass: ""
 
-# A member sizes itself from its memory limit, which must be at least 256Mi. A CPU limit would delay heartbeats.
+# A member sizes itself from its memory limit, which must be at least 256Mi, or 384Mi with backups.
+# A CPU limit would delay heartbeats.
 resources:
   requests:
     cpu: 500m
@@ -88,6 +92,24 @@ monitoring:
     enabled: false
     labels:
       grafana_dashboard: "1"
+
+# Restricts the peer port to the members, and the other ports to these lists of NetworkPolicyPeers.
+networkPolicy:
+  enabled: false
+  clients:
+    - podSelector: {}
+  metrics:
+    - namespaceSelector: {}
+
+# The pod that restarts members and resizes the cluster. It shares their image, node selection and security context.
+controller:
+  podLabels: {}
+  resources:
+    requests:
+      cpu: 10m
+      memory: 64Mi
+    limits:
+      memory: 256Mi
 
 # "required" keeps the members on different nodes. "preferred" lets them share a node if there are too few.
 antiAffinity: required

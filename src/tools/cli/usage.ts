@@ -14,7 +14,7 @@ const byName = (a: Command, b: Command): number => (a.name < b.name ? -1 : 1);
 
 /** Follows all of etcd's help, so that the text before it is identical to etcd's. */
 function extensionsText({ commands, spec }: Command): string {
-  const extensions = commands.filter((one) => one.spec.isExtension === true).sort(byName);
+  const extensions = commands.filter(({ spec }) => spec.isExtension === true && spec.isHidden !== true).sort(byName);
   const flags = new FlagSet();
   flags.add(spec.extensionFlags ?? {});
   const commandLines = extensions.map(({ name, spec: { short } }) => `  ${name.padEnd(nameWidthMin)} ${short}\n`);

@@ -16,7 +16,7 @@
 export { collectState } from "./collect.js";
 export { checkNames, diagnose, type CheckResult } from "./diagnose.js";
 export type { Finding, Severity } from "./checks/check.js";
-export type { Metrics } from "./metrics.js";
+export { Metrics } from "./metrics.js";
 export { StateRefresher } from "./refresh.js";
 export { quotaOf, withdrawalOf, type ClusterState } from "./state.js";
 export { loadTables, type LoadRow } from "./load.js";

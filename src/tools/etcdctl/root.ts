@@ -22,6 +22,7 @@ import { memberCommand } from "./member.js";
 import { putCommand } from "./put.js";
 import { revertCommand } from "./revert.js";
 import { snapshotCommand } from "./snapshot.js";
+import { statefulSetCommand } from "./statefulset.js";
 import { quotaCommand, rateCommand } from "./tenants.js";
 import { topCommand } from "./top.js";
 import { txnCommand } from "./txn.js";
@@ -103,6 +104,7 @@ export function etcdctl(): Command {
       consoleCommand,
       quotaCommand,
       rateCommand,
+      statefulSetCommand,
     ],
   });
   return withHelp(root, "utility");

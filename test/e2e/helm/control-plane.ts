@@ -15,29 +15,42 @@ import {
   packageRoot,
   until,
 } from "../../support/index.js";
-import { customResourceDefinitions, kubernetesPrograms } from "./programs.js";
+import { customResourceDefinitions, kubernetesPrograms, type Helm } from "./programs.js";
 
 const token = "administrator";
-const controllers = "statefulset-controller,garbage-collector-controller,persistentvolumeclaim-protection-controller";
+const controllers = [
+  "statefulset",
+  "deployment",
+  "replicaset",
+  "disruption",
+  "garbage-collector",
+  "pod-garbage-collector",
+  "persistentvolumeclaim-protection",
+]
+  .map((name) => `${name}-controller`)
+  .join();
+
+/** The address at which pods reach the API server. */
+export const apiAddress = "10.1.0.1";
 
 export class ControlPlane {
   /** The working directory of `shell`. It has a link to scripts/. */
   readonly directory: string;
-  readonly #port: number;
-  readonly #authority: CertificateAuthority;
+  readonly port: number;
+  readonly authority: CertificateAuthority;
   readonly #processes: Member[] = [];
   #env: NodeJS.ProcessEnv = {};
 
   private constructor(directory: string, port: number) {
     this.directory = directory;
-    this.#port = port;
-    this.#authority = new CertificateAuthority(join(directory, "control-plane"));
+    this.port = port;
+    this.authority = new CertificateAuthority(join(directory, "control-plane"));
   }
 
   /** The namespace `default` enforces the restricted Pod Security Standard. */
-  static async start(directory: string): Promise<ControlPlane> {
+  static async start(directory: string, helm: Helm = "helm"): Promise<ControlPlane> {
     const plane = new ControlPlane(directory, (await freePorts(1))[0]!);
-    const paths = await Promise.all((["helm", "client", "server"] as const).map(kubernetesPrograms));
+    const paths = await Promise.all(([helm, "client", "server"] as const).map(kubernetesPrograms));
     if (paths.includes(null)) throw new Error("installing Kubernetes needs micromamba or conda");
     const PATH = [...paths, process.env["PATH"]].join(":");
     plane.#env = { PATH, HOME: directory, KUBECONFIG: plane.#writeKubeconfig() };
@@ -53,7 +66,7 @@ export class ControlPlane {
 
   #writeKubeconfig(): string {
     const path = join(this.directory, "kubeconfig");
-    const cluster = { server: `https://127.0.0.1:${this.#port}`, "certificate-authority": this.#authority.certFile };
+    const cluster = { server: `https://127.0.0.1:${this.port}`, "certificate-authority": this.authority.certFile };
     const config = {
       clusters: [{ name: "test", cluster }],
       users: [{ name: "test", user: { token } }],
@@ -69,7 +82,7 @@ export class ControlPlane {
       await optionsWithFixedIds(ourCommand(), join(this.directory, "store"), longTimeoutFlags),
     );
     this.#processes.push(store);
-    const { certFile, keyFile } = this.#authority.issue("apiserver");
+    const { certFile, keyFile } = this.authority.issue("apiserver", { hosts: ["127.0.0.1", apiAddress] });
     const tokens = join(this.directory, "tokens.csv");
     writeFileSync(tokens, `${token},administrator,1,system:masters\n`);
     const apiserver = this.#launch("kube-apiserver", {
@@ -77,9 +90,10 @@ export class ControlPlane {
       "bind-address": "127.0.0.1",
       "advertise-address": "127.0.0.1",
       "endpoint-reconciler-type": "none",
-      "secure-port": String(this.#port),
+      "secure-port": String(this.port),
       "tls-cert-file": certFile,
       "tls-private-key-file": keyFile,
+      "authorization-mode": "RBAC",
       "token-auth-file": tokens,
       "service-account-issuer": "test",
       "service-account-key-file": certFile,
@@ -119,9 +133,9 @@ export class ControlPlane {
       "content-type": method === "PATCH" ? "application/merge-patch+json" : "application/json",
       "content-length": Buffer.byteLength(content),
     };
-    const options = { method, headers, ca: readFileSync(this.#authority.certFile) };
+    const options = { method, headers, ca: readFileSync(this.authority.certFile) };
     return new Promise((resolve, reject) => {
-      request(`https://127.0.0.1:${this.#port}/api/v1/${path}`, options, (response) => {
+      request(`https://127.0.0.1:${this.port}/api/v1/${path}`, options, (response) => {
         text(response).then((reply) => {
           if (response.statusCode === 404) resolve(null);
           else if (response.statusCode! < 300) resolve(JSON.parse(reply) as T);

@@ -7,16 +7,29 @@ import { failInCi } from "../../support/etcd-cache.js";
 import { condaPackage, packageRoot } from "../../support/index.js";
 
 const kubernetesVersion = "1.34.3";
-const versions = { helm: "4.2.0", client: kubernetesVersion, server: kubernetesVersion } as const;
+const versions = { helm: "4.2.0", helm3: "3.19.0", client: kubernetesVersion, server: kubernetesVersion } as const;
+
+export type Helm = "helm" | "helm3";
 
 export const chart = join(packageRoot, "scripts", "deploy", "etcd-ts");
 
 /** Returns the directory with the programs of a conda-forge package, or null if it cannot be installed. */
 export async function kubernetesPrograms(part: keyof typeof versions): Promise<string | null> {
-  const installed = await condaPackage(`kubernetes-${part}`, versions[part]);
+  const installed = await condaPackage(`kubernetes-${part === "helm3" ? "helm" : part}`, versions[part]);
   if (installed.kind === "ready") return installed.bin;
   failInCi(installed.reason);
   return null;
+}
+
+/** The last commit whose chart had no controller. */
+const previousChartCommit = "0a6f2299";
+
+/** Extracts that commit's chart below `directory`, and returns its path. */
+export async function unpackPreviousChart(directory: string): Promise<string> {
+  const script =
+    'git archive --prefix=previous/ "$0" scripts/deploy scripts/monitoring | tar --extract --directory "$1"';
+  await promisify(execFile)("sh", ["-c", script, previousChartCommit, directory], { cwd: packageRoot });
+  return join(directory, "previous", "scripts", "deploy", "etcd-ts");
 }
 
 async function goModule(name: string): Promise<string> {

@@ -1,7 +1,7 @@
 /** Tests what the chart renders and what it rejects. With LONG=1, a kube-apiserver validates the manifests too. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
@@ -22,6 +22,7 @@ interface Container {
 
 interface Manifest {
   readonly kind: string;
+  readonly metadata: { readonly name: string };
   readonly data: Readonly<Record<string, string>>;
   readonly spec: {
     readonly template: { readonly spec: Readonly<Record<"containers" | "initContainers", readonly [Container]>> };
@@ -35,15 +36,17 @@ async function helm(...args: string[]): Promise<string> {
 const template = (values: string, from = chart): Promise<string> =>
   helm("template", "etcd", from, "--set=image.repository=example.com/etcd", `--set=${values}`);
 
-async function render(values: string, from = chart): Promise<(kind: string) => Manifest | undefined> {
+async function render(values: string, from = chart): Promise<(kind: string, name?: string) => Manifest | undefined> {
   const manifests = parseAllDocuments(await template(values, from)).map((each) => each.toJS() as Manifest | null);
-  return (kind) => manifests.find((each) => each?.kind === kind) ?? undefined;
+  return (kind, name = "etcd") =>
+    manifests.find((each) => each?.kind === kind && each.metadata.name === name) ?? undefined;
 }
 
 const monitoring =
   "monitoring.serviceMonitor.enabled=true,monitoring.alerts.enabled=true,monitoring.dashboard.enabled=true";
 const variants = [
   "members=3",
+  "networkPolicy.enabled=true,extraVolumes[0].name=tmp,extraVolumes[0].emptyDir.medium=Memory,extraVolumeMounts[0].name=tmp,extraVolumeMounts[0].mountPath=/tmp",
   "image.repository=example.com:5000/etcd,resources.requests.memory=256Mi,resources.limits.memory=0.25Gi,podLabels=null",
   "members=1,autoMaintenance=false,autoCompactionRetention=1h,antiAffinity=preferred,allowBootstrap=false",
   `members=5,${monitoring},tls.client.enabled=true,tls.peer.enabled=true,tls.certManager.issuerRef.name=ca`,
@@ -63,7 +66,7 @@ test("the server accepts the flags that the chart renders", { skip }, async () =
       args.map((arg) => arg.replaceAll("$(POD_NAME)", "etcd-0")),
       {},
     );
-    assert.ok(loaded.kind === "config" && loaded.config.waitForPeers, values);
+    assert.ok(loaded.kind === "config" && loaded.config.waitForPeers && loaded.config.checkMembership, values);
     assert.equal(loaded.config.autoMaintenance, !values.includes("autoMaintenance=false"));
   }
 });
@@ -73,19 +76,83 @@ test("only a cluster of several members has a disruption budget", { skip }, asyn
   assert.notEqual((await render("members=3"))("PodDisruptionBudget"), undefined);
 });
 
-test("a packaged chart has the project's dashboard, and its alerts for this cluster", { skip }, async (t) => {
+test("the release's chart has the project's dashboard, and its alerts for this cluster", { skip }, async (t) => {
   const dir = await temporaryDir();
   t.after(dir.remove);
   await helm("lint", "--strict", chart, "--set=image.repository=example.com/etcd");
-  await helm("package", chart, "--destination", dir.path);
+  const release = join(packageRoot, "dist", "scripts", "release", "main.js");
+  await promisify(execFile)(process.execPath, [release, "--only=chart", "--output", dir.path]);
   const { version } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8")) as { version: string };
-  const find = await render(monitoring, join(dir.path, `etcd-ts-${version}.tgz`));
+  const find = await render(monitoring, join(dir.path, `etcd-ts-chart-${version}.tgz`));
   const source = (name: string): string => readFileSync(join(packageRoot, "scripts", "monitoring", name), "utf8");
-  assert.equal(find("ConfigMap")!.data["etcd-ts.json"], source("dashboard.json"));
+  assert.equal(find("ConfigMap", "etcd-dashboard")!.data["etcd-ts.json"], source("dashboard.json"));
   const scoped = source("alerts.yml").replaceAll('job=~".*etcd.*"', 'job="etcd/default/etcd"');
   assert.doesNotMatch(scoped, /job=~/);
   assert.deepEqual(find("PrometheusRule")!.spec, parse(scoped));
   assert.match(JSON.stringify(find("ServiceMonitor")), /"replacement":"etcd\/default\/etcd"/);
+});
+
+test("a copy works as a subchart under two aliases, with global values, in Helm 3 and 4", { skip }, async (t) => {
+  const dir = await temporaryDir();
+  t.after(dir.remove);
+  cpSync(chart, join(dir.path, "charts", "etcd-ts"), { recursive: true, verbatimSymlinks: true });
+  const dependencies = ["locks", "Config"].map((alias) => ({ name: "etcd-ts", version: "*", alias }));
+  writeFileSync(
+    join(dir.path, "Chart.yaml"),
+    JSON.stringify({ apiVersion: "v2", name: "app", version: "1.0.0", dependencies }),
+  );
+  const values = {
+    global: { imageRegistry: "mirror.example", imagePullSecrets: ["a", { name: "b" }], storageClass: "fast" },
+    locks: { image: { repository: "example.com:5000/team/etcd" }, monitoring: { dashboard: { enabled: true } } },
+    Config: { image: { repository: "team/etcd" }, persistence: { storageClass: "own" } },
+  };
+  writeFileSync(join(dir.path, "values.yaml"), JSON.stringify(values));
+  mkdirSync(join(dir.path, "templates"));
+  writeFileSync(join(dir.path, "templates", "_helpers.tpl"), '{{ define "etcd.name" }}parent{{ end }}');
+  for (const programs of [bin, await kubernetesPrograms("helm3")]) {
+    const { stdout } = await promisify(execFile)(join(programs!, "helm"), ["template", "app", dir.path]);
+    const objects = parseAllDocuments(stdout).flatMap((each) => (each.toJS() as Manifest | null) ?? []);
+    const byName = new Map(objects.map((each) => [`${each.kind}/${each.metadata.name}`, JSON.stringify(each)]));
+    assert.equal(byName.size, objects.length);
+    assert.match(byName.get("StatefulSet/app-locks")!, /"storageClassName":"fast"/);
+    assert.match(byName.get("StatefulSet/app-config")!, /"storageClassName":"own"/);
+    for (const name of ["StatefulSet/app-locks", "Deployment/app-config-controller"])
+      assert.match(byName.get(name)!, /"imagePullSecrets":\[{"name":"a"},{"name":"b"}\].*"mirror.example\/team\/etcd:/);
+  }
+});
+
+test("the immutable claim template depends on legacyMembers, and not on members", { skip }, async () => {
+  assert.match(await template("members=5"), /membership: "3 members at/);
+  assert.match(await template("legacyMembers=5"), /membership: "5 members at/);
+});
+
+test("the NetworkPolicy admits only members to the peer port", { skip }, async () => {
+  const pods = (name: string) => ({
+    podSelector: { matchLabels: { "app.kubernetes.io/name": name, "app.kubernetes.io/instance": "etcd" } },
+  });
+  const [members, controller] = [pods("etcd-ts"), pods("etcd-ts-controller")];
+  const find = await render("networkPolicy.enabled=true,networkPolicy.clients[0].ipBlock.cidr=10.0.0.0/8");
+  assert.deepEqual(find("NetworkPolicy")!.spec, {
+    ...members,
+    policyTypes: ["Ingress"],
+    ingress: [
+      { ports: [{ port: 2379 }], from: [members, controller, { ipBlock: { cidr: "10.0.0.0/8" } }] },
+      { ports: [{ port: 2380 }], from: [members] },
+      { ports: [{ port: 2381 }], from: [members, controller, { namespaceSelector: {} }] },
+    ],
+  });
+});
+
+test("the notes list only what remains to be decided", { skip }, async () => {
+  const notes = async (values: string): Promise<string> =>
+    (await helm("install", "etcd", chart, "--dry-run=client", `--set=image.repository=a,${values}`)).split(
+      "NOTES:",
+    )[1]!;
+  assert.match(await notes("members=3"), /autoCompactionRetention.*no backups.*change the data.*peer port/s);
+  assert.doesNotMatch(
+    await notes("autoCompactionRetention=1h,backup.to=s3://b/a,networkPolicy.enabled=true"),
+    /\bset /i,
+  );
 });
 
 test("invalid values are rejected with the reason", { skip }, async () => {
@@ -115,6 +182,7 @@ test("invalid values are rejected with the reason", { skip }, async () => {
     ],
     ["resources.limit.memory=1Gi", /'limit' not allowed/],
     ["resources.limits.memory=256M", /at least 256Mi/],
+    ["resources.limits.memory=256Mi,backup.to=s3://b/a", /384Mi with backups/],
     ["persistence.size=8GB", /persistence\/size.*does not match/],
     ["image.repository=example.com/etcd:1", /set image.tag/],
     ["tls.certManager.issuerRef.name=ca", /issuerRef has no effect/],
@@ -161,32 +229,23 @@ test("the init container skips only the restore that it has completed", { skip }
 
 const skipLong = skip || (process.env["LONG"] !== "1" && "needs LONG=1");
 
-test(
-  "a kube-apiserver accepts the manifests, and rejects a change of the membership",
-  { skip: skipLong },
-  async (t) => {
-    const dir = await temporaryDir();
-    const starting = ControlPlane.start(dir.path);
-    t.after(() => starting.then((plane) => plane.stop()).then(dir.remove, dir.remove));
-    const plane = await starting;
-    const apply = async (values: string, flags = ""): Promise<string> => {
-      writeFileSync(join(dir.path, "manifests.yaml"), await template(values));
-      return plane.shell(`kubectl apply --validate=strict --warnings-as-errors --filename manifests.yaml ${flags}`);
-    };
-    for (const values of variants)
-      assert.match(await apply(values, "--dry-run=server"), /statefulset.apps\/etcd created/);
+test("a kube-apiserver accepts the manifests, and rejects a change of the peer URLs", { skip: skipLong }, async (t) => {
+  const dir = await temporaryDir();
+  const starting = ControlPlane.start(dir.path);
+  t.after(() => starting.then((plane) => plane.stop()).then(dir.remove, dir.remove));
+  const plane = await starting;
+  const apply = async (values: string, flags = ""): Promise<string> => {
+    writeFileSync(join(dir.path, "manifests.yaml"), await template(values));
+    return plane.shell(`kubectl apply --validate=strict --warnings-as-errors --filename manifests.yaml ${flags}`);
+  };
+  for (const values of variants)
+    assert.match(await apply(values, "--dry-run=server"), /statefulset.apps\/etcd created/);
 
-    await apply("members=3");
-    await apply("members=3,allowBootstrap=false,image.tag=3.7.5-200");
-    for (const values of [
-      "members=5",
-      "members=1",
-      "recovery.enabled=true",
-      "tls.peer.enabled=true,tls.peer.secretName=a",
-    ])
-      await assert.rejects(apply(values), /updates to statefulset spec .* are forbidden/);
-  },
-);
+  await apply("members=3");
+  await apply("members=5,allowBootstrap=false,image.tag=3.7.5-200");
+  for (const values of ["recovery.enabled=true", "tls.peer.enabled=true,tls.peer.secretName=a"])
+    await assert.rejects(apply(values), /updates to statefulset spec .* are forbidden/);
+});
 
 test("an upgrade ends a recovery only after the other members' claims are deleted", { skip: skipLong }, async (t) => {
   const dir = await temporaryDir();

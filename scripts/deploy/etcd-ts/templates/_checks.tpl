@@ -1,5 +1,5 @@
 {{/* Rejects combinations of values that values.schema.json cannot describe with a useful message. */}}
-{{- define "etcd.checks" -}}
+{{- define "etcd-ts.checks" -}}
 {{- $values := .Values -}}
 
 {{- range $side := list "client" "peer" -}}
@@ -35,13 +35,13 @@
 {{- with dig "limits" "memory" "" (default dict $values.resources) | toString -}}
 {{- $unit := regexFind "[a-zA-Z]*$" . -}}
 {{- $factor := get (dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776) $unit -}}
-{{- if lt (mulf (trimSuffix $unit .) $factor) 268435456.0 -}}
-{{- fail (printf "resources.limits.memory is %s, but must be a quantity of at least 256Mi" .) -}}
+{{- if lt (mulf (trimSuffix $unit .) $factor) (mulf (ternary 256 384 (empty $values.backup.to)) 1048576) -}}
+{{- fail (printf "resources.limits.memory is %s, but must be a quantity of at least 256Mi, or 384Mi with backups" .) -}}
 {{- end -}}
 {{- end -}}
 
 {{- /* A configuration file would replace all flags, and a WAL directory would separate the WAL from the volume. */ -}}
-{{- $managed := "name|data-dir|wal-dir|config-file|force-new-cluster|force-new-cluster-keep-wal|initial-cluster|initial-cluster-state|initial-advertise-peer-urls|rejoin-after-loss|wait-for-peers" -}}
+{{- $managed := "name|data-dir|wal-dir|config-file|force-new-cluster|force-new-cluster-keep-wal|initial-cluster|initial-cluster-state|initial-advertise-peer-urls|rejoin-after-loss|wait-for-peers|check-membership|expected-history" -}}
 {{- range $values.extraArgs -}}
 {{- if regexMatch (printf "^--?(%s)(=|$)" $managed) . -}}
 {{- fail (printf "extraArgs must not contain %s, because the chart manages the membership and the storage" .) -}}
@@ -69,27 +69,51 @@
 {{- end -}}
 {{- end -}}
 
-{{- /* At the end of a recovery, members on their old volumes would form a quorum without the recovered member. */ -}}
-{{- $recovery := include "etcd.installedRecovery" . | fromYaml -}}
+{{- /* At the end of a recovery, members on their old volumes would refuse to start. */ -}}
+{{- $recovery := include "etcd-ts.installedRecovery" . | fromYaml -}}
 {{- if and $recovery (not $values.recovery.enabled) -}}
 {{- $stale := list -}}
 {{- range $i := until 5 -}}
-{{- $claim := printf "data-%s-%d" (include "etcd.name" $) $i -}}
+{{- $claim := printf "data-%s-%d" (include "etcd-ts.name" $) $i -}}
 {{- if and (ne $i (atoi $recovery.member)) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) -}}
 {{- $stale = append $stale $claim -}}
 {{- end -}}
 {{- end -}}
 {{- if $stale -}}
-{{- fail (printf "before you end the recovery, delete the claims %s. Their members would otherwise continue the old cluster, and acknowledge writes that are then lost (docs/helm.md#recover-from-a-disaster)" (join " " $stale)) -}}
+{{- fail (printf "before you end the recovery, delete the claims %s. Their members cannot join with the data of the old cluster (docs/helm.md#recover-from-a-disaster)" (join " " $stale)) -}}
 {{- end -}}
 {{- end -}}
 
 {{- /* `helm template` cannot look anything up. The API server then rejects the change (see statefulset.yaml). */ -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "etcd.name" .) -}}
-{{- $installed := dig "metadata" "annotations" "etcd-ts/membership" "another membership" (first .spec.volumeClaimTemplates | default dict) -}}
-{{- $wanted := include "etcd.membership" $ -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "etcd-ts.name" .) -}}
+{{- $installed := include "etcd-ts.installedMembership" $ -}}
+{{- $wanted := include "etcd-ts.membership" $ -}}
 {{- if ne $installed $wanted -}}
-{{- fail (printf "the cluster has %s, and an upgrade cannot change that to %s. To resize it, add or remove the members with etcdctl, delete the StatefulSet with --cascade=orphan, and upgrade again (docs/helm.md#resize-the-cluster). To begin or end a recovery, delete the StatefulSet first (docs/helm.md#recover-from-a-disaster). To change the peer URLs, restore a backup into a new release" $installed $wanted) -}}
+{{- fail (regexReplaceAll "[0-9] members" (printf "the cluster has %s, and an upgrade cannot change that to %s. To begin or end a recovery, delete the StatefulSet first (docs/helm.md#recover-from-a-disaster). To change the peer URLs, restore a backup into a new release" $installed $wanted) "members") -}}
+{{- end -}}
+
+{{- /* Surplus pods stop after their grace period, even if they could not leave the cluster. */ -}}
+{{- $size := int $values.members -}}
+{{- if lt $size (int .spec.replicas) -}}
+{{- $staying := 0 -}}
+{{- $leaving := 0 -}}
+{{- range $i := until (int .spec.replicas) -}}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" (include "etcd-ts.name" $) $i) -}}
+{{- range dig "status" "conditions" list $pod -}}
+{{- if and (eq .type "Ready") (eq .status "True") -}}
+{{- if lt $i $size -}}
+{{- $staying = add1 $staying -}}
+{{- else if contains "--leave=" (toJson $pod.spec.containers) -}}
+{{- $leaving = add1 $leaving -}}
+{{- else -}}
+{{- fail "complete the upgrade to this chart before you reduce members" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- if and $leaving (le (mul 2 $staying) $size) -}}
+{{- fail (printf "cannot reduce members to %d, because only %d of the pods that would stay are ready" $size $staying) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

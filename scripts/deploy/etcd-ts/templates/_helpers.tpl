@@ -1,70 +1,98 @@
 {{/* Names, labels and URLs that several objects share. */}}
 
-{{- define "etcd.name" -}}
+{{- define "etcd-ts.name" -}}
 {{- $default := ternary .Release.Name (printf "%s-etcd" .Release.Name) (contains "etcd" .Release.Name) -}}
+{{- /* An alias is part of the name, unless its cluster is already installed without it. */ -}}
+{{- if not (or .Values.fullnameOverride (has .Chart.Name (list "etcd-ts" "etcd"))) -}}
+{{- $installed := lookup "v1" "Service" .Release.Namespace (printf "%s-members" $default) -}}
+{{- if ne (dig "spec" "selector" "app.kubernetes.io/name" "" $installed) .Chart.Name -}}
+{{- $default = printf "%s-%s" .Release.Name (.Chart.Name | lower | replace "_" "-") -}}
+{{- end -}}
+{{- end -}}
 {{- $name := .Values.fullnameOverride | default $default -}}
 {{- /* A pod's revision label appends 11 characters, and may have 63. */ -}}
 {{- if gt (len $name) 52 }}{{ fail (printf "the name %s is longer than 52 characters: set fullnameOverride" $name) }}{{ end -}}
 {{- $name -}}
 {{- end }}
 
-{{- define "etcd.selector" -}}
+{{- define "etcd-ts.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{- define "etcd.labels" -}}
-{{ include "etcd.selector" . }}
+{{- define "etcd-ts.controllerSelector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-controller
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* Pairs a controller with the StatefulSet of the same upgrade. */}}
+{{- define "etcd-ts.checksum" }}{{ list .Values .Chart.Version .Chart.AppVersion | toJson | sha256sum }}{{ end }}
+
+{{- define "etcd-ts.labels" -}}
+{{ include "etcd-ts.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{- define "etcd.image" -}}
+{{- define "etcd-ts.image" -}}
 {{- $repository := required "set image.repository to the repository to which you have pushed the image" .Values.image.repository -}}
+{{- with (default dict .Values.global).imageRegistry -}}
+{{- $repository = printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $repository "") -}}
+{{- end -}}
 {{- if .Values.image.digest }}{{ $repository }}@{{ .Values.image.digest }}
 {{- else }}{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 {{- end }}
 
 {{/* The DNS domain in which each pod has a name that does not change with its address. */}}
-{{- define "etcd.domain" -}}
-{{ include "etcd.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- define "etcd-ts.domain" -}}
+{{ include "etcd-ts.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- define "etcd.clientScheme" }}{{ ternary "https" "http" .Values.tls.client.enabled }}{{ end }}
-{{- define "etcd.peerScheme" }}{{ ternary "https" "http" .Values.tls.peer.enabled }}{{ end }}
+{{- define "etcd-ts.clientScheme" }}{{ ternary "https" "http" .Values.tls.client.enabled }}{{ end }}
+{{- define "etcd-ts.peerScheme" }}{{ ternary "https" "http" .Values.tls.peer.enabled }}{{ end }}
 
 {{/* A pod's own URLs. The kubelet expands $(POD_NAME). */}}
-{{- define "etcd.clientUrl" }}{{ include "etcd.clientScheme" . }}://$(POD_NAME).{{ include "etcd.domain" . }}:2379{{ end }}
-{{- define "etcd.peerUrl" }}{{ include "etcd.peerScheme" . }}://$(POD_NAME).{{ include "etcd.domain" . }}:2380{{ end }}
+{{- define "etcd-ts.clientUrl" }}{{ include "etcd-ts.clientScheme" . }}://$(POD_NAME).{{ include "etcd-ts.domain" . }}:2379{{ end }}
+{{- define "etcd-ts.peerUrl" }}{{ include "etcd-ts.peerScheme" . }}://$(POD_NAME).{{ include "etcd-ts.domain" . }}:2380{{ end }}
 
-{{- define "etcd.initialCluster" -}}
+{{- define "etcd-ts.initialCluster" -}}
 {{- range $i := until (int .Values.members) -}}
-{{- $pod := printf "%s-%d" (include "etcd.name" $) $i -}}
-{{ if $i }},{{ end }}{{ $pod }}={{ include "etcd.peerScheme" $ }}://{{ $pod }}.{{ include "etcd.domain" $ }}:2380
+{{- $pod := printf "%s-%d" (include "etcd-ts.name" $) $i -}}
+{{ if $i }},{{ end }}{{ $pod }}={{ include "etcd-ts.peerScheme" $ }}://{{ $pod }}.{{ include "etcd-ts.domain" $ }}:2380
 {{- end -}}
 {{- end }}
 
-{{/* The settings that the cluster's stored membership depends on. An upgrade alone cannot change them. */}}
-{{- define "etcd.membership" -}}
-{{ ternary "a recovering member" (printf "%v members" .Values.members) .Values.recovery.enabled }} at {{ include "etcd.peerScheme" . }}://*.{{ include "etcd.domain" . }}
+{{- define "etcd-ts.installedMembership" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "etcd-ts.name" .) -}}
+{{ dig "metadata" "annotations" "etcd-ts/membership" "another membership" (first .spec.volumeClaimTemplates | default dict) }}
+{{- end -}}
+{{- end }}
+
+{{/*
+The settings that an upgrade cannot change. The number is not the cluster's size. It remains because the text is in an
+immutable field, into which charts without a controller wrote the size.
+*/}}
+{{- define "etcd-ts.membership" -}}
+{{- $number := include "etcd-ts.installedMembership" . | regexFind "^[0-9]" | default .Values.legacyMembers | default 3 -}}
+{{ ternary "a recovering member" (printf "%v members" $number) .Values.recovery.enabled }} at {{ include "etcd-ts.peerScheme" . }}://*.{{ include "etcd-ts.domain" . }}
 {{- end }}
 
 {{/* The data of the installed ConfigMap from recovery.yaml. Empty if there is none, and with `helm template`. */}}
-{{- define "etcd.installedRecovery" -}}
-{{ (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-recovery" (include "etcd.name" .))).data | default dict | toYaml }}
+{{- define "etcd-ts.installedRecovery" -}}
+{{ (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-recovery" (include "etcd-ts.name" .))).data | default dict | toYaml }}
 {{- end }}
 
 {{/* The revision of the release at which the current recovery began. */}}
-{{- define "etcd.recoveryRevision" -}}
-{{ (include "etcd.installedRecovery" . | fromYaml).revision | default .Release.Revision }}
+{{- define "etcd-ts.recoveryRevision" -}}
+{{ (include "etcd-ts.installedRecovery" . | fromYaml).revision | default .Release.Revision }}
 {{- end }}
 
 {{/* The common name in the peer certificate that cert-manager issues. It may have 64 characters. */}}
-{{- define "etcd.peerCommonName" -}}
-{{ .Values.tls.peer.allowedCommonName | default (printf "etcd-peer.%s.%s" .Release.Namespace (include "etcd.name" .) | trunc 64) }}
+{{- define "etcd-ts.peerCommonName" -}}
+{{ .Values.tls.peer.allowedCommonName | default (printf "etcd-peer.%s.%s" .Release.Namespace (include "etcd-ts.name" .) | trunc 64) }}
 {{- end }}
 
 {{/* The Prometheus job. The alerts and the dashboard expect one job per cluster, with "etcd" in its name. */}}
-{{- define "etcd.job" }}etcd/{{ .Release.Namespace }}/{{ include "etcd.name" . }}{{ end }}
+{{- define "etcd-ts.job" }}etcd/{{ .Release.Namespace }}/{{ include "etcd-ts.name" . }}{{ end }}

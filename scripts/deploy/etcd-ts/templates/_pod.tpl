@@ -1,19 +1,20 @@
-{{/* The parts of a member's pod: flags, environment and volumes. */}}
+{{/* The parts of the pods: flags, environment and volumes. */}}
 
-{{- define "etcd.args" -}}
+{{- define "etcd-ts.args" -}}
 - --name=$(POD_NAME)
 - --data-dir=/var/lib/etcd/data
-- --listen-client-urls={{ include "etcd.clientScheme" . }}://0.0.0.0:2379
-- --listen-peer-urls={{ include "etcd.peerScheme" . }}://0.0.0.0:2380
+- --listen-client-urls={{ include "etcd-ts.clientScheme" . }}://0.0.0.0:2379
+- --listen-peer-urls={{ include "etcd-ts.peerScheme" . }}://0.0.0.0:2380
 - --listen-metrics-urls=http://0.0.0.0:2381
-- --advertise-client-urls={{ include "etcd.clientUrl" . }}
-- --initial-advertise-peer-urls={{ include "etcd.peerUrl" . }}
-- --initial-cluster={{ include "etcd.initialCluster" . }}
+- --advertise-client-urls={{ include "etcd-ts.clientUrl" . }}
+- --initial-advertise-peer-urls={{ include "etcd-ts.peerUrl" . }}
+- --initial-cluster={{ include "etcd-ts.initialCluster" . }}
 - --initial-cluster-state={{ ternary "new" "existing" (and .Values.allowBootstrap (not .Values.recovery.enabled)) }}
 - --rejoin-after-loss
 - --wait-for-peers
+- --check-membership
 - --withdraw-when-isolated
-{{- /* Growing from one member to five adds four learners. */}}
+{{- /* Several members may be rejoining. Every member must have the same limit. */}}
 - --max-learners=4
 - --auto-maintenance={{ .Values.autoMaintenance }}
 {{- with .Values.autoCompactionRetention }}
@@ -37,7 +38,7 @@
 - --peer-trusted-ca-file=/etc/etcd/peer/ca.crt
 - --peer-client-cert-auth
 {{- if or .Values.tls.peer.allowedCommonName (not .Values.tls.peer.secretName) }}
-- {{ printf "--peer-cert-allowed-cn=%s" (include "etcd.peerCommonName" .) | quote }}
+- {{ printf "--peer-cert-allowed-cn=%s" (include "etcd-ts.peerCommonName" .) | quote }}
 {{- end }}
 {{- end }}
 {{- if .Values.auth.enabled }}
@@ -60,7 +61,7 @@
 Runs etcdutl, unless this recovery has already restored the volume. The mark is written last, so an interrupted restore
 is repeated. etcdutl rejects a volume with any other data.
 */}}
-{{- define "etcd.restoreCommand" -}}
+{{- define "etcd-ts.restoreCommand" -}}
 - /bin/sh
 - -ec
 - |
@@ -74,18 +75,18 @@ is repeated. etcdutl rejects a volume with any other data.
   /usr/local/bin/etcdutl "$@"
   printf '%s\n' "$restore" >$mark
 - restore
-- {{ printf "%s at release revision %s" .Values.recovery.restoreFrom (include "etcd.recoveryRevision" .) | quote }}
+- {{ printf "%s at release revision %s" .Values.recovery.restoreFrom (include "etcd-ts.recoveryRevision" .) | quote }}
 {{- end }}
 
-{{- define "etcd.restoreArgs" -}}
+{{- define "etcd-ts.restoreArgs" -}}
 - snapshot
 - restore
 - {{ quote .Values.recovery.restoreFrom }}
 - --name=$(POD_NAME)
 - --data-dir=/var/lib/etcd/data
-- --initial-cluster=$(POD_NAME)={{ include "etcd.peerUrl" . }}
+- --initial-cluster=$(POD_NAME)={{ include "etcd-ts.peerUrl" . }}
 - --initial-cluster-token=restored
-- --initial-advertise-peer-urls={{ include "etcd.peerUrl" . }}
+- --initial-advertise-peer-urls={{ include "etcd-ts.peerUrl" . }}
 - --bump-revision=1000000000
 - --mark-compacted
 {{- if .Values.backup.encryptionSecretName }}
@@ -93,39 +94,103 @@ is repeated. etcdutl rejects a volume with any other data.
 {{- end }}
 {{- end }}
 
-{{/* What the server and the restore have in common. The ETCDCTL_ variables serve `kubectl exec POD -- etcdctl`. */}}
-{{- define "etcd.container" -}}
-image: {{ include "etcd.image" . | quote }}
+{{/* What the pods of the members and the controller have in common. */}}
+{{- define "etcd-ts.podSettings" -}}
+automountServiceAccountToken: true
+# A Service named "etcd" would add variables such as ETCD_PORT, which look like settings.
+enableServiceLinks: false
+securityContext:
+  {{- toYaml .Values.podSecurityContext | nindent 8 }}
+{{- $pullSecrets := default list .Values.image.pullSecrets }}
+{{- range (default dict .Values.global).imagePullSecrets }}
+{{- $pullSecrets = append $pullSecrets (ternary (dict "name" .) . (kindIs "string" .)) }}
+{{- end }}
+{{- with uniq $pullSecrets }}
+imagePullSecrets:
+  {{- toYaml . | nindent 8 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 8 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 8 }}
+{{- end }}
+{{- end }}
+
+{{- define "etcd-ts.containerSettings" -}}
+image: {{ include "etcd-ts.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end }}
+
+{{/* The ETCDCTL_ variables serve the controller, the preStop hook and `kubectl exec POD -- etcdctl`. */}}
+{{- define "etcd-ts.env" -}}
+- name: POD_NAME
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+- name: ETCDCTL_ENDPOINTS
+  value: {{ include "etcd-ts.clientUrl" . }}
+{{- if .Values.tls.client.enabled }}
+- name: ETCDCTL_CACERT
+  value: /etc/etcd/client/ca.crt
+{{- if .Values.tls.client.requireCertificate }}
+- name: ETCDCTL_CERT
+  value: /etc/etcd/client/tls.crt
+- name: ETCDCTL_KEY
+  value: /etc/etcd/client/tls.key
+{{- end }}
+{{- end }}
+{{- if .Values.auth.enabled }}
+- name: ETCDCTL_USER
+  value: root
+- name: ETCDCTL_PASSWORD
+  valueFrom:
+    secretKeyRef:
+      name: {{ quote .Values.auth.secretName }}
+      key: {{ quote .Values.auth.secretKey }}
+{{- end }}
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "etcd-ts.controllerCommand" -}}
+- /usr/local/bin/etcdctl
+- statefulset
+- --name={{ include "etcd-ts.name" . }}
+- --client-url={{ include "etcd-ts.clientUrl" . | replace "$(POD_NAME)" "*" }}
+- --peer-url={{ include "etcd-ts.peerUrl" . | replace "$(POD_NAME)" "*" }}
+{{- end }}
+
+{{/* Not empty if extraVolumeMounts provides /tmp. */}}
+{{- define "etcd-ts.hasOwnTmp" -}}
+{{ range .Values.extraVolumeMounts }}{{ if eq (clean (toString .mountPath)) "/tmp" }}true{{ end }}{{ end }}
+{{- end }}
+
+{{/* What the server and the restore have in common. */}}
+{{- define "etcd-ts.container" -}}
+{{ include "etcd-ts.containerSettings" . }}
 env:
-  - name: POD_NAME
+  {{- include "etcd-ts.env" . | nindent 2 }}
+  # The kubelet reads this at each start of the container, so the pods need no restart when it is recorded.
+  - name: ETCD_EXPECTED_HISTORY
+    {{- if .Values.recovery.enabled }}
+    value: any
+    {{- else }}
     valueFrom:
-      fieldRef:
-        fieldPath: metadata.name
-  - name: ETCDCTL_ENDPOINTS
-    value: {{ include "etcd.clientUrl" . }}
-  {{- if .Values.tls.client.enabled }}
-  - name: ETCDCTL_CACERT
-    value: /etc/etcd/client/ca.crt
-  {{- if .Values.tls.client.requireCertificate }}
-  - name: ETCDCTL_CERT
-    value: /etc/etcd/client/tls.crt
-  - name: ETCDCTL_KEY
-    value: /etc/etcd/client/tls.key
-  {{- end }}
-  {{- end }}
-  {{- if .Values.auth.enabled }}
-  - name: ETCDCTL_USER
-    value: root
-  - name: ETCDCTL_PASSWORD
-    valueFrom:
-      secretKeyRef:
-        name: {{ quote .Values.auth.secretName }}
-        key: {{ quote .Values.auth.secretKey }}
-  {{- end }}
-  {{- with .Values.extraEnv }}
-  {{- toYaml . | nindent 2 }}
-  {{- end }}
+      configMapKeyRef: { name: {{ include "etcd-ts.name" . }}-state, key: history, optional: true }
+    {{- end }}
 {{- with .Values.backup.envSecretName }}
 envFrom:
   - secretRef:
@@ -133,17 +198,15 @@ envFrom:
 {{- end }}
 resources:
   {{- toYaml .Values.resources | nindent 2 }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
-terminationMessagePolicy: FallbackToLogsOnError
 volumeMounts:
   - name: data
     mountPath: /var/lib/etcd
+  {{- if not (include "etcd-ts.hasOwnTmp" .) }}
+  - name: etcd-tmp
+    mountPath: /tmp
+  {{- end }}
   {{- /* Secrets are mounted as directories, because the kubelet does not update a subPath. */}}
-  {{- range $name, $_ := include "etcd.secrets" . | fromYaml }}
+  {{- range $name, $_ := include "etcd-ts.secrets" . | fromYaml }}
   - name: {{ $name }}-secret
     mountPath: /etc/etcd/{{ $name }}
     readOnly: true
@@ -158,12 +221,12 @@ volumeMounts:
 {{- end }}
 
 {{/* The Secret volumes, by their directory below /etc/etcd. */}}
-{{- define "etcd.secrets" -}}
+{{- define "etcd-ts.secrets" -}}
 {{- range $side := list "client" "peer" }}
 {{- $tls := get $.Values.tls $side }}
 {{- if $tls.enabled }}
 {{ $side }}:
-  secretName: {{ $tls.secretName | default (printf "%s-%s-tls" (include "etcd.name" $) $side) | quote }}
+  secretName: {{ $tls.secretName | default (printf "%s-%s-tls" (include "etcd-ts.name" $) $side) | quote }}
 {{- end }}
 {{- end }}
 {{- if .Values.auth.enabled }}
@@ -179,8 +242,12 @@ backup:
 {{- end }}
 {{- end }}
 
-{{- define "etcd.volumes" -}}
-{{- range $name, $secret := include "etcd.secrets" . | fromYaml }}
+{{- define "etcd-ts.volumes" -}}
+{{- if not (include "etcd-ts.hasOwnTmp" .) }}
+- name: etcd-tmp
+  emptyDir: {}
+{{- end }}
+{{- range $name, $secret := include "etcd-ts.secrets" . | fromYaml }}
 - name: {{ $name }}-secret
   secret:
     defaultMode: 288 # 0440

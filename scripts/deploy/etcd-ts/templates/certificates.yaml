@@ -1,15 +1,15 @@
 {{- range $side := list "client" "peer" }}
 {{- $tls := get $.Values.tls $side }}
 {{- if and $tls.enabled (not $tls.secretName) }}
-{{- $name := include "etcd.name" $ }}
+{{- $name := include "etcd-ts.name" $ }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: {{ include "etcd.name" $ }}-{{ $side }}
+  name: {{ include "etcd-ts.name" $ }}-{{ $side }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
-    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- include "etcd-ts.labels" $ | nindent 4 }}
 spec:
   secretName: {{ $name }}-{{ $side }}-tls
   issuerRef:
@@ -21,14 +21,14 @@ spec:
     rotationPolicy: Always
   usages: [digital signature, server auth, client auth]
   {{- if eq $side "peer" }}
-  commonName: {{ include "etcd.peerCommonName" $ | quote }}
+  commonName: {{ include "etcd-ts.peerCommonName" $ | quote }}
   {{- else }}
   commonName: {{ $name }}-server
   {{- end }}
   dnsNames:
     {{- /* All five names, so that a resize does not have to wait for a new certificate. */}}
     {{- range until 5 }}
-    - {{ $name }}-{{ . }}.{{ include "etcd.domain" $ }}
+    - {{ $name }}-{{ . }}.{{ include "etcd-ts.domain" $ }}
     {{- end }}
     {{- if eq $side "client" }}
     - {{ quote $name }}

@@ -1,27 +1,26 @@
-{{- /* The files are symbolic links to scripts/monitoring/. `helm package` replaces them with copies. */ -}}
 {{- with .Values.monitoring.serviceMonitor }}
 {{- if .enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ include "etcd.name" $ | quote }}
+  name: {{ include "etcd-ts.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
-    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- include "etcd-ts.labels" $ | nindent 4 }}
     {{- with .labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
   selector:
     matchLabels:
-      {{- include "etcd.selector" $ | nindent 6 }}
+      {{- include "etcd-ts.selector" $ | nindent 6 }}
       app.kubernetes.io/component: members
   endpoints:
     - port: metrics
       interval: {{ .interval }}
       relabelings:
-        - { action: replace, targetLabel: job, replacement: {{ include "etcd.job" $ | quote }} }
+        - { action: replace, targetLabel: job, replacement: {{ include "etcd-ts.job" $ | quote }} }
         # A pod's name, unlike its address, survives a restart.
         - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
 {{- end }}
@@ -33,17 +32,17 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ include "etcd.name" $ | quote }}
+  name: {{ include "etcd-ts.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
-    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- include "etcd-ts.labels" $ | nindent 4 }}
     {{- with .labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
   {{- /* Each release alerts only on its own cluster. */}}
   {{- $rules := $.Files.Get "files/alerts.yml" | required "files/alerts.yml is missing" }}
-  {{- $rules | replace "job=~\".*etcd.*\"" (printf "job=%q" (include "etcd.job" $)) | fromYaml | toYaml | nindent 2 }}
+  {{- $rules | replace "job=~\".*etcd.*\"" (printf "job=%q" (include "etcd-ts.job" $)) | fromYaml | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}
 
@@ -53,10 +52,10 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "etcd.name" $ }}-dashboard
+  name: {{ include "etcd-ts.name" $ }}-dashboard
   namespace: {{ quote $.Release.Namespace }}
   labels:
-    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- include "etcd-ts.labels" $ | nindent 4 }}
     {{- with .labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

@@ -3,13 +3,13 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "etcd.name" $ | quote }}
+  name: {{ include "etcd-ts.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
-    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- include "etcd-ts.labels" $ | nindent 4 }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      {{- include "etcd.selector" . | nindent 6 }}
+      {{- include "etcd-ts.selector" . | nindent 6 }}
 {{- end }}

@@ -3,11 +3,11 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "etcd.name" . }}-recovery
+  name: {{ include "etcd-ts.name" . }}-recovery
   namespace: {{ quote .Release.Namespace }}
   labels:
-    {{- include "etcd.labels" . | nindent 4 }}
+    {{- include "etcd-ts.labels" . | nindent 4 }}
 data:
   member: {{ quote .Values.recovery.member }}
-  revision: {{ include "etcd.recoveryRevision" . | quote }}
+  revision: {{ include "etcd-ts.recoveryRevision" . | quote }}
 {{- end }}

@@ -2,13 +2,13 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "etcd.name" $ | quote }}
+  name: {{ include "etcd-ts.name" $ | quote }}
   namespace: {{ quote $.Release.Namespace }}
   labels:
-    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- include "etcd-ts.labels" $ | nindent 4 }}
 spec:
   selector:
-    {{- include "etcd.selector" . | nindent 4 }}
+    {{- include "etcd-ts.selector" . | nindent 4 }}
   ports:
     - { name: client, port: 2379, targetPort: client }
 ---
@@ -16,16 +16,16 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "etcd.name" $ }}-members
+  name: {{ include "etcd-ts.name" $ }}-members
   namespace: {{ quote $.Release.Namespace }}
   labels:
-    {{- include "etcd.labels" $ | nindent 4 }}
+    {{- include "etcd-ts.labels" $ | nindent 4 }}
     app.kubernetes.io/component: members
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    {{- include "etcd.selector" . | nindent 4 }}
+    {{- include "etcd-ts.selector" . | nindent 4 }}
   ports:
     - { name: client, port: 2379, targetPort: client }
     - { name: peer, port: 2380, targetPort: peer }

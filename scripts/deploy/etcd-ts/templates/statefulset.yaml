@@ -1,13 +1,17 @@
-{{- include "etcd.checks" . -}}
+{{- include "etcd-ts.checks" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ include "etcd.name" . | quote }}
+  name: {{ include "etcd-ts.name" . | quote }}
   namespace: {{ quote .Release.Namespace }}
   labels:
-    {{- include "etcd.labels" . | nindent 4 }}
+    {{- include "etcd-ts.labels" . | nindent 4 }}
+  annotations:
+    # Members are added and removed only while this equals the replicas, so `kubectl scale` removes none.
+    etcd-ts/members: {{ ternary "recovery" .Values.members .Values.recovery.enabled | quote }}
+    etcd-ts/checksum: {{ include "etcd-ts.checksum" . | quote }}
 spec:
-  serviceName: {{ include "etcd.name" . }}-members
+  serviceName: {{ include "etcd-ts.name" . }}-members
   {{- if .Values.recovery.enabled }}
   replicas: 1
   {{- else }}
@@ -19,45 +23,26 @@ spec:
   podManagementPolicy: Parallel
   # Peers count a member as healthy after five seconds, and a rejoined learner is ready only once it votes.
   minReadySeconds: 10
+  # A rolling update would stop a pod while one with a lower ordinal is down. The controller restarts the pods instead.
   updateStrategy:
-    type: RollingUpdate
-    rollingUpdate:
-      partition: 0
+    type: OnDelete
+    rollingUpdate: null
   selector:
     matchLabels:
-      {{- include "etcd.selector" . | nindent 6 }}
+      {{- include "etcd-ts.selector" . | nindent 6 }}
   template:
     metadata:
       labels:
-        {{- merge (include "etcd.selector" . | fromYaml) (default dict .Values.podLabels) | toYaml | nindent 8 }}
+        {{- merge (include "etcd-ts.selector" . | fromYaml) (default dict .Values.podLabels) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "etcd.name" . | quote }}
-      automountServiceAccountToken: false
-      # A Service named "etcd" would add variables such as ETCD_PORT, which look like settings.
-      enableServiceLinks: false
+      serviceAccountName: {{ include "etcd-ts.name" . | quote }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- $peers := dict "matchLabels" (include "etcd.selector" . | fromYaml) }}
+      {{- include "etcd-ts.podSettings" . | nindent 6 }}
+      {{- $peers := dict "matchLabels" (include "etcd-ts.selector" . | fromYaml) }}
       affinity:
         {{- with .Values.nodeAffinity }}
         nodeAffinity:
@@ -80,17 +65,26 @@ spec:
       initContainers:
         - name: restore
           command:
-            {{- include "etcd.restoreCommand" . | nindent 12 }}
+            {{- include "etcd-ts.restoreCommand" . | nindent 12 }}
           args:
-            {{- include "etcd.restoreArgs" . | nindent 12 }}
-          {{- include "etcd.container" . | nindent 10 }}
+            {{- include "etcd-ts.restoreArgs" . | nindent 12 }}
+          {{- include "etcd-ts.container" . | nindent 10 }}
       {{- end }}
       containers:
         - name: etcd
           command: [/usr/local/bin/etcd]
           args:
-            {{- include "etcd.args" . | nindent 12 }}
-          {{- include "etcd.container" . | nindent 10 }}
+            {{- include "etcd-ts.args" . | nindent 12 }}
+          {{- include "etcd-ts.container" . | nindent 10 }}
+          lifecycle:
+            preStop:
+              exec:
+                # The kubelet does not expand variables in a hook.
+                command:
+                  - /bin/sh
+                  - -c
+                  - exec "$0" "$@" --leave="$POD_NAME"
+                  {{- include "etcd-ts.controllerCommand" . | nindent 18 }}
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
@@ -112,7 +106,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
-      {{- with include "etcd.volumes" . | trim }}
+      {{- with include "etcd-ts.volumes" . | trim }}
       volumes:
         {{- . | nindent 8 }}
       {{- end }}
@@ -122,13 +116,13 @@ spec:
       metadata:
         name: data
         annotations:
-          # Claim templates are immutable, so the API server rejects an update that changes the membership, whatever
-          # tool sends it. To resize the cluster, see docs/helm.md#resize-the-cluster.
-          etcd-ts/membership: {{ include "etcd.membership" . | quote }}
+          # Claim templates are immutable, so the API server rejects an update that changes the peer URLs, whatever
+          # tool sends it. The number in it is not the cluster's size.
+          etcd-ts/membership: {{ include "etcd-ts.membership" . | quote }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ quote . }}
+        {{- with .Values.persistence.storageClass | default (default dict .Values.global).storageClass }}
+        storageClassName: {{ ternary "" . (eq . "-") | quote }}
         {{- end }}
         resources:
           requests:

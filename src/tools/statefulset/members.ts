@@ -1,0 +1,116 @@
+/**
+ * Observes the members and changes the membership. Health comes from the metrics port, which needs no credentials, so
+ * that a rollout can turn on TLS or authentication.
+ */
+import { EtcdClient, type EtcdClientOptions } from "../../client/index.js";
+import {
+  decodeMemberListResponse,
+  encodeMemberAddRequest,
+  encodeMemberListRequest,
+  encodeMemberRemoveRequest,
+  encodeMoveLeaderRequest,
+} from "../../proto/index.js";
+import { log } from "../cli/index.js";
+import { Metrics } from "../doctor/index.js";
+import { send, timeoutMs } from "./http.js";
+import type { Member, MemberChange, Observation, Report } from "./plan.js";
+
+interface MembersOptions {
+  /** A member's URLs, with "*" in place of its pod's name. */
+  readonly clientUrl: string;
+  readonly peerUrl: string;
+  /** Called for each new connection, because certificates are renewed. */
+  readonly credentials: () => Promise<Pick<EtcdClientOptions, "tls" | "user" | "token">>;
+}
+
+const metricsPort = 2381;
+
+export class Members {
+  readonly #options: MembersOptions;
+  /** Kept between calls, because each login is a Raft entry. */
+  #connection: { readonly pod: string; readonly client: EtcdClient } | null = null;
+
+  constructor(options: MembersOptions) {
+    this.#options = options;
+  }
+
+  /** `failure` says why the member list is missing although it is needed. */
+  async observe(wanted: readonly string[]): Promise<Observation & { readonly failure?: string }> {
+    const ready = await this.#probe(wanted);
+    const withoutList = { wanted, ready, members: null };
+    if (wanted.every((pod) => ready.get(pod)?.memberCount === wanted.length)) return withoutList;
+    const [source] = ready.keys();
+    if (source === undefined) return { ...withoutList, failure: "no member is ready" };
+    try {
+      const members = await this.#list(source);
+      const surplus = members.flatMap(({ pod }) => (pod === null || wanted.includes(pod) ? [] : [pod]));
+      return { wanted, members, ready: new Map([...ready, ...(await this.#probe(surplus))]) };
+    } catch (error) {
+      return { ...withoutList, failure: (error as Error).message };
+    }
+  }
+
+  async change(change: MemberChange, { wanted, ready }: Observation): Promise<void> {
+    const { pod } = change;
+    const staying = wanted.find((name) => ready.has(name))!;
+    switch (change.kind) {
+      case "add": {
+        const peerURLs = [this.#options.peerUrl.replace("*", pod)];
+        await this.#call(staying, "Cluster/MemberAdd", encodeMemberAddRequest({ peerURLs, isLearner: true }));
+        return log("info", "added a learner", { pod });
+      }
+      case "transfer":
+        await this.#call(pod, "Maintenance/MoveLeader", encodeMoveLeaderRequest({ targetID: change.id }));
+        return log("info", "transferred leadership from a surplus member", { pod });
+      case "remove":
+        await this.#call(staying, "Cluster/MemberRemove", encodeMemberRemoveRequest({ ID: change.id }));
+        return log("info", "removed a member", { pod });
+    }
+  }
+
+  close(): void {
+    this.#connection?.client.close();
+    this.#connection = null;
+  }
+
+  async #probe(pods: readonly string[]): Promise<Map<string, Report>> {
+    const reports = await Promise.all(pods.map((pod) => this.#reportOf(pod).catch(() => null)));
+    return new Map(reports.flatMap((report, i) => (report === null ? [] : [[pods[i]!, report]])));
+  }
+
+  async #reportOf(pod: string): Promise<Report | null> {
+    const address = { host: new URL(this.#options.peerUrl.replace("*", pod)).hostname, port: metricsPort };
+    if ((await send({ ...address, path: "/readyz" })).status !== 200) return null;
+    const metrics = new Metrics((await send({ ...address, path: "/metrics" })).body);
+    const memberCount = metrics.get("etcd_network_known_peers");
+    if (memberCount === undefined) return null;
+    const history = metrics
+      .series("etcd_divergence_history_info")
+      .flatMap(({ labels }) => labels["identity"]?.match(/\w+/g) ?? []);
+    return { isLeader: metrics.get("etcd_server_is_leader") === 1, memberCount, history };
+  }
+
+  async #list(source: string): Promise<Member[]> {
+    const response = await this.#call(source, "Cluster/MemberList", encodeMemberListRequest({ linearizable: true }));
+    return decodeMemberListResponse(response).members.map(({ ID, peerURLs: [url = ""], isLearner }) => {
+      const [, pod = ""] = /\/\/([^.]+)/.exec(url) ?? [];
+      return { id: ID, isLearner, pod: url === this.#options.peerUrl.replace("*", pod) ? pod : null };
+    });
+  }
+
+  async #call(pod: string, method: string, request: Uint8Array): Promise<Uint8Array> {
+    const deadline = performance.now() + timeoutMs;
+    try {
+      if (this.#connection?.pod !== pod) {
+        this.close();
+        const endpoints = [this.#options.clientUrl.replace("*", pod)];
+        this.#connection = { pod, client: new EtcdClient({ endpoints, ...(await this.#options.credentials()) }) };
+        await this.#connection.client.authenticate(deadline);
+      }
+      return await this.#connection.client.call(`/etcdserverpb.${method}`, request, { deadline });
+    } catch (error) {
+      this.close();
+      throw new Error(`${method} on ${pod}: ${(error as Error).message}`, { cause: error });
+    }
+  }
+}
