@@ -155,3 +155,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations: { summary: "Service discovery finds no member of any etcd cluster" }
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_contained_prefix{job="etcd-a",instance="1",prefix="/a/"}', values: "1x5" }
+    alert_rule_test:
+      - alertname: EtcdPrefixContained
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd-a, prefix: /a/ }
+            exp_annotations: { summary: "etcd-a rejects puts under /a/, which is filling the database" }

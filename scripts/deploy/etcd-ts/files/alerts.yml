@@ -123,6 +123,12 @@ groups:
           summary: "Automatic maintenance of {{ $labels.job }} has been blocked for 30 minutes"
           description: "The members log the reason."
 
+      - alert: EtcdPrefixContained
+        expr: max by (job, prefix) (etcd_contained_prefix{job=~".*etcd.*"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} rejects puts under {{ $labels.prefix }}, which is filling the database"
+
       - alert: EtcdSlowDisk
         expr: >
           histogram_quantile(0.99, sum by (job, instance, le)

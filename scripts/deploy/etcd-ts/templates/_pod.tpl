@@ -14,6 +14,7 @@
 - --wait-for-peers
 - --check-membership
 - --withdraw-when-isolated
+- --contain-growth
 {{- /* Several members may be rejoining. Every member must have the same limit. */}}
 - --max-learners=4
 - --auto-maintenance={{ .Values.autoMaintenance }}
