@@ -139,7 +139,7 @@ describe("the option table", () => {
   });
 
   test("has etcd's flags, and its extensions", () => {
-    assert.equal(Object.keys(options).length, 137);
+    assert.equal(Object.keys(options).length, 141);
     for (const [name, { help }] of Object.entries(options))
       assert.match(help, /^\S.*\.( \(etcd-ts extension\))?$/, name);
   });
