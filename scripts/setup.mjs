@@ -127,7 +127,7 @@ export function missingCompiler() {
   if (status === 0) return undefined;
   return (
     "A C compiler (cc) that can link programs is needed to build the native addon. Install it (Debian and Ubuntu: " +
-    "`apt install gcc libc6-dev`; Fedora and RHEL: `dnf install gcc`; Alpine: `apk add gcc musl-dev`; macOS: " +
+    "`apt install gcc libc6-dev`; Fedora and RHEL: `dnf install gcc`; Alpine: `apk add gcc musl-dev`; macOS (untested): " +
     "`xcode-select --install`), and run the command again."
   );
 }

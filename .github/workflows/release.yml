@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      # Debian 12, so that the programs run with glibc 2.34. The tests create namespaces.
+      # The tests create namespaces.
       image: rust:1.95-bookworm
       options: --privileged
     steps:
@@ -22,12 +22,13 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 24
+      - uses: mamba-org/setup-micromamba@v2
       - name: Install the tools
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
           apt-get install --yes --no-install-recommends iproute2 procps \
-            gcc-aarch64-linux-gnu libc6-dev-arm64-cross libstdc++6-arm64-cross qemu-user
+            libcap2-bin libstdc++6-arm64-cross qemu-user
           rustup target add aarch64-unknown-linux-gnu
       - name: Build
         run: npm run release

@@ -3,7 +3,7 @@
 #
 #   docker build --tag etcd-ts/etcd .
 #
-# The base image must have glibc 2.34 or later, libstdc++ and /bin/sh.
+# The base image must have glibc 2.28 or later, libstdc++ and /bin/sh.
 ARG BASE=debian:trixie-slim
 
 FROM $BASE AS archive

@@ -1,4 +1,4 @@
-/** The architectures of a release, and the tools that build for them. All run Linux with glibc. */
+/** The architectures of a release. All run Linux with glibc. */
 import { run } from "./host.js";
 
 export interface Architecture {
@@ -8,20 +8,18 @@ export interface Architecture {
   readonly nodeName: string;
   /** The name that Rust, GCC and QEMU use. */
   readonly cpu: string;
+  /** The name of conda-forge's platform. */
+  readonly condaName: string;
 }
 
 export const architectures: readonly Architecture[] = [
-  { name: "amd64", nodeName: "x64", cpu: "x86_64" },
-  { name: "arm64", nodeName: "arm64", cpu: "aarch64" },
+  { name: "amd64", nodeName: "x64", cpu: "x86_64", condaName: "linux-64" },
+  { name: "arm64", nodeName: "arm64", cpu: "aarch64", condaName: "linux-aarch64" },
 ];
 
 export const isHost = ({ nodeName }: Architecture): boolean => nodeName === process.arch;
 
 export const rustTarget = ({ cpu }: Architecture): string => `${cpu}-unknown-linux-gnu`;
-
-/** Returns the name of `gcc` or of one of the binutils. For cross-compiling, these are the names in Debian. */
-export const gnuTool = (architecture: Architecture, name: string): string =>
-  isHost(architecture) ? name : `${architecture.cpu}-linux-gnu-${name}`;
 
 /** Runs a program of this architecture in an empty environment, under QEMU if necessary, and returns its output. */
 export function runOn(architecture: Architecture, program: string, args: readonly string[]): Promise<string> {

@@ -1,8 +1,9 @@
 /** Builds the Debian package from the programs and the files in debian/. */
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { gzipSync } from "node:zlib";
 import type { Architecture } from "./architectures.js";
-import { run, sourceDirectory, writeFile } from "./host.js";
+import { root, run, sourceDirectory, writeFile } from "./host.js";
 import { buildPrograms, writeLinkedPrograms, writeNotices } from "./programs.js";
 import type { Release } from "./release.js";
 
@@ -12,6 +13,9 @@ const layout = {
   postinst: ["DEBIAN/postinst", 0o755],
   prerm: ["DEBIAN/prerm", 0o755],
   postrm: ["DEBIAN/postrm", 0o755],
+  copyright: ["usr/share/doc/etcd-ts/copyright", 0o644],
+  "lintian-overrides": ["usr/share/lintian/overrides/etcd-ts", 0o644],
+  "needrestart.conf": ["etc/needrestart/conf.d/etcd-ts.conf", 0o644],
   "etcd.default": ["etc/default/etcd", 0o644],
   "etcd.service": ["usr/lib/systemd/system/etcd.service", 0o644],
 } as const;
@@ -22,7 +26,8 @@ async function buildPackage(release: Release, architecture: Architecture): Promi
   const { parts, notices } = await buildPrograms(release, architecture);
   const directory = release.stagingDirectory(`deb-${architecture.name}`);
   writeLinkedPrograms(join(directory, "usr/bin"), parts);
-  writeNotices(join(directory, "usr/share/doc/etcd-ts"), notices);
+  const documents = join(directory, "usr/share/doc/etcd-ts");
+  writeNotices(documents, notices);
   for (const [name, [path, mode]] of Object.entries(layout)) writeFile(join(directory, path), template(name), mode);
 
   // In Debian's ordering, a tilde makes a prerelease older than the release.
@@ -32,10 +37,14 @@ async function buildPackage(release: Release, architecture: Architecture): Promi
     version,
     etcdVersion: release.etcdVersion,
     architecture: architecture.name,
+    date: release.time.toUTCString().replace("GMT", "+0000"),
     installedKiB: Math.ceil(installedBytes / 1024),
   };
-  const control = template("control").replace(/\$\{(\w+)\}/g, (_, name: string) => String(values[name]));
-  writeFile(join(directory, "DEBIAN/control"), control);
+  const filled = (file: string): string =>
+    template(file).replace(/\$\{(\w+)\}/g, (_, name: string) => String(values[name]));
+  writeFile(join(directory, "DEBIAN/control"), filled("control"));
+  writeFile(join(documents, "changelog.gz"), gzipSync(filled("changelog"), { level: 9 }));
+  writeFile(join(documents, "CHANGELOG.md"), readFileSync(join(root, "CHANGELOG.md")));
 
   const output = join(release.output, `etcd-ts_${version}_${architecture.name}.deb`);
   const env = { ...process.env, SOURCE_DATE_EPOCH: String(release.time.getTime() / 1000) };

@@ -19,7 +19,8 @@ import { packageRoot } from "../../src/platform/base/index.js";
 export const root = packageRoot();
 /** The directory of this file's source, which also has the templates. */
 export const sourceDirectory = join(root, "scripts", "release");
-const downloads = join(process.env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "etcd-ts", "release");
+/** The cache of third-party software. */
+export const downloads = join(process.env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "etcd-ts", "release");
 
 /** A problem that the user must fix. It is printed without a stack trace. */
 export class ReleaseError extends Error {}

@@ -1,10 +1,11 @@
 /** Builds the Rust parts of a release for one architecture, and lists the crates in them. */
 import { readFileSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { gnuTool, isHost, rustTarget, type Architecture } from "./architectures.js";
+import { rustTarget, type Architecture } from "./architectures.js";
 import { licenseTextsIn, type Component } from "./components.js";
-import { progress, root, run } from "./host.js";
+import { progress, root, run, sourceDirectory } from "./host.js";
 import { oncePerArchitecture, type Release } from "./release.js";
+import { gnuTool } from "./toolchain.js";
 
 const workspace = ["--locked", "--manifest-path", join(root, "native", "Cargo.toml")];
 const targetDirectory = resolve(process.env["CARGO_TARGET_DIR"] || join(root, "native", "target"));
@@ -15,18 +16,30 @@ const outputs = { "etcd-addon": "libetcd_addon.so", "etcd-launcher": "launcher",
 /** Returns a binary without its symbols. The build ID is removed too, because it depends on the checkout's path. */
 export async function stripped(release: Release, architecture: Architecture, path: string): Promise<Buffer> {
   const output = join(release.stagingDirectory(`strip-${architecture.name}-${basename(path)}`), "stripped");
-  await run(gnuTool(architecture, "strip"), ["--remove-section=.note.gnu.build-id", "-o", output, path]);
+  await run(await gnuTool(architecture, "strip"), ["--remove-section=.note.gnu.build-id", "-o", output, path]);
   return readFileSync(output);
 }
 
-/** For the host, this is the command that scripts/setup.mjs runs, so that nothing is compiled twice. */
+/** Returns the variables that make cargo use the release's toolchain. Build scripts and macros still use the host's. */
+async function toolchainVariables(architecture: Architecture): Promise<Record<string, string>> {
+  const gcc = await gnuTool(architecture, "gcc");
+  const target = rustTarget(architecture).replaceAll("-", "_");
+  const linkArgs = ["-fPIC", join(sourceDirectory, "res-query.c"), "-lresolv"].map((each) => `-Clink-arg=${each}`);
+  return {
+    [`CC_${target}`]: gcc,
+    [`AR_${target}`]: await gnuTool(architecture, "ar"),
+    CARGO_ENCODED_RUSTFLAGS: [`-Clinker=${gcc}`, ...linkArgs, "-Cdebuginfo=0"].join("\x1f"),
+  };
+}
+
 function crateBuilder(crate: keyof typeof outputs) {
   return oncePerArchitecture(async (release, architecture) => {
     progress(`compiling ${crate} for ${architecture.name}`);
     const args = ["build", "--release", ...workspace, "--package", crate, "--target-dir", targetDirectory];
-    const target = isHost(architecture) ? "" : rustTarget(architecture);
-    const linker = `target.${target}.linker="${gnuTool(architecture, "gcc")}"`;
-    await run("cargo", target === "" ? args : [...args, "--target", target, "--config", linker]);
+    const target = rustTarget(architecture);
+    await run("cargo", [...args, "--target", target], {
+      env: { ...process.env, ...(await toolchainVariables(architecture)) },
+    });
     return stripped(release, architecture, join(targetDirectory, target, "release", outputs[crate]));
   });
 }

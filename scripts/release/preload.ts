@@ -72,9 +72,6 @@ function list(directory: string, options?: { recursive?: boolean }): string[] {
   return options?.recursive ? names : [...new Set(names.map((name) => name.split("/")[0]!))];
 }
 
-/** This process's directory in /proc, which child processes can use too. */
-const processDirectory = `/proc/${fs.readlinkSync("/proc/self")}`;
-
 /**
  * Returns a path from which the kernel can map an addon or a program. Threads that copy a file concurrently write the
  * same bytes to the same positions, and the copy reaches its full size only when one of them has finished.
@@ -87,7 +84,7 @@ function nativePath(path: string): string {
     const part = readInto(chunk.subarray(0, bytes - done), offset + done);
     done += fs.writeSync(copyFd, part, 0, part.length, done);
   }
-  return `${processDirectory}/fd/${copyFd}`;
+  return `/proc/self/fd/${copyFd}`;
 }
 
 /** Replaces a function of node:fs for paths inside the program. */
@@ -134,10 +131,11 @@ interceptLoading(".node", (module, filename) => {
 });
 
 // Child processes run this same program, even if its file has been replaced, and the launcher gives them their flags.
-process.execPath = `${processDirectory}/exe`;
+// If the program has a file capability, a child may not read its parent's directory in /proc, but only its own.
+process.execPath = "/proc/self/exe";
 
 // The command sees the name under which the user ran it, in place of the two scripts.
-const [thisScript = "", script] = process.argv.splice(1, 2, process.argv0);
+const [thisScript = "", script = ""] = process.argv.splice(1, 2, process.argv0);
 
 /** Starts each thread at this script. */
 class Worker extends threads.Worker {
@@ -147,4 +145,6 @@ class Worker extends threads.Worker {
 }
 Object.assign(threads, { Worker });
 
+// Any other script would run with the file capabilities of the program.
+if (!isEmbedded(resolve(script))) throw new Error(`${script} is not part of this program`);
 modules.runMain(script);

@@ -5,11 +5,12 @@ import { addonName } from "../../src/platform/base/index.js";
 import { noticesOf, type Component, type Notices } from "./components.js";
 import { root, writeFile } from "./host.js";
 import { bench, bundles, commands, entryPoints, externalPackages } from "./javascript.js";
+import { lmdbAddon } from "./lmdb-addon.js";
 import { buildAddon, buildLauncher, buildLoadGenerator, rustComponents } from "./native.js";
 import { findNode } from "./node-runtime.js";
-import { lmdbAddon, uwsAddon } from "./prebuilt.js";
 import { programFile, type ProgramParts } from "./program-file.js";
 import { oncePerArchitecture } from "./release.js";
+import { uwsAddon } from "./uws-addon.js";
 
 interface Programs {
   readonly parts: ProgramParts;
@@ -32,7 +33,7 @@ export const buildPrograms = oncePerArchitecture(async (release, architecture): 
     await bundles(release, architecture, node.path),
     ...(await externalPackages()),
     await bench(),
-    await lmdbAddon(release, architecture),
+    await lmdbAddon(release, architecture, node.path),
     await uwsAddon(architecture, node.abi),
   ];
   const components = contents.flatMap((each) => each.components);

@@ -19,6 +19,8 @@ import {
 } from "../../support/index.js";
 import { commandsOf } from "./harness.js";
 
+const sysroot = process.arch === "x64" ? "sysroot_linux-64" : "sysroot_linux-aarch64";
+
 let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let sandbox: Sandbox;
 let installOutput: string;
@@ -110,12 +112,53 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
     assert.match(licenses, /LiteSpeed Technologies/);
   });
 
-  test("need no glibc later than 2.34, except for the optional uWebSockets.js", async () => {
+  test("need no glibc later than 2.28, except for the optional uWebSockets.js", async () => {
     const pid = await serve("exec etcd --node-http-server");
     const addons = `$(find /proc/${pid}/fd -lname '/memfd:*.node*' -exec test -s {} ';' -print)`;
     const symbols = await shell(`objdump --dynamic-syms /usr/local/bin/etcd ${addons}`);
     assert.equal(symbols.match(/file format/g)!.length, 3);
-    assert.equal(Math.max(...Array.from(symbols.matchAll(/GLIBC_2\.(\d+)/g), ([, minor]) => Number(minor))), 34);
+    assert.equal(Math.max(...Array.from(symbols.matchAll(/GLIBC_2\.(\d+)/g), ([, minor]) => Number(minor))), 28);
+    assert.doesNotMatch(await shell(`objdump --private-headers /usr/local/bin/etcd ${addons}`), /RPATH|RUNPATH/);
+  });
+
+  test("serve TLS and HTTP, back up and restore on a system with the libraries of RHEL 8", async (t) => {
+    const [glibc, gcc] = [
+      await condaPackage(sysroot, "2.28"),
+      await condaPackage("libstdcxx-ng", "8.5.0", "libgcc-ng"),
+    ];
+    if (glibc.kind === "skipped" || gcc.kind === "skipped") return t.skip("needs conda");
+    await shell(`mkdir -p /mnt/old/{bin,dev,proc,tmp,lib64}; cd /mnt/old; ln -s lib64 lib
+      cp -a ${dirname(glibc.bin)}/*-conda-linux-gnu/sysroot/lib64/*.so* lib64
+      cp ${dirname(gcc.bin)}/lib/{libstdc++.so.6,libgcc_s.so.1} lib64
+      mount --bind /usr/local/bin bin; mount --rbind /dev dev; mount --rbind /proc proc`);
+    const [old, url] = ["chroot /mnt/old", "https://127.0.0.1:2379"];
+    const pid = await serve(
+      `exec ${old} etcd --auto-tls --{listen,advertise}-client-urls=${url} --listen-peer-urls=http://127.0.0.1:2380 --backup-to=backup`,
+    );
+    assert.match(await shell(`cat /proc/${pid}/maps`), /libc-2\.28\.so/);
+    const flags = `--endpoints=${url} --insecure-skip-tls-verify`;
+    await shell(`${old} etcd-bench ${flags} --quick --only put-200`);
+    await shell(`${old} etcdctl ${flags} put k v; ${old} etcdctl ${flags} --command-timeout=5m defrag`);
+    assert.match(await shell(`curl -skf ${url}/v3/kv/range -d '{"key":"aw=="}'`), /"value":"dg=="/);
+    await until(
+      () => sandbox.succeeds(`${old} etcdutl snapshot restore backup --data-dir restored`),
+      "the backup can be restored",
+    );
+  });
+
+  test("start their child processes with a file capability, but no script of the caller", async () => {
+    await shell(
+      `chmod 777 . /mnt; cp /usr/local/bin/etcd .; setcap cap_ipc_lock+ep etcd; ln etcd etcdutl; touch own.js`,
+    );
+    // The shell drops the rest of root's capabilities.
+    const asUser = `setpriv --reuid=65534 --regid=65534 --clear-groups sh -c 'exec "$@"' -`;
+    assert.match(await shell(`${asUser} ./etcdutl disk-check --data-dir . --duration 1s -w json || true`), /"verdict"/);
+    await assert.rejects(
+      shell(`${asUser} ./etcd /proc/self/exe/../../../mnt/work/own.js`),
+      /is not part of this program/,
+    );
+    await serve(`exec ${asUser} ./etcd --backup-to backup`);
+    await until(() => sandbox.succeeds("cd /mnt/work; etcdutl snapshot restore backup"), "the backup can be restored");
   });
 
   test("look like etcd in the process list, and map Node.js from their own file", async () => {

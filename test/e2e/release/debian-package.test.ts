@@ -18,10 +18,11 @@ function debianSystem(suite: string): Promise<string> {
   const args = [
     "--variant=apt",
     "--include=adduser,ca-certificates,e2fsprogs,mount,procps,systemctl",
+    ...(suite === "bookworm" ? ["--include=lintian,needrestart"] : []),
     "--skip=cleanup/apt",
     '--customize-hook=chroot "$1" apt-get install --yes --download-only etcd-server etcd-client',
   ];
-  return bootstrapDebian("system", suite, args);
+  return bootstrapDebian("host", suite, args);
 }
 
 const mountSystem = `
@@ -121,6 +122,29 @@ describe("the Debian package", { skip }, () => {
     assert.equal(await shell(`find /etc/systemd -name 'etcd*'; ${dataDigest}`), data);
     await shell(install! + start!);
     assert.equal(await shell("etcdctl get kept --print-value-only"), "value\n");
+  });
+
+  test("has no lintian errors", async (t) => {
+    const { shell } = await bootHost(t, "bookworm");
+    assert.doesNotMatch(await shell("lintian --allow-root --fail-on error *.deb"), /^E:|unused-override/m);
+  });
+
+  test("keeps needrestart from restarting the member", async (t) => {
+    const { shell } = await bootHost(t, "bookworm");
+    const overrides = (): Promise<string> =>
+      shell(`perl -e 'do "/etc/needrestart/needrestart.conf"; die $@ if $@;
+        while (($unit, $restarts) = each %{$nrconf{override_rc}}) { print $restarts if "etcd.service" =~ /$unit/ }'`);
+    assert.equal(await overrides(), "");
+    await shell(install!);
+    assert.equal(await overrides(), "0");
+  });
+
+  test("unmasks a unit that a removed package has masked, but not one that the administrator has", async (t) => {
+    const { shell } = await bootHost(t, "bookworm");
+    const mask = "/etc/systemd/system/etcd.service";
+    await shell(`DPKG_MAINTSCRIPT_PACKAGE=etcd-server deb-systemd-helper mask etcd.service; test -L ${mask}`);
+    assert.equal(await shell(`dpkg --install *.deb >&2; readlink ${mask} || true`), "");
+    assert.equal(await shell(`ln -s /dev/null ${mask}; dpkg --install *.deb >&2; readlink ${mask}`), "/dev/null\n");
   });
 
   test("replaces the etcd 3.5 of Debian 13 on the same data directory", async (t) => {

@@ -2,6 +2,7 @@
  * Runs the probe in a separate process, and watches its progress. A process cannot exit while one of its threads waits
  * for a hung disk, so this process never accesses the disk under test.
  */
+import { realpathSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { threadFile, type Environment } from "../../../platform/base/index.js";
 import { CommandError, ExitCode } from "../../cli/index.js";
@@ -39,7 +40,8 @@ export async function runProbe(
 ): Promise<Exclude<ProbeResult, { kind: "error" }> | Stall> {
   const { spawn } = process.getBuiltinModule("node:child_process");
   const { createInterface } = process.getBuiltinModule("node:readline");
-  const probe = [process.execPath, fileURLToPath(threadFile("tools/etcdutl/disk-check/probe.worker.js"))];
+  // In a single-file program, the path is /proc/self/exe, which would name the shell.
+  const probe = [realpathSync(process.execPath), fileURLToPath(threadFile("tools/etcdutl/disk-check/probe.worker.js"))];
   const args = ["-c", script, "sh", task.scratch?.wal ?? "", task.scratch?.data ?? "", ...probe];
   const child = spawn("/bin/sh", args, { detached: true, env: environment });
   child.stdin.on("error", () => {}).write(`${JSON.stringify(task)}\n`);

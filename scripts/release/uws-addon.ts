@@ -1,12 +1,10 @@
-/** Selects the prebuilt addons of npm packages that a program needs: one binary of each. */
+/** Selects the one prebuilt binary of uWebSockets.js that a program needs. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Architecture } from "./architectures.js";
 import { npmComponent } from "./components.js";
 import { fetchPackage, readJson, ReleaseError, root, sha256, sourceDirectory } from "./host.js";
 import type { Contents } from "./javascript.js";
-import { stripped } from "./native.js";
-import type { Release } from "./release.js";
 
 interface LockFile {
   readonly packages: Readonly<Record<string, { readonly version: string; readonly integrity: string }>>;
@@ -19,20 +17,6 @@ async function lockedPackage(name: string): Promise<string> {
   if (existsSync(installed(name))) return installed(name);
   const { version, integrity } = readJson<LockFile>(join(root, "package-lock.json")).packages[`node_modules/${name}`]!;
   return fetchPackage(name, version, integrity);
-}
-
-/** Returns lmdb's addon, in the first directory that lmdb searches, and the files by which lmdb finds its own. */
-export async function lmdbAddon(release: Release, architecture: Architecture): Promise<Contents> {
-  const directory = await lockedPackage(`@lmdb/lmdb-linux-${architecture.nodeName}`);
-  const binary = join(directory, "node.napi.glibc.node");
-  const content = await stripped(release, architecture, binary);
-  const files = [
-    { path: "node_modules/lmdb/build/Release/lmdb.node", content, isNative: true },
-    { path: "node_modules/lmdb/package.json", content: readFileSync(join(installed("lmdb"), "package.json")) },
-    { path: "node_modules/lmdb/dist/index.js", content: "" },
-  ];
-  const { licenseTexts } = npmComponent(installed("lmdb"));
-  return { files, components: [{ ...npmComponent(directory), licenseTexts, sha256: sha256(readFileSync(binary)) }] };
 }
 
 /** Returns uWebSockets.js for Node's addon ABI `abi`: from its authors' package if that is installed. */
