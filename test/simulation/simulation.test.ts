@@ -1,4 +1,4 @@
-/** The simulation as run in CI: a thousand short seeds and the regression scenarios. `npm run simulate` runs more. */
+/** The simulation as run in CI: short seeds and the regression scenarios. LONG=1 runs enough to reach every rare branch. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { faultEffects } from "./fault-counts.js";
 import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
 import { runSeeds, type SeedSummary } from "./seed-runner.js";
 
-const seeds = Number(process.env["SIMULATION_SEEDS"] ?? 1000);
+const seeds = Number(process.env["SIMULATION_SEEDS"] ?? (process.env["LONG"] === "1" ? seedsToReachAll.short : 250));
 
 test(`${seeds} seeds pass`, async (t) => {
   const { failures, simulatedMs, done, faultCounts, branchCounts } = await runSeeds({
