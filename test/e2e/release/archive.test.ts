@@ -158,7 +158,10 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
       /is not part of this program/,
     );
     await serve(`exec ${asUser} ./etcd --backup-to backup`);
-    await until(() => sandbox.succeeds("cd /mnt/work; etcdutl snapshot restore backup"), "the backup can be restored");
+    await until(
+      () => sandbox.succeeds("cd /mnt/work; etcdutl snapshot restore backup --data-dir restored"),
+      "the backup can be restored",
+    );
   });
 
   test("look like etcd in the process list, and map Node.js from their own file", async () => {

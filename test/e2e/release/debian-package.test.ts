@@ -103,7 +103,8 @@ describe("the Debian package", { skip }, () => {
     await shell("etcdctl put kept value");
     const servicePid = (): Promise<string> => shell("pgrep -x -u etcd etcd");
     const pid = (await servicePid()).trim();
-    assert.match(await shell(`cat /proc/${pid}/environ`), /\0ETCD_AUTO_MAINTENANCE=true\0/);
+    for (const name of ["AUTO_MAINTENANCE", "CONTAIN_GROWTH"])
+      assert.ok((await shell(`cat /proc/${pid}/environ`)).includes(`ETCD_${name}=true\0`), name);
 
     const [installNext = "", ...restart] = upgrade!.split("\n");
     await shell(`dpkg-deb --raw-extract ${basename(await releaseArtifact("deb"))} next
