@@ -11,8 +11,11 @@ const laggingDatabase = "--backend-batch-interval=1h";
 
 test("a sole voter keeps every acknowledged write", async (t) => {
   const site = await Site.create(t);
-  const summary = await site.fill(ours);
-  assert.deepEqual(await site.read(ours, "--force-new-cluster"), summary);
+  // An idle member would write its commit index after two heartbeat intervals.
+  const member = await site.start(ours, laggingDatabase, "--heartbeat-interval=10000", "--election-timeout=50000");
+  await putKeys(member, "key", 5);
+  await member.kill();
+  assert.equal((await site.read(ours, "--force-new-cluster")).keys, "5");
   assert.match(await site.startAndFail(ours, "--force-new-cluster-keep-wal"), /requires --force-new-cluster/);
 });
 
