@@ -283,7 +283,9 @@ export class ApplyThread {
       }
       case "sizes": {
         const compaction = { compactRevision: this.#store.compactRevision, isCompacting: this.#compactor.isRunning };
-        this.#dependencies.post({ type: "sizes", sizes: { ...this.#backend.sizes(0), ...compaction } });
+        const prefixBytes = message.prefixes.map((prefix) => this.#store.usageOf(prefix).bytes);
+        const sizes = { ...this.#backend.sizes(0), ...compaction, revision: this.#store.currentRevision, prefixBytes };
+        this.#dependencies.post({ type: "sizes", sizes });
         return false;
       }
       case "rootHash":

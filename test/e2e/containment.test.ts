@@ -99,6 +99,16 @@ test("steady overwriting that compactions keep up with is not restricted in a ne
   }
 });
 
+test("a restriction ends when its prefix is cleaned up, even if other keys have taken the room", async (t) => {
+  const [client, member] = await start(t);
+  assert.equal(await flood(client, () => randomUUID(), 780), null);
+  assert.equal(await flood(client, () => "/status"), containing("/status"));
+  assert.equal(await flood(client, () => randomUUID(), 75), null);
+  await compact(client, member);
+  await member.member!.waitForLog("the database has room again");
+  await client.put("/status", "");
+});
+
 test("growth without a responsible prefix raises NOSPACE, as in etcd", async (t) => {
   const [client, member] = await start(t);
   assert.equal(await flood(client, (i) => `/app/${"abc"[i % 3]}/${i}`), noSpace);

@@ -264,10 +264,11 @@ export class Router {
    * themselves, so the watches with which the HTTP thread serves those continue as long as the member works.
    */
   moveStreams(): void {
-    const { canServe } = this.#server.core.withdrawal;
+    const { canServe, reason } = this.#server.core.withdrawal;
+    const deliversEvents = canServe || reason === "lagging";
     const error = new ErrWithdrawn();
     for (const [callId, { method, isRedirectable }] of this.#streams)
-      if (isRedirectable && (callId < gatewayCallBit || !canServe)) this.failStream(callId, method, error);
+      if (isRedirectable && (callId < gatewayCallBit || !deliversEvents)) this.failStream(callId, method, error);
   }
 
   /** Fails a stream. Its owner sees this as a client cancellation. */

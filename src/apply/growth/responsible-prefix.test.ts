@@ -70,6 +70,22 @@ test("blames no prefix if the growth is spread out", () => {
   );
 });
 
+test("never blames Kubernetes' heartbeats, or all of its resources", () => {
+  const quiet = ["/registry/namespaces/kube-system", "/registry/secrets/quiet/s", "compact_rev_key"];
+  assert.equal(
+    verdict((i) => nodeLease + idOf(i % 50), quiet),
+    null,
+  );
+  assert.equal(
+    verdict((i) => `/registry/${idOf(i % 50)}/${i}`, quiet),
+    null,
+  );
+  assert.equal(
+    verdict((i) => `/registry/secrets/${"abc"[i % 3]}/${i}`, quiet),
+    "/registry/secrets/",
+  );
+});
+
 test("one large write is not a flood", () => {
   const samples = Array.from({ length: 300 }, () => ({ key: "large", revision: 2 }));
   assert.equal(

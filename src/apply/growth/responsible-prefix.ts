@@ -33,6 +33,7 @@ export function responsiblePrefix(
   const growing = recent.filter(({ key }) => key.startsWith(shared));
   const latest = recent.slice(-samplesMin).filter(({ key }) => key.startsWith(shared));
   if (latest.length <= samplesMin / 2 || new Set(growing.map(({ revision }) => revision)).size < writesMin) return null;
+  if (isVitalToKubernetes(shared, growing, countKeys)) return null;
   // One key is overwritten again and again.
   if (growing.every(({ key }) => key === shared)) return isSpecific(shared) ? shared : null;
   const series = withoutCounter(shared);
@@ -43,6 +44,19 @@ export function responsiblePrefix(
   return [series, shared].find(isSpecific) ?? null;
 }
 
+/** Returns whether the prefix has Kubernetes' heartbeats, or spans its resource types. Restricting it is an outage. */
+function isVitalToKubernetes(
+  prefix: string,
+  growing: readonly Sample[],
+  countKeys: (prefix: string) => number,
+): boolean {
+  const directory = prefix.slice(0, prefix.lastIndexOf("/") + 1);
+  return (
+    countKeys(`${directory}namespaces/kube-system`) > 0 ||
+    growing.some(({ key }) => /\/(leases\/kube-|masterleases\/)/.test(key))
+  );
+}
+
 /** Returns whether most of the samples continue `prefix` with the same byte. */
 function hasDominantBranch(prefix: string, samples: readonly Sample[]): boolean {
   const branches = samples.map(({ key }) => key.charAt(prefix.length)).sort();
@@ -50,7 +64,7 @@ function hasDominantBranch(prefix: string, samples: readonly Sample[]): boolean 
   return median !== "" && branches.filter((branch) => branch === median).length >= responsibleShare * branches.length;
 }
 
-/** Returns whether the prefix is merely the common parent of a few busy directories, as /registry/ is in Kubernetes. */
+/** Returns whether the prefix is merely the common parent of a few busy directories. */
 function hasBystanders(prefix: string, growing: readonly Sample[], countKeys: (prefix: string) => number): boolean {
   const children = [
     ...new Set(growing.map(({ key }) => key.slice(0, key.indexOf("/", prefix.length) + 1 || Infinity))),
@@ -59,5 +73,8 @@ function hasBystanders(prefix: string, growing: readonly Sample[], countKeys: (p
   const isNumbered = directories.every((directory) => /\d/.test(directory[prefix.length] ?? ""));
   if (isNumbered || directories.length >= collectionSizeMin) return false;
   const keys = countKeys(prefix);
-  return keys === countKeys("") || keys > children.reduce((sum, child) => sum + countKeys(child), 0);
+  const quietKeys = children.reduce((left, child) => left - countKeys(child), keys);
+  // The directories of an application hold different things. Deeper ones tend to be parts of one, such as namespaces.
+  const isDeep = /.\/.*\//s.test(prefix);
+  return keys === countKeys("") || quietKeys > (isDeep ? keys / 2 : 0);
 }

@@ -307,7 +307,7 @@ export type ToApply =
   /** Requests the hashes stored by compactions. The response is "hashes". */
   | { readonly type: "keptHashes"; readonly id: number }
   /** Requests the current sizes of the database. The response is "sizes". */
-  | { readonly type: "sizes" }
+  | { readonly type: "sizes"; readonly prefixes: readonly Uint8Array[] }
   /** Requests the samples of the replicated state. The response is "samples". */
   | { readonly type: "samples" }
   /** Requests the hash of root's password. The response is "rootHash". */
@@ -321,6 +321,9 @@ export type ToApply =
 export interface DatabaseSizes extends BackendSizes {
   readonly compactRevision: number;
   readonly isCompacting: boolean;
+  readonly revision: number;
+  /** The live bytes under each of the requested prefixes. */
+  readonly prefixBytes: readonly number[];
 }
 
 /** A summary of the replicated state after the entry at `index`. Peers exchange it as JSON. */

@@ -16,11 +16,11 @@ export class WaitingReads extends FairQueue<LongRead> {
   /** `active` holds the reads in progress, of which there are normally at most `activeMax`. */
   constructor(active: ActiveReads, activeMax: number, pressure: ReplyPressure) {
     super();
-    const { largeResponsesMax } = memoryBudget();
+    const readsMax = Math.min(activeMax + reservedReads, memoryBudget().largeResponsesMax);
     this.#pressure = pressure;
     this.#choose = (reads) => {
-      const limit = activeMax + (active.hasConnection(reads[0]!.connectionId) ? 0 : reservedReads);
-      return active.length < Math.min(limit, largeResponsesMax) ? pressure.firstAllowed(reads, active.length) : -1;
+      const limit = readsMax - (active.hasConnection(reads[0]!.connectionId) ? reservedReads : 0);
+      return active.length < limit ? pressure.firstAllowed(reads, active.length) : -1;
     };
   }
 

@@ -6,7 +6,7 @@
  */
 import { readFileSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
-import { bytesOfLatin1, isSpecific, sharedLength, withoutCounter } from "../../apply/index.js";
+import { bytesOfLatin1, isSpecific, sharedLength, withoutCounter, type DatabaseSizes } from "../../apply/index.js";
 import { PrefixMap, quoteBytes, type Logger } from "../../platform/base/index.js";
 import type { Registry, Value } from "../../platform/metrics/index.js";
 import { containedPrefixError, type EtcdError } from "../../proto/errors/index.js";
@@ -17,6 +17,8 @@ import type { ApplyClient } from "../requests/apply-client.js";
 const releaseFactor = 1.5;
 /** The share of the quota that must be free for that in any case. */
 const releaseShareMin = 0.02;
+/** A prefix counts as empty if it holds no more than this share of that space. */
+const emptyShare = 0.1;
 const restrictionsMax = 16;
 
 interface ContainmentOptions {
@@ -42,6 +44,7 @@ export class Containment {
   readonly #options: ContainmentOptions;
   readonly #rejected: Value;
   readonly #put = new PutFields();
+  readonly #emptiedRevisions = new WeakMap<Restriction, number>();
   #restrictions: readonly Restriction[] = [];
   #saved: readonly Restriction[];
   #errors = new PrefixMap<EtcdError>([]);
@@ -87,8 +90,11 @@ export class Containment {
     this.#isChecking = true;
     const before = this.#restrictions;
     await apply.flush();
-    const freeBytes = quotaBytes - (await apply.sizes()).inUse;
-    const ended = before.filter(({ releaseBytes }) => freeBytes >= releaseBytes);
+    const sizes = await apply.sizes(before.map(({ prefix }) => bytesOfLatin1(prefix)));
+    const freeBytes = quotaBytes - sizes.inUse;
+    const ended = before.filter(
+      (each, i) => freeBytes >= each.releaseBytes || this.#isCleanedUp(each, sizes.prefixBytes[i]!, sizes),
+    );
     for (const { prefix } of ended)
       logger.info("the database has room again; accepting puts under the prefix", {
         prefix: labelOf(prefix),
@@ -97,6 +103,18 @@ export class Containment {
     if (ended.length > 0) this.#replace(this.#restrictions.filter((each) => !ended.includes(each)));
     if (this.#saved !== this.#restrictions) await this.#save();
     this.#isChecking = false;
+  }
+
+  /** Returns whether the prefix is nearly empty and compacted, so that the rest of the database is not its fault. */
+  #isCleanedUp(
+    restriction: Restriction,
+    liveBytes: number,
+    { revision, compactRevision, isCompacting }: DatabaseSizes,
+  ): boolean {
+    if (liveBytes > emptyShare * restriction.releaseBytes) return false;
+    const emptiedRevision = this.#emptiedRevisions.get(restriction) ?? revision;
+    this.#emptiedRevisions.set(restriction, emptiedRevision);
+    return compactRevision >= emptiedRevision && !isCompacting;
   }
 
   #replace(restrictions: readonly Restriction[]): void {

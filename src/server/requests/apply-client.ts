@@ -193,10 +193,10 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   }
 
   /** Returns the current sizes of the database. Those in `progress` may predate the last commit of an idle member. */
-  sizes(): Promise<DatabaseSizes> {
+  sizes(prefixes: readonly Uint8Array[] = []): Promise<DatabaseSizes> {
     return new Promise((resolve) => {
       this.#pendingSizes.push(resolve);
-      this.#worker.postMessage({ type: "sizes" });
+      this.#worker.postMessage({ type: "sizes", prefixes });
     });
   }
 

@@ -27,7 +27,7 @@ export interface Write {
   readonly modRevision?: number;
 }
 
-export type SkipReason = "conflict" | "lease-ended";
+export type SkipReason = "conflict" | "lease-ended" | "too-large";
 
 /** The default of --max-txn-ops, and a size below the default of --max-request-bytes. */
 const defaultOpsMax = 128;
@@ -97,7 +97,9 @@ export class BatchWriter {
         // Smaller batches find the write that must be skipped.
         else this.#ops = half(batch.length);
       } catch (error) {
-        if (!this.#shrink(error, batch)) {
+        if (onSkip !== undefined && batch.length === 1 && error instanceof ErrRequestTooLarge)
+          onSkip(writes[at++]!, "too-large");
+        else if (!this.#shrink(error, batch)) {
           this.uncertainCount = error instanceof EtcdError && rejectionCodes.has(error.code) ? 0 : batch.length;
           if (this.uncertainCount === 0 && batch.length === 1) this.rejectedWrite = batch[0]!;
           throw error;

@@ -29,7 +29,8 @@ export class Plan {
   /** What the plan will do and, after `apply`, what it has done. */
   readonly counts: Counts = { created: 0, changed: 0, deleted: 0, untouched: 0, skipped: 0 };
   readonly #options: PlanOptions;
-  readonly #writes = new Spool<Write>();
+  /** Deletes go first, because a quota may reject the puts until then. */
+  readonly #writes = { deletes: new Spool<Write>(), puts: new Spool<Write>() };
   /** Whether each of the recently seen leases exists. */
   readonly #leases = new Map<bigint, boolean>();
 
@@ -56,23 +57,23 @@ export class Plan {
       isDelete: after === undefined,
       modRevision: before?.modRevision ?? 0,
     };
-    this.#writes.add(write);
+    this.#writes[write.isDelete ? "deletes" : "puts"].add(write);
     this.counts[kindOf(write)]++;
     await this.#options.listener.planned?.({ before, after });
   }
 
   /** Throws what the writer throws, in which case only some keys have been written. */
   async apply(writer: BatchWriter): Promise<void> {
-    for (const block of this.#writes.blocks()) {
-      await writer.write(block, (write, reason) => {
-        this.counts[kindOf(write)]--;
-        this.#skip(write.key, reason);
-      });
-    }
+    const onSkip = (write: Write, reason: SkipReason): void => {
+      this.counts[kindOf(write)]--;
+      this.#skip(write.key, reason);
+    };
+    for (const spool of Object.values(this.#writes))
+      for (const block of spool.blocks()) await writer.write(block, onSkip);
   }
 
   close(): void {
-    this.#writes.close();
+    for (const spool of Object.values(this.#writes)) spool.close();
   }
 
   #skip(key: Uint8Array, reason: SkipReason): void {

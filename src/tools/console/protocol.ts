@@ -33,7 +33,7 @@ export interface Calls {
     "created" | "changed" | "deleted" | "untouched" | "skipped" | "revision",
     number
   > & {
-    skippedKeys: { key: string; reason: "conflict" | "lease-ended" }[];
+    skippedKeys: { key: string; reason: "conflict" | "lease-ended" | "too-large" }[];
   };
   compact(request: { revision: number }): object;
 }

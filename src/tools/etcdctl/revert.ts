@@ -148,7 +148,8 @@ changes it during the revert. The exit code is then 7.`,
     // This comes first, so that it is known even if the command is killed.
     if (plan.writeCount > 0)
       printError(
-        `To undo this, revert the same keys with --to-revision=${keys.revision}, and without --only-missing.\n`,
+        `To undo this, revert the same keys with --to-revision=${keys.revision}, and without --only-missing. ` +
+          "That also reverts what other clients write from now on.\n",
       );
     await applyPlan(session, plan);
     showResult(session, { applied: true, ...plan.counts, undoRevision: keys.revision });

@@ -159,6 +159,21 @@ test("a revert under a rate limit can be interrupted and repeated", async (t) =>
   assert.match(await ctl("revert p/ --from=DIR/s.db"), / 0 to create.* 2000 untouched/);
 });
 
+test("neither a quota nor one oversized key keeps a revert from finishing", async (t) => {
+  const { ctl, fails, contents } = await start(t, () => ["--max-request-bytes=1000"]);
+  await ctl(
+    "put p/a 1",
+    `put p/${"b".repeat(600)} 1`,
+    "put p/c 1",
+    "del p/ --prefix",
+    "put p/x 1",
+    "put p/y 1",
+    "quota set p/ --keys=2",
+  );
+  await fails("revert p/ --to-revision=4 --apply", 7, /Skipping "p\/b+": it exceeds/);
+  assert.equal(await contents(), "p/a=1 p/c=1");
+});
+
 test("import previews, and creates only missing keys", async (t) => {
   const { harness, ctl, contents } = await start(t);
   writeFileSync(join(harness.directory, "keys"), `${manyKeys(3)}{"key":"p/0","value":"last"}`);

@@ -9,7 +9,11 @@ import { Facts, Notice } from "../ui/parts.js";
 
 type Result = ResponseOf<"revertPrefix">;
 
-const reasons = { conflict: "was changed by another client", "lease-ended": "had a lease that has ended" };
+const reasons = {
+  conflict: "was changed by another client",
+  "lease-ended": "had a lease that has ended",
+  "too-large": "is too large",
+};
 
 const writesOf = ({ created, changed, deleted }: Result): number => created + changed + deleted;
 
@@ -31,7 +35,8 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
     return (
       <Dialog title="Revert prefix" onClose={close}>
         <p>
-          {summary} To undo this, revert to revision <strong>{applied.revision}</strong>.
+          {summary} To undo this, revert to revision <strong>{applied.revision}</strong>, which also reverts later
+          writes of other clients.
         </p>
         <Skipped result={applied} />
       </Dialog>
