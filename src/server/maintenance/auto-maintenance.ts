@@ -24,6 +24,7 @@ import {
   decideDisarm,
   hasEnoughFreePages,
   isDefragmentationDue,
+  regrowthsAfter,
   retryDelayMs,
   type ClusterSurvey,
   type Decision,
@@ -69,6 +70,7 @@ export class AutoMaintenance {
   #defragmentedCompaction = 0;
   #attemptMs = -Infinity;
   #failures = 0;
+  #regrowths = 0;
   #disarmMs = -Infinity;
   #blockedReason: string | null = null;
   #decidedMs = -Infinity;
@@ -140,6 +142,7 @@ export class AutoMaintenance {
       hasNoSpaceAlarm,
       sinceAttemptMs: performance.now() - this.#attemptMs,
       failures: this.#failures,
+      regrowths: this.#regrowths,
     };
     const isWanted = isDefragmentationDue(local);
     // A member without room for the copy is not due, so that it does not hold up the members after it.
@@ -192,10 +195,12 @@ export class AutoMaintenance {
     if (error === null) this.#defragmentedCompaction = before.compactRevision;
     this.#isDue = false;
     this.#attemptMs = performance.now();
+    this.#regrowths = regrowthsAfter(local);
     this.#failures = error === null ? 0 : this.#failures + 1;
     this.#metrics?.defragmented(error === null);
     const fields = { ...sizeFields(after), took: durationText(this.#attemptMs - startMs) };
-    if (error === null) return logger.info("finished automatic defragmentation", fields);
+    if (error === null)
+      return logger.info("finished automatic defragmentation", { ...fields, regrowths: this.#regrowths });
     const delay = durationText(retryDelayMs(this.#failures));
     logger.warn("automatic defragmentation failed", { ...fields, error, "retry-after": delay });
   }

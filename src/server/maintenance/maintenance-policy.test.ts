@@ -6,6 +6,7 @@ import {
   decideDefragmentation,
   decideDisarm,
   isDefragmentationDue,
+  regrowthsAfter,
   retryDelayMs,
   type ClusterSurvey,
   type LocalState,
@@ -14,11 +15,13 @@ import {
 
 const quotaBytes = 2000e6;
 
-function isDue(totalMb: number, inUseMb: number, more: Partial<LocalState> = {}): boolean {
+const isDue = (...args: Parameters<typeof stateOf>): boolean => isDefragmentationDue(stateOf(...args));
+
+function stateOf(totalMb: number, inUseMb: number, more: Partial<LocalState> = {}): LocalState {
   const inUseBytes = inUseMb * 1e6;
   const sizes = { totalBytes: totalMb * 1e6, inUseBytes, quotaBytes, isCompacting: false, hasCompacted: false };
   const quiet = { isDiskLow: false, hasNoSpaceAlarm: false, sinceAttemptMs: Infinity, failures: 0 };
-  return isDefragmentationDue({ ...sizes, ...quiet, ...more });
+  return { ...sizes, ...quiet, regrowths: 0, ...more };
 }
 
 function member(id: bigint, changes: Partial<MaintenanceReport> = {}, view: Partial<MemberView> = {}): MemberView {
@@ -124,4 +127,18 @@ test("exactly one member disarms, even if the leader has the flag off", () => {
     [2n, 3n, 4n].filter((id) => decideDisarm(survey(id, members)).kind === "proceed"),
     [3n],
   );
+});
+
+test("a file that keeps growing back is defragmented less and less often, unless writes have stopped", () => {
+  const pauses: number[] = [];
+  let regrowths = regrowthsAfter(stateOf(1700, 1000));
+  for (let sinceAttemptMs = 0; pauses.length < 6; sinceAttemptMs += 1000) {
+    const local = stateOf(1700, 1000, { sinceAttemptMs, regrowths });
+    if (!isDefragmentationDue(local)) continue;
+    pauses.push(sinceAttemptMs / 1000);
+    [regrowths, sinceAttemptMs] = [regrowthsAfter(local), 0];
+  }
+  assert.deepEqual(pauses, [30, 120, 480, 1920, 3600, 3600]);
+  assert.equal(isDue(1700, 1000, { regrowths, sinceAttemptMs: 30_000, hasNoSpaceAlarm: true }), true);
+  assert.equal(regrowthsAfter(stateOf(1700, 1000, { regrowths, sinceAttemptMs: 7_200_000 })), 0);
 });

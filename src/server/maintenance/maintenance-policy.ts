@@ -17,6 +17,8 @@ const freeShareMin = { routine: 0.5, urgent: 0.1, alarm: 0.05 };
 const freeBytesMin = { routine: 100e6, urgent: 100e3 };
 /** Minimum time between two defragmentations of a member. */
 const pauseMs = { routine: 3_600_000, urgent: 30_000 };
+/** A defragmentation had no lasting gain if the next one starts within this time after its pause. */
+const lastingGainMs = 600_000;
 /** The delay after a failure doubles from the first value up to the second. */
 const retryMs = { min: 60_000, max: 3_600_000 };
 /** Number of committed entries that a healthy voter may have left to apply. */
@@ -34,6 +36,8 @@ export interface LocalState extends StorageSize {
   readonly sinceAttemptMs: number;
   /** Number of consecutive attempts that failed. */
   readonly failures: number;
+  /** Number of consecutive defragmentations after which the file soon grew back. */
+  readonly regrowths: number;
 }
 
 /** What is known about one member, which may be the local one. */
@@ -75,12 +79,26 @@ export function retryDelayMs(failures: number): number {
   return failures === 0 ? 0 : Math.min(retryMs.max, retryMs.min * 2 ** (failures - 1));
 }
 
+/** Under churn, writes reuse the free pages, so releasing them again is urgent only if writes have stopped. */
+function pauseMsOf(local: LocalState): number {
+  const regrowths = local.hasNoSpaceAlarm || local.isDiskLow ? 0 : local.regrowths;
+  return Math.min(pauseMs.routine, pauseMs[urgencyOf(local)] * 4 ** regrowths);
+}
+
+/** Returns the value of `regrowths` after a defragmentation that starts in this state. */
+export function regrowthsAfter(local: LocalState): number {
+  if (local.failures > 0) return local.regrowths;
+  return urgencyOf(local) === "urgent" && local.sinceAttemptMs < pauseMsOf(local) + lastingGainMs
+    ? local.regrowths + 1
+    : 0;
+}
+
 /** Returns whether the local database should be defragmented, if the cluster allows it. */
 export function isDefragmentationDue(local: LocalState): boolean {
   const { sinceAttemptMs, failures } = local;
   // A defragmentation would suspend the compaction, and copy records that are about to be removed.
   if (local.isCompacting) return false;
-  if (sinceAttemptMs < (failures > 0 ? retryDelayMs(failures) : pauseMs[urgencyOf(local)])) return false;
+  if (sinceAttemptMs < (failures > 0 ? retryDelayMs(failures) : pauseMsOf(local))) return false;
   // A page that a compaction has left half empty still counts as in use, so only a copy shows how much can be gained.
   const isLastResort = local.hasNoSpaceAlarm && local.hasCompacted && exceeds(local, safeQuotaShare);
   return isLastResort || hasEnoughFreePages(local);
