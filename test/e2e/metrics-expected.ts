@@ -27,6 +27,7 @@ export const extensionMetrics: readonly string[] = [
   "etcd_divergence_verified_index",
   "etcd_server_stale_snapshots_total",
   "etcd_server_withdrawn",
+  "etcd_disk_space_low",
 ];
 
 const slow = "increases only when the machine is briefly slow";

@@ -206,6 +206,10 @@ export const definitions = {
     kind: "gauge",
     help: "Whether or not defrag is active on the member. 1 means active, 0 means not.",
   },
+  etcd_disk_space_low: {
+    kind: "gauge",
+    help: "1 if the disk is too full for this member to accept writes, 0 otherwise.",
+  },
   etcd_disk_wal_fsync_duration_seconds: {
     kind: "histogram",
     help: "The latency distributions of fsync called by WAL.",

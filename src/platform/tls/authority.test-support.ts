@@ -33,13 +33,13 @@ export class CertificateAuthority {
   readonly #key: KeyObject;
 
   /** The CA's certificate, and all certificates and keys that it issues, are written to `dir`. */
-  constructor(dir: string, name = "authority") {
+  constructor(dir: string, name = "authority", days = 30) {
     const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
     mkdirSync(dir, { recursive: true });
     this.#dir = dir;
     this.#name = name;
     this.#key = privateKey;
-    const options = { publicKey, issuerKey: privateKey, commonName: name, isCa: true, days: 30 };
+    const options = { publicKey, issuerKey: privateKey, commonName: name, isCa: true, days };
     this.certificate = x509.makeCertificate({ ...options, from: new Date(Date.now() - 3_600_000) });
     this.certFile = join(dir, `${name}.crt`);
     writeFileSync(this.certFile, this.certificate);

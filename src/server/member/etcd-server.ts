@@ -117,6 +117,8 @@ export class EtcdServer {
       flushedIndex: () => storage.apply.progress.flushedIndex,
       failed: (error) => dependencies.logger.warn("failed to read the free disk space", { error: String(error) }),
     });
+    const spaceLow = registry.gauge("etcd_disk_space_low");
+    space.onPoll((isLow) => spaceLow.set(isLow ? 1 : 0));
     const replies = new Replies();
     const defragmentations = new Defragmentations(replies);
     const { config, logger, fatal, network } = dependencies;

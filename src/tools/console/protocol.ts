@@ -7,11 +7,14 @@ export interface Calls {
   settings(request: object): Settings;
   /** With `thorough`, also compares hashes and sizes prefixes, for which members read their whole databases. */
   overview(request: { thorough?: boolean }): Overview;
+  clients(request: object): Clients;
   children(request: { prefix: string; start?: string | undefined }): ChildPage;
   sizes(request: { prefix: string }): Sizes;
   search(request: { text: string; cursor?: SearchCursor | undefined }): SearchPage;
-  /** Returns null if the key does not exist. */
-  value(request: ValueRequest & { view?: View | undefined; offset?: number | undefined }): ValuePage | null;
+  /** Returns null if the key does not exist. `fold` replaces managedFields with a note. */
+  value(
+    request: ValueRequest & { view?: View | undefined; offset?: number | undefined; fold?: boolean },
+  ): ValuePage | null;
   /** Returns the exact bytes, for editing or saving them. */
   source(request: ValueRequest): Source & { modRevision: number };
   history(request: { key: string; revision?: number | undefined }): History;
@@ -64,7 +67,7 @@ export interface Overview {
   readonly alarms: readonly { readonly type: string; readonly member: string }[];
   /** The certificate that expires first. */
   readonly certificate: { readonly source: string; readonly expiresMs: number } | null;
-  /** The newest restorable point: 0 if there is none yet, and null if no member reports backups. */
+  /** The newest restorable point, or null if it is unknown. */
   readonly backupMs: number | null;
   readonly findings: readonly Finding[];
   readonly passed: readonly string[];
@@ -81,15 +84,36 @@ export interface MemberRow {
   readonly error: string | null;
   /** Why the member sends its clients to the other members, or null. */
   readonly withdrawal: string | null;
+  /** Whether other members are connected to it. */
+  readonly isSeenByPeers: boolean;
   readonly status: {
     readonly isLeader: boolean;
     readonly version: string;
     readonly term: number;
-    readonly lag: number;
+    readonly lag: number | null;
     readonly dbBytes: number;
     readonly dbBytesInUse: number;
     readonly quotaBytes: number | null;
   } | null;
+}
+
+export interface LoadRow {
+  readonly name: string;
+  readonly amountText: string;
+  readonly share: number;
+  /** The prefix that accounts for most of a client's amount, or "". */
+  readonly prefix: string;
+}
+
+export interface Clients {
+  readonly tables: readonly {
+    readonly title: string;
+    readonly clients: readonly LoadRow[];
+    readonly prefixes: readonly LoadRow[];
+  }[];
+  readonly certificates: readonly { readonly name: string; readonly address: string; readonly expiresMs: number }[];
+  /** The members whose load is unknown, with the reasons. */
+  readonly gaps: readonly string[];
 }
 
 interface Finding {
@@ -173,6 +197,7 @@ export interface ValuePage extends Version {
   readonly format: string;
   readonly note: string | null;
   readonly isSecret: boolean;
+  readonly hasManagedFields: boolean;
   /** Empty for a masked secret that has no structure. */
   readonly views: readonly View[];
   readonly view: View | null;

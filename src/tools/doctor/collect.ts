@@ -2,18 +2,17 @@
  * Collects the state of a cluster. All members are queried concurrently, and one that fails to respond is not asked
  * again, so hanging members cost one timeout together.
  */
-import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { EtcdClientOptions } from "../../client/index.js";
 import type { MemberListResponse, StatusResponse } from "../../proto/index.js";
 import { UsageReader, weightOf, type UsageSummary } from "../usage/index.js";
+import { ownCertificatesOf } from "./certificates.js";
 import { MemberProbe, observe, urlOf } from "./member-probe.js";
 import { probePort } from "./port-probe.js";
 import {
   dataShareOf,
   largeDataShare,
   type Alarm,
-  type Certificate,
   type ClusterState,
   type EndpointState,
   type MemberState,
@@ -34,6 +33,8 @@ interface CollectOptions {
   readonly hashes?: boolean;
   /** Whether to find the largest prefixes of a database that is filling up. Defaults to true. */
   readonly prefixes?: boolean;
+  /** Whether to list the leases. Defaults to true. */
+  readonly leases?: boolean;
 }
 
 /** The first responses of an endpoint. */
@@ -99,10 +100,11 @@ class Collector {
       revision: Math.max(0, ...statuses.map(({ header }) => header?.revision ?? 0)),
     };
     const hashRevision = hashRevisionOf(responding);
-    const [members, hasQuorum, usage] = await Promise.all([
+    const [members, hasQuorum, usage, leases] = await Promise.all([
       Promise.all(located.map((member) => this.#examine(member, newest, hashRevision))),
       quorumAt(responding),
       this.#usage(responding),
+      this.#leases(responding),
     ]);
     const endpoints = (await given).map((contact, i) => endpointOf(contact, allLists[i]!));
     return {
@@ -114,7 +116,11 @@ class Collector {
       alarms: alarmsOf(statuses.flatMap(({ errors }) => errors)),
       hashRevision,
       usage,
-      ownCertificate: ownCertificateOf(this.#options.client),
+      leases,
+      ownCertificates: ownCertificatesOf(
+        this.#options.client.tls,
+        members.flatMap(({ ports }) => ports.flatMap(({ certificates }) => certificates?.value ?? [])),
+      ),
     };
   }
 
@@ -156,7 +162,9 @@ class Collector {
     const [first] = advertised;
     const failure = {
       error:
-        first === undefined ? "it has never started" : (first.status.error ?? "its client URL leads to another member"),
+        first === undefined
+          ? `it has not joined these members, which expect it at ${peerURLs.join(", ")}`
+          : (first.status.error ?? "its client URL leads to another member"),
     };
     return { ...identity, probe: first?.probe ?? null, status: failure, metrics: failure };
   }
@@ -166,14 +174,28 @@ class Collector {
     const endpoint = probe?.url ?? "";
     const slowWatchers = slowWatchersOf(member.metrics, probe);
     if (member.status.error !== undefined)
-      return { ...member, endpoint, lag: member.status, hash: member.status, slowWatchers: await slowWatchers };
-    const later = await probe!.status();
+      return {
+        ...member,
+        endpoint,
+        lag: member.status,
+        hash: member.status,
+        load: member.status,
+        slowWatchers: await slowWatchers,
+      };
+    const [later, load] = await Promise.all([probe!.status(), probe!.load()]);
     const lag =
       later.value === undefined ? later : { value: Math.max(0, newest.commitIndex - later.value.raftAppliedIndex) };
     const isHashed = this.#options.hashes !== false && !member.isLearner;
     const hash = later.value === undefined ? later : isHashed ? await probe!.hash(hashRevision) : notRequested;
     const revisionGap = later.value && (await revisionGapOf(probe!, later.value, newest));
-    return { ...member, endpoint, lag, revisionGap, hash, slowWatchers: await slowWatchers };
+    return { ...member, endpoint, lag, revisionGap, hash, load, slowWatchers: await slowWatchers };
+  }
+
+  async #leases(responding: readonly Located[]): Promise<ClusterState["leases"]> {
+    if (this.#options.leases === false) return notRequested;
+    const voters = responding.filter(({ isLearner, status }) => !isLearner && status.value!.leader !== 0n);
+    const voter = voters.find(({ id, status }) => status.value!.leader === id) ?? voters[0];
+    return voter?.probe!.leases() ?? { error: "no responding voter has a leader" };
   }
 
   async #usage(responding: readonly Located[]): Promise<ClusterState["usage"]> {
@@ -280,9 +302,4 @@ export function alarmsOf(errors: readonly string[]): Alarm[] {
     if (type !== undefined) alarms.set(`${id} ${type}`, { type, memberId: BigInt(id) });
   }
   return [...alarms.values()];
-}
-
-function ownCertificateOf({ tls }: EtcdClientOptions): Certificate | null {
-  if (tls?.cert === undefined) return null;
-  return { source: "--cert", expiresMs: Date.parse(new X509Certificate(tls.cert).validTo) };
 }

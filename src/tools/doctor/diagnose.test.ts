@@ -22,6 +22,7 @@ function member(id: number, status: Partial<StatusResponse> = {}, metrics: Recor
     slowWatchers: { value: 0 },
     hash: unknown,
     ports: [],
+    load: { value: null },
   };
 }
 
@@ -38,7 +39,8 @@ function findingsOf(check: string, members: MemberState[], more: Partial<Cluster
     alarms: [],
     hashRevision: 1,
     usage: null,
-    ownCertificate: null,
+    ownCertificates: [],
+    leases: unknown,
     ...more,
   };
   return diagnose(state, { heartbeatMs: 100, electionMs: 1000 }).find(({ name }) => name === check)!.findings;
@@ -94,17 +96,39 @@ test("different clusters are listed with their IDs and endpoints", () => {
   ]);
 });
 
-test("deleting keys is suggested only if a defragmentation is not enough", () => {
-  const alarms = [{ type: "NOSPACE", memberId: 1n }];
-  const fixFor = (dbSizeInUse: number): string =>
-    findingsOf("quota", [member(1, { dbSize: 4.7e6, dbSizeInUse })], { alarms })[0]!.fix;
-  assert.match(fixFor(258e3), /^Run `etcdctl defrag --cluster`.*alarm disarm/);
-  assert.match(fixFor(3.9e6), /^Delete unneeded keys.*alarm disarm/);
+test("a member that only a follower misses, or that no metrics cover, is not offered for removal", () => {
+  for (const follower of [
+    member(2, {}, { 'etcd_network_active_peers{Remote="1"}': 1 }),
+    { ...member(2), metrics: unknown },
+  ]) {
+    const findings = findingsOf("failure-tolerance", [silent(1), follower, silent(3)]);
+    assert.deepEqual(
+      findings.map(({ id }) => id),
+      ["member-not-examined", "member-unreachable"],
+    );
+    assert.doesNotMatch(findings[1]!.fix, /member remove/);
+  }
+});
+
+test("slow round trips in one direction are a pause, and in both a slow network", () => {
+  const trips = (id: number, fast: number): MemberState => {
+    const bucket = (le: string): string =>
+      `etcd_network_peer_round_trip_time_seconds_bucket{To="${3 - id}",le="${le}"}`;
+    return member(id, {}, { [bucket("0.1024")]: fast, [bucket("0.2048")]: 4, [bucket("+Inf")]: 4 });
+  };
+  assert.deepEqual(findingsOf("peer-latency", [trips(1, 0), trips(2, 4)]), []);
+  assert.match(findingsOf("peer-latency", [trips(1, 0), trips(2, 0)])[0]!.fix, /--heartbeat-interval=200`/);
+});
+
+test("a backup is not reported as missing while no leader responds", () => {
+  const survivor = member(2, { leader: 0n }, { etcd_backup_late: 0, etcd_backup_restorable_timestamp_seconds: 0 });
+  assert.deepEqual(findingsOf("backups", [silent(1), survivor, silent(3)]), []);
 });
 
 test("--auto-maintenance is suggested only if it is not set", () => {
   const fixFor = (metrics: Record<string, number>): string =>
     findingsOf("fragmentation", [member(1, { dbSize: 4.7e6, dbSizeInUse: 258e3 }, metrics)])[0]!.fix;
+  assert.match(fixFor({ etcd_auto_maintenance_blocked: 1 }), /^Run `etcdctl defrag.*is blocked/);
   assert.match(fixFor({}), /set --auto-maintenance/);
   assert.doesNotMatch(fixFor({ etcd_auto_maintenance_blocked: 0 }), /set --auto-maintenance/);
 });

@@ -1,7 +1,8 @@
 /** The table of checks, and the rule that turns the notes of each into its result. */
 import { Notes, type Check, type Finding, type Settings } from "./checks/check.js";
+import { leases, watchers } from "./checks/clients.js";
 import { consistency, failureTolerance, lag, leaderChanges, quorum, versions } from "./checks/consensus.js";
-import { diskLatency, peerLatency, watchers } from "./checks/latency.js";
+import { diskLatency, peerLatency } from "./checks/latency.js";
 import { certificates, ports } from "./checks/security.js";
 import { backups, compaction, freeSpace, prefixes, quota } from "./checks/storage.js";
 import type { ClusterState } from "./state.js";
@@ -19,6 +20,7 @@ const checks: Readonly<Record<string, Check>> = {
   compaction,
   prefixes,
   watchers,
+  leases,
   certificates,
   backups,
   versions,

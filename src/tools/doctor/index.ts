@@ -15,9 +15,18 @@
  */
 export { collectState } from "./collect.js";
 export { checkNames, diagnose, type CheckResult } from "./diagnose.js";
-export type { Finding, Severity } from "./checks/check.js";
+export { findingIds, type Finding, type Severity } from "./checks/check.js";
 export { Metrics } from "./metrics.js";
 export { StateRefresher } from "./refresh.js";
-export { quotaOf, withdrawalOf, type ClusterState } from "./state.js";
+export {
+  backupMsOf,
+  certificatesOf,
+  isSeenByPeers,
+  loadGapsOf,
+  loadReportsOf,
+  quotaOf,
+  withdrawalOf,
+  type ClusterState,
+} from "./state.js";
 export { loadTables, type LoadRow } from "./load.js";
 export { MemberProbe, urlOf } from "./member-probe.js";

@@ -13,7 +13,7 @@ const titles = {
   "watches-created": "new watches/s",
   "leased-puts": "leased puts/s",
 };
-type Measure = keyof typeof titles;
+export type Measure = keyof typeof titles;
 
 export interface LoadRow {
   readonly name: string;
@@ -40,7 +40,7 @@ export function loadTables(reports: readonly LoadResponse[]): LoadTable[] {
     .filter(({ clients, prefixes }) => clients.length + prefixes.length > 0);
 }
 
-function loadTable(reports: readonly LoadResponse[], measure: Measure): LoadTable {
+export function loadTable(reports: readonly LoadResponse[], measure: Measure): LoadTable {
   const title = titles[measure];
   const isRate = title.endsWith("/s");
   const clients = new Map<string, LoadClient[]>();
@@ -64,7 +64,9 @@ function loadTable(reports: readonly LoadResponse[], measure: Measure): LoadTabl
   const rowOf = (name: string, amount: number, prefix = ""): LoadRow => {
     const amountText = measure.startsWith("bytes")
       ? bytesText(Math.round(amount))
-      : amount.toFixed(isRate && amount < 10 ? 1 : 0);
+      : amount < 0.1
+        ? "<0.1"
+        : amount.toFixed(isRate && amount < 10 ? 1 : 0);
     return { name, amount, amountText, share: amount / total, prefix };
   };
   const clientRows = [...clients.values()].map((parts) => {

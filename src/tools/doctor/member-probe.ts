@@ -3,10 +3,13 @@ import { clientText, DeadlineError, EtcdClient, fetchText, type EtcdClientOption
 import { ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeHashKVResponse,
+  decodeLeaseLeasesResponse,
+  decodeLeaseTimeToLiveResponse,
   decodeLoadResponse,
   decodeMemberListResponse,
   decodeStatusResponse,
   encodeHashKVRequest,
+  encodeLeaseTimeToLiveRequest,
   encodeRangeRequest,
   type HashKVResponse,
   type LoadResponse,
@@ -14,9 +17,10 @@ import {
   type StatusResponse,
 } from "../../proto/index.js";
 import { Metrics } from "./metrics.js";
-import type { Observed } from "./state.js";
+import { leakedLeasesMin, type LeaseSurvey, type Observed } from "./state.js";
 
 const emptyRequest = new Uint8Array(0);
+const leasesSampled = 32;
 /** The key that `etcdctl endpoint health` reads. */
 const healthKey = Buffer.from("health");
 
@@ -75,6 +79,23 @@ export class MemberProbe {
         throw error;
       }),
     );
+  }
+
+  leases(): Promise<Observed<LeaseSurvey>> {
+    return observe(this.#surveyLeases());
+  }
+
+  async #surveyLeases(): Promise<LeaseSurvey> {
+    const { leases } = decodeLeaseLeasesResponse(await this.#call("Lease/LeaseLeases", emptyRequest));
+    const count = leases.length;
+    const lookups = Array.from({ length: count < leakedLeasesMin ? 0 : leasesSampled }, async (_, i) => {
+      const { ID } = leases[Math.floor(((i + Math.random()) * count) / leasesSampled)]!;
+      const response = await this.#call("Lease/LeaseTimeToLive", encodeLeaseTimeToLiveRequest({ ID, keys: true }));
+      const { keys, grantedTTL } = decodeLeaseTimeToLiveResponse(response);
+      return { id: ID, hasKeys: keys.length > 0, ttl: Number(grantedTTL) };
+    });
+    // A lease that has ended since it was listed has no TTL.
+    return { count, sample: (await Promise.all(lookups)).filter(({ ttl }) => ttl > 0) };
   }
 
   hash(revision: number): Promise<Observed<HashKVResponse>> {

@@ -1,15 +1,19 @@
 /** Finds out which certificate a port presents, and whether it serves a client that has no credentials. */
-import { isIPv4 } from "node:net";
-import { connect, type ConnectionOptions } from "node:tls";
+import { X509Certificate } from "node:crypto";
+import { connect as connectTcp, isIPv4 } from "node:net";
+import { connect, type ConnectionOptions, type TLSSocket } from "node:tls";
 import { EtcdClient, type TlsOptions } from "../../client/index.js";
 import { ErrPermissionDenied, ErrUserEmpty } from "../../proto/errors/index.js";
 import { encodeRangeRequest } from "../../proto/index.js";
+import { describeChain } from "./certificates.js";
 import { observe } from "./member-probe.js";
 import type { Certificate, Observed, PortState } from "./state.js";
 
-/** The outcome of one TLS connection. */
+/** The outcome of one connection. */
 interface Handshake {
-  readonly certificate: Certificate | null;
+  readonly chain: readonly Certificate[] | null;
+  /** Whether the server responded with 404, as a client port does. */
+  readonly isNotFound: boolean;
   /** Whether the server responded to a request, or ended the connection instead. */
   readonly isAccepted: Observed<boolean>;
 }
@@ -25,18 +29,20 @@ export async function probePort(
   const isTls = url.startsWith("https:");
   if (!/^https?:/.test(url) || !URL.canParse(url)) {
     const isOpen = { error: `${url} is not a TCP address` };
-    return { url, kind, isTls, isLocal: url.startsWith("unix"), isOpen, certificate: null };
+    return { url, kind, isTls, isLocal: url.startsWith("unix"), isOpen, peerError: null, certificates: null };
   }
   const host = hostOf(new URL(url));
   const isLocal = host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
-  const anonymous = isTls ? await handshake(url, {}, timeoutMs) : null;
-  let isOpen = anonymous?.isAccepted ?? { value: true };
+  const anonymous = isTls || kind === "peer" ? await handshake(url, {}, timeoutMs) : null;
+  const peerError =
+    kind === "client" ? null : anonymous!.isNotFound ? "it is not a peer port" : (anonymous!.isAccepted.error ?? null);
+  let isOpen = peerError === null ? (anonymous?.isAccepted ?? { value: true }) : { error: peerError };
   if (isLocal) isOpen = { error: "not tested on a loopback address" };
   else if (kind === "client" && isOpen.value === true) isOpen = await servesAnonymousReads(url, timeoutMs);
-  let certificate = anonymous?.certificate ?? null;
+  let chain = anonymous?.chain ?? null;
   // With TLS 1.2, a server that requires a certificate ends the handshake before its own is available.
-  if (certificate === null && anonymous?.isAccepted.value === false && tls?.cert !== undefined && tls.key !== undefined)
-    ({ certificate } = await handshake(url, { cert: Buffer.from(tls.cert), key: Buffer.from(tls.key) }, timeoutMs));
+  if (chain === null && anonymous?.isAccepted.value === false && tls?.cert !== undefined && tls.key !== undefined)
+    ({ chain } = await handshake(url, { cert: Buffer.from(tls.cert), key: Buffer.from(tls.key) }, timeoutMs));
   const missing = { error: anonymous?.isAccepted.error ?? "the TLS handshake failed" };
   return {
     url,
@@ -44,11 +50,18 @@ export async function probePort(
     isTls,
     isLocal,
     isOpen,
-    certificate: !isTls ? null : certificate === null ? missing : { value: certificate },
+    peerError,
+    certificates: !isTls ? null : chain === null ? missing : { value: chain },
   };
 }
 
-/** Connects and requests /version. The server is not verified, because an expired certificate must be readable. */
+function chainOf(socket: TLSSocket): X509Certificate[] {
+  const chain = new Set([socket.getPeerCertificate(true)]);
+  for (const { issuerCertificate } of chain) if (issuerCertificate) chain.add(issuerCertificate);
+  return [...chain].flatMap(({ raw }) => (raw ? new X509Certificate(raw) : []));
+}
+
+/** Connects and sends a peer's probe. The server is not verified, because an expired certificate must be readable. */
 function handshake(
   url: string,
   identity: Pick<ConnectionOptions, "cert" | "key">,
@@ -58,24 +71,26 @@ function handshake(
   const host = hostOf(target);
   const isName = !isIPv4(host) && !host.includes(":");
   return new Promise((resolve) => {
-    const address = { host, port: Number(target.port || 443), ...(isName ? { servername: host } : {}) };
-    const socket = connect({ ...address, ...identity, rejectUnauthorized: false, ALPNProtocols: ["http/1.1"] });
-    let certificate: Certificate | null = null;
-    const finish = (isAccepted: Observed<boolean>): void => {
+    const isTls = target.protocol === "https:";
+    const address = { host, port: Number(target.port || (isTls ? 443 : 80)), ...(isName ? { servername: host } : {}) };
+    const socket = !isTls
+      ? connectTcp(address)
+      : connect({ ...address, ...identity, rejectUnauthorized: false, ALPNProtocols: ["http/1.1"] });
+    let chain: Certificate[] | null = null;
+    const finish = (isAccepted: Observed<boolean>, isNotFound = false): void => {
       clearTimeout(timer);
       socket.destroy();
-      resolve({ certificate, isAccepted });
+      resolve({ chain, isAccepted, isNotFound });
     };
     const timer = setTimeout(() => finish({ error: "timed out" }), Math.min(timeoutMs, 2 ** 31 - 1));
-    socket.once("secureConnect", () => {
-      const expiresMs = Date.parse(socket.getPeerCertificate().valid_to);
-      if (!Number.isNaN(expiresMs)) certificate = { source: url, expiresMs };
-      socket.write(`GET /version HTTP/1.1\r\nHost: ${target.host}\r\nConnection: close\r\n\r\n`);
+    socket.once(isTls ? "secureConnect" : "connect", () => {
+      if (isTls) chain = describeChain(url, chainOf(socket as TLSSocket));
+      socket.write(`GET /raft/probing HTTP/1.1\r\nHost: ${target.host}\r\nConnection: close\r\n\r\n`);
     });
-    socket.once("data", () => finish({ value: true }));
+    socket.once("data", (data: Buffer) => finish({ value: true }, /^HTTP\S+ 404/.test(data.toString("latin1"))));
     const ended = ({ code = "", message }: { code?: string | undefined; message: string }): void => {
       const isRejected =
-        certificate !== null || /ALERT_(?:HANDSHAKE_FAILURE|BAD_CERTIFICATE|CERTIFICATE_REQUIRED)/.test(code);
+        chain !== null || /ALERT_(?:HANDSHAKE_FAILURE|BAD_CERTIFICATE|CERTIFICATE_REQUIRED)/.test(code);
       finish(isRejected ? { value: false } : { error: message.trim() });
     };
     socket.on("error", ended);

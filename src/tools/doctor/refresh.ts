@@ -59,11 +59,11 @@ export class StateRefresher {
   async #read(member: MemberState): Promise<MemberState> {
     if (member.endpoint === "") return member;
     const probe = this.#probe(member.endpoint);
-    const [status, metrics] = await Promise.all([probe.status(), probe.metrics()]);
+    const [status, metrics, load] = await Promise.all([probe.status(), probe.metrics(), probe.load()]);
     if (status.value === undefined || status.value.header?.memberId === (member.id ?? status.value.header?.memberId))
-      return { ...member, status, metrics };
+      return { ...member, status, metrics, load };
     const failure = { error: "its client URL leads to another member" };
-    return { ...member, status: failure, metrics: failure };
+    return { ...member, status: failure, metrics: failure, load: failure };
   }
 
   /** The statuses were read at different times, so a member that seems to lag is asked again. */

@@ -1,5 +1,5 @@
 /** What doctor knows about a cluster. It holds no connections, and reading it has no side effects. */
-import type { HashKVResponse, StatusResponse } from "../../proto/index.js";
+import type { HashKVResponse, LoadResponse, StatusResponse } from "../../proto/index.js";
 import type { UsageSummary } from "../usage/index.js";
 import type { Metrics } from "./metrics.js";
 
@@ -12,6 +12,10 @@ export interface Certificate {
   /** The URL that presented it, or the file that holds it. */
   readonly source: string;
   readonly expiresMs: number;
+  /** A member reports only the name of a file, which may hold certificates of either kind, or a revocation list. */
+  readonly kind: "leaf" | "ca" | "file";
+  /** The distinguished name of its issuer, if known. */
+  readonly issuer?: string;
 }
 
 /** What a client without credentials finds at an advertised URL or a given endpoint. */
@@ -23,8 +27,10 @@ export interface PortState {
   readonly isLocal: boolean;
   /** Whether the port requires neither a certificate nor, for clients, a user. */
   readonly isOpen: Observed<boolean>;
-  /** Null without TLS. */
-  readonly certificate: Observed<Certificate> | null;
+  /** Why a peer URL does not lead to a peer port from here, or null. */
+  readonly peerError: string | null;
+  /** The chain that the port presents. Null without TLS. */
+  readonly certificates: Observed<readonly Certificate[]> | null;
 }
 
 export interface MemberState {
@@ -33,7 +39,7 @@ export interface MemberState {
   /** The member's name, or else its ID or endpoint. */
   readonly name: string;
   readonly isLearner: boolean;
-  /** The endpoint that responded, or else the first that was tried. Empty for a member that has never started. */
+  /** The endpoint that responded, or else the first that was tried. Empty for a member that has published no client URL. */
   readonly endpoint: string;
   readonly status: Observed<StatusResponse>;
   /** Number of entries that were committed at the start of the collection, and that the member has yet to apply. */
@@ -46,6 +52,8 @@ export interface MemberState {
   /** The hash at `ClusterState.hashRevision`. */
   readonly hash: Observed<HashKVResponse>;
   readonly ports: readonly PortState[];
+  /** Null if the member has no load accounting. */
+  readonly load: Observed<LoadResponse | null>;
 }
 
 export interface EndpointState {
@@ -55,6 +63,15 @@ export interface EndpointState {
   /** Why the endpoint responded to no request, or null if it responded. */
   readonly error: string | null;
 }
+
+export interface LeaseSurvey {
+  readonly count: number;
+  /** A sample of the leases. Empty if there are fewer than `leakedLeasesMin`. */
+  readonly sample: readonly { readonly id: bigint; readonly hasKeys: boolean; readonly ttl: number }[];
+}
+
+/** Number of leases without keys from which they count as a leak. */
+export const leakedLeasesMin = 1000;
 
 export interface Alarm {
   readonly type: string;
@@ -76,8 +93,9 @@ export interface ClusterState {
   readonly hashRevision: number;
   /** The summary of the whole key space, followed by those of the prefixes that dominate it. Null if not needed. */
   readonly usage: Observed<readonly UsageSummary[]> | null;
-  /** The certificate that doctor itself presents, if any. */
-  readonly ownCertificate: Certificate | null;
+  readonly leases: Observed<LeaseSurvey>;
+  /** The certificates of doctor's own --cert and --cacert. */
+  readonly ownCertificates: readonly Certificate[];
 }
 
 /** Share of its quota from which the contents of a database are examined. */
@@ -98,3 +116,53 @@ export function dataShareOf(member: Pick<MemberState, "status" | "metrics">): nu
 export function withdrawalOf({ metrics }: MemberState): string | undefined {
   return metrics.value?.series("etcd_server_withdrawn").find(({ value }) => value === 1)?.labels["reason"];
 }
+
+export const isUp = ({ status, metrics }: MemberState): boolean =>
+  status.value !== undefined || metrics.value !== undefined;
+
+export const isLeader = ({ id, status, metrics }: MemberState): boolean =>
+  status.value === undefined ? metrics.value?.get("etcd_server_is_leader") === 1 : status.value.leader === id;
+
+export const isDiskLow = ({ metrics }: MemberState): boolean => metrics.value?.get("etcd_disk_space_low") === 1;
+
+/** Returns whether the responding members show that a member is running, even if it cannot be reached from here. */
+export function isSeenByPeers({ members, hasQuorum }: ClusterState, { id }: MemberState): boolean {
+  return members.some(({ status, metrics }) => {
+    const peers = metrics.value?.series("etcd_network_active_peers") ?? [];
+    const isConnected = peers.some(({ labels, value }) => value === 1 && labels["Remote"] === id?.toString(16));
+    return isConnected || (peers.length === 0 && hasQuorum.value === true && status.value?.leader === id);
+  });
+}
+
+/** Returns the certificates of doctor and of the members. etcd-ts members report all of their TLS files. */
+export function certificatesOf({ ownCertificates, members }: ClusterState): Certificate[] {
+  return ownCertificates.concat(
+    ...members.flatMap(({ name, ports, metrics }) => [
+      ports.flatMap(({ certificates }) => certificates?.value ?? []),
+      (metrics.value?.series("etcd_tls_certificate_expiration_timestamp_seconds") ?? []).map(
+        ({ labels, value }): Certificate => ({
+          source: `${labels["file"]} on ${name}`,
+          expiresMs: 1000 * value,
+          kind: "file",
+        }),
+      ),
+    ]),
+  );
+}
+
+/** Returns the Unix time of the newest restorable point, or null if it is unknown. Only a leader keeps track of it. */
+export function backupMsOf({ members }: ClusterState): number | null {
+  if (!members.some((member) => isLeader(member) && member.metrics.value !== undefined)) return null;
+  return (
+    1000 *
+      Math.max(...members.map(({ metrics }) => metrics.value?.get("etcd_backup_restorable_timestamp_seconds") ?? 0)) ||
+    null
+  );
+}
+
+export const loadReportsOf = (members: readonly MemberState[]): LoadResponse[] =>
+  members.flatMap(({ load }) => load.value ?? []);
+
+/** Describes the members whose load is unknown. */
+export const loadGapsOf = (members: readonly MemberState[]): string[] =>
+  members.flatMap(({ name, load }) => (load.value ? [] : `${name}: ${load.error ?? "it has no load accounting"}`));

@@ -5,6 +5,9 @@ import {
   checkNames,
   collectState,
   diagnose,
+  loadGapsOf,
+  loadReportsOf,
+  loadTables,
   type CheckResult,
   type ClusterState,
   type Finding,
@@ -49,6 +52,7 @@ export async function runDoctor(session: Session, { ignore, ...settings }: Docto
   const state = await collectState({
     client: { endpoints, ...security },
     timeoutMs: flags["command-timeout"],
+    leases: !ignore.includes("leases"),
     hashes: !ignore.includes("consistency"),
     prefixes: !ignore.includes("prefixes") || !ignore.includes("compaction"),
   });
@@ -56,7 +60,7 @@ export async function runDoctor(session: Session, { ignore, ...settings }: Docto
   const results = all.filter(({ name }) => !ignore.includes(name));
   const isUnreachable = findingsOf(all).some(({ id }) => id === "cluster-unreachable");
   const verdict = isUnreachable ? "unreachable" : verdictOf(results);
-  print(display.format === "json" ? jsonOf(state, results, verdict) : textOf(results, verdict, paint));
+  print(display.format === "json" ? jsonOf(state, results, verdict) : textOf(state, results, verdict, paint));
   if (verdict !== "healthy") throw new CommandError(exitCodes[verdict], "");
 }
 
@@ -78,11 +82,28 @@ function jsonOf(state: ClusterState, checks: readonly CheckResult[], verdict: Ve
   const members = state.members.map(({ id, name, endpoint, isLearner, status }) => {
     return { id: id?.toString(16), name, endpoint, isLearner, version: status.value?.version, error: status.error };
   });
-  return `${JSON.stringify({ verdict, members, checks })}\n`;
+  return `${JSON.stringify({ verdict, members, checks, load: { tables: loadTables(loadReportsOf(state.members)), unknown: loadGapsOf(state.members) } })}\n`;
+}
+
+/** Names the heaviest client and prefix of each kind of load. */
+function loadLines({ members }: ClusterState): string[] {
+  const lines = loadTables(loadReportsOf(members)).flatMap(({ title, clients, prefixes }) =>
+    [clients[0], prefixes[0]].flatMap((row, i) =>
+      row === undefined
+        ? []
+        : `  ${(i === 0 ? title : "").padEnd(15)}${row.amountText.padStart(8)} ${String(Math.round(100 * row.share)).padStart(4)}%  ${row.name}`,
+    ),
+  );
+  return [
+    "",
+    "Heaviest clients and prefixes:",
+    ...lines,
+    ...loadGapsOf(members).map((gap) => `  unknown for ${printable(gap)}`),
+  ];
 }
 
 /** Member names and error messages come from the cluster, so they are escaped. */
-function textOf(results: readonly CheckResult[], verdict: Verdict, paint: Paint): string {
+function textOf(state: ClusterState, results: readonly CheckResult[], verdict: Verdict, paint: Paint): string {
   const nameWidth = Math.max(...checkNames.map((name) => name.length));
   const lines = results.map((result) => {
     const { name, status, reasons } = result;
@@ -94,9 +115,10 @@ function textOf(results: readonly CheckResult[], verdict: Verdict, paint: Paint)
         : `: ${status === "findings" ? "did not examine " : ""}${printable(reasons[0]!)}${more}`;
     return `${name.padEnd(nameWidth)}  ${paint(colors[label], label.replace("-", " "))}${note}`;
   });
+  if (verdict !== "unreachable") lines.push(...loadLines(state));
   for (const { severity, summary, evidence, fix } of findingsOf(results)) {
-    lines.push("", `${paint(colors[severity], severity.toUpperCase())}: ${paint("bold", summary)}`);
-    lines.push(...evidence.map((line) => `  - ${printable(line)}`), `  Fix: ${fix}`);
+    lines.push("", `${paint(colors[severity], severity.toUpperCase())}: ${paint("bold", printable(summary))}`);
+    lines.push(...evidence.map((line) => `  - ${printable(line)}`), `  Fix: ${printable(fix)}`);
   }
   return `${lines.join("\n")}\n\nResult: ${verdict}\n`;
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { bytes } from "../../../src/client/library/index.js";
-import { etcdBinaries, until } from "../../support/index.js";
+import { base64, callAt, etcdBinaries, until } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { checkView, openPage, press, see, show } from "./browser.js";
 import { RunningConsole, startCluster } from "./harness.js";
@@ -163,6 +163,81 @@ test("create, edit, delete and revert show conflicts, on a real etcd", async (t)
   await press(page, "Revert 2 keys");
   await see(page, "app/late was changed by another client");
   assert.deepEqual([await stored(), (await client.get("app/late"))?.value], ["replicas: 1\n", "newer"]);
+});
+
+test("old keys, large values, managedFields, CBOR secrets and the heaviest clients", async (t) => {
+  const { client, env } = await startCluster(t);
+  const values = client.prefix("", bytes);
+  const running = await RunningConsole.start(t, env, ["--allow-writes"]);
+  const page = await openPage(t, running.link);
+  const dialog = page.getByRole("dialog");
+  await see(page, "Leader");
+
+  await t.test("a conflict shows the other client's change across compactions", async () => {
+    const compact = async (): Promise<void> => {
+      await client.put("other", "");
+      await running.call("compact", await running.call("revision", {}));
+    };
+    await client.put("setting", "first");
+    await compact();
+    await show(page, "keys?key=setting");
+    await press(page, "Edit");
+    await dialog.locator("textarea").fill("mine");
+    await client.put("setting", "theirs");
+    await press(page, "Save");
+    await dialog.locator(".removed").getByText("first").waitFor();
+    await client.put("setting", "newest");
+    await compact();
+    await press(page, "Save anyway");
+    await dialog.locator(".added").getByText("newest").waitFor();
+    await press(page, "Save anyway");
+    await dialog.waitFor({ state: "detached" });
+  });
+
+  await t.test("a binary value of 1 MB is edited in parts", async () => {
+    const value = Buffer.alloc(1 << 20, 1);
+    await values.put("large", value);
+    await show(page, "keys?key=large");
+    await see(page, "Part 1 of a large value");
+    await press(page, "Edit");
+    await dialog.getByRole("combobox").selectOption("2 of 64");
+    assert.equal((await dialog.locator("textarea").inputValue()).length, 49_152);
+    await dialog.locator("textarea").fill("ff");
+    await dialog.getByRole("combobox").selectOption("64 of 64");
+    await press(page, "Save");
+    await dialog.waitFor({ state: "detached" });
+    const expected = Buffer.concat([value.subarray(0, 16_384), Buffer.of(255), value.subarray(32_768)]);
+    assert.ok(expected.equals((await values.get("large"))!.value));
+  });
+
+  await t.test("managedFields is folded, and a Secret in CBOR is masked", async () => {
+    await client.put("object", JSON.stringify({ metadata: { managedFields: [{ manager: "kubelet" }] } }));
+    await show(page, "keys?key=object");
+    await see(page, "(folded)");
+    await press(page, "Show managedFields");
+    await see(page, "kubelet");
+    for (const secret of ["DkindFSecretDdataFhunter", "dkindfSecretddatafhunter"]) {
+      await values.put("cbor", Buffer.from(`\xd9\xd9\xf7\xa1Dspec\xa2${secret}`, "latin1"));
+      const { isSecret, content } = (await running.call("value", { key: "cbor", view: "text" }))!;
+      assert.deepEqual([isSecret, content], [true, ""]);
+    }
+  });
+
+  await t.test("a client's name stays text", async () => {
+    const markup = "<img src=x>";
+    const port = Number(env["ETCDCTL_ENDPOINTS"]!.split(":").at(-1));
+    await callAt(
+      port,
+      "KV/Put",
+      { key: base64("/jobs/a/1"), value: base64("v".repeat(900_000)) },
+      { "user-agent": markup },
+    );
+    await show(page, "clients");
+    await page.getByLabel("Client: written/s").getByText(markup).waitFor();
+    await page.getByLabel("Prefix: written/s").getByText("/jobs/a/").waitFor();
+    assert.equal(await page.locator("main img").count(), 0);
+    await checkView(page, "clients");
+  });
 });
 
 test("a key's page is clear about revisions, drafts and failed writes", async (t) => {

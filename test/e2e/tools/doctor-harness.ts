@@ -50,7 +50,6 @@ export async function expectFinding(args: readonly string[], id: string, evidenc
   const matches = (finding: Finding): boolean => finding.id === id && evidence.test(finding.evidence.join("\n"));
   const report = await doctorUntil(args, ({ findings }) => findings.some(matches));
   const finding = report.findings.find(matches)!;
-  assert.match(finding.fix, /`|--|Check/);
   return { ...report, ...finding };
 }
 

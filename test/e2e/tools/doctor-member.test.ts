@@ -1,6 +1,5 @@
 /** `etcdctl doctor` on single members with faults of storage, watchers, backups and security. */
 import assert from "node:assert/strict";
-import { writeFile } from "node:fs/promises";
 import { connect } from "node:http2";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
@@ -90,7 +89,7 @@ test("a few large revisions that fill the database", async (t) => {
   await expectFinding([endpointsOf(member)], "large-prefixes", /^\/hot\/: 100 kB in 1 key, and about 4\.4 MB/);
 });
 
-test("a current backup, a conflicting one and a failing one", async (t) => {
+test("a current backup, and a conflicting one", async (t) => {
   const directory = await scratchDirectory(t);
   const flag = `--backup-to=${join(directory, "backup")}`;
   const owner = await startMember(t, ourCommand(), flag);
@@ -100,9 +99,6 @@ test("a current backup, a conflicting one and a failing one", async (t) => {
     "backup-conflict",
     /etcd_backup_conflict/,
   );
-  await writeFile(join(directory, "file"), "");
-  const failing = await startMember(t, ourCommand(), `--backup-to=${join(directory, "file", "backup")}`);
-  await expectFinding([endpointsOf(failing)], "backup-late", /no responding member reports a restorable backup/);
 });
 
 /** Starts a member that listens on loopback, but advertises 0.0.0.0, which reaches it and is not a loopback address. */

@@ -61,6 +61,8 @@ test("among 50 clients of two members, those that list, write and leak the most 
     /^\/app\/pods\/ .* keys scanned\/s/m,
     /^\/app\/events\/ .* written\/s/m,
   );
+  const { stdout } = await runOwnEtcdctl(["doctor", endpointsOf(cluster.members[0]!)]);
+  assert.match(stdout, /written\/s .*\(app21\)[^]*keys scanned\/s .*\(app7\)[^]*leases held .*\(app33\)/);
 });
 
 test("gateway clients are counted with their users, which only an administrator can see", async (t) => {

@@ -59,6 +59,7 @@ export class Api {
   async call(name: string, fields: Fields, signal: AbortSignal): Promise<unknown> {
     if (name === "settings") return this.#settings();
     if (name === "overview") return this.#monitor.overview(fields.flag("thorough"));
+    if (name === "clients") return this.#monitor.clients();
     if (writes.has(name) && !this.#options.allowWrites)
       throw new RequestError("denied", "The console is read-only. Start it with --allow-writes.");
     const handler = reads.get(name) ?? writes.get(name);

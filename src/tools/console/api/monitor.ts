@@ -2,8 +2,17 @@
  * Keeps the state of the cluster for the overview. It contacts the cluster only when a page asks, and concurrent pages
  * share the result. Most updates repeat only doctor's cheap requests, on connections that stay open.
  */
-import { collectState, diagnose, StateRefresher, type CheckResult, type ClusterState } from "../../doctor/index.js";
-import type { Overview, Sample } from "../protocol.js";
+import {
+  collectState,
+  diagnose,
+  loadGapsOf,
+  loadReportsOf,
+  loadTables,
+  StateRefresher,
+  type CheckResult,
+  type ClusterState,
+} from "../../doctor/index.js";
+import type { Clients, Overview, Sample } from "../protocol.js";
 import type { ClusterOptions } from "./connection.js";
 import { overviewOf } from "./overview.js";
 import { sampleOf } from "./sample.js";
@@ -42,9 +51,19 @@ export class Monitor {
     const state = await this.#current();
     const consistency = this.#consistency();
     const checks = diagnose(state, this.#options).map((check) =>
-      check.name === consistency?.name ? consistency : check,
+      check.name === consistency?.name && check.status !== "findings" ? consistency : check,
     );
     return overviewOf(state, checks, this.#samples, this.#options.heartbeatMs);
+  }
+
+  async clients(): Promise<Clients> {
+    const { members } = await this.#current();
+    const reports = loadReportsOf(members);
+    const distinct = new Map(
+      reports.flatMap(({ certificates }) => certificates).map((each) => [JSON.stringify(each), each]),
+    );
+    const certificates = [...distinct.values()].sort((a, b) => a.expiresMs - b.expiresMs);
+    return { tables: loadTables(reports), certificates, gaps: loadGapsOf(members) };
   }
 
   /** Makes the next update size the prefixes again. */

@@ -1,5 +1,13 @@
 /** Converts doctor's state and results to what the overview shows. */
-import { quotaOf, withdrawalOf, type CheckResult, type ClusterState } from "../../doctor/index.js";
+import {
+  backupMsOf,
+  certificatesOf,
+  isSeenByPeers,
+  quotaOf,
+  withdrawalOf,
+  type CheckResult,
+  type ClusterState,
+} from "../../doctor/index.js";
 import type { MemberRow, Overview, Sample } from "../protocol.js";
 
 /** etcd's guidance for the 99th percentile of WAL fsyncs. */
@@ -14,22 +22,16 @@ export function overviewOf(
 ): Overview {
   const { nowMs, members } = state;
   const headers = members.flatMap(({ status }) => status.value?.header ?? []);
-  const certificates = members
-    .flatMap(({ ports }) => ports.flatMap(({ certificate }) => certificate?.value ?? []))
-    .concat(state.ownCertificate ?? []);
-  const backups = members
-    .filter(({ metrics }) => metrics.value?.get("etcd_backup_late") !== undefined)
-    .map(({ metrics }) => 1000 * (metrics.value?.get("etcd_backup_restorable_timestamp_seconds") ?? 0));
   const nameOf = (memberId: bigint): string => members.find(({ id }) => id === memberId)?.name ?? "the cluster";
   return {
     nowMs,
     clusterId: headers[0]?.clusterId.toString(16) ?? null,
     quorum: quorumOf(state),
     revision: Math.max(0, ...headers.map(({ revision }) => revision)),
-    members: members.map(rowOf).sort((a, b) => a.name.localeCompare(b.name)),
+    members: members.map((member) => rowOf(state, member)).sort((a, b) => a.name.localeCompare(b.name)),
     alarms: state.alarms.map(({ type, memberId }) => ({ type, member: nameOf(memberId) })),
-    certificate: certificates.sort((a, b) => a.expiresMs - b.expiresMs)[0] ?? null,
-    backupMs: backups.length === 0 ? null : Math.max(...backups),
+    certificate: certificatesOf(state).sort((a, b) => a.expiresMs - b.expiresMs)[0] ?? null,
+    backupMs: backupMsOf(state),
     findings: checks
       .flatMap(({ findings }) => findings)
       .sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity)),
@@ -47,7 +49,7 @@ function quorumOf({ members, hasQuorum }: ClusterState): Overview["quorum"] {
   return members.some(({ status, metrics }) => status.value ?? metrics.value) ? "unknown" : "unreachable";
 }
 
-function rowOf(member: ClusterState["members"][number]): MemberRow {
+function rowOf(state: ClusterState, member: ClusterState["members"][number]): MemberRow {
   const { id, name, endpoint, isLearner, lag } = member;
   const { value, error = null } = member.status;
   const quota = quotaOf(member) ?? Infinity;
@@ -55,7 +57,7 @@ function rowOf(member: ClusterState["members"][number]): MemberRow {
     isLeader: value.leader === id,
     version: value.version,
     term: value.raftTerm,
-    lag: lag.value ?? 0,
+    lag: lag.value ?? null,
     dbBytes: value.dbSize,
     dbBytesInUse: value.dbSizeInUse,
     quotaBytes: quota === Infinity ? null : quota,
@@ -66,6 +68,7 @@ function rowOf(member: ClusterState["members"][number]): MemberRow {
     endpoint,
     isLearner,
     error,
+    isSeenByPeers: isSeenByPeers(state, member),
     withdrawal: withdrawalOf(member) ?? null,
     status: status ?? null,
   };

@@ -30,12 +30,13 @@ export async function value(context: Context, fields: Fields): Promise<ValuePage
   const entry = await entryAt(context, fields.nonEmpty("key"), fields.optionalRevision("revision"));
   if (entry === undefined) return null;
   const decoded = new DecodedValue(entry, context.separator, fields.flag("reveal"));
-  const { format, note, isSecret, views } = decoded;
+  const { format, note, isSecret, views, hasManagedFields } = decoded;
   const wanted = fields.has("view") ? fields.choice("view", ["yaml", "json", "text", "hex"]) : undefined;
   const view = views.find((each) => each === wanted) ?? views[0] ?? null;
   const offset = fields.has("offset") ? fields.integer("offset", 0) : 0;
-  const page = view === null ? { content: "", firstLine: 1, next: null } : decoded.page(view, offset);
-  return { ...versionOf(entry), format, note, isSecret, views, view, ...page };
+  const page =
+    view === null ? { content: "", firstLine: 1, next: null } : decoded.page(view, offset, fields.flag("fold"));
+  return { ...versionOf(entry), format, note, isSecret, hasManagedFields, views, view, ...page };
 }
 
 export async function source(context: Context, fields: Fields): Promise<ResponseOf<"source">> {
@@ -65,26 +66,55 @@ export async function history(context: Context, fields: Fields): Promise<History
   }
 }
 
+/** Like `entryAt`, but also finds a version that outlived the compaction of its revision. Returns the error if it is gone. */
+async function versionAt(
+  context: Context,
+  key: string,
+  revision = Infinity,
+): Promise<Entry<Uint8Array> | CompactedError | undefined> {
+  const read = (at: number) =>
+    entryAt(context, key, at === Infinity ? undefined : at).catch((error: unknown) => {
+      if (error instanceof CompactedError) return error;
+      throw error;
+    });
+  const direct = await read(revision);
+  if (!(direct instanceof CompactedError)) return direct;
+  for (let at = Infinity, i = 0; i < versionsPerPage; i++) {
+    const entry = await read(at);
+    if (entry === undefined || entry instanceof CompactedError) break;
+    if (entry.modRevision <= revision) return entry;
+    at = entry.modRevision - 1;
+  }
+  return direct;
+}
+
 export async function diff(context: Context, fields: Fields): Promise<Diff> {
   const key = fields.nonEmpty("key");
   const [from, to] = [fields.optionalRevision("from"), fields.optionalRevision("to")];
-  const entries = await Promise.all([
-    from === undefined ? undefined : entryAt(context, key, from),
-    entryAt(context, key, to),
+  const [older, newer] = await Promise.all([
+    from === undefined ? undefined : versionAt(context, key, from),
+    versionAt(context, key, to),
   ]);
+  if (newer instanceof CompactedError) throw newer;
+  const isOlderGone = older instanceof CompactedError;
+  const entries = [isOlderGone ? undefined : older, newer];
   const sides = entries.map((entry) => entry && new DecodedValue(entry, context.separator, fields.flag("reveal")));
   const present = sides.filter((side) => side !== undefined);
   const isSecret = present.some((side) => side.isSecret);
   const isMasked = isSecret && !fields.flag("reveal");
   const view = present[0]?.views.find((each) => present.every(({ views }) => views.includes(each)));
   if (view === undefined) return { lines: [], isSecret, note: isMasked ? "The value is masked." : null };
-  const [before = "", after = ""] = sides.map((side) => side?.render(view));
+  const folded = sides.map((side) => side?.render(view, true));
+  const isFolded = folded[0] !== folded[1];
+  const [before = "", after = ""] = isFolded ? folded : sides.map((side) => side?.render(view));
   const patch = structuredPatch("", "", before, after, "", "", { context: 4, timeout: diffMsMax });
   if (patch === undefined) return { lines: [], isSecret, note: "The versions differ too much to be compared." };
   const lines = patch.hunks.flatMap((hunk) => [`@line ${hunk.newStart}`, ...hunk.lines.filter(isContentLine)]);
   const shown = lines.slice(0, diffLinesMax);
   const isCut = lines.length > diffLinesMax || shown.some((line) => line.length > diffLineLengthMax);
   const notes = [
+    isOlderGone && "The earlier version has been compacted, so this is the whole value.",
+    isFolded && present.some((side) => side.hasManagedFields) && "Changes in managedFields are not shown.",
     isMasked && "Changes in masked fields are not shown.",
     isCut && "The difference is too large to be shown in full.",
     lines.length === 0 && !isMasked && `The ${view.toUpperCase()} views of the two versions are the same.`,

@@ -3,6 +3,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Overview, Settings } from "../protocol.js";
 import { AccessPage } from "./access.js";
 import { saveToken } from "./api.js";
+import { ClientsPage } from "./clients.js";
 import { KeysPage } from "./keys/page.js";
 import { LeasesPage } from "./leases.js";
 import { healthOf } from "./overview/health.js";
@@ -97,6 +98,7 @@ function Frame() {
         <Banner overview={overview} />
         {page === "overview" && <OverviewPage overview={overview} />}
         {page === "keys" && <KeysPage parameters={parameters} />}
+        {page === "clients" && <ClientsPage />}
         {page === "leases" && <LeasesPage parameters={parameters} />}
         {page === "access" && <AccessPage />}
         {title === undefined && <Empty icon="search" title="There is no such page" />}
@@ -163,8 +165,8 @@ function Banner({ overview: { data, error } }: { overview: Loaded<Overview> }) {
   if (data?.alarms.some(({ type }) => type === "NOSPACE"))
     return (
       <Notice tone="bad" title="The cluster is out of space.">
-        It accepts only reads and deletes. <a href={linkTo("keys")}>Find what fills it</a>, delete that, and compact the
-        history.
+        It accepts only reads and deletes. Follow the advice on the overview before you delete anything.{" "}
+        <a href={linkTo("keys")}>Find what fills it</a>.
       </Notice>
     );
   return null;

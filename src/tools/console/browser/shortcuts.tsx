@@ -9,6 +9,7 @@ import { toggleTheme } from "./ui/theme.js";
 export const pages = [
   { name: "overview", title: "Overview" },
   { name: "keys", title: "Keys" },
+  { name: "clients", title: "Clients" },
   { name: "leases", title: "Leases" },
   { name: "access", title: "Access" },
 ] as const;

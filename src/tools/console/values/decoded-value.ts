@@ -5,7 +5,7 @@
 import type { ValuePage, View } from "../protocol.js";
 import { isObject, parseJson, printDocument, type Document } from "./document.js";
 import { decodeKubernetes, kubernetesMagic } from "./kubernetes.js";
-import { containsSecret, declaresSecret, isSecretKey, masked } from "./secrets.js";
+import { containsSecret, declaresCborSecret, declaresSecret, isSecretKey, masked } from "./secrets.js";
 import { bufferOf, plainTextOf, spacedHex } from "./source.js";
 
 /** Larger values are shown only as text or hexadecimal. */
@@ -26,7 +26,7 @@ interface Format {
   readonly isSecret: boolean;
 }
 
-function formatOf(bytes: Buffer, hasSecretKey: boolean): Format {
+function formatOf(bytes: Buffer, isWhollySecret: boolean): Format {
   const head = bytes.toString("latin1", 0, 256);
   const [, provider, keyName] = /^k8s:enc:(\w+:v\d+):([ -9;-~]*):/.exec(head) ?? [];
   if (provider !== undefined) {
@@ -37,7 +37,7 @@ function formatOf(bytes: Buffer, hasSecretKey: boolean): Format {
   if (head.startsWith(kubernetesMagic)) {
     const object = isDecodable ? decodeKubernetes(bytes) : undefined;
     const isSecret =
-      hasSecretKey || (object ? containsSecret(object.document) : secretKinds.some((kind) => head.includes(kind)));
+      isWhollySecret || (object ? containsSecret(object.document) : secretKinds.some((kind) => head.includes(kind)));
     if (object !== undefined) return { ...object, views: ["yaml", "json", "hex"], isSecret };
     const note = `This Kubernetes object is ${isDecodable ? "malformed" : "too large to decode"}.`;
     return { name: "Binary", views: ["hex", "text"], note, isSecret };
@@ -45,12 +45,12 @@ function formatOf(bytes: Buffer, hasSecretKey: boolean): Format {
   const text = plainTextOf(bytes);
   const document = text !== null && isDecodable ? parseJson(text) : undefined;
   if (document === undefined) {
-    const isSecret = hasSecretKey || declaresSecret(text ?? bytes.toString("latin1"));
+    const isSecret = isWhollySecret || declaresSecret(text ?? bytes.toString("latin1"));
     return text === null
       ? { name: "Binary", views: ["hex", "text"], isSecret }
       : { name: "Text", views: ["text", "hex"], isSecret };
   }
-  const isSecret = hasSecretKey || containsSecret(document);
+  const isSecret = isWhollySecret || containsSecret(document);
   const { apiVersion, kind } = isObject(document) ? document : {};
   return typeof apiVersion === "string" && typeof kind === "string"
     ? { name: `${apiVersion} ${kind}`, views: ["yaml", "json", "text", "hex"], document, isSecret }
@@ -65,21 +65,28 @@ export class DecodedValue {
   readonly views: readonly View[];
   readonly #bytes: Buffer;
   readonly #document: Document;
+  /** The document without its managedFields, or null if it has none. */
+  readonly #folded: Document;
 
   constructor(
     { key, value }: { readonly key: string; readonly value: Uint8Array },
     separator: string,
     isRevealed: boolean,
   ) {
-    const hasSecretKey = isSecretKey(key, separator);
     this.#bytes = bufferOf(value);
-    const { name, note = null, isSecret, views, document = null } = formatOf(this.#bytes, hasSecretKey);
+    const isWhollySecret = isSecretKey(key, separator) || declaresCborSecret(this.#bytes);
+    const { name, note = null, isSecret, views, document = null } = formatOf(this.#bytes, isWhollySecret);
     const isMasked = isSecret && !isRevealed;
     this.format = name.slice(0, previewLength);
     this.note = note;
     this.isSecret = isSecret;
     this.views = isMasked ? views.filter((view) => view === "yaml" || view === "json") : views;
-    this.#document = isMasked ? masked(document, hasSecretKey) : document;
+    this.#document = isMasked ? masked(document, isWhollySecret) : document;
+    this.#folded = foldManagedFields(this.#document);
+  }
+
+  get hasManagedFields(): boolean {
+    return this.#folded !== null;
   }
 
   /** Returns a short description, which has no contents of a secret. */
@@ -90,19 +97,19 @@ export class DecodedValue {
   }
 
   /** Returns the whole value in one of `views`. */
-  render(view: View): string {
+  render(view: View, fold = false): string {
     if (!this.views.includes(view)) throw new RangeError(`the value has no ${view} view`);
     if (view === "hex") return hexDump(this.#bytes, 0, this.#bytes.length);
-    return view === "text" ? this.#bytes.toString() : printDocument(this.#document, view);
+    return view === "text" ? this.#bytes.toString() : printDocument((fold && this.#folded) || this.#document, view);
   }
 
   /** Returns the part of a view that starts at `offset`. */
-  page(view: View, offset: number): Pick<ValuePage, "content" | "firstLine" | "next"> {
+  page(view: View, offset: number, fold = false): Pick<ValuePage, "content" | "firstLine" | "next"> {
     if (view === "hex" && this.views.includes(view)) {
       const end = offset + hexPageBytes;
       return { content: hexDump(this.#bytes, offset, end), firstLine: 1, next: end < this.#bytes.length ? end : null };
     }
-    const text = this.render(view);
+    const text = this.render(view, fold);
     const lines = text.slice(offset, offset + pageLengthMax).split("\n");
     const isLast = offset + pageLengthMax >= text.length && lines.length <= pageLinesMax;
     // A page ends with a whole line if it has one, and otherwise with a whole character.
@@ -111,6 +118,13 @@ export class DecodedValue {
     const firstLine = text.slice(0, offset).split("\n").length;
     return { content, firstLine, next: isLast ? null : offset + content.length };
   }
+}
+
+function foldManagedFields(document: Document): Document {
+  if (!isObject(document)) return null;
+  const { metadata } = document;
+  if (!isObject(metadata) || !Array.isArray(metadata["managedFields"])) return null;
+  return { ...document, metadata: { ...metadata, managedFields: "(folded)" } };
 }
 
 function hexDump(bytes: Buffer, start: number, end: number): string {

@@ -19,6 +19,12 @@ export function declaresSecret(text: string): boolean {
   return /kind[\\"']*\s*:\s*(?:[!&][!\w-]*\s+|[|>][-+]?\s+){0,3}[\\"']*Secret(?:List)?\b/.test(text);
 }
 
+/** The pair "kind" and "Secret" or "SecretList" in CBOR. The letters before them are the heads of byte or text strings. */
+const cborSecretKind = /[Dd]kind(?:[Ff]Secret|[Jj]SecretList)/;
+
+/** Returns whether CBOR anywhere in the value, even inside protobuf, names the kind Secret or SecretList. */
+export const declaresCborSecret = (bytes: Buffer): boolean => cborSecretKind.test(bytes.toString("latin1"));
+
 function isSecretObject(document: Document): boolean {
   // A reference to a Secret has the same kind, but no contents.
   return (
@@ -57,7 +63,7 @@ function maskSecretsIn(document: Document): Document {
   return containsSecret(document) ? mapValues(document, maskSecretsIn) : document;
 }
 
-/** Masks the Secrets in a document or, if only its key marks it as a secret, all of its values. */
-export function masked(document: Document, hasSecretKey: boolean): Document {
-  return hasSecretKey && !isSecretObject(document) ? maskAll(document) : maskSecretsIn(document);
+/** Masks the Secrets in a document or, if the secret cannot be located in it, all of its values. */
+export function masked(document: Document, isWhollySecret: boolean): Document {
+  return isWhollySecret && !isSecretObject(document) ? maskAll(document) : maskSecretsIn(document);
 }

@@ -4,13 +4,54 @@ import type { ClusterState, MemberState, Observed } from "../state.js";
 /** "critical" needs action now, "warning" soon, and "info" only if it is unintended. */
 export type Severity = "critical" | "warning" | "info";
 
+/** Each needs a scenario in test/e2e/doctor/ that follows its advice. */
+export const findingIds = [
+  "backup-conflict",
+  "backup-late",
+  "certificate-expiry",
+  "client-certificate-expiry",
+  "cluster-unreachable",
+  "corrupt-alarm",
+  "different-clusters",
+  "endpoint-unreachable",
+  "even-voters",
+  "fragmented",
+  "frequent-leader-changes",
+  "hash-mismatch",
+  "large-prefixes",
+  "lease-leak",
+  "member-diverged",
+  "member-isolated",
+  "member-lagging",
+  "member-not-examined",
+  "member-unreachable",
+  "member-withdrawn",
+  "missing-compaction",
+  "near-quota",
+  "no-quorum",
+  "no-redundancy",
+  "nospace-alarm",
+  "open-client-port",
+  "open-peer-port",
+  "peer-url-unreachable",
+  "quorum-needs-full-member",
+  "revision-mismatch",
+  "slow-disk",
+  "slow-network",
+  "slow-watchers",
+  "unencrypted-client-port",
+  "version-skew",
+  "voter-without-leader",
+  "watcher-leak",
+] as const;
+
 export interface Finding {
   /** A stable name for the kind of problem. */
-  readonly id: string;
+  readonly id: (typeof findingIds)[number];
   readonly severity: Severity;
   readonly summary: string;
   readonly evidence: readonly string[];
-  /** The command or flag that resolves it. */
+  /** The steps that resolve it, the least destructive first. Commands and complete flags are between backquotes. */
   readonly fix: string;
 }
 
@@ -63,6 +104,12 @@ export function metricOf({ metrics }: MemberState, name: string): Observed<numbe
   const value = metrics.value?.get(name);
   return value === undefined ? { error: metrics.error ?? `it does not report ${name}` } : { value };
 }
+
+export const electionMsMax = 50_000;
+
+export const namesOf = (members: readonly MemberState[]): string => members.map(({ name }) => name).join(", ");
+
+export const rollingRestart = (flag: string): string => `restart the members one at a time with \`${flag}\``;
 
 export const percent = (share: number): string => `${Math.round(100 * share)}%`;
 

@@ -1,12 +1,21 @@
 /** Checks of membership and replication. */
-import { withdrawalOf, type ClusterState, type MemberState } from "../state.js";
-import { ageText, counted, metricOf, type Check, type Notes } from "./check.js";
+import {
+  isDiskLow,
+  isLeader,
+  isSeenByPeers,
+  isUp,
+  withdrawalOf,
+  type ClusterState,
+  type MemberState,
+} from "../state.js";
+import { ageText, counted, electionMsMax, metricOf, namesOf, rollingRestart, type Check, type Notes } from "./check.js";
 
 const lagEntriesMax = 1000;
 const leaderChangesPerHourMax = 3;
 const hourMs = 3_600_000;
 
-const isUp = ({ status, metrics }: MemberState): boolean => status.value !== undefined || metrics.value !== undefined;
+const quorumSizeOf = (members: readonly MemberState[]): number =>
+  Math.floor(members.filter(({ isLearner }) => !isLearner).length / 2) + 1;
 
 const isQuarantined = (member: MemberState): boolean => metricOf(member, "etcd_divergence_quarantined").value === 1;
 
@@ -44,8 +53,19 @@ function checkEndpoints({ endpoints, members }: ClusterState, notes: Notes): voi
 
 const noQuorumFix =
   "Restart or reconnect the missing members. If a majority is lost permanently, copy the remaining data directories " +
-  "and continue from an intact member with `--force-new-cluster`. Read docs/recovery.md first, because that alone can " +
+  "and continue from an intact member with `--force-new-cluster` and, on etcd-ts, --force-new-cluster-keep-wal. " +
+  "Read docs/recovery.md first, because the first flag alone can " +
   "discard the last writes. Restore a backup only if no member's data survives, or if the backup is newer.";
+
+/** Returns the remedy if the running voters are a quorum only together with one whose disk is full. */
+function fullDiskFix(state: ClusterState): string | null {
+  const voters = state.members.filter(({ isLearner }) => !isLearner);
+  const down = voters.filter((member) => !isUp(member) && !isSeenByPeers(state, member));
+  const full = voters.filter(isDiskLow);
+  const spare = voters.length - down.length - quorumSizeOf(voters);
+  if (down.length === 0 || spare < 0 || full.length <= spare) return null;
+  return `Restart ${namesOf(down)}, or free disk space on ${namesOf(full)}. Deleting keys does not help, because that is a write too.`;
+}
 
 export const quorum: Check = (state, notes) => {
   const { members, hasQuorum } = state;
@@ -55,6 +75,15 @@ export const quorum: Check = (state, notes) => {
     .filter((member) => hasNoLeader(member) && !isQuarantined(member))
     .map(({ name }) => `${name} has no leader`);
   checkEndpoints(state, notes);
+  const diskFix = fullDiskFix(state);
+  if (diskFix !== null)
+    notes.report({
+      id: "quorum-needs-full-member",
+      severity: "critical",
+      summary: "Writes time out or are rejected, because the quorum depends on a member that cannot store them",
+      evidence: [...members.filter(isDiskLow).map(({ name }) => `the disk of ${name} is full`), ...silent],
+      fix: diskFix,
+    });
   if (up.length === 0) {
     const fix = "Check that the members are running, and check --endpoints, --cacert, --cert and --key.";
     notes.report({
@@ -65,12 +94,20 @@ export const quorum: Check = (state, notes) => {
       fix,
     });
   } else if (hasQuorum.value === false || (hasQuorum.value === undefined && leaderless.length === up.length)) {
+    const mayBeElsewhere =
+      members.filter((member) => !isUp(member) && !member.isLearner).length >= quorumSizeOf(members) ||
+      state.memberListError !== null;
+    const caution = mayBeElsewhere
+      ? "Run doctor on the hosts of the other members first, because they may have a quorum of their own. "
+      : "";
     notes.report({
       id: "no-quorum",
       severity: "critical",
-      summary: "The cluster has no quorum and cannot serve requests",
+      summary: mayBeElsewhere
+        ? "The members that respond have no quorum"
+        : "The cluster has no quorum and cannot serve requests",
       evidence: [...(hasQuorum.value === false ? ["a linearizable read timed out"] : []), ...leaderless, ...silent],
-      fix: hasDivergence(members) ? divergenceFix : noQuorumFix,
+      fix: hasDivergence(members) ? divergenceFix : (fullDiskFix(state) ?? caution + noQuorumFix),
     });
   } else {
     if (hasQuorum.error !== undefined)
@@ -110,31 +147,50 @@ function checkWithdrawal(member: MemberState, notes: Notes): void {
   });
 }
 
-export const failureTolerance: Check = ({ members, memberListError, hasQuorum }, notes) => {
+function unreachableFix({ members }: ClusterState, silent: readonly MemberState[], isQuorumLost: boolean): string {
+  const lead =
+    "If it is running, check its peer URL and network, and add an address that works from here to --endpoints. Otherwise";
+  if (hasDivergence(members))
+    return `${lead} read its log output before you replace it, because it may hold the only good data.`;
+  if (isQuorumLost) return `${lead} restart it. Members cannot be replaced until there is a quorum.`;
+  // Only the leader's connections show that a member takes no part in Raft.
+  if (!members.some((member) => isLeader(member) && member.metrics.value !== undefined))
+    return `${lead} restart it. Whether it reaches the leader is unknown.`;
+  const { id, name } = silent[0]!;
+  return `${lead} restart it. Only if the data of ${name} is lost, run \`etcdctl member remove ${id?.toString(16)}\` and add a new member.`;
+}
+
+export const failureTolerance: Check = (state, notes) => {
+  const { members, memberListError, hasQuorum } = state;
   for (const member of members) checkWithdrawal(member, notes);
   if (memberListError !== null) return notes.skip(`cannot list the members: ${memberListError}`);
   const voters = members.filter(({ isLearner }) => !isLearner);
-  const healthy = voters.filter((member) => isUp(member) && !hasNoLeader(member));
-  const needed = Math.floor(voters.length / 2) + 1;
+  const distant = members.filter((member) => !isUp(member) && isSeenByPeers(state, member));
+  notes.reportIfAny({
+    id: "member-not-examined",
+    severity: "info",
+    summary: `${counted(distant.length, "member")} cannot be reached from here, but can by other members`,
+    evidence: distant.map(silenceOf),
+    fix: "Add an address of each that works from here to --endpoints, such as another forwarded port. If clients cannot reach it either, check its --advertise-client-urls.",
+  });
+  const healthy = voters.filter((member) => distant.includes(member) || (isUp(member) && !hasNoLeader(member)));
+  const needed = quorumSizeOf(members);
   const tally = `${healthy.length} of ${counted(voters.length, "voter")} seen healthy; a quorum is ${needed}`;
-  const silent = members.filter((member) => !isUp(member));
+  const silent = members.filter((member) => !isUp(member) && !distant.includes(member));
   for (const member of members) if (isUp(member) && member.status.error !== undefined) notes.skip(silenceOf(member));
   const isQuorumLost = !(hasQuorum.value ?? healthy.length >= needed);
   const isAtLimit = healthy.length <= needed;
   const consequence = !isQuorumLost && healthy.length === needed ? ", which leaves no voter to spare" : "";
   if (silent.length > 0) {
     const includesVoter = silent.some(({ isLearner }) => !isLearner);
-    const remedy = hasDivergence(members)
-      ? "read its log output before you replace it, because it may be the member that has diverged"
-      : isQuorumLost
-        ? "restart it. Members cannot be replaced until there is a quorum"
-        : `restart it or, if it is lost, replace it: \`etcdctl member remove ${silent[0]!.id?.toString(16)}\``;
+    // Without metrics, a quorum is the only evidence about the members that do not respond.
+    const isCertain = isQuorumLost || members.some(({ metrics }) => metrics.value !== undefined);
     notes.report({
       id: "member-unreachable",
-      severity: isAtLimit && includesVoter ? "critical" : "warning",
-      summary: `${counted(silent.length, "member")} did not respond${includesVoter ? consequence : ""}`,
+      severity: isCertain && isAtLimit && includesVoter ? "critical" : "warning",
+      summary: `${counted(silent.length, "member")} did not respond${isCertain && includesVoter ? consequence : ""}`,
       evidence: [...silent.map(silenceOf), tally],
-      fix: `If it is running, add an address that works from here to --endpoints. Otherwise ${remedy}.`,
+      fix: unreachableFix(state, silent, isQuorumLost),
     });
   }
   const leaderless = voters.filter((member) => hasNoLeader(member) && !isQuarantined(member));
@@ -147,8 +203,11 @@ export const failureTolerance: Check = ({ members, memberListError, hasQuorum },
       fix: "Check the network between the peer URLs, and do not stop a healthy voter until all voters have a leader.",
     });
   }
+  const learner = members.find(({ isLearner }) => isLearner);
   const fix =
-    "Use three or five voters: `etcdctl member add NAME --learner --peer-urls=URL`, then `etcdctl member promote ID`.";
+    learner === undefined
+      ? "Use three or five voters. Run `etcdctl member add NAME --learner --peer-urls=URL` for a new host, start the member, and run doctor again."
+      : `Use three or five voters. Once ${learner.name} has caught up, run \`etcdctl member promote ${learner.id?.toString(16)}\`.`;
   if (voters.length < 3) {
     const severity = voters.length === 1 ? "info" : "warning";
     notes.report({
@@ -265,7 +324,7 @@ export const leaderChanges: Check = (state, notes, { electionMs }) => {
       const isFrequent = changes / Math.max(1, uptimeMs / hourMs) > leaderChangesPerHourMax;
       return isFrequent ? [`${member.name} has seen ${changes} changes in ${ageText(Math.max(60_000, uptimeMs))}`] : [];
     });
-  const fix = `Look for slow disks, packet loss and CPU starvation, or set --election-timeout=${2 * electionMs} on every member.`;
+  const fix = `Look for slow disks, packet loss and CPU starvation, or ${rollingRestart(`--election-timeout=${Math.min(electionMsMax, 2 * electionMs)}`)}.`;
   notes.reportIfAny({
     id: "frequent-leader-changes",
     severity: "warning",

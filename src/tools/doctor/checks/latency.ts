@@ -1,6 +1,6 @@
 /** Checks of latency. Histograms cover the time since each member started. */
 import type { Metrics } from "../metrics.js";
-import { counted, type Check, type Settings, type Severity } from "./check.js";
+import { electionMsMax, rollingRestart, type Check, type Settings, type Severity } from "./check.js";
 
 interface Histogram {
   readonly name: string;
@@ -15,6 +15,8 @@ interface Histogram {
 interface Slowness {
   readonly severity: Severity;
   readonly text: string;
+  /** A heartbeat interval that would be long enough. */
+  readonly neededMs: number;
 }
 
 /** Compares a histogram with half the election timeout, and then with the heartbeat interval. */
@@ -23,12 +25,28 @@ function slownessOf(metrics: Metrics, histogram: Histogram, { heartbeatMs, elect
     ["critical", electionMs / 2, "half the election timeout"],
     ["warning", heartbeatMs, "the heartbeat interval"],
   ] as const;
-  for (const [severity, limitMs, limit] of limits) {
-    const { above, total } = metrics.countAbove(histogram.name, limitMs / 1000, histogram.labels);
-    if (above >= histogram.countMin && above > histogram.shareMin * total)
-      return [{ severity, text: `${above} of ${total} ${histogram.noun} took longer than ${limit} (${limitMs} ms)` }];
-  }
-  return [];
+  const countAbove = (limitMs: number) => metrics.countAbove(histogram.name, limitMs / 1000, histogram.labels);
+  const isSlow = ({ above, total }: ReturnType<typeof countAbove>): boolean =>
+    above >= histogram.countMin && above > histogram.shareMin * total;
+  const exceeded = limits.find(([, limitMs]) => isSlow(countAbove(limitMs)));
+  if (exceeded === undefined) return [];
+  const [severity, limitMs, limit] = exceeded;
+  const { above, total } = countAbove(limitMs);
+  let neededMs = Math.ceil(heartbeatMs);
+  while (isSlow(countAbove(neededMs))) neededMs *= 2;
+  return [
+    { severity, neededMs, text: `${above} of ${total} ${histogram.noun} took longer than ${limit} (${limitMs} ms)` },
+  ];
+}
+
+/** A member that sends rare heartbeats would be deposed by peers that still have the short election timeout. */
+function timingFix(slow: readonly Slowness[], settings: Settings): string {
+  const heartbeatMs = Math.min(electionMsMax / 10, Math.max(...slow.map(({ neededMs }) => neededMs)));
+  const electionMs = Math.max(settings.electionMs, 10 * heartbeatMs);
+  return (
+    `${rollingRestart(`--election-timeout=${electionMs}`)}, and then again with \`--heartbeat-interval=${heartbeatMs}\`. ` +
+    `Check with \`etcdctl doctor --heartbeat-interval=${heartbeatMs}ms --election-timeout=${electionMs}ms\`.`
+  );
 }
 
 function summarize(slow: readonly Slowness[]): { severity: Severity; evidence: string[] } {
@@ -44,8 +62,7 @@ export const diskLatency: Check = (state, notes, settings) => {
       if (!metrics.get(`${name}_count`)) notes.skip(`${member.name}: it has not measured an fsync`);
       return slownessOf(metrics, { name, noun: `WAL fsyncs of ${member.name}`, shareMin: 0.01, countMin: 5 }, settings);
     });
-  const fix =
-    "Move --wal-dir or --data-dir to a faster or dedicated disk, or raise --heartbeat-interval and --election-timeout.";
+  const fix = `Move --wal-dir or --data-dir to a faster or dedicated disk. Otherwise, ${timingFix(slow, settings)}`;
   notes.reportIfAny({ id: "slow-disk", summary: "A disk is too slow for the Raft timing", ...summarize(slow), fix });
 };
 
@@ -62,26 +79,20 @@ export const peerLatency: Check = (state, notes, settings) => {
       return state.members.flatMap((peer) => {
         const labels = { To: peer.id?.toString(16) ?? "" };
         const noun = `round trips from ${member.name} to ${peer.name}`;
-        return slownessOf(metrics, { name, labels, noun, shareMin: 0.1, countMin: 2 }, settings);
+        const histogram = { name, labels, noun, shareMin: 0.1, countMin: 2 };
+        const outbound = slownessOf(metrics, histogram, settings);
+        if (peer.metrics.value === undefined)
+          return slownessOf(metrics, { ...histogram, shareMin: 0.5, countMin: 20 }, settings);
+        // Members record a moving average, which one pause of the peer raises for minutes, but only in one direction.
+        const inbound = { ...histogram, labels: { To: member.id?.toString(16) ?? "" } };
+        return slownessOf(peer.metrics.value, inbound, settings).length > 0 ? outbound : [];
       });
     });
-  const fix =
-    "Set --heartbeat-interval to at least the round-trip time, and --election-timeout to ten times that, on every member.";
+  const fix = `If the latency cannot be reduced, ${timingFix(slow, settings)}`;
   notes.reportIfAny({
     id: "slow-network",
     summary: "The network is too slow for the Raft timing",
     ...summarize(slow),
     fix,
-  });
-};
-
-export const watchers: Check = (state, notes) => {
-  const slow = notes.observed(state, (member) => member.slowWatchers).filter(([, count]) => count > 0);
-  notes.reportIfAny({
-    id: "slow-watchers",
-    severity: "warning",
-    summary: "Watchers are not keeping up, and the next compaction may cancel them",
-    evidence: slow.map(([{ name }, count]) => `${name} has ${counted(count, "slow watcher")}`),
-    fix: "Find the client that is not reading: its connection has a large Send-Q in `ss -tn` on the member's host.",
   });
 };

@@ -2,14 +2,34 @@
 import { bytesText } from "../../../platform/base/index.js";
 import { printable, textOf } from "../../cli/index.js";
 import { caveatsOf, weightOf, type UsageSummary } from "../../usage/index.js";
-import { dataShareOf, largeDataShare, quotaOf, type MemberState, type Observed } from "../state.js";
-import { ageText, counted, metricOf, percent, type Check } from "./check.js";
+import {
+  backupMsOf,
+  dataShareOf,
+  isDiskLow,
+  isLeader,
+  largeDataShare,
+  quotaOf,
+  type MemberState,
+  type Observed,
+} from "../state.js";
+import { ageText, counted, metricOf, namesOf, percent, rollingRestart, type Check } from "./check.js";
+import {
+  compactCommand,
+  defragmentSteps,
+  inUseBytesOf,
+  liveBytesOf,
+  nearQuotaShare,
+  raiseQuotaStep,
+  shrinkSteps,
+} from "./space-advice.js";
 
-const quotaShare = { warning: 0.8, critical: 0.95 };
+const quotaShare = { warning: nearQuotaShare, critical: 0.95 };
 /** Free space is worth a defragmentation from half of the file, if that is 100 MB or a tenth of the quota. */
 const fragmentation = { shareMin: 0.5, bytesMin: 100e6, quotaShareMin: 0.1 };
 /** Number of revisions, beyond one for each key, from which a lack of compaction matters. */
 const uncompactedRevisionsMin = 10_000;
+/** Maximum ratio of the space in use to the current keys that partly filled pages can explain. */
+const pageOverheadMax = 3;
 const compactionAgeMsMax = 86_400_000;
 const backupAgeMsMax = 300_000;
 /** Number of prefixes shown at each level, and their minimum share of all data. */
@@ -29,15 +49,11 @@ function sizeOf(member: MemberState): Observed<Size> {
   return { value: { total: member.status.value.dbSize, inUse: member.status.value.dbSizeInUse, quota } };
 }
 
-/** Returns the steps that bring these databases well below their quotas. */
-function shrinkFix(sizes: readonly Size[]): string {
-  return sizes.every(({ inUse, quota }) => inUse < quotaShare.warning * quota)
-    ? "Run `etcdctl defrag --cluster` to release the free space"
-    : "Delete unneeded keys (see `etcdctl du`), then run `etcdctl compact REVISION` and `etcdctl defrag --cluster`";
+function maintenanceNote(members: readonly MemberState[]): string {
+  const states = members.map((member) => metricOf(member, "etcd_auto_maintenance_blocked").value);
+  if (states.includes(1)) return " Automatic maintenance is blocked; the log output has the reason.";
+  return states.includes(0) ? "" : " On etcd-ts, set --auto-maintenance.";
 }
-
-const hasAutoMaintenance = (member: MemberState): boolean =>
-  metricOf(member, "etcd_auto_maintenance_blocked").value !== undefined;
 
 export const quota: Check = (state, notes) => {
   const full = notes.observed(state, sizeOf).filter(([, size]) => size.total >= quotaShare.warning * size.quota);
@@ -45,18 +61,34 @@ export const quota: Check = (state, notes) => {
     ([{ name }, size]) =>
       `${name}: ${bytesText(size.total)} of ${bytesText(size.quota)} (${percent(size.total / size.quota)}), ${bytesText(size.inUse)} in use`,
   );
-  const shrink = shrinkFix(full.map(([, size]) => size));
-  if (state.alarms.some(({ type }) => type === "NOSPACE")) {
+  const fullMembers = full.map(([member]) => member);
+  const raisers = state.alarms
+    .filter(({ type }) => type === "NOSPACE")
+    .map(({ memberId }) => state.members.find(({ id }) => id === memberId)?.name ?? memberId.toString(16));
+  if (raisers.length > 0) {
+    const low = state.members.filter(isDiskLow);
+    const disarm = " Then run `etcdctl alarm disarm`.";
+    const steps = [
+      low.length > 0 &&
+        `Free disk space on ${namesOf(low)}, or enlarge the volume. A member then clears its own alarm.`,
+      full.length > 0 && shrinkSteps(state, fullMembers, disarm),
+    ].filter(Boolean);
     return notes.report({
       id: "nospace-alarm",
       severity: "critical",
       summary: "The NOSPACE alarm is active, so writes are rejected",
-      evidence: full.length > 0 ? evidence : ["no responding member is near its quota"],
-      fix: `${full.length > 0 ? shrink : "Check the free disk space of each member"}. Then run \`etcdctl alarm disarm\`.`,
+      evidence: [
+        ...evidence,
+        ...low.map(({ name }) => `the disk of ${name} is full`),
+        `raised by ${raisers.join(", ")}`,
+      ],
+      fix:
+        steps.join(" ") ||
+        `No responding member is near its quota. Check the database size and free disk space of ${raisers.join(", ")}.${disarm}`,
     });
   }
   const severity = full.some(([, size]) => size.total >= quotaShare.critical * size.quota) ? "critical" : "warning";
-  const fix = `${shrink}, or raise --quota-backend-bytes.`;
+  const fix = shrinkSteps(state, fullMembers);
   notes.reportIfAny({ id: "near-quota", severity, summary: "The database is near its quota", evidence, fix });
 };
 
@@ -68,9 +100,7 @@ export const freeSpace: Check = (state, notes) => {
   const evidence = fragmented.map(
     ([{ name }, { total, inUse }]) => `${name}: ${bytesText(total - inUse)} of ${bytesText(total)} is free`,
   );
-  const fix = fragmented.every(([member]) => hasAutoMaintenance(member))
-    ? "Run `etcdctl defrag --cluster`, or leave it to automatic maintenance, which is enabled and logs a warning if it is blocked."
-    : "Run `etcdctl defrag --cluster`, which blocks each etcd member in turn. On etcd-ts, set --auto-maintenance.";
+  const fix = defragmentSteps(state) + maintenanceNote(state.members);
   notes.reportIfAny({
     id: "fragmented",
     severity: "warning",
@@ -99,12 +129,19 @@ export const compaction: Check = (state, notes) => {
   const histories = notes.observed(state, (member) => uncompactedHistory(member, state.nowMs));
   const evidence = histories.flatMap(([, text]) => text ?? []);
   if (state.usage?.error !== undefined) notes.skip(`cannot read the size of the history: ${state.usage.error}`);
-  const total = state.usage?.value?.[0]?.total;
-  if (total !== undefined && total.oldBytes > total.bytes && !state.usage!.value![0]!.isRestricted)
-    evidence.push(
-      `old revisions occupy about ${bytesText(total.oldBytes)}, and current keys ${bytesText(total.bytes)}`,
-    );
-  const fix = `Run \`etcdctl compact ${state.hashRevision || "REVISION"}\`, which discards all older revisions, and set --auto-compaction-retention=1h.`;
+  const command = compactCommand(state);
+  if (command === null) return;
+  const liveBytes = liveBytesOf(state);
+  if (liveBytes !== undefined) {
+    const { total, hasHistory } = state.usage!.value![0]!;
+    const inUseBytes = Math.max(...state.members.map(inUseBytesOf));
+    // etcd does not report the size of its history.
+    if (hasHistory ? total.oldBytes > total.bytes : inUseBytes > pageOverheadMax * liveBytes)
+      evidence.push(
+        `old revisions occupy about ${bytesText(hasHistory ? total.oldBytes : inUseBytes - liveBytes)}, and current keys ${bytesText(total.bytes)}`,
+      );
+  } else if (state.usage?.value !== undefined) notes.skip("cannot measure all current keys");
+  const fix = `Run ${command}, which discards all older revisions. Unless a client such as Kubernetes compacts, ${rollingRestart("--auto-compaction-retention=1h")}.`;
   notes.reportIfAny({
     id: "missing-compaction",
     severity: "warning",
@@ -132,13 +169,16 @@ export const prefixes: Check = (state, notes) => {
     weightOf(ungrouped) > weightOf(total) * prefixShareMin
       ? [`keys without a prefix: ${bytesText(ungrouped.bytes)}`]
       : [];
+  const top = textOf(summaries.at(-2)?.children[0]?.name ?? new Uint8Array(0));
+  // A client chose the prefix, so it is part of the command only if a shell would not interpret it.
+  const argument = /^[\w/][\w/.:-]*$/.test(top) ? ` ${top}` : "";
   const share = Math.max(largeDataShare, ...state.members.map(dataShareOf));
   notes.report({
     id: "large-prefixes",
     severity: "info",
     summary: `The data occupies ${percent(share)} of the quota; these prefixes are the largest`,
     evidence: [...significant.map(describePrefix), ...flat, ...new Set(summaries.flatMap(caveatsOf))],
-    fix: "Inspect them with `etcdctl du PREFIX`, and remove what is not needed with `etcdctl del --prefix PREFIX`.",
+    fix: `Inspect them with \`etcdctl du${argument}\`. If the data is needed and will grow, ${raiseQuotaStep(state)}.`,
   });
 };
 
@@ -157,15 +197,17 @@ export const backups: Check = (state, notes) => {
     severity: "critical",
     summary: "The backup location holds the history of another cluster",
     evidence: flagged("etcd_backup_conflict"),
-    fix: "Point --backup-to at an empty location.",
+    fix: "Restart the members one at a time with --backup-to at an empty location. Keep the existing backup, which may be the only copy of that history.",
   });
-  const seconds = Math.max(
-    ...configured.map(([, metrics]) => metrics.get("etcd_backup_restorable_timestamp_seconds") ?? 0),
-  );
-  const ageMs = state.nowMs - 1000 * seconds;
+  const backupMs = backupMsOf(state);
+  const leader = state.members.find((member) => isLeader(member) && member.metrics.value !== undefined);
+  if (leader === undefined) return notes.skip("the age of the backup is unknown, because only the leader reports it");
   const evidence = flagged("etcd_backup_late");
-  if (seconds === 0) evidence.push("no responding member reports a restorable backup");
-  else if (ageMs > backupAgeMsMax) evidence.push(`the newest restorable point is ${ageText(ageMs)} old`);
-  const fix = "Set --backup-to on every member, and look for `failed to back up` in the leader's log output.";
+  if (!configured.some(([member]) => member === leader))
+    evidence.push(`the leader, ${leader.name}, has no --backup-to`);
+  if (backupMs === null) notes.skip("the leader has not reported a restorable point yet");
+  else if (state.nowMs - backupMs > backupAgeMsMax)
+    evidence.push(`the newest restorable point is ${ageText(state.nowMs - backupMs)} old`);
+  const fix = `Set --backup-to on every member, and correct the error that ${leader.name} logs with "failed to back up".`;
   notes.reportIfAny({ id: "backup-late", severity: "warning", summary: "The backup is out of date", evidence, fix });
 };

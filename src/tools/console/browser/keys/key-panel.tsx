@@ -21,14 +21,15 @@ export function KeyPanel({ name, parameters }: { name: string; parameters: Param
   const { allowWrites } = useShared();
   // This is not in the address, so that a shared link never reveals a secret.
   const [isRevealed, setRevealed] = useState(false);
+  const [fold, setFold] = useState(true);
   const [dialog, setDialog] = useState<{ kind: "edit" | "delete"; revision: number }>();
   const [offsets, setOffsets] = useState<{ of: string; list: readonly number[] }>();
   const revision = numberIn(parameters, "revision");
   const view = views.find((each) => each === parameters["view"]);
   const isHistory = parameters["tab"] === "history";
-  const pagesOf = `${revision} ${view} ${isRevealed}`;
+  const pagesOf = `${revision} ${view} ${isRevealed} ${fold}`;
   const pages = offsets?.of === pagesOf ? offsets.list : [];
-  const loaded = useCall("value", { key: name, revision, view, reveal: isRevealed, offset: pages.at(-1) });
+  const loaded = useCall("value", { key: name, revision, view, fold, reveal: isRevealed, offset: pages.at(-1) });
   const secrecy = { isRevealed, setRevealed };
   const current = revision === undefined ? loaded.data : undefined;
   const close = (): void => setDialog(undefined);
@@ -90,7 +91,14 @@ export function KeyPanel({ name, parameters }: { name: string; parameters: Param
               </Empty>
             ) : (
               <>
-                <ValueTab name={name} revision={revision} value={value} secrecy={secrecy} />
+                <ValueTab
+                  name={name}
+                  revision={revision}
+                  value={value}
+                  secrecy={secrecy}
+                  fold={fold}
+                  setFold={setFold}
+                />
                 {(pages.length > 0 || value.next !== null) && (
                   <div class="row end">
                     <span class="muted">Part {pages.length + 1} of a large value</span>
@@ -140,11 +148,15 @@ function ValueTab({
   revision,
   value,
   secrecy,
+  fold,
+  setFold,
 }: {
   name: string;
   revision: number | undefined;
   value: ValuePage;
   secrecy: Secrecy;
+  fold: boolean;
+  setFold: (fold: boolean) => void;
 }) {
   const { lease, view, isSecret } = value;
   const saving = useAction();
@@ -183,6 +195,11 @@ function ValueTab({
             <Badge tone="info">{value.format}</Badge>
           </div>
           <div class="row">
+            {value.hasManagedFields && (view === "yaml" || view === "json") && (
+              <button type="button" onClick={() => setFold(!fold)}>
+                {fold ? "Show" : "Fold"} managedFields
+              </button>
+            )}
             {isSecret && <RevealButton secrecy={secrecy} />}
             {(!isSecret || secrecy.isRevealed) && (
               <button type="button" onClick={() => saving.run(() => download(name, revision, secrecy.isRevealed))}>

@@ -100,17 +100,42 @@ function WriteDialog({
   );
 }
 
+/** Matches as much as the editor shows at once, which is 1,024 lines of hexadecimal. Megabytes would freeze the tab. */
+const partPattern = /.{1,49152}/gsu;
+
 function Editor({ source, onChange }: { source: Source; onChange: (source: Source) => void }) {
+  const [parts, setParts] = useState<readonly string[]>(() => source.content.match(partPattern) ?? [""]);
+  const [index, setIndex] = useState(0);
+  const edit = (text: string): void => {
+    const edited = parts.with(index, text);
+    setParts(edited);
+    onChange({ ...source, content: edited.join("") });
+  };
   return (
-    <label>
-      {source.encoding === "hex" ? "Value, as hexadecimal bytes" : "Value"}
-      <textarea
-        rows={12}
-        spellcheck={false}
-        value={source.content}
-        onInput={(event) => onChange({ ...source, content: event.currentTarget.value })}
-      />
-    </label>
+    <>
+      <label>
+        {source.encoding === "hex" ? "Value, as hexadecimal bytes" : "Value"}
+        <textarea
+          key={index}
+          rows={12}
+          spellcheck={false}
+          value={parts[index]}
+          onInput={(event) => edit(event.currentTarget.value)}
+        />
+      </label>
+      {parts.length > 1 && (
+        <label class="row">
+          Part of this large value
+          <select value={index} onChange={(event) => setIndex(event.currentTarget.selectedIndex)}>
+            {parts.map((_, i) => (
+              <option value={i}>
+                {i + 1} of {parts.length}
+              </option>
+            ))}
+          </select>
+        </label>
+      )}
+    </>
   );
 }
 

@@ -32,7 +32,7 @@ export function Findings({ overview: { findings, passed, skipped } }: { overview
     <Card title={findings.length === 0 ? "No findings" : counted(findings.length, "finding")} aside={button}>
       <ErrorNotice error={action.error} />
       {findings.map(({ id, severity, summary, evidence, fix }) => (
-        <article class="finding" key={id}>
+        <article class="finding" key={id + evidence[0]}>
           <Badge tone={tones[severity]}>{titles[severity]}</Badge>
           <div>
             <h3>{summary}</h3>

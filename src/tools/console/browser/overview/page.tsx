@@ -80,19 +80,23 @@ function Figures({ overview }: { overview: Overview }) {
   const [fullest] = statuses.toSorted((a, b) => shareOf(b) - shareOf(a) || b.dbBytes - a.dbBytes);
   const validMs = (certificate?.expiresMs ?? Infinity) - nowMs;
   const hasFailed = quorum === "lost" || quorum === "unreachable";
+  const running = members.filter(({ status, isSeenByPeers }) => status !== null || isSeenByPeers).length;
+  const noCertificate = overview.skipped.some(({ name }) => name === "certificates") ? "Unknown" : "None found";
   const isKnown = statuses.length > 0;
   return (
     <div class="figures">
       <Figure
         title="Members"
-        value={`${statuses.length} of ${members.length}`}
-        tone={hasFailed ? "bad" : statuses.length < members.length ? "warn" : "plain"}
+        value={`${running} of ${members.length}`}
+        tone={hasFailed ? "bad" : running < members.length ? "warn" : "plain"}
       >
         {leader && !hasFailed
           ? `${leader.name} leads, term ${leader.status!.term}`
           : hasFailed
             ? "No quorum"
-            : "No known leader"}
+            : quorum === "held"
+              ? "The leader was not examined"
+              : "No known leader"}
       </Figure>
       <Figure
         title="Database"
@@ -115,7 +119,7 @@ function Figures({ overview }: { overview: Overview }) {
       </Figure>
       <Figure
         title="Certificates"
-        value={certificate === null ? "None found" : validMs > 0 ? durationText(validMs / 1000) : "Expired"}
+        value={certificate === null ? noCertificate : validMs > 0 ? durationText(validMs / 1000) : "Expired"}
         tone={validMs <= 0 ? "bad" : validMs < certificateWarningMs ? "warn" : "plain"}
       >
         {certificate === null
@@ -124,16 +128,10 @@ function Figures({ overview }: { overview: Overview }) {
       </Figure>
       <Figure
         title="Backup age"
-        value={
-          backupMs === null
-            ? "Unknown"
-            : backupMs === 0
-              ? "No backup"
-              : durationText(Math.max(0, nowMs - backupMs) / 1000)
-        }
+        value={backupMs === null ? "Unknown" : durationText(Math.max(0, nowMs - backupMs) / 1000)}
         tone={findings.some(({ id }) => id.startsWith("backup")) ? "warn" : "plain"}
       >
-        {backupMs === null ? "No member reports backups" : "Newest restorable point"}
+        {backupMs === null ? "No leader reports a backup" : "Newest restorable point"}
       </Figure>
     </div>
   );
@@ -148,15 +146,15 @@ function Members({ members }: { members: readonly MemberRow[] }) {
   return (
     <Card title="Members">
       <Table label="Members" columns={["Name", "Role", "Endpoint", "Version", "#Lag", "#In use", "#Database", "Quota"]}>
-        {members.map(({ id, name, endpoint, isLearner, status, error, withdrawal }) => (
+        {members.map(({ id, name, endpoint, isLearner, status, error, withdrawal, isSeenByPeers }) => (
           <tr key={name}>
             <th scope="row" title={id ?? ""}>
               {name}
             </th>
             <td>
               {status === null ? (
-                <Badge tone="bad" hasDot>
-                  No status
+                <Badge tone={isSeenByPeers ? "plain" : "bad"} hasDot>
+                  {isSeenByPeers ? "Seen by peers" : "No status"}
                 </Badge>
               ) : (
                 <Badge tone={status.isLeader ? "info" : "plain"}>
@@ -174,13 +172,13 @@ function Members({ members }: { members: readonly MemberRow[] }) {
               <>
                 <td>{status.version}</td>
                 <td class="number" title="Committed entries that the member has yet to apply">
-                  {numberText(status.lag)}
+                  {status.lag === null ? "Unknown" : numberText(status.lag)}
                 </td>
                 <td class="number">{sizeText(status.dbBytesInUse)}</td>
                 <td class="number">{sizeText(status.dbBytes)}</td>
                 <td>
                   {status.quotaBytes === null ? (
-                    "None"
+                    "None known"
                   ) : (
                     <span class="gauge">
                       <QuotaMeter status={status} /> {percentText(shareOf(status))}

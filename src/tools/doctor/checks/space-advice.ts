@@ -1,0 +1,71 @@
+/** Chooses the least destructive way to make room in the database: defragment, compact, raise the quota, or delete. */
+import { isUp, quotaOf, type ClusterState, type MemberState } from "../state.js";
+import { metricOf, namesOf, rollingRestart } from "./check.js";
+
+export const nearQuotaShare = 0.8;
+/** Estimated size of a record, in addition to its key and value. */
+const recordOverheadBytes = 80;
+/** After a timeout, etcdctl would go on to the next member while the previous one is still blocked. */
+const longTimeout = "--command-timeout=1h";
+
+export const inUseBytesOf = ({ status }: MemberState): number => status.value?.dbSizeInUse ?? 0;
+
+/** Estimates the size of the current keys in the database. Returns undefined if they could not all be measured. */
+export function liveBytesOf({ usage }: ClusterState): number | undefined {
+  const summary = usage?.value?.[0];
+  if (summary === undefined || summary.isRestricted || (summary.isPartial && !summary.hasHistory)) return undefined;
+  return summary.total.bytes + recordOverheadBytes * summary.total.keys;
+}
+
+/** Returns the command that discards all old revisions, or null if there are none. */
+export function compactCommand({ members }: ClusterState): string | null {
+  const highest = (read: (member: MemberState) => number | undefined): number =>
+    Math.max(0, ...members.map((member) => read(member) ?? 0));
+  const revision = highest(
+    (member) => member.status.value?.header?.revision ?? metricOf(member, "etcd_debugging_mvcc_current_revision").value,
+  );
+  const compacted = highest((member) => metricOf(member, "etcd_debugging_mvcc_compact_revision").value);
+  return revision > compacted ? `\`etcdctl compact ${revision} --physical ${longTimeout}\`` : null;
+}
+
+export function defragmentSteps({ members }: ClusterState): string {
+  const voters = members.filter((member) => isUp(member) && !member.isLearner);
+  const learners = members.filter(({ isLearner, endpoint }) => isLearner && endpoint !== "");
+  const absent = members.filter((member) => !isUp(member) && !member.isLearner);
+  const isAdvertised = ({ ports, endpoint }: MemberState): boolean =>
+    ports.every(({ kind, url }) => kind === "peer" || url === endpoint);
+  const target =
+    voters.length === members.length && voters.every(isAdvertised)
+      ? "--cluster"
+      : `--endpoints=${voters.map(({ endpoint }) => endpoint).join()}`;
+  return [
+    voters.length > 0 &&
+      `Run \`etcdctl defrag ${target} ${longTimeout}\`, which blocks etcd members, but not etcd-ts members, one at a time.`,
+    learners.length > 0 &&
+      `A learner must be defragmented offline: stop ${namesOf(learners)}, run \`etcdutl defrag --data-dir=DIR\` on its data directory, and start it.`,
+    absent.length > 0 && `Defragment ${namesOf(absent)} too, which did not respond.`,
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
+
+export function raiseQuotaStep({ members }: ClusterState): string {
+  const sizes = members.flatMap((member) => [quotaOf(member) ?? 0, member.status.value?.dbSize ?? 0]);
+  return rollingRestart(`--quota-backend-bytes=${2 * Math.max(...sizes.filter(Number.isFinite))}`);
+}
+
+/** Returns the steps that bring the `full` members well below their quotas. `last` is a step that must follow. */
+export function shrinkSteps(state: ClusterState, full: readonly MemberState[], last = ""): string {
+  const fits = (bytesOf: (member: MemberState) => number): boolean =>
+    full.every((member) => bytesOf(member) < nearQuotaShare * quotaOf(member)!);
+  if (fits(inUseBytesOf)) return `${defragmentSteps(state)}${last}`;
+  const summary = state.usage?.value?.[0];
+  const liveBytes = liveBytesOf(state);
+  // Values may be stored compressed, so the share of the history also counts.
+  const liveShare = summary?.hasHistory && liveBytes ? liveBytes / (liveBytes + summary.total.oldBytes) : 1;
+  if (!fits((member) => Math.min(liveBytes ?? 0, liveShare * inUseBytesOf(member))))
+    return `Current keys fill the database. If disk and memory allow, ${raiseQuotaStep(state)}.${last} Otherwise find unneeded keys with \`etcdctl du\`, delete them, and run doctor again.`;
+  const compact = compactCommand(state);
+  const first = compact === null ? "" : `Run ${compact}, which discards old revisions and keeps all current keys. `;
+  return `${first}${defragmentSteps(state)}${last} If that frees too little, ${raiseQuotaStep(state)}.`;
+}

@@ -1,0 +1,150 @@
+/** Scenarios of full databases, full disks and backups. */
+import assert from "node:assert/strict";
+import { rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { base64, until, type ClusterMember } from "../../support/index.js";
+import { flagsIn, Incident, type Scenario } from "./incident.js";
+
+const smallQuota = ["--quota-backend-bytes=4000000", "--backend-batch-limit=1"];
+const value = base64("v".repeat(50_000));
+
+/** Writes to `keyCount` keys until the database has this size, or NOSPACE is raised. */
+async function fill(member: ClusterMember, keyCount: number, bytes = Infinity): Promise<void> {
+  let i = 0;
+  await until(async () => {
+    await member.call("KV/Put", { key: base64(`/app/data/${bytes}-${i++ % keyCount}`), value }).catch(() => {});
+    const { dbSize, errors } = await member.status();
+    return Number(dbSize) >= bytes || /NOSPACE/.test(JSON.stringify(errors));
+  }, "the database fills up");
+}
+
+export const storageScenarios: readonly Scenario[] = [
+  {
+    name: "old revisions fill the quota",
+    cures: ["near-quota", "nospace-alarm", "missing-compaction", "fragmented"],
+    isQuick: true,
+    async run(it) {
+      const [a] = await it.start(3, smallQuota);
+      await fill(a, 3);
+      await it.cure({ "nospace-alarm": /^Run `etcdctl compact \d+.*defrag --cluster --command-timeout=1h/m }, (fix) =>
+        it.paste(fix),
+      );
+      await fill(a, 3, 3.3e6);
+      await it.cure({ "near-quota": /^Run `etcdctl compact/m }, (fix) => it.paste(fix));
+      await fill(a, 3, 3e6);
+      await it.cure({ "missing-compaction": /old revisions occupy/ }, (fix) => it.paste(fix));
+      await it.cure({ fragmented: /is free/ }, (fix) => it.paste(fix));
+    },
+  },
+  {
+    name: "current keys fill the quota",
+    cures: ["nospace-alarm", "large-prefixes"],
+    async run(it) {
+      const [a] = await it.start(3, smallQuota);
+      await fill(a, Infinity);
+      await it.cure({ "nospace-alarm": /^Current keys fill/m }, async (fix) => {
+        await it.roll(flagsIn(fix), it.members, false);
+        await it.paste(fix);
+      });
+      await fill(a, Infinity, 5.5e6);
+      await it.cure({ "large-prefixes": /etcdctl du \/app\/data\// }, async (fix) => {
+        await it.paste(fix);
+        await it.roll(flagsIn(fix));
+      });
+    },
+  },
+  {
+    name: "a cluster with a learner runs out of space",
+    cures: ["nospace-alarm"],
+    isQuick: true,
+    async run(it) {
+      const [a] = await it.start(1, smallQuota);
+      const learner = await it.cluster.addLearner([it.programs.etcd]);
+      await it.write();
+      await until(
+        async () => / learner +\d/.test(await it.ctl("top --cluster --interval=10ms")),
+        "top shows the learner",
+      );
+      await fill(a, 3);
+      await it.cure({ "nospace-alarm": new RegExp(`stop ${learner.name}`) }, async (fix) => {
+        await it.paste(fix, /etcdctl (compact|defrag)/);
+        await learner.member!.stop();
+        await it.paste(fix, /etcdutl/, { DIR: learner.dataDir });
+        await it.launch(learner);
+        await it.paste(fix, /disarm/);
+      });
+      assert.ok(Number((await learner.status())["dbSize"]) < 2e6);
+    },
+  },
+  {
+    name: "automatic maintenance is blocked by a member that is down",
+    cures: ["nospace-alarm", "fragmented"],
+    isExtension: true,
+    async run(it) {
+      const [a, , c] = await it.start(3, [...smallQuota, "--auto-maintenance"]);
+      await c.member!.stop();
+      await fill(a, 3);
+      await it.ctl(`compact ${/"revision":(\d+)/.exec(await it.ctl("endpoint status -w json"))![1]}`);
+      await it.cure(
+        { "nospace-alarm": /^Run `etcdctl defrag --endpoints/m, fragmented: /maintenance is blocked/ },
+        async (fix) => {
+          await it.paste(fix);
+          await it.write();
+          await it.launch(c);
+        },
+      );
+    },
+  },
+  {
+    name: "the disk of the only member is full",
+    cures: ["nospace-alarm"],
+    isExtension: true,
+    isQuick: true,
+    async run(it) {
+      const [{ disk, name }] = await it.start(1, [], { hasSmallDisk: true });
+      if (disk === null) return it.skip("cannot mount a disk on this machine");
+      disk.setFreeSpace(1);
+      await it.cure({ "nospace-alarm": new RegExp(`^Free disk space on ${name},`, "m") }, () => disk.resize(1000));
+    },
+  },
+  {
+    name: "one disk is full, and then another member stops",
+    cures: ["member-withdrawn", "quorum-needs-full-member"],
+    isExtension: true,
+    async run(it) {
+      const [{ disk, name }, b, c] = await it.start(3, [], { hasSmallDisk: true });
+      if (disk === null) return it.skip("cannot mount a disk on this machine");
+      disk.setFreeSpace(1);
+      await it.cure({ "member-withdrawn": /disk-full\nFree space/ }, () => disk.resize(1000));
+      disk.setFreeSpace(1);
+      await it.diagnosis((findings) => findings.some(({ id }) => id === "member-withdrawn"));
+      await fill(b, 3, 5e6);
+      await c.member!.kill();
+      await it.cure(
+        { "quorum-needs-full-member": new RegExp(`Restart ${c.name}, or free disk space on ${name}`) },
+        () => disk.resize(1000),
+      );
+    },
+  },
+  {
+    name: "a backup location is unusable, or belongs to another cluster",
+    cures: ["backup-late", "backup-conflict"],
+    isExtension: true,
+    async run(it) {
+      const owner = new Incident(it.t, it.programs);
+      await owner.start(1);
+      await it.start(1);
+      const obstacle = join(it.directory, "volume");
+      const flags = [`--backup-to=${obstacle}/backup`];
+      await writeFile(obstacle, "");
+      await owner.roll(flags);
+      await owner.cure({ "backup-late": /correct the error/ }, async (fix) => {
+        await owner.members[0].member!.waitForLog(/"(.*)"/.exec(fix)![1]!);
+        await rm(obstacle);
+      });
+      for (const id of owner.cured) it.cured.add(id);
+      await it.roll(flags);
+      await it.cure({ "backup-conflict": /an empty location/ }, () => it.roll([`--backup-to=${obstacle}/empty`]));
+    },
+  },
+];
