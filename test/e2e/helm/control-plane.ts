@@ -105,6 +105,8 @@ export class ControlPlane {
     for (const file of await customResourceDefinitions()) await this.shell(`kubectl create --filename ${file}`);
     await this.shell(`kubectl wait crd --all --for=condition=Established --timeout=5m
       kubectl label namespace default pod-security.kubernetes.io/{enforce,warn}=restricted`);
+    // The controller manager exits unless the API server becomes healthy within ten seconds.
+    await until(() => this.shell("kubectl get --raw /healthz").then(Boolean, () => false), "the API server is healthy");
     const kubeconfig = this.#env["KUBECONFIG"]!;
     this.#launch("kube-controller-manager", { kubeconfig, controllers, "leader-elect": "false", "secure-port": "0" });
   }
