@@ -81,7 +81,8 @@ ignoreSignals();
 holdStopSignals();
 try {
   // Set the process name, for `pgrep -x` and `ps -C`. Threads created later inherit it until they set their own.
-  writeFileSync("/proc/self/comm", "etcd");
+  // Unlike /proc/self/comm, this path is also writable in a program with a file capability.
+  writeFileSync("/proc/thread-self/comm", "etcd");
   rewriteCommandLine();
 } catch {
   // This is not Linux, or /proc is inaccessible. The process keeps Node's name.

@@ -157,7 +157,8 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
       shell(`${asUser} ./etcd /proc/self/exe/../../../mnt/work/own.js`),
       /is not part of this program/,
     );
-    await serve(`exec ${asUser} ./etcd --backup-to backup`);
+    const pid = await serve(`exec ${asUser} ./etcd --backup-to backup`);
+    assert.equal(await shell(`cat /proc/${pid}/comm`), "etcd\n");
     await until(
       () => sandbox.succeeds("cd /mnt/work; etcdutl snapshot restore backup --data-dir restored"),
       "the backup can be restored",
