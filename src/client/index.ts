@@ -17,6 +17,7 @@ export { copyDatabase } from "./database-copy.js";
 export {
   DeadlineError,
   isStaleToken,
+  isTooLarge,
   SnapshotDigest,
   snapshotDigestBytes,
   wasUnsent,

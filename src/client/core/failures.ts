@@ -5,6 +5,7 @@ import {
   ErrNoLeader,
   ErrNotSupportedForLearner,
   ErrProposalDropped,
+  ErrRequestTooLarge,
   ErrTooManyRequests,
   ErrUnhealthy,
   errorOf,
@@ -59,6 +60,14 @@ export function httpError(status: number, contentType: string | undefined): Etcd
   const message = `unexpected HTTP status code received from server: ${status}`;
   if (rejectingStatuses.includes(status)) return markUnsent(new HttpRejection(code, message));
   return status === 429 ? markUnsent(errorOf(code, message)) : errorOf(code, message);
+}
+
+/** Returns whether a request exceeded a size limit of etcd, of gRPC or of a proxy. */
+export function isTooLarge(error: EtcdError): boolean {
+  const { code, message } = error;
+  if (code === GrpcCode.ResourceExhausted)
+    return /^(grpc: received|trying to send) message larger than max/.test(message);
+  return error instanceof HttpRejection ? message.endsWith(": 413") : message === ErrRequestTooLarge.message;
 }
 
 /** Returns whether the server rejected a token that has expired or predates a change of permissions. */

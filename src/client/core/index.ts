@@ -20,6 +20,7 @@ export {
   isMisdirected,
   isOutcomeUnknown,
   isStaleToken,
+  isTooLarge,
   isTransient,
   isUnavailable,
   wasUnsent,

@@ -4,15 +4,8 @@
  * After a failure, only the next `uncertainCount` may also be.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { EtcdClient } from "../../client/index.js";
-import {
-  ErrLeaseNotFound,
-  ErrRequestTooLarge,
-  ErrTooManyOps,
-  ErrTooManyRequests,
-  EtcdError,
-  GrpcCode,
-} from "../../proto/errors/index.js";
+import { isTooLarge, type EtcdClient } from "../../client/index.js";
+import { ErrLeaseNotFound, ErrTooManyOps, ErrTooManyRequests, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import { CompareResult, CompareTarget, decodeTxnResponse, encodeTxnRequest } from "../../proto/index.js";
 import type { CompareInit, RequestOpInit } from "../../proto/index.js";
@@ -97,10 +90,11 @@ export class BatchWriter {
         // Smaller batches find the write that must be skipped.
         else this.#ops = half(batch.length);
       } catch (error) {
-        if (onSkip !== undefined && batch.length === 1 && error instanceof ErrRequestTooLarge)
+        if (onSkip !== undefined && batch.length === 1 && error instanceof EtcdError && isTooLarge(error))
           onSkip(writes[at++]!, "too-large");
         else if (!this.#shrink(error, batch)) {
-          this.uncertainCount = error instanceof EtcdError && rejectionCodes.has(error.code) ? 0 : batch.length;
+          this.uncertainCount =
+            error instanceof EtcdError && (rejectionCodes.has(error.code) || isTooLarge(error)) ? 0 : batch.length;
           if (this.uncertainCount === 0 && batch.length === 1) this.rejectedWrite = batch[0]!;
           throw error;
         }
@@ -154,8 +148,8 @@ export class BatchWriter {
     }
     if (batch.length === 1) return false;
     if (is(ErrTooManyOps)) this.#ops = this.#opsMax = half(batch.length);
-    // ResourceExhausted is gRPC's message size limit, or a quota that a smaller batch may still fit.
-    else if (is(ErrRequestTooLarge) || error.code === GrpcCode.ResourceExhausted)
+    // ResourceExhausted can also be a quota that a smaller batch may still fit.
+    else if (isTooLarge(error) || error.code === GrpcCode.ResourceExhausted)
       this.#bytesMax = Math.floor(batch.reduce((bytes, write) => bytes + sizeOf(write), 0) / 2);
     else return false;
     return true;

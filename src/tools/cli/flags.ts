@@ -117,6 +117,12 @@ export function uintFlag(usage: string, value = 0, options: FlagOptions & { read
   return flag(`uint${options.bits ?? ""}`, value, value === 0 ? "" : String(value), usage, parse, options);
 }
 
+/** Like `uintFlag`, but leading zeros are padding. Reading them as octal would silently select an earlier revision. */
+export function revisionFlag(usage: string): Flag<number> {
+  const parse = (input: string): number => clampToSafeInteger(parseInteger(input.replace(/^0+(?=\d)/, ""), 0, true));
+  return { ...uintFlag(usage), parse };
+}
+
 /** A number of bytes, with an optional decimal (50MB, 1.5G) or binary (64MiB, 2Gi) unit. */
 export function sizeFlag(usage: string): Flag<number> {
   const parse = (input: string): number => {

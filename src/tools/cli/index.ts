@@ -27,6 +27,7 @@ export {
   intFlag,
   parseInteger,
   clampToSafeInteger,
+  revisionFlag,
   sizeFlag,
   stringFlag,
   stringListFlag,

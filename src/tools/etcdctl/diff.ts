@@ -49,6 +49,7 @@ async function patchOf({ before, after }: Change, paint: Paint): Promise<string>
     kv === undefined ? "/dev/null" : `${name(kv)}${kv.modRevision === 0 ? "" : `\trevision ${kv.modRevision}`}`;
   const value = (kv?: KeyValue): string => (kv === undefined ? "" : textOf(kv.value));
   const [from, to] = [value(before), value(after)];
+  if (before && after && Buffer.compare(before.value, after.value) === 0) return `Leases of ${name(after)} differ\n`;
   if (from.includes("\0") || to.includes("\0")) return `Binary values of ${name((after ?? before)!)} differ\n`;
   return [`--- ${header(before)}`, `+++ ${header(after)}`, ...hunkLines(from, to).map((line) => printable(line, "\t"))]
     .map((line) => `${line[0]! in styles ? paint(styles[line[0] as keyof typeof styles], line) : line}\n`)

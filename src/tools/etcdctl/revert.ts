@@ -8,10 +8,11 @@ import {
   command,
   CommandError,
   ExitCode,
+  FlagError,
   printError,
+  revisionFlag,
   stringFlag,
   textOf,
-  uintFlag,
   type Invocation,
 } from "../cli/index.js";
 import { deletionsInHistory, showDeletions } from "./deletions.js";
@@ -19,6 +20,12 @@ import { keyRange } from "./range.js";
 import { applyPlan, makePlan, planFlags, showResult } from "./run-plan.js";
 import { Session } from "./session.js";
 import { storedEvents, type TimedEvent } from "./stored-events.js";
+
+/** Like other flags, --match would otherwise ignore all but its last value, and so silently leave keys out. */
+function parsePattern(text: string, _previous: string, isFirst: boolean): string {
+  if (!isFirst) throw new FlagError("only one expression is allowed; join alternatives with |");
+  return text;
+}
 
 const revertFlags = {
   ...planFlags,
@@ -28,8 +35,8 @@ const revertFlags = {
   from: stringFlag("Read from this continuous backup or snapshot file, instead of the cluster's history"),
   history: stringFlag("History to use if the backup location holds several; see etcdutl snapshot list"),
   "list-deletions": boolFlag("List the revisions at which the most keys were deleted, instead of reverting"),
-  match: stringFlag("Select only the keys that match this regular expression"),
-  "to-revision": uintFlag("Revert to the state at this revision"),
+  match: { ...stringFlag("Select only the keys that match this regular expression"), parse: parsePattern },
+  "to-revision": revisionFlag("Revert to the state at this revision"),
   "to-time": stringFlag("Revert to the state at this time in a continuous backup, such as 2026-12-20T08:17:35Z"),
 };
 
@@ -142,8 +149,13 @@ changes it during the revert. The exit code is then 7.`,
     const session = await Session.of(invocation);
     if (flags["list-deletions"]) return showDeletions(session, keys.deletions(session));
     const plan = await makePlan(invocation, session, (reader) => alignKeys(keys.current(reader), keys.target(reader)));
-    if (Object.values(plan.counts).every((count) => count === 0))
-      printError("Warning: no key is selected, neither then nor now; check the prefix and the revision\n");
+    const { deleted, ...others } = plan.counts;
+    if (Object.values(others).every((count) => count === 0))
+      printError(
+        deleted === 0
+          ? "Warning: no key is selected, neither then nor now; check the prefix and the revision\n"
+          : "Warning: the source has none of the selected keys, so the revert deletes all of them\n",
+      );
     if (!flags.apply) return showResult(session, { applied: false, ...plan.counts });
     // This comes first, so that it is known even if the command is killed.
     if (plan.writeCount > 0)

@@ -24,7 +24,7 @@ const stopSignals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const skipTexts: Readonly<Record<SkipReason, string>> = {
   conflict: "conflict: another client has changed it in the meantime",
   "lease-ended": "its lease has ended",
-  "too-large": "it exceeds the server's --max-request-bytes",
+  "too-large": "it exceeds --max-request-bytes, or a proxy's size limit",
 };
 
 /** The server decides how large a value may be. Rejections that the writer recovers from are not logged. */

@@ -61,7 +61,7 @@ testWithBoth("revert finds a deletion, previews, applies and is undone", async (
   assert.equal(await contents(), damaged);
   assert.match(await ctl("revert p/ --to-revision=5 --apply -w json"), /"applied":true,"created":2,.*"undoRevision":9/);
   assert.equal(await contents(), reverted);
-  await ctl("revert p/ --to-revision=9 --apply");
+  await ctl("revert p/ --to-revision=009 --apply");
   assert.equal(await contents(), damaged);
   await ctl("revert  --allow-empty-prefix --match=[b-e]$ --to-revision=5 --only-missing --apply");
   assert.equal(await contents(), `p/b=1 ${damaged}`);
@@ -122,6 +122,7 @@ test("revert reports ended leases, and rejects bad arguments and missing permiss
     await fails(`revert p/ --to-revision=3 --apply ${flag}`, 128, /^Error: --/);
   await fails("revert p/ --to-revision=3 --apply -w table", 4, /not supported/);
   await fails("revert p/ --to-revision=99 --apply", 1, /future revision/);
+  await fails("revert p/ --to-revision=3 --apply --match=a --match=b", 1, /only one expression/);
   await fails("revert typo/ --to-revision=3", 0, /no key is selected/);
   assert.equal(await contents(), "");
 
@@ -172,6 +173,23 @@ test("neither a quota nor one oversized key keeps a revert from finishing", asyn
   );
   await fails("revert p/ --to-revision=4 --apply", 7, /Skipping "p\/b+": it exceeds/);
   assert.equal(await contents(), "p/a=1 p/c=1");
+});
+
+test("a preview shows a changed lease, and warns of an empty source", async (t) => {
+  const { ctl, fails } = await start(t);
+  const lease = (await ctl("lease grant 3600")).split(" ")[1];
+  assert.match(
+    await ctl("put p/a 1", `put p/a 1 --lease=${lease}`, "revert p/ --to-revision=2 --diff"),
+    /^Leases of p\/a differ\n/,
+  );
+  await fails("revert p/ --to-revision=1", 0, /the revert deletes all of them/);
+});
+
+test("import --only-missing continues after a key that exceeds gRPC's message limit", async (t) => {
+  const { harness, fails, contents } = await start(t);
+  writeFileSync(join(harness.directory, "keys"), `{"key":"big","value":"${"x".repeat(3e6)}"}\n${manyKeys(1)}`);
+  await fails("import DIR/keys --encoding=text --only-missing", 7, /Skipping "big": it exceeds/);
+  assert.equal(await contents(), "p/0=0");
 });
 
 test("import previews, and creates only missing keys", async (t) => {
