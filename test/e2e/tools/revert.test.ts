@@ -66,8 +66,8 @@ testWithBoth("revert finds a deletion, previews, applies and is undone", async (
   await ctl("revert  --allow-empty-prefix --match=[b-e]$ --to-revision=5 --only-missing --apply");
   assert.equal(await contents(), `p/b=1 ${damaged}`);
   assert.match(
-    await ctl("compact 12", "del p/b", "put q 3", "del p/c", "revert p/ --list-deletions"),
-    /TO\np\/b +2 +13-15 +unknown +12\n$/,
+    await ctl("compact 14", "del p/b", "put q 3", "del p/c", "revert p/ --list-deletions"),
+    /TO\np\/b +2 +15-17 +unknown +14\n$/,
   );
 });
 
