@@ -39,7 +39,8 @@ const importProgram = `
 name=$1 tag=$2 program=$3; shift 3
 cd "$(mktemp -d -p /var/lib)"
 install -D "$program" "root/usr/local/bin/\${program##*/}"
-for library in $(ldd "$program" | grep -o '/[^ ]*'); do install -D "$library" "root$library"; done
+# ldd omits the loader of a program that needs no library.
+for library in $({ ldd "$program" || true; ldd /bin/true; } | grep -o '/[^ ]*'); do install -D "$library" "root$library"; done
 umoci init --layout layout
 umoci new --image "layout:$tag"
 umoci insert --image "layout:$tag" root /
@@ -100,6 +101,7 @@ export class KubeadmNode {
   readonly #sandbox: Sandbox;
   readonly #dir: string;
   #version = "";
+  #kubelet: { readonly stderr: string } | undefined;
 
   private constructor(sandbox: Sandbox, dir: string) {
     this.#sandbox = sandbox;
@@ -137,6 +139,14 @@ export class KubeadmNode {
     return this.#sandbox.shell(`cd ${this.#dir}\n${script}`);
   }
 
+  /** Repeats a script until it succeeds. */
+  async eventually(script: string): Promise<void> {
+    let failure = "";
+    const attempt = `(${script}) || { tail -n 3 /var/log/pods/*/*/*.log >&2; sleep 1; false; }`;
+    const succeeds = async (): Promise<boolean> => (failure = await this.shell(attempt).then(() => "", String)) === "";
+    await until(succeeds, () => `${failure}\n${this.#kubelet?.stderr.match(/^E.*/gm)?.slice(-10).join("\n")}`);
+  }
+
   /** Installs the programs of a Kubernetes version, and imports an image for each of `components`. */
   async install(version: string, components: readonly string[] = []): Promise<void> {
     const kubernetes = await condaPackage("kubernetes", version);
@@ -150,7 +160,7 @@ export class KubeadmNode {
   startKubelet(...flags: string[]): void {
     const config = join(this.#dir, "kubelet.json");
     writeFileSync(config, JSON.stringify(kubeletConfig));
-    this.#sandbox.spawn(["kubelet", "--config", config, "--node-ip", address, ...flags]);
+    this.#kubelet = this.#sandbox.spawn(["kubelet", "--config", config, "--node-ip", address, ...flags]);
   }
 
   /** Runs kubeadm commands with a configuration that ends with `etcdSection`. */

@@ -1,7 +1,7 @@
 /** Follows docs/kubeadm.md on kubeadm's own static pods, under a real kubelet and containerd. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { etcd35Version, etcdVersion, kubernetesVersion, until } from "../../support/index.js";
+import { etcd35Version, etcdVersion, kubernetesVersion } from "../../support/index.js";
 import { blocksOf } from "../cluster/operator.js";
 import { commandsOf, longSkip } from "./harness.js";
 import { KubeadmNode } from "./kubeadm-node.js";
@@ -50,26 +50,17 @@ test("kubeadm's static pod switches from etcd's image to ours and back", { skip 
 
 test("a control plane of kubeadm 1.33 switches from etcd 3.5, and is then upgraded", { skip }, async (t) => {
   const node = await KubeadmNode.start(t, etcd35Version);
-  const eventually = (script: string): Promise<void> =>
-    until(
-      () =>
-        node.shell(script).then(
-          () => true,
-          () => false,
-        ),
-      script,
-    );
   const components = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
   await node.install("1.33.4", components);
   const phases = ["certs all", "kubeconfig all", "etcd local", "control-plane all"].map((name) => `init phase ${name}`);
   await node.kubeadm(upstreamSection(etcd35Version), ...phases);
   node.startKubelet("--kubeconfig=/etc/kubernetes/kubelet.conf");
-  await eventually("sleep 1; kubectl get node node; kubectl create configmap kept --from-literal=key=value");
+  await node.eventually("kubectl get node node && kubectl create configmap kept --from-literal=key=value");
 
   await node.shell(prepare + switchImage);
   await node.waitForPod("localhost/etcd-ts");
   assert.match(await node.shell(manifest), /--experimental-initial-corrupt-check/);
-  await eventually("sleep 1; kubectl get --raw /readyz");
+  await node.eventually("kubectl get --raw /readyz");
   await node.kubeadm(localSection, "init phase upload-config all", "init phase mark-control-plane");
 
   await node.install(kubernetesVersion, components);
