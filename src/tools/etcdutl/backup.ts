@@ -26,7 +26,7 @@ import {
   log,
   print,
   stringFlag,
-  uintFlag,
+  revisionFlag,
   type Invocation,
   type Flags,
 } from "../cli/index.js";
@@ -40,7 +40,7 @@ import { globalFlags, show } from "./show.js";
 const historyFlag = { history: stringFlag("History to use if the backup location holds several; see snapshot list") };
 
 export const targetFlags = {
-  "to-revision": uintFlag("Restore the state at this revision from a continuous backup"),
+  "to-revision": revisionFlag("Restore the state at this revision from a continuous backup"),
   "to-time": stringFlag("Restore the state at this time from a continuous backup, such as 2026-12-20T08:17:35Z"),
   ...historyFlag,
 };
