@@ -19,17 +19,20 @@ type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
 export class KubeApiserver {
   /** The path of a kubeconfig file for an administrator. */
   readonly kubeconfig: string;
+  readonly port: number;
+  /** The certificate of the CA that clients must trust. */
+  readonly ca: Buffer;
   readonly #url: string;
-  readonly #ca: Buffer;
   readonly #process: Member;
 
-  private constructor(directory: string, command: readonly string[], port: number) {
+  private constructor(directory: string, command: readonly string[], port: number, hosts: readonly string[]) {
     const authority = new CertificateAuthority(join(directory, "control-plane"));
-    const { certFile, keyFile } = authority.issue("apiserver");
+    const { certFile, keyFile } = authority.issue("apiserver", { hosts: ["127.0.0.1", ...hosts] });
     const tokens = join(directory, "tokens.csv");
     writeFileSync(tokens, `${token},administrator,1,system:masters\n`);
+    this.port = port;
     this.#url = `https://127.0.0.1:${port}`;
-    this.#ca = readFileSync(authority.certFile);
+    this.ca = readFileSync(authority.certFile);
     this.kubeconfig = join(directory, "kubeconfig");
     const config = {
       clusters: [{ name: "test", cluster: { server: this.#url, "certificate-authority": authority.certFile } }],
@@ -58,11 +61,12 @@ export class KubeApiserver {
     directory: string,
     etcdUrls: readonly string[],
     flags: readonly string[] = [],
+    certificateHosts: readonly string[] = [],
   ): Promise<KubeApiserver> {
     const installed = await condaPackage("kubernetes-server", kubernetesVersion);
     if (installed.kind === "skipped") throw new Error(installed.reason);
     const command = [join(installed.bin, "kube-apiserver"), `--etcd-servers=${etcdUrls.join()}`, ...flags];
-    const server = new KubeApiserver(directory, command, (await freePorts(1))[0]!);
+    const server = new KubeApiserver(directory, command, (await freePorts(1))[0]!, certificateHosts);
     const isReady = (): Promise<boolean> => server.call("GET", "namespaces/default").then(Boolean, () => false);
     try {
       await until(isReady, () => server.log.slice(-10).join("\n"));
@@ -112,7 +116,7 @@ export class KubeApiserver {
       "content-length": Buffer.byteLength(content),
     };
     return new Promise((resolve, reject) => {
-      request(new URL(path, `${this.#url}/api/v1/`), { method, headers, ca: this.#ca }, resolve)
+      request(new URL(path, `${this.#url}/api/v1/`), { method, headers, ca: this.ca }, resolve)
         .on("error", reject)
         .end(content);
     });

@@ -19,7 +19,7 @@ image:
   pullSecrets: []
 
 # Name of the StatefulSet and the client Service. Default: the release name, plus "-etcd" unless it contains "etcd".
-# Under an alias other than "etcd", the default is RELEASE-ALIAS.
+# A second cluster in the same release needs its own name. Changing the name creates a new, empty cluster.
 fullnameOverride: ""
 clusterDomain: cluster.local
 

@@ -73,7 +73,7 @@ describe("a release of the chart", { skip }, () => {
     authority = new CertificateAuthority(join(site.plane.directory, "issuer"));
     writeFileSync(join(site.plane.directory, "values.yaml"), values);
     const spec = { accessModes: ["ReadWriteMany"], resources: { requests: { storage: "1Gi" } } };
-    await site.plane.call("POST", "namespaces/default/persistentvolumeclaims", {
+    await site.plane.api.call("POST", "namespaces/default/persistentvolumeclaims", {
       metadata: { name: "etcd-backup" },
       spec,
     });

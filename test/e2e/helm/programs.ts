@@ -4,9 +4,8 @@ import { join } from "node:path";
 import { tmpdir } from "node:os";
 import { promisify } from "node:util";
 import { failInCi } from "../../support/etcd-cache.js";
-import { condaPackage, packageRoot } from "../../support/index.js";
+import { condaPackage, kubernetesVersion, packageRoot } from "../../support/index.js";
 
-const kubernetesVersion = "1.34.3";
 const versions = { helm: "4.2.0", helm3: "3.19.0", client: kubernetesVersion, server: kubernetesVersion } as const;
 
 export type Helm = "helm" | "helm3";

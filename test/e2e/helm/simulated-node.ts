@@ -2,7 +2,7 @@
  * Stands in for the scheduler, a kubelet, a volume provisioner and DNS. It runs the pods of the namespace `default` as
  * their specs say, under runc and each in its own network namespace, and reports their readiness to the API server.
  */
-import { chownSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { chownSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
@@ -86,6 +86,8 @@ export class SimulatedNode {
   readonly controllers = new Map<string, RunningPod>();
   /** Names of pods that are not started for now, as if their image were still being pulled. */
   readonly held = new Set<string>();
+  /** While this is positive, each connection from a pod to the API server fails and decrements it. */
+  apiFailures = 0;
   readonly #plane: ControlPlane;
   readonly #sandbox: Sandbox;
   readonly #image: Image;
@@ -112,7 +114,7 @@ export class SimulatedNode {
     this.#relayApi();
     let failure: Error | undefined;
     for (; !this.#isStopped && failure === undefined; await sleep(pollMs)) {
-      for (const pod of (await this.#plane.call<{ items: Pod[] }>("GET", `${api}/pods`))!.items) {
+      for (const pod of (await this.#plane.api.call<{ items: Pod[] }>("GET", `${api}/pods`))!.items) {
         const { name, uid, deletionTimestamp } = pod.metadata;
         const known = this.#groupOf(pod).get(name);
         if (known?.pod.metadata.uid === uid) known.isDeleted = deletionTimestamp !== undefined;
@@ -134,7 +136,7 @@ export class SimulatedNode {
     const { uid } = running.pod.metadata;
     running.isLost = true;
     await running.container!.stop("SIGKILL");
-    await this.#plane.call("PATCH", `nodes/${uid}/status`, {
+    await this.#plane.api.call("PATCH", `nodes/${uid}/status`, {
       status: { conditions: [{ type: "Ready", status: "Unknown" }] },
     });
     return uid;
@@ -142,7 +144,7 @@ export class SimulatedNode {
 
   /** Returns the directory of a member's volume. */
   async volumeOf(pod: string): Promise<string> {
-    const claim = await this.#plane.call<ApiObject>("GET", `${api}/persistentvolumeclaims/data-${pod}`);
+    const claim = await this.#plane.api.call<ApiObject>("GET", `${api}/persistentvolumeclaims/data-${pod}`);
     return join(this.#plane.directory, "volumes", claim!.metadata.uid);
   }
 
@@ -153,7 +155,10 @@ export class SimulatedNode {
   /** Connects the pods' network namespace to the API server's, through a Unix socket. */
   #relayApi(): void {
     const path = join(this.#plane.directory, "api.sock");
-    createServer((socket) => pipeline(socket, connect(this.#plane.port, "127.0.0.1"), socket, () => {}))
+    createServer((socket) => {
+      if (this.apiFailures-- > 0) socket.destroy();
+      else pipeline(socket, connect(this.#plane.api.port, "127.0.0.1"), socket, () => {});
+    })
       .listen(path)
       .unref();
     const script = `net.createServer((socket) => stream.pipeline(socket, net.connect(process.argv[1]), socket, () => {}))
@@ -181,10 +186,10 @@ export class SimulatedNode {
     };
     this.#seen.add(uid);
     this.#groupOf(pod).set(name, running);
-    await this.#plane.call("POST", "nodes", { metadata: { name: uid } });
+    await this.#plane.api.call("POST", "nodes", { metadata: { name: uid } });
     const binding = { metadata: { name, uid }, target: { name: uid } };
     // The controller may have replaced the pod since it was listed.
-    if ((await this.#plane.call("POST", `${api}/pods/${name}/binding`, binding).catch(() => null)) === null)
+    if ((await this.#plane.api.call("POST", `${api}/pods/${name}/binding`, binding).catch(() => null)) === null)
       return void this.#groupOf(pod).delete(name);
     await this.#sandbox.shell(
       `ip netns add $1
@@ -199,7 +204,7 @@ export class SimulatedNode {
     this.#groupOf(pod).delete(name);
     this.#writeHosts();
     if (running.isDeleted && !running.isLost)
-      await this.#plane.call("DELETE", `${api}/pods/${name}`, { gracePeriodSeconds: 0 });
+      await this.#plane.api.call("DELETE", `${api}/pods/${name}`, { gracePeriodSeconds: 0 });
   }
 
   /** Rewrites the file in place and at a fixed length, because containers have it mounted and may be reading it. */
@@ -262,7 +267,7 @@ export class SimulatedNode {
         continue;
       }
       const path = claim === undefined ? `secrets/${secret!.secretName}` : `persistentvolumeclaims/${claim.claimName}`;
-      const source = await this.#plane.call<ApiObject & { data: Record<string, string> }>("GET", `${api}/${path}`);
+      const source = await this.#plane.api.call<ApiObject & { data: Record<string, string> }>("GET", `${api}/${path}`);
       if (source === null) return null;
       const directory = join(this.#plane.directory, "volumes", claim ? source.metadata.uid : `${metadata.uid}-${name}`);
       mkdirSync(directory, { recursive: true });
@@ -281,14 +286,14 @@ export class SimulatedNode {
   }
 
   async #writeToken(directory: string, account: string): Promise<void> {
-    const issued = await this.#plane.call<{ status: { token: string } }>(
+    const issued = await this.#plane.api.call<{ status: { token: string } }>(
       "POST",
       `${api}/serviceaccounts/${account}/token`,
       {},
     );
     writeFileSync(join(directory, "token"), issued?.status.token ?? "");
     writeFileSync(join(directory, "namespace"), "default");
-    writeFileSync(join(directory, "ca.crt"), readFileSync(this.#plane.authority.certFile));
+    writeFileSync(join(directory, "ca.crt"), this.#plane.api.ca);
   }
 
   async #start(
@@ -307,7 +312,7 @@ export class SimulatedNode {
         continue;
       }
       const path = `${api}/${secretKeyRef ? "secrets" : "configmaps"}/${ref.name}`;
-      const stored = (await this.#plane.call<{ data?: Record<string, string> }>("GET", path))?.data?.[ref.key];
+      const stored = (await this.#plane.api.call<{ data?: Record<string, string> }>("GET", path))?.data?.[ref.key];
       if (stored !== undefined) env[name] = secretKeyRef ? atob(stored) : stored;
     }
     const mounts = spec.volumeMounts.map(({ name, mountPath, readOnly = false }) => ({
@@ -350,6 +355,6 @@ export class SimulatedNode {
       state: { [phase === "stopped" ? "waiting" : "running"]: {} },
     };
     const status = { phase: "Running", conditions: [condition], containerStatuses: [container] };
-    await this.#plane.call("PATCH", `${api}/pods/${running.pod.metadata.name}/status`, { status });
+    await this.#plane.api.call("PATCH", `${api}/pods/${running.pod.metadata.name}/status`, { status });
   }
 }

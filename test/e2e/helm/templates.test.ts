@@ -110,13 +110,22 @@ test("a copy works as a subchart under two aliases, with global values, in Helm 
   mkdirSync(join(dir.path, "templates"));
   writeFileSync(join(dir.path, "templates", "_helpers.tpl"), '{{ define "etcd.name" }}parent{{ end }}');
   for (const programs of [bin, await kubernetesPrograms("helm3")]) {
-    const { stdout } = await promisify(execFile)(join(programs!, "helm"), ["template", "app", dir.path]);
+    const args = ["template", "app", dir.path];
+    assert.match(
+      (await runProgram(join(programs!, "helm"), args)).stderr,
+      /both name their cluster app-etcd: set full/,
+    );
+    const { stdout } = await promisify(execFile)(join(programs!, "helm"), [
+      ...args,
+      "--set=Config.fullnameOverride=app-config",
+    ]);
     const objects = parseAllDocuments(stdout).flatMap((each) => (each.toJS() as Manifest | null) ?? []);
     const byName = new Map(objects.map((each) => [`${each.kind}/${each.metadata.name}`, JSON.stringify(each)]));
     assert.equal(byName.size, objects.length);
-    assert.match(byName.get("StatefulSet/app-locks")!, /"storageClassName":"fast"/);
+    // Earlier charts gave an aliased cluster this name, and its volumes still have it.
+    assert.match(byName.get("StatefulSet/app-etcd")!, /"storageClassName":"fast"/);
     assert.match(byName.get("StatefulSet/app-config")!, /"storageClassName":"own"/);
-    for (const name of ["StatefulSet/app-locks", "Deployment/app-config-controller"])
+    for (const name of ["StatefulSet/app-etcd", "Deployment/app-config-controller"])
       assert.match(byName.get(name)!, /"imagePullSecrets":\[{"name":"a"},{"name":"b"}\].*"mirror.example\/team\/etcd:/);
   }
 });
@@ -260,7 +269,10 @@ test("an upgrade ends a recovery only after the other members' claims are delete
   assert.match(await plane.shell("helm get manifest etcd"), /at release revision 1"/);
 
   const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
-  await plane.call("POST", "namespaces/default/persistentvolumeclaims", { metadata: { name: "data-etcd-2" }, spec });
+  await plane.api.call("POST", "namespaces/default/persistentvolumeclaims", {
+    metadata: { name: "data-etcd-2" },
+    spec,
+  });
   await plane.shell("kubectl wait pvc data-etcd-1 --for=create --timeout=5m && kubectl delete statefulset etcd");
   await assert.rejects(upgrade("members=3"), /delete the claims data-etcd-2\. /);
   await plane.shell("kubectl delete pvc data-etcd-2");

@@ -2,6 +2,15 @@
 {{- define "etcd-ts.checks" -}}
 {{- $values := .Values -}}
 
+{{- /* All subcharts share .Release, so each copy of this chart can register its name there. */ -}}
+{{- $name := include "etcd-ts.name" . -}}
+{{- $key := printf "etcd-ts/%s" $name -}}
+{{- $owner := get .Release $key | default .Chart.Name -}}
+{{- if ne $owner .Chart.Name -}}
+{{- fail (printf "the subcharts %s and %s both name their cluster %s: set fullnameOverride for the one that is not installed yet" .Chart.Name $owner $name) -}}
+{{- end -}}
+{{- $_ := set .Release $key .Chart.Name -}}
+
 {{- range $side := list "client" "peer" -}}
 {{- $tls := get $values.tls $side -}}
 {{- if and $tls.enabled (not $tls.secretName) (not $values.tls.certManager.issuerRef) -}}
@@ -74,7 +83,7 @@
 {{- if and $recovery (not $values.recovery.enabled) -}}
 {{- $stale := list -}}
 {{- range $i := until 5 -}}
-{{- $claim := printf "data-%s-%d" (include "etcd-ts.name" $) $i -}}
+{{- $claim := printf "data-%s-%d" $name $i -}}
 {{- if and (ne $i (atoi $recovery.member)) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) -}}
 {{- $stale = append $stale $claim -}}
 {{- end -}}
@@ -85,7 +94,7 @@
 {{- end -}}
 
 {{- /* `helm template` cannot look anything up. The API server then rejects the change (see statefulset.yaml). */ -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "etcd-ts.name" .) -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $installed := include "etcd-ts.installedMembership" $ -}}
 {{- $wanted := include "etcd-ts.membership" $ -}}
 {{- if ne $installed $wanted -}}
@@ -98,7 +107,7 @@
 {{- $staying := 0 -}}
 {{- $leaving := 0 -}}
 {{- range $i := until (int .spec.replicas) -}}
-{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" (include "etcd-ts.name" $) $i) -}}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $i) -}}
 {{- range dig "status" "conditions" list $pod -}}
 {{- if and (eq .type "Ready") (eq .status "True") -}}
 {{- if lt $i $size -}}

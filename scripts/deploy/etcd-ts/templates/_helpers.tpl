@@ -1,14 +1,8 @@
 {{/* Names, labels and URLs that several objects share. */}}
 
+{{/* Volumes are found by this name, so a change to its default would give existing releases an empty cluster. */}}
 {{- define "etcd-ts.name" -}}
 {{- $default := ternary .Release.Name (printf "%s-etcd" .Release.Name) (contains "etcd" .Release.Name) -}}
-{{- /* An alias is part of the name, unless its cluster is already installed without it. */ -}}
-{{- if not (or .Values.fullnameOverride (has .Chart.Name (list "etcd-ts" "etcd"))) -}}
-{{- $installed := lookup "v1" "Service" .Release.Namespace (printf "%s-members" $default) -}}
-{{- if ne (dig "spec" "selector" "app.kubernetes.io/name" "" $installed) .Chart.Name -}}
-{{- $default = printf "%s-%s" .Release.Name (.Chart.Name | lower | replace "_" "-") -}}
-{{- end -}}
-{{- end -}}
 {{- $name := .Values.fullnameOverride | default $default -}}
 {{- /* A pod's revision label appends 11 characters, and may have 63. */ -}}
 {{- if gt (len $name) 52 }}{{ fail (printf "the name %s is longer than 52 characters: set fullnameOverride" $name) }}{{ end -}}
