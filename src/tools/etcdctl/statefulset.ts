@@ -22,7 +22,9 @@ export const statefulSetCommand = command({
     if (host === undefined || port === undefined)
       throw new CommandError(ExitCode.BadArgs, "this command runs only in a pod of the Helm chart");
     const api = new KubernetesApi(flags.name, { host, port });
-    const credentials = () => readConnectionSettings({}, environment);
+    // The server ignores a newline at the end of the Secret. A hook that cannot log in would cost a shrink its quorum.
+    const password = environment["ETCDCTL_PASSWORD"]?.replace(/\r?\n$/, "");
+    const credentials = () => readConnectionSettings({}, { ...environment, ETCDCTL_PASSWORD: password });
     const members = new Members({ clientUrl: flags["client-url"], peerUrl: flags["peer-url"], credentials });
     cleanups.push(() => members.close());
     if (flags.leave !== "") await leaveIfSurplus(api, members, flags.leave);

@@ -56,6 +56,9 @@ export interface StatefulSet {
   readonly selector: string;
 }
 
+/** The object does not exist, or the pod has lost its access to it. Both happen when the release is uninstalled. */
+export class InaccessibleError extends Error {}
+
 export class KubernetesApi {
   readonly #name: string;
   readonly #address: Address;
@@ -137,14 +140,17 @@ export class KubernetesApi {
       "content-type": method === "PATCH" ? "application/merge-patch+json" : "application/json",
       "content-length": Buffer.byteLength(content),
     };
+    let isInaccessible = false;
     try {
       const { status, body } = await send({ protocol: "https:", ...this.#address, method, path, headers, ca }, content);
+      isInaccessible = [401, 403, 404].includes(status);
       // The API server has validated its objects, and describes a failure in `message`.
       const response = JSON.parse(body) as T & { message?: string };
       if (status >= 300) throw new Error(response.message);
       return response;
     } catch (error) {
-      throw new Error(`Kubernetes API: ${method} ${resource}: ${(error as Error).message}`, { cause: error });
+      const message = `Kubernetes API: ${method} ${resource}: ${(error as Error).message}`;
+      throw new (isInaccessible ? InaccessibleError : Error)(message, { cause: error });
     }
   }
 }

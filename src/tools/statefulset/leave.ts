@@ -5,20 +5,31 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { log } from "../cli/index.js";
-import type { KubernetesApi, StatefulSet } from "./kubernetes-api.js";
+import { InaccessibleError, type KubernetesApi, type StatefulSet } from "./kubernetes-api.js";
 import type { Members } from "./members.js";
 import { nextRemoval } from "./plan.js";
 
-const retryMs = 1000;
-/** Attempts to read the StatefulSet before the pod stops anyway, as it must after the release has been uninstalled. */
-const attemptsMax = 3;
+/** An API server that is starting may deny a valid request, so one denial does not prove an uninstallation. */
+const denialsMax = 3;
 
-/** Resolves when `pod` may stop. The kubelet limits the wait to the pod's grace period. */
-export async function leaveIfSurplus(api: KubernetesApi, members: Members, pod: string): Promise<void> {
+/**
+ * Resolves when `pod` may stop. The kubelet limits the wait to the pod's grace period. While the API server is
+ * unavailable, the pod may be surplus, so it keeps running.
+ */
+export async function leaveIfSurplus(
+  api: Pick<KubernetesApi, "statefulSet">,
+  members: Pick<Members, "observe" | "change">,
+  pod: string,
+  retryMs = 1000,
+): Promise<void> {
   let set: StatefulSet | undefined;
-  for (let attempt = 1; ; attempt++, await sleep(retryMs)) {
+  for (let denials = 0; ; await sleep(retryMs)) {
     try {
-      set = await api.statefulSet();
+      set = await api.statefulSet().catch((error: unknown) => {
+        if (set === undefined || error instanceof InaccessibleError) throw error;
+        // The surplus pods stop even if the shrink has been reverted since, and the controller then adds them again.
+        return set;
+      });
       if (set.mode !== "normal" || set.wanted.includes(pod)) return;
       const observed = await members.observe(set.wanted);
       if (observed.failure !== undefined) throw new Error(observed.failure);
@@ -28,7 +39,7 @@ export async function leaveIfSurplus(api: KubernetesApi, members: Members, pod: 
       await members.change(step, observed);
     } catch (error) {
       log("warn", "cannot leave the cluster yet", { error: (error as Error).message });
-      if (set === undefined && attempt === attemptsMax) return;
+      if (error instanceof InaccessibleError && ++denials === denialsMax) return;
     }
   }
 }

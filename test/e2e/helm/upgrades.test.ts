@@ -10,10 +10,12 @@ import { Site, skip } from "./site.js";
 const image = "--set image.repository=example.com/etcd";
 const awaitController = "kubectl rollout status deployment etcd-controller --timeout=5m";
 
+const applyManifests = (site: Site, values: string, from: string): Promise<void> =>
+  site.run(`helm template etcd ${from} ${image},${values} | kubectl apply --server-side --filename -`);
+
 describe("manifests that are applied as a GitOps tool does", { skip }, () => {
   const site = new Site("helm");
-  const apply = (values: string, from = chart): Promise<void> =>
-    site.run(`helm template etcd ${from} ${image},${values} | kubectl apply --server-side --filename -`);
+  const apply = (values: string, from = chart): Promise<void> => applyManifests(site, values, from);
   const uids = (...names: string[]) =>
     names.map((name) => site.node.pods.get(name)).map((each) => each?.isDeleted === false && each.pod.metadata.uid);
   const converge = async (size: number): Promise<void> => {
@@ -72,6 +74,37 @@ describe("manifests that are applied as a GitOps tool does", { skip }, () => {
     await site.put("etcd-1");
     assert.equal((await site.voters("etcd-1")).size, 3);
     await converge(1);
+  });
+});
+
+describe("a release of one member from the previous chart, whose password ends in a newline", { skip }, () => {
+  const site = new Site("helm");
+  const apply = (values: string, from = chart): Promise<void> =>
+    applyManifests(site, `auth.enabled=true,auth.secretName=root,${values}`, from);
+  const etcdctl = (args: string): Promise<string> => site.exec("etcd-0", `ETCDCTL_PASSWORD=secret etcdctl ${args}`);
+
+  site.step("asks for legacyMembers, and grows once that is set", async () => {
+    await site.run("echo secret | kubectl create secret generic root --from-file=password=/dev/stdin");
+    await apply("members=1", await unpackPreviousChart(site.plane.directory));
+    await until(() => site.node.pods.get("etcd-0")?.isReady === true, site.logs);
+    await etcdctl("put key kept");
+    await assert.rejects(apply("members=1"), /updates to statefulset spec/);
+    await site.waitForLog("controller", "set legacyMembers");
+    await apply("legacyMembers=1,members=3");
+    await site.run(awaitController);
+  });
+
+  site.step("keeps its quorum in a shrink that begins while the pods cannot reach the API server", async () => {
+    site.node.apiFailures = 30;
+    await apply("legacyMembers=1,members=1,terminationGracePeriodSeconds=86400");
+    await site.run(awaitController);
+    await until(() => site.node.pods.size === 1, site.logs);
+    assert.equal(await etcdctl("get key"), "key\nkept\n");
+  });
+
+  site.step("stops before the end of its grace period when it is uninstalled", async () => {
+    await site.run("kubectl delete serviceaccount,rolebinding,statefulset etcd");
+    await until(() => site.node.pods.size === 0, site.logs);
   });
 });
 
