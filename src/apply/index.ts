@@ -10,7 +10,7 @@
  * - consistent_index is stored in the same transaction as the entry's effects. Replaying an entry at or below it
  *   changes no key, and membership is restored from the backend.
  * - Every call that arrives with an entry or a record gets exactly one response.
- * - Imports go in one direction: maintenance → watch → write → read → leases → requests → messages.
+ * - Imports go in one direction: maintenance → growth → watch → write → read → leases → requests → messages.
  *
  * On the main thread (`server/requests/apply-client.ts`), build a message, then `mailbox.send(writer.bytes,
  * writer.length)`:
