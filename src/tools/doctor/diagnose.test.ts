@@ -159,3 +159,9 @@ test("a backup is out of date once the newest restorable point of any member is 
   assert.deepEqual(evidenceAfter(3600, 299), []);
   assert.deepEqual(evidenceAfter(3600, 301), ["the newest restorable point is 5 minutes old"]);
 });
+
+test("a contained prefix that a shell would interpret is not part of a command", () => {
+  const [finding] = findingsOf("quota", [member(1, {}, { 'etcd_contained_prefix{prefix="/a;b/"}': 1 })]);
+  assert.deepEqual(finding!.evidence, ['m1 rejects puts under "/a;b/"']);
+  assert.match(finding!.fix, /`etcdctl du`/);
+});

@@ -28,6 +28,7 @@ test("every finding has a scenario, which also runs on etcd unless etcd cannot c
     "client-certificate-expiry",
     "member-diverged",
     "member-withdrawn",
+    "prefix-contained",
     "quorum-needs-full-member",
   ]);
 });

@@ -54,6 +54,24 @@ export const storageScenarios: readonly Scenario[] = [
     },
   },
   {
+    name: "a prefix is contained, first for its history and then for its keys",
+    cures: ["prefix-contained"],
+    isExtension: true,
+    isQuick: true,
+    async run(it) {
+      const [a] = await it.start(1, ["--quota-backend-bytes=16000000", "--contain-growth", "--unsafe-no-fsync"]);
+      const flood = (keyCount: number): Promise<void> =>
+        assert.rejects(async () => {
+          for (let i = 0; ; i++) await a.call("KV/Put", { key: base64(`/flood/${i % keyCount}`), value });
+        }, /are filling the database/);
+      await flood(2);
+      await it.cure({ "prefix-contained": /under "\/flood\/.*\n.*Run `etcdctl compact/ }, (fix) => it.paste(fix));
+      await flood(Infinity);
+      await it.cure({ "prefix-contained": /writers\. If disk.*du \/flood\// }, (fix) => it.roll(flagsIn(fix)));
+      assert.match(await it.ctl("put /flood/9 accepted --prev-kv"), /vvv/);
+    },
+  },
+  {
     name: "a cluster with a learner runs out of space",
     cures: ["nospace-alarm"],
     isQuick: true,

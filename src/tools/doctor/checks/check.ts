@@ -34,6 +34,7 @@ export const findingIds = [
   "open-client-port",
   "open-peer-port",
   "peer-url-unreachable",
+  "prefix-contained",
   "quorum-needs-full-member",
   "revision-mismatch",
   "slow-disk",

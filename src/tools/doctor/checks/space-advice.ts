@@ -5,6 +5,8 @@ import { metricOf, namesOf, rollingRestart } from "./check.js";
 export const nearQuotaShare = 0.8;
 /** Estimated size of a record, in addition to its key and value. */
 const recordOverheadBytes = 80;
+/** Size of the history, relative to the current keys, below which a compaction gains nothing. */
+const historyShareMin = 0.01;
 /** After a timeout, etcdctl would go on to the next member while the previous one is still blocked. */
 const longTimeout = "--command-timeout=1h";
 
@@ -68,4 +70,24 @@ export function shrinkSteps(state: ClusterState, full: readonly MemberState[], l
   const compact = compactCommand(state);
   const first = compact === null ? "" : `Run ${compact}, which discards old revisions and keeps all current keys. `;
   return `${first}${defragmentSteps(state)}${last} If that frees too little, ${raiseQuotaStep(state)}.`;
+}
+
+/** A client chose the prefix, so it is part of the command only if a shell would not interpret it. */
+export const duCommand = (prefix: string): string =>
+  `\`etcdctl du${/^[\w/][\w/.:-]*$/.test(prefix) ? ` ${prefix}` : ""}\``;
+
+/** Returns the steps that end a restriction of --contain-growth. It depends on the space in use, not on the file's size. */
+export function releaseSteps(state: ClusterState, prefix: string): string {
+  const summary = state.usage?.value?.[0];
+  const isHistoryKnown = summary?.hasHistory && !summary.isRestricted && !summary.isPartial;
+  const compact =
+    isHistoryKnown && summary.total.oldBytes < historyShareMin * summary.total.bytes ? null : compactCommand(state);
+  return [
+    "Stop or fix the client that writes there; `etcdctl top --cluster` shows the heaviest writers.",
+    compact === null
+      ? "If disk and memory allow,"
+      : `Run ${compact}, which discards old revisions and keeps all current keys. If that frees too little,`,
+    `${raiseQuotaStep(state)}. Otherwise find unneeded keys with ${duCommand(prefix)}, delete them, and compact.`,
+    "The restriction ends by itself when there is room.",
+  ].join(" ");
 }

@@ -7,19 +7,23 @@ import {
   dataShareOf,
   isDiskLow,
   isLeader,
+  isUp,
   largeDataShare,
   quotaOf,
+  type ClusterState,
   type MemberState,
   type Observed,
 } from "../state.js";
-import { ageText, counted, metricOf, namesOf, percent, rollingRestart, type Check } from "./check.js";
+import { ageText, counted, metricOf, namesOf, percent, rollingRestart, type Check, type Notes } from "./check.js";
 import {
   compactCommand,
   defragmentSteps,
+  duCommand,
   inUseBytesOf,
   liveBytesOf,
   nearQuotaShare,
   raiseQuotaStep,
+  releaseSteps,
   shrinkSteps,
 } from "./space-advice.js";
 
@@ -55,7 +59,25 @@ function maintenanceNote(members: readonly MemberState[]): string {
   return states.includes(0) ? "" : " On etcd-ts, set --auto-maintenance.";
 }
 
+function checkContainment(state: ClusterState, notes: Notes): void {
+  const restrictions = notes
+    .observed(state, (member) => member.metrics, state.members.filter(isUp))
+    .flatMap(([{ name }, metrics]) =>
+      metrics.series("etcd_contained_prefix").map(({ labels }) => ({ name, prefix: labels["prefix"] ?? "" })),
+    );
+  const [prefix, ...others] = new Set(restrictions.map((each) => each.prefix));
+  if (prefix === undefined) return;
+  notes.report({
+    id: "prefix-contained",
+    severity: "critical",
+    summary: "A prefix is filling the database, so puts under it are rejected",
+    evidence: restrictions.map((each) => `${each.name} rejects puts under "${each.prefix}"`),
+    fix: releaseSteps(state, others.length === 0 ? prefix : ""),
+  });
+}
+
 export const quota: Check = (state, notes) => {
+  checkContainment(state, notes);
   const full = notes.observed(state, sizeOf).filter(([, size]) => size.total >= quotaShare.warning * size.quota);
   const evidence = full.map(
     ([{ name }, size]) =>
@@ -170,15 +192,13 @@ export const prefixes: Check = (state, notes) => {
       ? [`keys without a prefix: ${bytesText(ungrouped.bytes)}`]
       : [];
   const top = textOf(summaries.at(-2)?.children[0]?.name ?? new Uint8Array(0));
-  // A client chose the prefix, so it is part of the command only if a shell would not interpret it.
-  const argument = /^[\w/][\w/.:-]*$/.test(top) ? ` ${top}` : "";
   const share = Math.max(largeDataShare, ...state.members.map(dataShareOf));
   notes.report({
     id: "large-prefixes",
     severity: "info",
     summary: `The data occupies ${percent(share)} of the quota; these prefixes are the largest`,
     evidence: [...significant.map(describePrefix), ...flat, ...new Set(summaries.flatMap(caveatsOf))],
-    fix: `Inspect them with \`etcdctl du${argument}\`. If the data is needed and will grow, ${raiseQuotaStep(state)}.`,
+    fix: `Inspect them with ${duCommand(top)}. If the data is needed and will grow, ${raiseQuotaStep(state)}.`,
   });
 };
 
