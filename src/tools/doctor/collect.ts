@@ -193,6 +193,7 @@ class Collector {
 
   async #leases(responding: readonly Located[]): Promise<ClusterState["leases"]> {
     if (this.#options.leases === false) return notRequested;
+    if (responding.length === 0) return { error: "no member reported its status" };
     const voters = responding.filter(({ isLearner, status }) => !isLearner && status.value!.leader !== 0n);
     const voter = voters.find(({ id, status }) => status.value!.leader === id) ?? voters[0];
     return voter?.probe!.leases() ?? { error: "no responding voter has a leader" };

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
 import type { Finding } from "./checks/check.js";
-import { diagnose } from "./diagnose.js";
+import { diagnose, type CheckResult } from "./diagnose.js";
 import { Metrics } from "./metrics.js";
 import type { ClusterState, MemberState } from "./state.js";
 
@@ -29,7 +29,7 @@ function member(id: number, status: Partial<StatusResponse> = {}, metrics: Recor
 const silent = (id: number): MemberState => ({ ...member(id), status: unknown, metrics: unknown });
 const leaderless = (id: number): MemberState => member(id, { leader: 0n });
 
-function findingsOf(check: string, members: MemberState[], more: Partial<ClusterState> = {}): readonly Finding[] {
+function resultOf(check: string, members: MemberState[], more: Partial<ClusterState> = {}): CheckResult {
   const state: ClusterState = {
     nowMs: 1000 * nowSeconds,
     memberListError: null,
@@ -43,8 +43,10 @@ function findingsOf(check: string, members: MemberState[], more: Partial<Cluster
     leases: unknown,
     ...more,
   };
-  return diagnose(state, { heartbeatMs: 100, electionMs: 1000 }).find(({ name }) => name === check)!.findings;
+  return diagnose(state, { heartbeatMs: 100, electionMs: 1000 }).find(({ name }) => name === check)!;
 }
+
+const findingsOf = (...args: Parameters<typeof resultOf>): readonly Finding[] => resultOf(...args).findings;
 
 const headlines = (findings: readonly Finding[]): string[] =>
   findings.map(({ severity, summary }) => `${severity}: ${summary}`);
@@ -164,4 +166,27 @@ test("a contained prefix that a shell would interpret is not part of a command",
   const [finding] = findingsOf("quota", [member(1, {}, { 'etcd_contained_prefix{prefix="/a;b/"}': 1 })]);
   assert.deepEqual(finding!.evidence, ['m1 rejects puts under "/a;b/"']);
   assert.match(finding!.fix, /`etcdctl du`/);
+});
+
+test("advice that interrupts members begins with a caution if no voter can be spared", () => {
+  const fixWith = (...others: MemberState[]): string =>
+    findingsOf("quota", [member(1, { dbSize: 3.9e6 }), member(2), ...others])[0]!.fix;
+  for (const third of [silent(3), leaderless(3)]) assert.match(fixWith(third), /^Bring back m3 first/);
+  assert.match(fixWith(member(3)), /^Run/);
+  assert.match(fixWith(silent(3), member(4), member(5)), /^Run/);
+});
+
+test("a check does not pass on what it could not examine", () => {
+  const metrics = {
+    etcd_debugging_mvcc_watcher_total: 5000,
+    etcd_debugging_mvcc_watch_stream_total: 50,
+    etcd_tls_certificate_expiration_timestamp_seconds: 2 * nowSeconds,
+  };
+  const secure = { ...member(1, {}, metrics), endpoint: "https://m1" };
+  for (const check of ["watchers", "certificates"]) {
+    assert.equal(resultOf(check, [secure]).status, "passed");
+    assert.equal(resultOf(check, [{ ...secure, load: { error: "permission denied" } }]).status, "skipped");
+  }
+  assert.equal(resultOf("quota", [{ ...member(1), metrics: unknown }]).status, "skipped");
+  assert.equal(resultOf("ports", [member(1)]).status, "not-applicable");
 });

@@ -67,8 +67,11 @@ export class MemberProbe {
   }
 
   /** Reads the member's own copy of the list, which needs no quorum. */
-  memberList(): Promise<Observed<MemberListResponse>> {
-    return observe(this.#call("Cluster/MemberList", emptyRequest).then(decodeMemberListResponse));
+  async memberList(): Promise<Observed<MemberListResponse>> {
+    const list = await observe(this.#call("Cluster/MemberList", emptyRequest).then(decodeMemberListResponse));
+    // A gRPC proxy lists itself, without an ID.
+    const isProxy = list.value?.members.some(({ ID }) => ID === 0n);
+    return isProxy ? { error: `${this.url} is a gRPC proxy; use the endpoint of a member` } : list;
   }
 
   /** The value is null if the member has no load accounting. */

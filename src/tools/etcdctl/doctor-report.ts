@@ -19,6 +19,7 @@ interface DoctorOptions {
   readonly heartbeatMs: number;
   readonly electionMs: number;
   readonly ignore: readonly string[];
+  readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
 const exitCodes = {
@@ -40,7 +41,11 @@ const colors = {
   "not-applicable": "gray",
 } as const;
 
-export async function runDoctor(session: Session, { ignore, ...settings }: DoctorOptions, paint: Paint): Promise<void> {
+export async function runDoctor(
+  session: Session,
+  { ignore, environment, ...settings }: DoctorOptions,
+  paint: Paint,
+): Promise<void> {
   const { endpoints, security, display, flags } = session;
   if (display.format !== "simple" && display.format !== "json")
     throw new CommandError(ExitCode.BadFeature, `${display.format} not supported as output format`);
@@ -57,11 +62,26 @@ export async function runDoctor(session: Session, { ignore, ...settings }: Docto
     prefixes: !ignore.includes("prefixes") || !ignore.includes("compaction"),
   });
   const all = diagnose(state, settings);
-  const results = all.filter(({ name }) => !ignore.includes(name));
+  const results = all
+    .filter(({ name }) => !ignore.includes(name))
+    .map((result) => ({
+      ...result,
+      findings: result.findings.map((finding) => ({ ...finding, fix: withoutConflicts(finding.fix, environment) })),
+    }));
   const isUnreachable = findingsOf(all).some(({ id }) => id === "cluster-unreachable");
   const verdict = isUnreachable ? "unreachable" : verdictOf(results);
   print(display.format === "json" ? jsonOf(state, results, verdict) : textOf(state, results, verdict, paint));
   if (verdict !== "healthy") throw new CommandError(exitCodes[verdict], "");
+}
+
+/** etcdctl rejects a flag whose environment variable is also set, so a command in the advice must unset that. */
+function withoutConflicts(fix: string, environment: DoctorOptions["environment"]): string {
+  return fix.replace(/(?<=`)etcdctl [^`]+/g, (command) => {
+    const conflicts = (command.match(/(?<= --)[a-z-]+/g) ?? [])
+      .map((flag) => `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`)
+      .filter((name) => environment[name]);
+    return conflicts.length === 0 ? command : `env -u ${conflicts.join(" -u ")} ${command}`;
+  });
 }
 
 /** Returns all findings, the most severe first. */

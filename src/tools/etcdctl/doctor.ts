@@ -18,6 +18,10 @@ export const doctorCommand = command({
       throw new CommandError(ExitCode.BadArgs, "--heartbeat-interval and --election-timeout must be positive");
     const session = await Session.of(invocation);
     const { runDoctor } = await import("./doctor-report.js");
-    await runDoctor(session, { heartbeatMs, electionMs, ignore }, painter(invocation.environment));
+    await runDoctor(
+      session,
+      { heartbeatMs, electionMs, ignore, environment: invocation.environment },
+      painter(invocation.environment),
+    );
   },
 });

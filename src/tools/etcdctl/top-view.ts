@@ -45,6 +45,8 @@ class Member {
   readonly endpoint: string;
   /** Why the last poll failed; empty if it succeeded. */
   error = "";
+  /** The number of members in its cluster when it first responded, or 0 if unknown. */
+  clusterSize = 0;
   readonly #session: Session;
   readonly probe: MemberProbe;
   load: Awaited<ReturnType<MemberProbe["load"]>> | undefined;
@@ -77,6 +79,7 @@ class Member {
       this.error = `is not ${this.#expected.name} from here; add it to --endpoints`;
       return;
     }
+    this.clusterSize ||= (await this.probe.memberList()).value?.members.length ?? 0;
     const readMs = status.isLearner ? undefined : await this.#timeRead();
     const [metrics, load] = await Promise.all([
       readMetrics(this.endpoint, this.#session.security.tls).catch(() => undefined),
@@ -98,6 +101,8 @@ class Member {
   stateRow(leader: StatusResponse | undefined, paint: Paint): readonly string[] {
     const { status } = this;
     if (status === undefined) return [printable(this.endpoint), paint("red", "unknown"), unknown, unknown, unknown];
+    if (status.leader === 0n)
+      return [printable(this.endpoint), paint("red", "no leader"), unknown, bytesText(status.dbSize), this.#memory()];
     const isLeader = status.leader === status.header?.memberId;
     const lag = Math.max(0, (leader?.raftIndex ?? status.raftIndex) - status.raftAppliedIndex);
     return [
@@ -203,17 +208,18 @@ class Prefixes {
   }
 
   /** Returns the table of the busiest prefixes, and resets the counts. */
-  drainText(seconds: number, width: number): string {
+  drainText(seconds: number, width: number, isServing: boolean): string {
     if (this.#error !== "") return errorLine(`cannot watch keys: ${this.#error}`, width);
     const busiest = [...this.#counts].sort(([, a], [, b]) => b - a).slice(0, prefixesShown);
     this.#counts = new Map();
     const rows = busiest.map(([prefix, count]) => [printable(prefix), (count / seconds).toFixed(1)]);
-    return rows.length === 0 ? "no keys changed\n" : columnsText(["prefix", "changes/s"], rows, width);
+    if (rows.length > 0) return columnsText(["prefix", "changes/s"], rows, width);
+    return isServing ? "no keys changed\n" : "changes unknown: no endpoint serves reads\n";
   }
 }
 
 /** Returns the tables of the heaviest clients and prefixes. */
-function loadText(members: readonly Member[], limit: number, width: number): string {
+function loadText(members: readonly Member[], { limit, cluster }: TopOptions, width: number): string {
   const tables = loadTables(members.flatMap(({ load }) => load?.value ?? []));
   const cells = (title: string, rows: readonly LoadRow[]): string[][] =>
     rows
@@ -226,11 +232,15 @@ function loadText(members: readonly Member[], limit: number, width: number): str
       : `${columnsText([kind === "clients" ? "heaviest clients" : "heaviest keys", "last minute", "share"], rows, width)}\n`;
   });
   const gaps = members.flatMap(({ endpoint, load }) =>
-    load === undefined || load.value
+    load?.value
       ? []
-      : errorLine(`${endpoint}: clients unknown: ${load.error ?? "no load accounting"}`, width),
+      : errorLine(
+          `${endpoint}: clients unknown: ${load === undefined ? "no status" : (load.error ?? "no load accounting")}`,
+          width,
+        ),
   );
-  return [...texts, ...gaps].join("");
+  const isPartial = !cluster && members.some(({ clusterSize }) => clusterSize > members.length);
+  return [...texts, ...gaps, isPartial ? "clients of the other members are not shown; use --cluster\n" : ""].join("");
 }
 
 /** Returns each member once. A given endpoint is preferred, because an advertised URL may not work from here. */
@@ -276,9 +286,10 @@ export async function runTop(session: Session, options: TopOptions, paint: Paint
 async function showUpdates(
   members: readonly Member[],
   prefixes: Prefixes,
-  { interval, count, limit }: TopOptions,
+  options: TopOptions,
   paint: Paint,
 ): Promise<void> {
+  const { interval, count } = options;
   const isLive = isTerminal(standardFiles.output);
   await Promise.all(members.map((member) => member.poll()));
   for (let polls = 0, lastMs = performance.now(); polls < (count || (isLive ? Infinity : 1)); polls++) {
@@ -286,10 +297,14 @@ async function showUpdates(
     await Promise.all(members.map((member) => member.poll()));
     const nowMs = performance.now();
     const width = (isLive && process.stdout.columns) || defaultWidth;
-    const changes = prefixes.drainText((nowMs - lastMs) / 1000, width);
+    const changes = prefixes.drainText(
+      (nowMs - lastMs) / 1000,
+      width,
+      members.some(({ error }) => error === ""),
+    );
     lastMs = nowMs;
     const separator = isLive ? "\x1b[H\x1b[J" : polls > 0 ? "\n" : "";
-    print(`${separator}${membersText(members, paint, width)}\n${loadText(members, limit, width)}${changes}`);
+    print(`${separator}${membersText(members, paint, width)}\n${loadText(members, options, width)}${changes}`);
   }
   if (members.every(({ status }) => status === undefined))
     throw new CommandError(ExitCode.Error, "could not get the status of any endpoint");

@@ -104,7 +104,10 @@ export const storageScenarios: readonly Scenario[] = [
       await fill(a, 3);
       await it.ctl(`compact ${/"revision":(\d+)/.exec(await it.ctl("endpoint status -w json"))![1]}`);
       await it.cure(
-        { "nospace-alarm": /^Run `etcdctl defrag --endpoints/m, fragmented: /maintenance is blocked/ },
+        {
+          "nospace-alarm": /^Bring back .* blocked\. Run `etcdctl defrag --endpoints/m,
+          fragmented: /maintenance is blocked/,
+        },
         async (fix) => {
           await it.paste(fix);
           await it.write();

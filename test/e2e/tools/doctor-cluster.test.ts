@@ -46,7 +46,7 @@ testWithBoth("a healthy cluster has no findings, until its members hang one by o
   const others = healthy.checks
     .filter(({ status }) => status !== "passed")
     .map(({ name, status }) => `${name} ${status}`);
-  assert.deepEqual(others, ["certificates not-applicable", "backups not-applicable"]);
+  assert.deepEqual(others, ["certificates not-applicable", "backups not-applicable", "ports not-applicable"]);
   const before = await leader.status();
   assert.match((await runOwnEtcdctl(["doctor", ...args])).stdout, /^quorum +passed\n.*\nResult: healthy\n$/s);
   const after = await leader.status();

@@ -1,7 +1,8 @@
 /** `etcdctl doctor` on single members with faults of storage, watchers, backups and security. */
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { connect } from "node:http2";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 import { CertificateAuthority } from "../../../src/platform/tls/authority.test-support.js";
 import {
@@ -21,7 +22,9 @@ import {
   type ClusterMember,
 } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
+import { runProgram } from "../pair.js";
 import { doctorUntil, endpointsOf, expectFinding, lenientTiming, startCluster, statusOf } from "./doctor-harness.js";
+import { programPath } from "./harness.js";
 
 async function startMember(t: TestContext, command: readonly string[], ...flags: string[]): Promise<ClusterMember> {
   return (await startCluster(t, [command], flags)).members[0]!;
@@ -173,4 +176,30 @@ testWithBoth("mutual TLS passes, and a certificate that expires is found", async
 test("bad arguments are rejected before anything is contacted", async () => {
   for (const args of [["extra"], ["--ignore=nothing"], ["--heartbeat-interval=0s"]])
     assert.equal((await runOwnEtcdctl(["doctor", ...args])).code, 128);
+});
+
+testWithBoth("a gRPC proxy is not mistaken for a member that is down", async (t, { etcd }) => {
+  const member = await startMember(t, [etcd]);
+  const address = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const flags = [endpointsOf(member), `--listen-addr=${address}`, `--advertise-client-url=${address}`];
+  const proxy = spawn(etcd, ["grpc-proxy", "start", ...flags], { cwd: dirname(member.dataDir), stdio: "ignore" });
+  t.after(() => proxy.kill("SIGKILL"));
+  const { checks } = await doctorUntil(
+    [`--endpoints=${address}`, ...lenientTiming],
+    ({ verdict }) => verdict === "incomplete",
+  );
+  assert.match(JSON.stringify(checks), /is a gRPC proxy; use the endpoint of a member/);
+});
+
+test("the advice can be pasted into a shell that sets etcdctl's flags as variables", async (t) => {
+  const member = await startMember(t, ourCommand(), "--quota-backend-bytes=4000000", "--backend-batch-limit=1");
+  while (Number((await member.status())["dbSizeInUse"]) < 2_500_000) await putLarge(member, "/key");
+  const env = {
+    PATH: `${dirname(programPath("etcdctl"))}:${process.env["PATH"]}`,
+    ETCDCTL_ENDPOINTS: `127.0.0.1:${member.clientPort}`,
+    ETCDCTL_COMMAND_TIMEOUT: "1m",
+  };
+  const shell = async (line: string): Promise<string> => (await runProgram("/bin/sh", ["-c", line], { env })).stdout;
+  const [, command] = /Run `([^`]* compact [^`]*)`/.exec(await shell("etcdctl doctor"))!;
+  assert.match(await shell(command!), /^compacted revision/);
 });

@@ -59,7 +59,10 @@ test("top fits 80 columns with long endpoints and keys", async () => {
 test("top fails if it cannot get the status of any endpoint", async () => {
   const closed = `127.0.0.1:${(await freePorts(1))[0]}`;
   const args = [`--endpoints=${closed}`, "top", "--interval=10ms", "--command-timeout=200ms"];
-  const { code, stderr } = await runProgram(programPath("etcdctl"), args, { env: { PATH: programEnv["PATH"] } });
+  const { code, stdout, stderr } = await runProgram(programPath("etcdctl"), args, {
+    env: { PATH: programEnv["PATH"] },
+  });
+  assert.match(stdout, /clients unknown: no status\nchanges unknown/);
   assert.deepEqual([code, stderr.trimEnd().split("\n").at(-1)], [1, "Error: could not get the status of any endpoint"]);
 });
 

@@ -11,7 +11,8 @@ import {
   until,
   type JsonObject,
 } from "../../support/index.js";
-import { runOwnEtcdctl } from "../own-etcdctl.js";
+import { ownEtcdctl, runOwnEtcdctl } from "../own-etcdctl.js";
+import { runProgram } from "../pair.js";
 import { endpointsOf, startCluster } from "./doctor-harness.js";
 
 /** Repeats top until its output has all of the patterns, because samples arrive with a delay. */
@@ -63,6 +64,7 @@ test("among 50 clients of two members, those that list, write and leak the most 
   );
   const { stdout } = await runOwnEtcdctl(["doctor", endpointsOf(cluster.members[0]!)]);
   assert.match(stdout, /written\/s .*\(app21\)[^]*keys scanned\/s .*\(app7\)[^]*leases held .*\(app33\)/);
+  await topShows([endpointsOf(cluster.members[0]!)], /other members are not shown; use --cluster/);
 });
 
 test("gateway clients are counted with their users, which only an administrator can see", async (t) => {
@@ -98,4 +100,14 @@ test("gateway clients are counted with their users, which only an administrator 
 test("top says that the clients are unknown with --load-accounting=false", async (t) => {
   const { members } = await startCluster(t, [ourCommand()], ["--load-accounting=false"]);
   await topShows([endpointsOf(...members)], /clients unknown: no load accounting/);
+});
+
+test("top does not show a member without a leader as an up-to-date follower", async (t) => {
+  const { members } = await startCluster(t, [ourCommand(), ourCommand()]);
+  await members[1]!.member!.kill();
+  const args = ["top", endpointsOf(members[0]!), "--interval=10ms", "--command-timeout=1s"];
+  await until(async () => {
+    const { stdout } = await runProgram(ownEtcdctl, args, { env: { PATH: process.env["PATH"] } });
+    return / no leader +- .*changes unknown/s.test(stdout);
+  }, "top shows that there is no leader");
 });

@@ -32,12 +32,15 @@ export const watchers: Check = (state, notes) => {
     evidence: slow.map(([{ name }, count]) => `${name} has ${counted(count, "slow watcher")}`),
     fix: "Restart the client that is not reading its events. Its connection may have a large Send-Q in `ss -tn` on the member's host.",
   });
+  const counts = notes.observed(state, (member) => metricOf(member, "etcd_debugging_mvcc_watcher_total"));
+  for (const [{ name, load }, count] of counts)
+    if (load.error !== undefined && count >= leakedWatchersMin.client)
+      notes.skip(`the watchers by client on ${name}: ${load.error}`);
   notes.reportIfAny({
     id: "watcher-leak",
     severity: "warning",
     summary: "A client may be leaking watchers",
-    evidence: notes
-      .observed(state, (member) => metricOf(member, "etcd_debugging_mvcc_watcher_total"))
+    evidence: counts
       .filter(([member, count]) => hasWatcherLeak(member, count))
       .flatMap(([member, count]) => [`${member.name} has ${count} watchers`, ...holdersOf([member], "watches")]),
     fix: "Restart the client, which ends its watchers, and make it cancel those that it no longer needs. Restarting a member does not help, because clients resume their watches.",

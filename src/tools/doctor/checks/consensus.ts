@@ -25,6 +25,14 @@ const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
 const silenceOf = ({ name, endpoint, status }: MemberState): string =>
   `${name}${endpoint === "" || endpoint === name ? "" : ` (${endpoint})`}: ${status.error}`;
 
+/** Returns the voters that are down or have no leader, if the quorum needs all of the others. */
+export function missingSpareVoters(state: ClusterState): MemberState[] {
+  if (state.memberListError !== null) return [];
+  const voters = state.members.filter(({ isLearner }) => !isLearner);
+  const missing = voters.filter((member) => (isUp(member) ? hasNoLeader(member) : !isSeenByPeers(state, member)));
+  return voters.length - missing.length === quorumSizeOf(voters) ? missing : [];
+}
+
 /** Reports the given endpoints that belong to another cluster, or that lead nowhere. */
 function checkEndpoints({ endpoints, members }: ClusterState, notes: Notes): void {
   const clusterIds = [...new Set(endpoints.flatMap(({ clusterId }) => clusterId ?? []))];
@@ -171,7 +179,7 @@ export const failureTolerance: Check = (state, notes) => {
     severity: "info",
     summary: `${counted(distant.length, "member")} cannot be reached from here, but can by other members`,
     evidence: distant.map(silenceOf),
-    fix: "Add an address of each that works from here to --endpoints, such as another forwarded port. If clients cannot reach it either, check its --advertise-client-urls.",
+    fix: "Add an address of each that works from here to --endpoints, such as another forwarded port. If clients cannot reach it either, check its --advertise-client-urls. If it was reachable a moment ago, run doctor again: peers take some seconds to notice a member that hangs.",
   });
   const healthy = voters.filter((member) => distant.includes(member) || (isUp(member) && !hasNoLeader(member)));
   const needed = quorumSizeOf(members);

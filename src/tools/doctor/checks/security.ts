@@ -26,6 +26,9 @@ const validity = (source: string, expiresMs: number): string =>
 
 /** Many clients renew short-lived certificates by themselves, so this is one level less severe. */
 function checkClientCertificates({ members, nowMs }: ClusterState, notes: Notes): void {
+  for (const { name, endpoint, load } of members)
+    if (load.error !== undefined && endpoint.startsWith("https:"))
+      notes.skip(`the client certificates on ${name}: ${load.error}`);
   const expiring = loadReportsOf(members)
     .flatMap((report) => report.certificates)
     .filter(({ expiresMs }) => expiresMs - nowMs < remainingMsMin.warning);
@@ -101,6 +104,7 @@ export const ports: Check = (state, notes) => {
   if (state.memberListError !== null) notes.skip(`cannot list the members: ${state.memberListError}`);
   checkPeerUrls(state, notes);
   const exposed = state.members.flatMap((member) => member.ports).filter(({ isLocal }) => !isLocal);
+  if (exposed.length === 0) notes.inapplicable = "only local URLs are advertised, and access to those is not tested";
   for (const { url, isOpen } of exposed) if (isOpen.error !== undefined) notes.skip(`${url}: ${isOpen.error}`);
   const urls = (kind: PortState["kind"], test: (port: PortState) => boolean): string[] =>
     exposed.filter((port) => port.kind === kind && test(port)).map(({ url }) => url);

@@ -30,7 +30,8 @@ export function CompactDialog({ onClose }: { onClose: () => void }) {
             </p>
             <p class="muted">
               With <code>--auto-maintenance</code>, the members then shrink their files and clear a NOSPACE alarm by
-              themselves. Otherwise run <code>etcdctl defrag --cluster</code> and <code>etcdctl alarm disarm</code>.
+              themselves. Otherwise run <code>etcdctl defrag --cluster --command-timeout=1h</code> and{" "}
+              <code>etcdctl alarm disarm</code>.
             </p>
           </>
         )}
