@@ -96,11 +96,11 @@ export const parts: readonly Part[] = [
     comparesWithEtcd: true,
     chart: { plot: "sick-members", file: "sick-members.svg", title: "Requests that one sick member affects" },
   },
+  comparison("fair-lists", [server("fair-lists")]),
   comparison("startup", [server("content", "wal")]),
   comparison("restart", [server("restart"), cluster("join")]),
   comparison("access", [server("tls-puts", "tls-connect", "auth-calls", "auth-logins")]),
   comparison("maintenance", [server("watch-fanout", "lease-calls", "hash", "compaction", "snapshot")]),
-  comparison("fair-lists", [server("fair-lists")]),
   comparison("ranges", [server("list-10000", "beside-lists", "watch-history")]),
   {
     ...comparison("kubernetes", [server("kubernetes")]),
