@@ -10,7 +10,7 @@ import type { Workload } from "./workload.js";
 const keys = 5000;
 const valueBytes = 1000;
 export const greedyLists = 100;
-const measuredLists = 30;
+const measureMs = 2000;
 
 export async function openSession(address: string): Promise<ClientHttp2Session> {
   const session = connect(`http://${address}`, {
@@ -38,7 +38,8 @@ export const fairListsWorkload: Workload = {
     const session = await openSession(address);
     const measure = async (): Promise<number> => {
       const times: number[] = [];
-      while (times.length < context.scaled(measuredLists)) times.push(await list(session));
+      const endMs = performance.now() + context.scaled(measureMs);
+      while (performance.now() < endMs) times.push(await list(session));
       return median(times);
     };
     let greedy: Worker | undefined;

@@ -83,7 +83,7 @@ export class LargeRangeReader {
     return this.#waiting.length + this.#active.length;
   }
   get hasWork(): boolean {
-    return this.#waiting.canStart || this.#active.canTake(firstToAdvance);
+    return this.#waiting.canStart || this.#active.canTake(this.#firstToAdvance);
   }
 
   /** Returns true if a range of about this many records is large enough for the reader threads. */
@@ -108,11 +108,19 @@ export class LargeRangeReader {
    */
   work(): void {
     this.#activate();
-    const range = this.#active.take(firstToAdvance);
+    const range = this.#active.take(this.#firstToAdvance);
     if (range === undefined) return;
     this.#active.push(range);
     this.#advance(range);
   }
+
+  /** Returns the index of the first of a connection's ranges for which a slice may be dispatched now, or −1. */
+  readonly #firstToAdvance = (ranges: readonly LargeRange[]): number => {
+    // The reader threads work in order, so a connection with a backlog must not fill their queue ahead of the others.
+    const mustYield = ranges.length < this.#active.length && this.#waiting.hasConnection(ranges[0]!.connectionId);
+    if (ranges.reduce((sum, { slices }) => sum + slices, 0) >= (mustYield ? 1 : slicesMax)) return -1;
+    return ranges.findIndex(({ isDispatched, isStale, ending }) => !isDispatched && !isStale && ending === null);
+  };
 
   #activate(): void {
     for (let read; (read = this.#waiting.takeNext()) !== undefined;) {
@@ -256,12 +264,6 @@ export class LargeRangeReader {
     response.reply(replies.bytes, replies.length);
     replies.clear();
   }
-}
-
-/** Returns the index of the first of a connection's ranges for which a slice may be dispatched now, or −1. */
-function firstToAdvance(ranges: readonly LargeRange[]): number {
-  if (ranges.reduce((sum, { slices }) => sum + slices, 0) >= slicesMax) return -1;
-  return ranges.findIndex(({ isDispatched, isStale, ending }) => !isDispatched && !isStale && ending === null);
 }
 
 /** Maps each sort target to its field number in KeyValue. */
