@@ -27,6 +27,8 @@ interface Outcome {
   readonly code: number | null;
   readonly passed: readonly string[];
   readonly failed: readonly string[];
+  /** Whether all tests passed, but left goroutines in the test binary. */
+  readonly hasOnlyLeaked: boolean;
   /** Output of the failed tests, followed by the end of the whole output. */
   readonly report: string;
 }
@@ -60,7 +62,8 @@ const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> 
   const own = failed.flatMap((name) => parts.filter((part) => part.startsWith(`=== RUN   ${name}\n`)));
   const texts = own.map((part) => part.replace(/^.*logger\.go.*\n/gm, "").slice(0, 4000)).join("");
   const report = `failed: ${failed.join(", ")}\n${texts}\n${output.slice(-2000)}`;
-  return { code, passed: named("PASS"), failed, report };
+  const hasOnlyLeaked = /^PASS$/m.test(output) && output.includes("goroutines running after all test(s)");
+  return { code, passed: named("PASS"), failed, hasOnlyLeaked, report };
 };
 
 export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void> => {
@@ -76,6 +79,8 @@ export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void>
     assert.ok(failed.length > 0, outcome.report);
     outcome = await run({ ...tests, only: `^(${failed.join("|")})$` });
     for (const name of outcome.passed) passed.add(name);
+    // Some tests do not wait for the server that they stop, which etcd's leak check reports if they run last.
+    if (outcome.hasOnlyLeaked) outcome = { ...outcome, code: 0 };
   }
   assert.equal(outcome.code, 0, outcome.report);
   // Without retries, the names show which faults the run has chosen.

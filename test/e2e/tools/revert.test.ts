@@ -208,12 +208,12 @@ test("import previews, and creates only missing keys", async (t) => {
 extendedTest("a million keys are reverted in bounded memory", async (t) => {
   if (process.env["LONG"] !== "1") return t.skip("LONG=1 runs it");
   const { harness, ctl } = await start(t);
-  await harness.run(["import", "--encoding=text", "--command-timeout=5m"], manyKeys(1e6));
+  await harness.run(["import", "--encoding=text"], manyKeys(1e6));
   const { header } = JSON.parse(await ctl("snapshot save DIR/s.db", "get p -w json")) as {
     header: { revision: number };
   };
   for (const source of [`--to-revision=${header.revision}`, "--from=s.db"]) {
-    await ctl("del p/ --prefix --command-timeout=5m");
+    await ctl("del p/ --prefix");
     const args = [
       "--max-old-space-size=128",
       programPath("etcdctl"),
