@@ -86,7 +86,8 @@ export class BatchWriter {
       try {
         const reason = await this.#commit(batch);
         if (reason === null) at += batch.length;
-        else if (batch.length === 1) onSkip?.(writes[at++]!, reason);
+        else if (onSkip === undefined) throw new Error("the server did not execute an unconditional transaction");
+        else if (batch.length === 1) onSkip(writes[at++]!, reason);
         // Smaller batches find the write that must be skipped.
         else this.#ops = half(batch.length);
       } catch (error) {
