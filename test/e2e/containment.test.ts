@@ -90,6 +90,13 @@ test("the history of one overwritten key counts, and a second flood gets only ha
   assert.ok((await readMetric(member.clientPort, 'etcd_largest_prefix_bytes\\{prefix="run"\\}')) > 1e6);
 });
 
+test("floods inside two numbered directories do not restrict the rest of those directories", async (t) => {
+  const [client] = await start(t);
+  for (const prefix of ["/cluster1/pods/", "/cluster2/events/"])
+    assert.equal(await flood(client, (i) => prefix + i), containing(prefix));
+  await client.put("/cluster1/leases/node", "");
+});
+
 test("steady overwriting that compactions keep up with is not restricted in a nearly full database", async (t) => {
   const [client, member] = await start(t);
   assert.equal(await flood(client, () => randomUUID(), 830), null);

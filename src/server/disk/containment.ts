@@ -165,6 +165,8 @@ export class Containment {
 /** Returns the common part of two prefixes that differ in a number, as when a client moves on from /runs/8/ to /runs/9/. */
 function seriesOf(a: string, b: string): string | null {
   const length = sharedLength(a, b);
+  // /cluster1/pods/ and /cluster2/events/ are separate floods, and their parents hold other keys.
+  if ([a, b].some((prefix) => prefix.slice(length, -1).includes("/"))) return null;
   const series = withoutCounter(a.slice(0, length));
   return /\d\d/.test(a.charAt(length) + b.charAt(length)) && isSpecific(series) ? series : null;
 }
