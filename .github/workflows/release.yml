@@ -1,4 +1,5 @@
-# Builds and tests the artifacts of a release (docs/releases.md), and keeps them with the run. It publishes nothing.
+# Builds and tests the artifacts of a release (docs/internals/releases.md), and keeps them with the run.
+# It publishes nothing.
 name: Release
 
 on:

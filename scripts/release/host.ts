@@ -49,7 +49,7 @@ export async function run(program: string, args: readonly string[], options: Exe
     return (await promisify(execFile)(program, args, all)).stdout;
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    throw new ReleaseError(code === "ENOENT" ? `${program} was not found; see docs/releases.md` : message);
+    throw new ReleaseError(code === "ENOENT" ? `${program} was not found; see docs/internals/releases.md` : message);
   }
 }
 

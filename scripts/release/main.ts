@@ -1,6 +1,6 @@
 /**
- * `npm run release`: builds the artifacts of a release into one directory, and publishes nothing. docs/releases.md
- * describes them. To add an artifact, add its function to `artifacts`.
+ * `npm run release`: builds the artifacts of a release into one directory, and publishes nothing.
+ * docs/internals/releases.md describes them. To add an artifact, add its function to `artifacts`.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

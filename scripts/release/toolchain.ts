@@ -23,7 +23,8 @@ export async function gnuTool({ cpu, condaName }: Architecture, name: string): P
 /** An environment cannot be renamed, so `directory` becomes a link to it once it is complete. */
 async function install(directory: string, target: string, packages: readonly string[]): Promise<void> {
   const installer = ["micromamba", "mamba", "conda"].find((each) => spawnSync(each, ["--version"]).status === 0);
-  if (installer === undefined) throw new ReleaseError("micromamba or conda was not found; see docs/releases.md");
+  if (installer === undefined)
+    throw new ReleaseError("micromamba or conda was not found; see docs/internals/releases.md");
   progress(`installing ${packages.join(" and ")}`);
   mkdirSync(downloads, { recursive: true });
   const prefix = join(mkdtempSync(`${directory}.`), "environment");

@@ -1,4 +1,4 @@
-/** Assigns test files to the two tiers (docs/testing.md). A file that is not listed here runs under `npm test`. */
+/** Assigns test files to the two tiers (docs/internals/testing.md). An unlisted file runs under `npm test`. */
 import { readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { packageRoot } from "../../src/platform/base/index.js";

@@ -17,7 +17,7 @@ function anchorsOf(text: string): string[] {
 /** Returns a file's links as paths from the repository root, each with an optional `#anchor`. */
 function linksOf(path: string, text: string): string[] {
   if (!path.endsWith(".md"))
-    return path.startsWith("test/tidy") ? [] : (text.match(/\bdocs\/[\w-]+\.md(?:#[\w-]+)?/g) ?? []);
+    return path.startsWith("test/tidy") ? [] : (text.match(/\bdocs\/[\w/-]+\.md(?:#[\w-]+)?/g) ?? []);
   return [...withoutCodeBlocks(text).matchAll(/\]\((?!\w+:)([^)\s]+)\)/g)].map(([, link]) =>
     link!.startsWith("#") ? path + link : posix.join(posix.dirname(path), link!),
   );

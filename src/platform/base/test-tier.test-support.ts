@@ -1,7 +1,7 @@
 /**
- * The two tiers of tests (docs/testing.md). `npm test` runs the basic tier, which needs only Node, Rust and this
- * repository; `npm run test:extended` runs the rest. The runner sets TEST_TIER. Without it, as under `node --test`,
- * the tests of both tiers run.
+ * The two tiers of tests (docs/internals/testing.md). `npm test` runs the basic tier, which needs only Node, Rust
+ * and this repository; `npm run test:extended` runs the rest. The runner sets TEST_TIER. Without it, as under
+ * `node --test`, the tests of both tiers run.
  */
 import { test as nodeTest } from "node:test";
 
