@@ -14,7 +14,7 @@ import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js
 import type { Backend } from "../../storage/backend/index.js";
 import { CompactionStep, type Compaction, type KeyValueHash, type MvccStore } from "../../storage/mvcc/index.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
-import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
+import { headerBytesMax, type HeaderWriter, noCall } from "../requests/response.js";
 import { CompactionFields } from "../../proto/index.js";
 import { revisionError } from "../requests/errors.js";
 
@@ -77,8 +77,8 @@ export class Compactor {
   }
 
   /**
-   * Schedules the CompactionRequest in `bytes[start, end)` and responds to the call, unless `callId` is 0. Returns the
-   * error, or null on success.
+   * Schedules the CompactionRequest in `bytes[start, end)` and responds to the call, unless `callId` is `noCall`. Returns
+   * the error, or null on success.
    *
    * A physical request gets its response when all pending compactions are done, even if its revision was already
    * compacted. A request for a future revision is rejected immediately.
@@ -89,7 +89,7 @@ export class Compactor {
     fields.read(bytes, start, end);
     const rejection = revisionError(store.compact(fields.revision));
     if (rejection === null) this.#start();
-    if (callId === 0) return rejection;
+    if (callId === noCall) return rejection;
     if (fields.physical && (rejection === null || rejection === ErrCompacted)) {
       this.#respondWhenDone({ callId, raftTerm, rejection });
     } else if (rejection !== null) replies.status(callId, rejection.code, rejection.message);

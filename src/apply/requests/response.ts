@@ -6,6 +6,11 @@ import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
 import type { KeyValueReader } from "../../storage/mvcc/index.js";
 
+/** Call ID of a request that no call waits for. */
+export const noCall = 0;
+/** Offset that stands for a response that is not written, because no call waits for it or it has grown too large. */
+export const noResponse = -1;
+
 /** Maximum size of a response header: tag and length, cluster ID, member ID, revision and term. */
 export const headerBytesMax = 2 + 11 + 11 + 10 + 10;
 

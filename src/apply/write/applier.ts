@@ -5,6 +5,9 @@
  * A request can be rejected by these checks, in etcd's order: a CORRUPT alarm, a NOSPACE alarm, the user's permissions,
  * and the backend quota. Prefix quotas are checked just before the backend quota.
  *
+ * A delete, transaction or lease revoke can affect any number of keys, so it runs in time slices: its `#begin` method
+ * runs the checks and the first slice, and its `#step` method each further one.
+ *
  * Invariants: indexes are consecutive. An entry at or below the backend's consistent index has no effect. A call that
  * waits for an entry gets exactly one response. Effects depend only on the Raft log.
  */
@@ -39,7 +42,7 @@ import { noWaiterCallId, type ApplyMessageReader } from "../messages/messages.js
 import { type ApplyMetrics, type ApplyOp, type KvCounts, opOfField } from "../requests/metrics.js";
 import type { Authorizer } from "../requests/authorizer.js";
 import { leaseCost, putCost, Quota, txnCost } from "./quota.js";
-import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
+import { headerBytesMax, type HeaderWriter, noCall, noResponse } from "../requests/response.js";
 import { writeSlice } from "../requests/slice.js";
 
 /** From this cluster version on, every member persists the remaining TTL from lease checkpoints. */
@@ -100,6 +103,11 @@ export interface ApplierOptions {
  */
 const earlyReplyBytes = 16 << 10;
 
+/** Outcome of a delete, transaction or lease revoke that needs another time slice. */
+const unfinished = Symbol("unfinished");
+/** Outcome of one time slice of a request: the error that rejected it, null on success, or `unfinished`. */
+type Outcome = EtcdErrorClass | null | typeof unfinished;
+
 export class Applier {
   readonly #options: ApplierOptions;
   readonly #store: MvccStore;
@@ -114,32 +122,30 @@ export class Applier {
   readonly #longWrites: LongWrites;
   readonly #lease: LeaseWriter;
   readonly #leaseResponder: LeaseResponder;
-  readonly #entry = new RaftRequestFields();
+  readonly #slice: SliceLimits;
+  readonly #earlyReplyBytes: number;
+  readonly #request = new RaftRequestFields();
   readonly #put = new PutFields();
   readonly #delete = new DeleteRangeFields();
   #appliedIndex: number;
   #appliedTerm: number;
   #dbSize = 0;
-  // The message of committed Raft entries that is being applied. Its entries before index `#next` are done.
-  #message: ApplyMessageReader | null = null;
-  #next = 0;
-  /**
-   * True while the entry at `#next` is a delete, transaction or lease revoke that is being applied over several time
-   * slices.
-   */
-  #busy = false;
-  #busyStartedAt = 0;
-  /** True if the current transaction does not take the store over its quota. */
-  #txnFits = true;
-  readonly #slice: SliceLimits;
-  readonly #earlyReplyBytes: number;
   #hasNoSpaceAlarm = false;
   #hasCorruptAlarm = false;
-  // State of the current entry.
+  // The message of committed Raft entries that is being applied. Its entries before position `#next` are done.
+  #message: ApplyMessageReader | null = null;
   #bytes: Uint8Array = new Uint8Array(0);
-  #callId = 0;
+  #next = 0;
+  // State of the entry at `#next`.
+  #callId = noCall;
   /** True if this member proposed the entry. */
   #isOwnProposal = false;
+  /** When work on the entry began. It is the previous entry's end time, so that each entry reads the clock once. */
+  #startMs = 0;
+  /** True between the time slices of the entry. */
+  #isBusy = false;
+  /** True if the entry's transaction does not take the store over its quota. */
+  #txnFits = true;
 
   constructor(options: ApplierOptions) {
     this.#options = options;
@@ -178,7 +184,7 @@ export class Applier {
   }
   /** Whether a Raft entry is partly applied and needs more time slices to finish. */
   get isBusy(): boolean {
-    return this.#busy;
+    return this.#isBusy;
   }
   /** Number of leases revoked, whether by a client or by expiry. */
   get leasesRevoked(): number {
@@ -202,12 +208,12 @@ export class Applier {
       });
     this.#message = message;
     this.#next = 0;
-    return this.#run();
+    return this.resume();
   }
 
   /** Called when a client has canceled a call. If the entry in progress belongs to it, its response is skipped. */
   cancel(callId: number): void {
-    if (this.#busy) this.#longWrites.cancel(callId);
+    if (this.#isBusy) this.#longWrites.cancel(callId);
   }
 
   /** Called when a snapshot has replaced the backend. Entries up to its consistent index count as applied. */
@@ -221,37 +227,21 @@ export class Applier {
 
   /** Continues applying the committed entries that `apply` left unfinished. Returns true when all are applied. */
   resume(): boolean {
-    return this.#run();
-  }
-
-  #run(): boolean {
     const message = this.#message;
     assert(message !== null, "apply: no message to resume");
     const { count, firstIndex, term } = message;
     this.#header.raftTerm = message.raftTerm;
     this.#dbSize = this.#backend.sizes().total;
     this.#bytes = message.bytes;
-    let startedAt = this.#busy ? this.#busyStartedAt : this.#options.clock.now();
+    if (!this.#isBusy) this.#startMs = this.#options.clock.now();
     for (; this.#next < count; this.#next++) {
       const index = firstIndex + this.#next;
       if (index <= this.#appliedIndex) continue;
       if (index !== this.#appliedIndex + 1)
         fail("apply: entries are not consecutive", { index, appliedIndex: this.#appliedIndex });
-      const waiter = message.callId(this.#next);
-      this.#isOwnProposal = waiter !== 0;
-      this.#callId = waiter === noWaiterCallId ? 0 : waiter;
-      const start = message.entryStart(this.#next);
-      const end = message.entryEnd(this.#next);
-      if (message.entryType(this.#next) === EntryType.Normal) {
-        startedAt = this.#applyNormal(index, term, start, end, startedAt);
-        if (this.#busy) {
-          this.#busyStartedAt = startedAt;
-          return false;
-        }
-      } else {
-        this.#applyConfChange(message.entryType(this.#next), index, term, start, end);
-        startedAt = this.#options.clock.now();
-      }
+      const isDone = this.#isBusy ? this.#runRequest(message, index) : this.#beginEntry(message, index);
+      this.#isBusy = !isDone;
+      if (!isDone) return false;
       this.#appliedIndex = index;
       this.#appliedTerm = term;
       this.#options.sampler?.applied(index);
@@ -266,33 +256,37 @@ export class Applier {
     this.#replies.clear();
   }
 
-  /** Applies a normal entry. Returns the time at which it finished, which serves as the next entry's start time. */
-  #applyNormal(index: number, term: number, start: number, end: number, startedAt: number): number {
-    if (start === end) {
-      // A new leader's empty first entry.
-      this.#backend.endEntry(index, term);
-      return startedAt;
+  /** Starts applying the entry at `#next`. Returns false if it needs another time slice. */
+  #beginEntry(message: ApplyMessageReader, index: number): boolean {
+    const waiter = message.callId(this.#next);
+    this.#isOwnProposal = waiter !== noCall;
+    this.#callId = waiter === noWaiterCallId ? noCall : waiter;
+    const type = message.entryType(this.#next);
+    const start = message.entryStart(this.#next);
+    const end = message.entryEnd(this.#next);
+    if (type !== EntryType.Normal) {
+      this.#applyConfChange(type, index, message.term, start, end);
+      return true;
     }
-    const entry = this.#entry;
-    entry.read(this.#bytes, start, end);
-    if (entry.isLegacy) {
+    if (this.#readRequest(index, start, end)) return this.#runRequest(message, index);
+    this.#backend.endEntry(index, message.term);
+    return true;
+  }
+
+  /** Reads a normal entry into `#request`, and its user into the authorizer. Returns false if it has no effect. */
+  #readRequest(index: number, start: number, end: number): boolean {
+    // A new leader's first entry is empty.
+    if (start === end) return false;
+    const request = this.#request;
+    request.read(this.#bytes, start, end);
+    if (request.isLegacy) {
       this.#dropLegacy(index, start, end);
-      this.#backend.endEntry(index, term);
-      return startedAt;
+      return false;
     }
-    if (!entry.hasId) throw new ApplyError(`entry ${index} has no request ID`);
-    const op = opOfField(entry.field);
-    if (op === undefined) throw new ApplyError(`entry ${index}: request field ${entry.field} is not implemented`);
-    if (this.#authorizer.isEnabled && !this.#busy)
-      this.#authorizer.setCallerFromEntry(this.#bytes, entry.headerStart, entry.headerEnd);
-    const rejection = this.#dispatch(index, entry.field, entry.start, entry.end);
-    if (this.#busy) return startedAt;
-    this.#backend.endEntry(index, term);
-    const ended = this.#options.clock.now();
-    this.#options.metrics.observeApply(op, rejection === null || rejection === ErrCompacted, ended - startedAt);
-    if (this.#isOwnProposal) this.#options.metrics.observeRequest(op, true, this.#message!.startMs, ended);
-    if (ended - startedAt > this.#options.warningApplyDurationMs) this.#warnSlow(op, ended - startedAt, rejection);
-    return ended;
+    if (!request.hasId) throw new ApplyError(`entry ${index} has no request ID`);
+    if (this.#authorizer.isEnabled)
+      this.#authorizer.setCallerFromEntry(this.#bytes, request.headerStart, request.headerEnd);
+    return true;
   }
 
   /** Skips a legacy v2 request about membership. As in etcd, any other v2 request indicates corruption. */
@@ -304,24 +298,43 @@ export class Applier {
     this.#options.logger.info("dropping legacy v2 WAL request", { request: text });
   }
 
-  /** Applies the request and responds to it. Returns the error, or null on success. */
-  #dispatch(index: number, field: number, start: number, end: number): EtcdErrorClass | null {
+  /** Runs `#request` for one time slice. Returns true if it is finished, in which case its entry has been ended. */
+  #runRequest(message: ApplyMessageReader, index: number): boolean {
+    const { field, start, end } = this.#request;
+    const op = opOfField(field);
+    if (op === undefined) throw new ApplyError(`entry ${index}: request field ${field} is not implemented`);
+    const outcome = this.#isBusy ? this.#continueRequest(field) : this.#beginRequest(index, field, start, end);
+    if (outcome === unfinished) return false;
+    // A compaction has already responded, or will when earlier compactions have finished.
+    if (outcome !== null && field !== RequestField.Compaction) this.#reject(outcome);
+    this.#backend.endEntry(index, message.term);
+    this.#observe(op, outcome, message);
+    return true;
+  }
+
+  #continueRequest(field: number): Outcome {
+    if (field === RequestField.Txn) return this.#stepTxn();
+    return field === RequestField.DeleteRange ? this.#stepDeleteRange() : this.#stepLeaseRevoke();
+  }
+
+  /** Starts a request. A request that succeeds writes its own response. */
+  #beginRequest(index: number, field: number, start: number, end: number): Outcome {
     switch (field) {
       case RequestField.Put:
-        return this.#respondIfRejected(this.#applyPut(start, end));
+        return this.#applyPut(start, end);
       case RequestField.Txn:
-        return this.#respondIfRejected(this.#applyTxn(start, end));
+        return this.#beginTxn(start, end);
       case RequestField.DeleteRange:
-        return this.#respondIfRejected(this.#applyDeleteRange(start, end));
+        return this.#beginDeleteRange(start, end);
       case RequestField.Compaction:
         return this.#applyCompaction(start, end);
       case RequestField.LeaseGrant:
-        return this.#respondIfRejected(this.#applyLeaseGrant(start, end));
+        return this.#applyLeaseGrant(start, end);
       case RequestField.LeaseRevoke:
-        return this.#respondIfRejected(this.#applyLeaseRevoke(start, end));
+        return this.#beginLeaseRevoke(start, end);
       case RequestField.LeaseCheckpoint:
         this.#lease.checkpoint(this.#bytes, start, end, this.#persistsCheckpoints);
-        if (this.#callId !== 0) this.#leaseResponder.respondHeaderOnly(this.#callId);
+        if (this.#callId !== noCall) this.#leaseResponder.respondHeaderOnly(this.#callId);
         return null;
       case RequestField.Alarm:
         this.#cluster.alarm(index, this.#bytes, start, end, this.#callId);
@@ -337,24 +350,30 @@ export class Applier {
         this.#cluster.downgradeInfo(index, this.#bytes, start, end);
         return null;
       case RequestField.TenantChange:
-        return this.#respondIfRejected(this.#applyTenantChange(index, start, end));
+        return this.#applyTenantChange(index, start, end);
       default:
-        if (isAuthRequest(field))
-          return this.#respondIfRejected(this.#auth.apply(index, field, this.#bytes, start, end, this.#callId));
         // Read requests in the Raft log have no effect. No server of this version proposes them.
-        return null;
+        return isAuthRequest(field) ? this.#auth.apply(index, field, this.#bytes, start, end, this.#callId) : null;
     }
   }
 
-  /** Responds with the error if the request was rejected. Returns `rejection` unchanged. */
-  #respondIfRejected(rejection: EtcdErrorClass | null): EtcdErrorClass | null {
+  #reject(rejection: EtcdErrorClass): void {
     // The client must not see this error before the alarm is active, so the main thread raises the alarm and then
     // responds.
     if (rejection === ErrNoSpace && !this.#hasNoSpaceAlarm)
       this.#options.post({ type: "noSpace", callId: this.#callId });
-    else if (rejection !== null && this.#callId !== 0)
-      this.#replies.status(this.#callId, rejection.code, rejection.message);
-    return rejection;
+    else if (this.#callId !== noCall) this.#replies.status(this.#callId, rejection.code, rejection.message);
+  }
+
+  /** Records the duration of the request that has just finished. */
+  #observe(op: ApplyOp, rejection: EtcdErrorClass | null, message: ApplyMessageReader): void {
+    const { clock, metrics, warningApplyDurationMs } = this.#options;
+    const nowMs = clock.now();
+    const durationMs = nowMs - this.#startMs;
+    this.#startMs = nowMs;
+    metrics.observeApply(op, rejection === null || rejection === ErrCompacted, durationMs);
+    if (this.#isOwnProposal) metrics.observeRequest(op, true, message.startMs, nowMs);
+    if (durationMs > warningApplyDurationMs) this.#warnSlow(op, durationMs, rejection);
   }
 
   #applyPut(start: number, end: number): EtcdErrorClass | null {
@@ -370,8 +389,9 @@ export class Applier {
     if (fields.needsPrevious) this.counts.txns++;
     const fits = this.#quota.allows(putCost(fields));
     this.#store.begin();
-    if (this.#callId === 0 || !fits) {
-      this.#kv.put(fields, -1);
+    // As in etcd, a put that exceeds the quota is still stored, because other members may have room for it.
+    if (this.#callId === noCall || !fits) {
+      this.#kv.put(fields, noResponse);
       this.#store.end();
       return fits ? null : ErrNoSpace;
     }
@@ -385,27 +405,27 @@ export class Applier {
     return null;
   }
 
-  /**
-   * Runs one time slice of a DeleteRange. While `#busy` is set, the request is not finished and this is called again.
-   */
-  #applyDeleteRange(start: number, end: number): EtcdErrorClass | null {
-    if (!this.#busy) {
-      if (this.#hasCorruptAlarm) return ErrCorrupt;
-      const denial = this.#authorizer.isEnabled ? this.#authorizeDelete(start, end) : null;
+  #beginDeleteRange(start: number, end: number): Outcome {
+    if (this.#hasCorruptAlarm) return ErrCorrupt;
+    if (this.#authorizer.isEnabled) {
+      this.#delete.read(this.#bytes, start, end);
+      const denial = this.#authorizer.checkDeleteRange(this.#delete);
       if (denial !== null) return denial;
-      this.#longWrites.beginDelete(this.#bytes, start, end, this.#callId);
     }
-    this.#busy = !this.#longWrites.step(this.#slice);
-    return null;
+    this.#longWrites.beginDelete(this.#bytes, start, end, this.#callId);
+    return this.#stepDeleteRange();
   }
 
-  #authorizeDelete(start: number, end: number): EtcdErrorClass | null {
-    this.#delete.read(this.#bytes, start, end);
-    return this.#authorizer.checkDeleteRange(this.#delete);
+  #stepDeleteRange(): Outcome {
+    return this.#longWrites.step(this.#slice) ? null : unfinished;
   }
 
+  /** Schedules a compaction. Unlike other requests, it also responds if it is rejected. */
   #applyCompaction(start: number, end: number): EtcdErrorClass | null {
-    if (this.#hasCorruptAlarm) return this.#respondIfRejected(ErrCorrupt);
+    if (this.#hasCorruptAlarm) {
+      this.#reject(ErrCorrupt);
+      return ErrCorrupt;
+    }
     const { compactor } = this.#options;
     const rejection = compactor.apply(this.#bytes, start, end, this.#callId, this.#message!.raftTerm);
     // etcd reads an arbitrary key to get the revision, which counts as a range.
@@ -422,43 +442,34 @@ export class Applier {
     if (rejection !== null) return rejection;
     this.#options.metrics.leaseGranted(lease.grantedTtl);
     if (!fits) return ErrNoSpace;
-    if (this.#callId !== 0) this.#leaseResponder.respondGranted(this.#callId, lease.low, lease.high);
+    if (this.#callId !== noCall) this.#leaseResponder.respondGranted(this.#callId, lease.low, lease.high);
     return null;
   }
 
-  /**
-   * Runs one time slice of a LeaseRevoke. While `#busy` is set, the request is not finished and this is called again.
-   */
-  #applyLeaseRevoke(start: number, end: number): EtcdErrorClass | null {
-    if (!this.#busy) {
-      if (this.#hasCorruptAlarm) return ErrCorrupt;
-      const rejection = this.#lease.beginRevoke(this.#bytes, start, end, this.#authorizer);
-      if (rejection !== null) return rejection;
-    }
-    this.#busy = !this.#lease.stepRevoke(this.#slice.keys);
-    if (!this.#busy && this.#callId !== 0) this.#leaseResponder.respondHeaderOnly(this.#callId);
+  #beginLeaseRevoke(start: number, end: number): Outcome {
+    if (this.#hasCorruptAlarm) return ErrCorrupt;
+    return this.#lease.beginRevoke(this.#bytes, start, end, this.#authorizer) ?? this.#stepLeaseRevoke();
+  }
+
+  #stepLeaseRevoke(): Outcome {
+    if (!this.#lease.stepRevoke(this.#slice.keys)) return unfinished;
+    if (this.#callId !== noCall) this.#leaseResponder.respondHeaderOnly(this.#callId);
     return null;
   }
 
-  /** Runs one time slice of a Txn. While `#busy` is set, the request is not finished and this is called again. */
-  #applyTxn(start: number, end: number): EtcdErrorClass | null {
-    if (!this.#busy) {
-      const rejection = this.#beginTxn(start, end);
-      if (rejection !== null) return rejection;
-    }
-    this.#busy = !this.#longWrites.step(this.#slice);
-    if (this.#busy) return null;
-    return this.#longWrites.rejection ?? (this.#txnFits ? null : ErrNoSpace);
-  }
-
-  #beginTxn(start: number, end: number): EtcdErrorClass | null {
+  #beginTxn(start: number, end: number): Outcome {
     if (this.#hasCorruptAlarm) return ErrCorrupt;
     if (this.#hasNoSpaceAlarm && txnCost(this.#bytes, start, end) > 0) return ErrNoSpace;
     const denial = this.#authorizer.checkTxn(this.#bytes, start, end);
     if (denial !== null) return denial;
     this.#txnFits = this.#quota.allowsAny(end - start) || this.#quota.allows(txnCost(this.#bytes, start, end));
-    this.#longWrites.beginTxn(this.#bytes, start, end, this.#txnFits ? this.#callId : 0);
-    return null;
+    this.#longWrites.beginTxn(this.#bytes, start, end, this.#txnFits ? this.#callId : noCall);
+    return this.#stepTxn();
+  }
+
+  #stepTxn(): Outcome {
+    if (!this.#longWrites.step(this.#slice)) return unfinished;
+    return this.#longWrites.rejection ?? (this.#txnFits ? null : ErrNoSpace);
   }
 
   /**
@@ -477,6 +488,7 @@ export class Applier {
     if (type !== EntryType.ConfChange) throw new ApplyError(`entry ${index}: entry type ${type} is not implemented`);
     const confState = this.#cluster.confChange(index, this.#bytes, start, end);
     this.#backend.endEntry(index, term, confState);
+    this.#startMs = this.#options.clock.now();
   }
 
   #readAlarms(): void {
@@ -497,7 +509,7 @@ export class Applier {
 
   /** Formats the current request as etcd logs it, but without its header. */
   #requestText(op: ApplyOp): string {
-    const { start, end } = this.#entry;
+    const { start, end } = this.#request;
     const name = { Put: "put", Txn: "txn", DeleteRange: "delete_range" }[op as string];
     if (name === undefined) return `${op} of ${end - start} bytes`;
     return `${name}:<${loggedRequest(`/etcdserverpb.KV/${op}`, this.#bytes, start, end)}>`;

@@ -27,7 +27,7 @@ import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { TenantStore } from "./tenant-store.js";
 import type { FromApply, Login } from "../messages/control.js";
 import type { Authorizer } from "../requests/authorizer.js";
-import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
+import { headerBytesMax, type HeaderWriter, noCall } from "../requests/response.js";
 
 interface AuthApplierOptions {
   readonly auth: AuthStore;
@@ -113,7 +113,7 @@ export class AuthApplier {
     const { members } = membership;
     const rejection = auth.deleteRole(role);
     if (rejection !== null || !tenants.roleDeleted(role, { index, members })) return rejection;
-    post({ type: "tenants", tenants: tenants.state, auth: auth.state, callId: 0 });
+    post({ type: "tenants", tenants: tenants.state, auth: auth.state, callId: noCall });
     return null;
   }
 

@@ -21,7 +21,7 @@ import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { AlarmStore } from "./alarm-store.js";
 import type { ActiveAlarm, FromApply } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
-import type { HeaderWriter } from "../requests/response.js";
+import { type HeaderWriter, noCall } from "../requests/response.js";
 import type { TenantStore } from "./tenant-store.js";
 
 interface ClusterApplierOptions {
@@ -90,7 +90,7 @@ export class ClusterApplier {
     const request = decodeAlarmRequest(bytes, start, end);
     const reported = this.#changeAlarm(request);
     if (request.action !== AlarmAction.GET) post({ type: "alarms", index, alarms: alarms.all });
-    if (callId === 0) return;
+    if (callId === noCall) return;
     const rest = encodeAlarmResponse({
       alarms: reported.map(({ memberId, alarm }) => ({ memberID: memberId, alarm })),
     });

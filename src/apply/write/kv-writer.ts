@@ -6,7 +6,7 @@ import { ErrKeyNotFound, ErrLeaseNotFound, type EtcdErrorClass } from "../../pro
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { emptyRecordView } from "../../storage/backend/index.js";
 import { KeyValueReader, type MvccStore } from "../../storage/mvcc/index.js";
-import { writeDelimited } from "../requests/response.js";
+import { noResponse, writeDelimited } from "../requests/response.js";
 import type { PutFields } from "../../proto/index.js";
 import type { PrefixQuotas } from "./prefix-quotas.js";
 import { type KvCounts, newKvCounts } from "../requests/metrics.js";
@@ -62,7 +62,7 @@ export class KvWriter {
     return this.#quotas.checkRequest();
   }
 
-  /** Stores the key. If `at` ≥ 0, writes the response's `prev_kv` at that offset. Returns the new offset. */
+  /** Stores the key, and writes `prev_kv` at offset `at` unless that is `noResponse`. Returns the new offset. */
   put(fields: PutFields, at: number): number {
     const { bytes, keyStart, keyEnd } = fields;
     let { valueStart, valueEnd, leaseLow, leaseHigh } = fields;
@@ -70,7 +70,7 @@ export class KvWriter {
     const view = this.#view;
     if (fields.needsPrevious) this.counts.ranges++;
     if (fields.needsPrevious && this.#store.readKey(bytes, keyStart, keyEnd, 0, view)) {
-      if (at >= 0 && fields.prevKv) {
+      if (at !== noResponse && fields.prevKv) {
         at = writeDelimited(this.#writer, at, putPreviousTag, view.bytes, view.start, view.end);
       }
       const kv = this.#kv;

@@ -9,7 +9,7 @@ import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { KvWriter, type KvWriterOptions } from "./kv-writer.js";
 import { RangeDeleter } from "./range-deleter.js";
-import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
+import { headerBytesMax, type HeaderWriter, noCall, noResponse } from "../requests/response.js";
 import { Slice } from "../requests/slice.js";
 import { TxnWriter } from "./txn-writer.js";
 import { DeleteRangeFields } from "../../proto/index.js";
@@ -49,7 +49,7 @@ export class LongWrites {
     this.#header.write(revision, bytes, at);
   // State of the current request.
   #phase: Phase = Phase.None;
-  #callId = 0;
+  #callId = noCall;
   #rejection: EtcdErrorClass | null = null;
   /** Start offset of the response, and the bytes reserved for its header. */
   #at = 0;
@@ -75,7 +75,7 @@ export class LongWrites {
   }
 
   /**
-   * Starts the DeleteRange in `bytes[start, end)`, which must stay valid until it is done. If `callId` is 0, no
+   * Starts the DeleteRange in `bytes[start, end)`, which must stay valid until it is done. If `callId` is `noCall`, no
    * response is built.
    */
   beginDelete(bytes: Uint8Array, start: number, end: number, callId: number): void {
@@ -92,8 +92,8 @@ export class LongWrites {
   }
 
   /**
-   * Starts the Txn in `bytes[start, end)`, which must stay valid until it is done. If `callId` is 0, no response is
-   * built.
+   * Starts the Txn in `bytes[start, end)`, which must stay valid until it is done. If `callId` is `noCall`, no response
+   * is built.
    */
   beginTxn(bytes: Uint8Array, start: number, end: number, callId: number): void {
     this.#begin(Phase.TxnPath, callId);
@@ -130,7 +130,7 @@ export class LongWrites {
   /** Skips the current request's response if it belongs to the canceled call. */
   cancel(callId: number): void {
     if (this.#phase === Phase.None || this.#callId !== callId) return;
-    if (this.#phase === Phase.TxnPath) this.#callId = 0;
+    if (this.#phase === Phase.TxnPath) this.#callId = noCall;
     else this.#isCanceled = true;
     if (this.#phase === Phase.Txn) this.#txn.dropResponse();
   }
@@ -142,9 +142,11 @@ export class LongWrites {
     this.#isCanceled = false;
   }
 
-  /** Starts the reply and returns its offset, or −1 if no call waits for it. */
+  /** Starts the reply and returns its offset, or `noResponse` if no call waits for it. */
   #beginReply(): number {
-    return this.#callId === 0 ? -1 : this.#reply.begin(this.#callId, ReplyKind.MessageAndEnd, headerBytesMax);
+    return this.#callId === noCall
+      ? noResponse
+      : this.#reply.begin(this.#callId, ReplyKind.MessageAndEnd, headerBytesMax);
   }
 
   get #opCount(): number {
@@ -161,7 +163,7 @@ export class LongWrites {
     this.#store.begin();
     this.#at = this.#beginReply();
     this.#headerSpace = this.#header.size(this.#store.currentRevision + 1);
-    if (this.#at < 0) this.#txn.beginExecute(-1, 0);
+    if (this.#at === noResponse) this.#txn.beginExecute(noResponse, 0);
     else this.#txn.beginExecute(this.#at + this.#headerSpace, this.#at + this.#responseBytesMax);
   }
 
@@ -169,7 +171,7 @@ export class LongWrites {
     const revision = this.#store.end();
     if (this.#opCount - this.#opsBefore > 1) this.#counts.txns++;
     let responseEnd = this.#txn.at;
-    if (responseEnd >= 0) {
+    if (responseEnd !== noResponse) {
       const { bytes } = this.#reply;
       const size = this.#header.size(revision);
       if (size !== this.#headerSpace) {
@@ -184,7 +186,7 @@ export class LongWrites {
   /** Sends the response if a call waits for it, or an error if the response has grown too large. */
   #end(overflowed: boolean, responseEnd: number): void {
     this.#phase = Phase.None;
-    if (this.#callId === 0) return;
+    if (this.#callId === noCall) return;
     const reply = this.#reply;
     if (this.#isCanceled) reply.abandon();
     else if (overflowed) rejectTooLarge(reply, this.#callId);

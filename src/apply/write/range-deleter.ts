@@ -8,7 +8,7 @@
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { type DeleteRangeFields, writeVarint } from "../../proto/index.js";
 import type { MvccStore, RangeQuery, RangeScan, RangeSink, SliceLimits } from "../../storage/mvcc/index.js";
-import { copyBytes, writeDelimited } from "../requests/response.js";
+import { copyBytes, noResponse, writeDelimited } from "../requests/response.js";
 
 const previousTag = 0x1a;
 const deletedTag = 0x10;
@@ -76,8 +76,8 @@ export class RangeDeleter implements RangeSink {
   }
 
   /**
-   * Starts a deletion. If `at` ≥ 0, the response is written at that offset and must end by `endMax`. `fields.bytes`
-   * must remain valid until the deletion is done.
+   * Starts a deletion. Unless `at` is `noResponse`, the response is written at that offset and must end by `endMax`.
+   * `fields.bytes` must remain valid until the deletion is done.
    */
   start(fields: DeleteRangeFields, at: number, endMax: number, header: WriteHeader): void {
     const query = this.#query;
@@ -88,11 +88,11 @@ export class RangeDeleter implements RangeSink {
     query.endEnd = fields.endEnd;
     this.#header = header;
     this.#responseStart = at;
-    this.#at = at < 0 ? at : at + gapBytes;
+    this.#at = at === noResponse ? at : at + gapBytes;
     this.#endMax = endMax;
     this.#deleted = 0;
     this.#overflowed = false;
-    if (at < 0 || !fields.prevKv) this.#beginDelete();
+    if (at === noResponse || !fields.prevKv) this.#beginDelete();
     else {
       this.#scan.start(query);
       this.#phase = Phase.Previous;
@@ -119,7 +119,7 @@ export class RangeDeleter implements RangeSink {
       return false;
     }
     this.#phase = Phase.Done;
-    if (this.#responseStart >= 0) this.#writeResponse();
+    if (this.#responseStart !== noResponse) this.#writeResponse();
     return true;
   }
 

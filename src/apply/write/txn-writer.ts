@@ -19,7 +19,13 @@ import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 import type { KvWriter } from "./kv-writer.js";
 import { RangeDeleter } from "./range-deleter.js";
 import { RangeReader } from "../read/range-reader.js";
-import { closeDelimited, nestedHeaderBytesMax, openDelimited, writeNestedHeader } from "../requests/response.js";
+import {
+  closeDelimited,
+  nestedHeaderBytesMax,
+  noResponse,
+  openDelimited,
+  writeNestedHeader,
+} from "../requests/response.js";
 import type { Slice } from "../requests/slice.js";
 import { TxnPath } from "../read/txn-path.js";
 import {
@@ -36,8 +42,6 @@ import { checkTxnRangeRevision } from "../requests/errors.js";
 
 const responsesTag = 0x1a;
 const succeededTag = 0x10;
-/** Value of a response offset when no response is written, because no caller waits for it or it has grown too large. */
-const noResponse = -1;
 
 export class TxnWriter {
   readonly #store: MvccStore;
@@ -82,7 +86,7 @@ export class TxnWriter {
   get overflowed(): boolean {
     return this.#overflowed;
   }
-  /** End offset of the response; negative if there is no response. */
+  /** End offset of the response; `noResponse` if there is none. */
   get at(): number {
     return this.#at;
   }
@@ -111,8 +115,8 @@ export class TxnWriter {
   }
 
   /**
-   * Starts execution. If `at` ≥ 0, the response (without its header) is written at that offset, and may extend only
-   * slightly past `endMax`. Otherwise only the ops that modify the store are executed.
+   * Starts execution. The response (without its header) is written at offset `at`, and may extend only slightly past
+   * `endMax`. With `noResponse`, only the ops that modify the store are executed.
    */
   beginExecute(at: number, endMax: number): void {
     this.#pathAt = 0;
@@ -181,7 +185,7 @@ export class TxnWriter {
     const succeeded = this.#path.taken[this.#pathAt++] === true;
     this.#branches[depth] = succeeded ? TxnTag.Success : TxnTag.Failure;
     this.#cursors.at(depth).reset(this.#path.bytes, start, end);
-    if (this.#at < 0 || !succeeded) return;
+    if (this.#at === noResponse || !succeeded) return;
     this.#writer.ensure(this.#at + 2);
     this.#writer.bytes[this.#at++] = succeededTag;
     this.#writer.bytes[this.#at++] = 1;
@@ -204,7 +208,7 @@ export class TxnWriter {
     }
     slice.keys--;
     this.#op.read(this.#path.bytes, cursor.start, cursor.end);
-    if (this.#at >= 0) this.#openOp(this.#op.kind);
+    if (this.#at !== noResponse) this.#openOp(this.#op.kind);
     this.#beginOp();
   }
 
@@ -213,13 +217,13 @@ export class TxnWriter {
     const { kind, start, end } = this.#op;
     switch (kind) {
       case OpKind.Range:
-        if (this.#at >= 0) this.#beginRange(start, end);
+        if (this.#at !== noResponse) this.#beginRange(start, end);
         return;
       case OpKind.DeleteRange:
         this.#beginDelete(start, end);
         return;
       case OpKind.Txn:
-        if (this.#at >= 0) this.#writeEmptyHeader();
+        if (this.#at !== noResponse) this.#writeEmptyHeader();
         this.#enter(start, end);
         return;
       case OpKind.Put:
@@ -246,9 +250,9 @@ export class TxnWriter {
   /** Completes the current op and closes its ResponseOp. */
   #closeOp(): void {
     this.#running = OpKind.None;
-    if (this.#at < 0) return;
+    if (this.#at === noResponse) return;
     const variantStart = this.#variantStarts[this.#depth]!;
-    if (variantStart >= 0) this.#at = closeDelimited(this.#writer, variantStart, this.#at);
+    if (variantStart !== noResponse) this.#at = closeDelimited(this.#writer, variantStart, this.#at);
     this.#at = closeDelimited(this.#writer, this.#opStarts[this.#depth]!, this.#at);
     if (this.#at > this.#endMax) this.#overflow();
   }
@@ -292,13 +296,13 @@ export class TxnWriter {
     const isDone = this.#deleter.step(slice);
     slice.keys -= this.#deleter.worked;
     // The response may have been dropped since the deletion started.
-    if (this.#at >= 0 && this.#deleter.overflowed) this.#overflow();
-    if (this.#at >= 0) this.#at = this.#deleter.at;
+    if (this.#at !== noResponse && this.#deleter.overflowed) this.#overflow();
+    if (this.#at !== noResponse) this.#at = this.#deleter.at;
     if (isDone) this.#closeOp();
   }
 
   #executePut(): void {
-    if (this.#at < 0) {
+    if (this.#at === noResponse) {
       this.#kv.put(this.#put, noResponse);
       return;
     }
