@@ -176,8 +176,8 @@ const compaction: readonly Mutation[] = [
     edits: [
       edit(
         "storage/mvcc/key-index-generations",
-        "keep = newer < 0 ? count : newer + 1;",
-        "keep = newer < 0 ? count : newer;",
+        "this.#trimHistory(record, newer + 1);",
+        "this.#trimHistory(record, newer);",
       ),
     ],
   },

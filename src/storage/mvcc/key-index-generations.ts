@@ -6,6 +6,9 @@
  * linked from it, newest first, in records of the same layout. A record holds its generation's newest revision inline,
  * so reading the current state touches nothing else. Earlier revisions are in the `RevisionHistory`.
  *
+ * A compaction at revision R keeps every revision after R, and the newest one at or before R unless that is a tombstone
+ * before R.
+ *
  * Invariants: a key's revisions are strictly increasing. Every generation except a key's newest is closed, meaning that
  * it ends with a tombstone.
  */
@@ -84,27 +87,24 @@ export class GenerationTable {
   /** Counts the stored revisions of a key in all its generations, and the tombstones among them. */
   countRevisions(id: number): { revisions: number; tombstones: number } {
     const counts = { revisions: 0, tombstones: 0 };
-    for (let record = id; record !== 0;) {
-      const words = this.#words[record >>> chunkShift]!;
-      const w = (record & chunkMask) * recordWords;
-      counts.revisions += 1 + words[w + historyCountAt]!;
-      if (words[w + modSubAt]! >= closedBit) counts.tombstones++;
-      record = words[w + olderAt]!;
+    for (let record = id; record !== 0; record = this.#older(record)) {
+      counts.revisions += 1 + this.#word(record, historyCountAt);
+      if (this.isClosed(record)) counts.tombstones++;
     }
     return counts;
   }
 
   keyRef(id: number): number {
-    return this.#words[id >>> chunkShift]![(id & chunkMask) * recordWords + keyRefAt]!;
+    return this.#word(id, keyRefAt);
   }
 
   keyLength(id: number): number {
-    return this.#words[id >>> chunkShift]![(id & chunkMask) * recordWords + keyLengthAt]!;
+    return this.#word(id, keyLengthAt);
   }
 
-  /** Whether the key's newest revision is a tombstone. */
+  /** Whether the generation ends with a tombstone. For a key's own record, this means that the key is deleted. */
   isClosed(id: number): boolean {
-    return this.#words[id >>> chunkShift]![(id & chunkMask) * recordWords + modSubAt]! >= closedBit;
+    return this.#word(id, modSubAt) >= closedBit;
   }
 
   /** Creates the record for a new key with a single revision. */
@@ -119,28 +119,24 @@ export class GenerationTable {
   ): number {
     const id = this.#allocate();
     this.#begin(id, main, sub, createMain, version);
-    const words = this.#words[id >>> chunkShift]!;
-    const w = (id & chunkMask) * recordWords;
-    if (closed) words[w + modSubAt] = (sub | closedBit) >>> 0;
-    words[w + olderAt] = 0;
-    words[w + keyRefAt] = keyRef;
-    words[w + keyLengthAt] = keyLength;
+    if (closed) this.#close(id, sub);
+    this.#setWord(id, olderAt, 0);
+    this.#setWord(id, keyRefAt, keyRef);
+    this.#setWord(id, keyLengthAt, keyLength);
     return id;
   }
 
   /** Adds a put. Returns true if it recreated a deleted key. */
   put(id: number, main: number, sub: number): boolean {
-    const words = this.#words[id >>> chunkShift]!;
-    const w = (id & chunkMask) * recordWords;
-    if (words[w + modSubAt]! < closedBit) {
+    if (!this.isClosed(id)) {
       this.#advance(id, main, sub);
       return false;
     }
     this.#assertNewer(id, main, sub);
+    // The tree refers to the key by `id`, so the closed generation moves to a new record.
     const older = this.#allocate();
-    this.#copy(id, older);
-    // Do not use `words` here, because the allocation may have replaced the chunk.
-    this.#words[id >>> chunkShift]![w + olderAt] = older;
+    for (let at = 0; at < recordWords; at++) this.#setWord(older, at, this.#word(id, at));
+    this.#setWord(id, olderAt, older);
     this.#begin(id, main, sub, main, 1);
     return true;
   }
@@ -149,8 +145,7 @@ export class GenerationTable {
   tombstone(id: number, main: number, sub: number): boolean {
     if (this.isClosed(id)) return false;
     this.#advance(id, main, sub);
-    const words = this.#words[id >>> chunkShift]!;
-    words[(id & chunkMask) * recordWords + modSubAt] = (sub | closedBit) >>> 0;
+    this.#close(id, sub);
     return true;
   }
 
@@ -159,31 +154,23 @@ export class GenerationTable {
    * did not exist then.
    */
   read(id: number, atMain: number): boolean {
-    let record = id;
-    while (record !== 0) {
-      const doubles = this.#doubles[record >>> chunkShift]!;
-      const words = this.#words[record >>> chunkShift]!;
-      const d = (record & chunkMask) * recordDoubles;
-      const w = (record & chunkMask) * recordWords;
-      const modMain = doubles[d + modMainAt]!;
-      if (modMain <= atMain) {
-        const sub = words[w + modSubAt]!;
-        if (sub >= closedBit) return false;
-        this.modMain = modMain;
-        this.modSub = sub;
-        this.createMain = doubles[d + createMainAt]!;
-        this.version = doubles[d + versionAt]!;
-        return true;
-      }
-      const newer = this.#history.find(words[w + historyAt]!, words[w + historyCountAt]!, atMain);
-      if (newer >= 0) {
+    for (let record = id; record !== 0; record = this.#older(record)) {
+      const newestMain = this.#newestMain(record);
+      let laterRevisions = 0;
+      if (newestMain <= atMain) {
+        if (this.isClosed(record)) return false;
+        this.modMain = newestMain;
+        this.modSub = this.#word(record, modSubAt);
+      } else {
+        const newer = this.#findInHistory(record, atMain);
+        if (newer < 0) continue;
         this.modMain = this.#history.foundMain;
         this.modSub = this.#history.foundSub;
-        this.createMain = doubles[d + createMainAt]!;
-        this.version = doubles[d + versionAt]! - newer - 1;
-        return true;
+        laterRevisions = newer + 1;
       }
-      record = words[w + olderAt]!;
+      this.createMain = this.#double(record, createMainAt);
+      this.version = this.#double(record, versionAt) - laterRevisions;
+      return true;
     }
     return false;
   }
@@ -194,25 +181,18 @@ export class GenerationTable {
    */
   list(id: number, atMain: number, into: WordList): number {
     let listed = 0;
-    for (let record = id; record !== 0;) {
-      const doubles = this.#doubles[record >>> chunkShift]!;
-      const words = this.#words[record >>> chunkShift]!;
-      const d = (record & chunkMask) * recordDoubles;
-      const w = (record & chunkMask) * recordWords;
-      record = words[w + olderAt]!;
-      const history = words[w + historyAt]!;
-      const count = words[w + historyCountAt]!;
-      const modMain = doubles[d + modMainAt]!;
-      const includesNewest = modMain <= atMain;
-      const newer = includesNewest ? 0 : this.#history.find(history, count, atMain);
+    for (let record = id; record !== 0; record = this.#older(record)) {
+      const includesNewest = this.#newestMain(record) <= atMain;
+      const newer = includesNewest ? 0 : this.#findInHistory(record, atMain);
       if (newer < 0) continue;
-      if (includesNewest) addRevision(into, modMain, words[w + modSubAt]!);
-      this.#history.list(history, count, newer, into);
+      const count = this.#word(record, historyCountAt);
+      if (includesNewest) addRevision(into, this.#newestMain(record), this.#word(record, modSubAt));
+      this.#history.list(this.#word(record, historyAt), count, newer, into);
       listed += (includesNewest ? 1 : 0) + count - newer;
       // For a tombstone whose preceding puts were compacted, only the revision matters, so normalize the other fields.
-      const isBare = count === 0 && words[w + modSubAt]! >= closedBit;
-      this.createMain = isBare ? 0 : doubles[d + createMainAt]!;
-      this.version = isBare ? 1 : doubles[d + versionAt]! - count;
+      const isBare = count === 0 && this.isClosed(record);
+      this.createMain = isBare ? 0 : this.#double(record, createMainAt);
+      this.version = isBare ? 1 : this.#double(record, versionAt) - count;
     }
     return listed;
   }
@@ -225,43 +205,34 @@ export class GenerationTable {
   compact(id: number, atMain: number, available: RevisionSet): boolean {
     const record = this.#oldestKept(id, atMain);
     if (record === 0) return true;
-    const doubles = this.#doubles[record >>> chunkShift]!;
-    const words = this.#words[record >>> chunkShift]!;
-    const w = (record & chunkMask) * recordWords;
-    this.#dropOlder(words[w + olderAt]!);
-    words[w + olderAt] = 0;
-    const modMain = doubles[(record & chunkMask) * recordDoubles + modMainAt]!;
-    const count = words[w + historyCountAt]!;
-    let keep = 0;
-    if (modMain <= atMain) {
-      available.add(modMain, words[w + modSubAt]! & subMask);
-    } else {
-      const newer = this.#history.find(words[w + historyAt]!, count, atMain);
-      keep = newer < 0 ? count : newer + 1;
-      if (newer >= 0) available.add(this.#history.foundMain, this.#history.foundSub);
+    if (this.#older(record) !== 0) this.#dropped.push(this.#older(record));
+    this.#setWord(record, olderAt, 0);
+    if (this.#newestMain(record) <= atMain) {
+      available.add(this.#newestMain(record), this.#newestSub(record));
+      this.#trimHistory(record, 0);
+      return false;
     }
-    words[w + historyAt] = this.#history.trim(words[w + historyAt]!, count, keep);
-    words[w + historyCountAt] = keep;
+    const newer = this.#findInHistory(record, atMain);
+    // If the generation began after `atMain`, all of it stays.
+    if (newer < 0) return false;
+    available.add(this.#history.foundMain, this.#history.foundSub);
+    this.#trimHistory(record, newer + 1);
     return false;
   }
 
   /**
    * Adds the revision that etcd's compaction at `atMain` would keep to `available`, unless it is a tombstone. Changes
-   * nothing. If a transaction at `atMain` deleted the key and put it again, etcd would keep only the tombstone, so
-   * nothing is added.
+   * nothing.
    */
   keep(id: number, atMain: number, available: RevisionSet): void {
     const record = this.#oldestKept(id, atMain);
     if (record === 0) return;
-    const words = this.#words[record >>> chunkShift]!;
-    const w = (record & chunkMask) * recordWords;
-    const older = words[w + olderAt]!;
-    if (older !== 0 && this.#doubles[older >>> chunkShift]![(older & chunkMask) * recordDoubles + modMainAt] === atMain)
-      return;
-    const modMain = this.#doubles[record >>> chunkShift]![(record & chunkMask) * recordDoubles + modMainAt]!;
-    if (modMain <= atMain) {
-      if (words[w + modSubAt]! < closedBit) available.add(modMain, words[w + modSubAt]!);
-    } else if (this.#history.find(words[w + historyAt]!, words[w + historyCountAt]!, atMain) >= 0) {
+    const older = this.#older(record);
+    // If a transaction at `atMain` deleted the key and put it again, etcd keeps only the tombstone.
+    if (older !== 0 && this.#newestMain(older) === atMain) return;
+    if (this.#newestMain(record) <= atMain) {
+      if (!this.isClosed(record)) available.add(this.#newestMain(record), this.#newestSub(record));
+    } else if (this.#findInHistory(record, atMain) >= 0) {
       available.add(this.#history.foundMain, this.#history.foundSub);
     }
   }
@@ -279,11 +250,9 @@ export class GenerationTable {
     let swept = 0;
     while (swept < max && this.#dropped.length > 0) {
       const record = this.#dropped.pop()!;
-      const words = this.#words[record >>> chunkShift]!;
-      const w = (record & chunkMask) * recordWords;
-      const older = words[w + olderAt]!;
-      this.#history.release(words[w + historyAt]!, words[w + historyCountAt]!);
-      words[w + olderAt] = this.#freeHead;
+      const older = this.#older(record);
+      this.#history.release(this.#word(record, historyAt), this.#word(record, historyCountAt));
+      this.#setWord(record, olderAt, this.#freeHead);
       this.#freeHead = record;
       this.#freeRecords++;
       if (older !== 0) this.#dropped.push(older);
@@ -292,98 +261,115 @@ export class GenerationTable {
     return swept + this.#history.sweep(max - swept);
   }
 
-  /**
-   * Returns the oldest generation that a compaction at `atMain` keeps, or 0 if it keeps none. A generation is dropped
-   * if its tombstone is below `atMain`. A tombstone exactly at `atMain` is kept, unless the same transaction put the
-   * key again, because that put is then the newest revision ≤ `atMain`.
-   */
+  /** Returns the oldest generation that a compaction at `atMain` keeps, or 0 if it keeps none. */
   #oldestKept(id: number, atMain: number): number {
     let kept = 0;
-    let record = id;
-    while (record !== 0) {
-      const words = this.#words[record >>> chunkShift]!;
-      const w = (record & chunkMask) * recordWords;
-      if (words[w + modSubAt]! >= closedBit) {
-        const modMain = this.#doubles[record >>> chunkShift]![(record & chunkMask) * recordDoubles + modMainAt]!;
-        if (modMain < atMain) break;
-        if (modMain === atMain && kept !== 0 && this.#reaches(kept, atMain)) break;
+    for (let record = id; record !== 0; record = this.#older(record)) {
+      if (this.isClosed(record)) {
+        const deletedAt = this.#newestMain(record);
+        if (deletedAt < atMain) break;
+        // A tombstone exactly at `atMain` stays, unless the same transaction put the key again. That put is then the
+        // newest revision ≤ `atMain`.
+        if (deletedAt === atMain && kept !== 0 && this.#hasRevisionUpTo(kept, atMain)) break;
       }
       kept = record;
-      record = words[w + olderAt]!;
     }
     return kept;
   }
 
-  /** Whether the generation has a revision ≤ `atMain`. */
-  #reaches(record: number, atMain: number): boolean {
-    const words = this.#words[record >>> chunkShift]!;
-    const w = (record & chunkMask) * recordWords;
-    if (this.#doubles[record >>> chunkShift]![(record & chunkMask) * recordDoubles + modMainAt]! <= atMain) return true;
-    return this.#history.find(words[w + historyAt]!, words[w + historyCountAt]!, atMain) >= 0;
+  #hasRevisionUpTo(record: number, atMain: number): boolean {
+    return this.#newestMain(record) <= atMain || this.#findInHistory(record, atMain) >= 0;
+  }
+
+  /** Searches the generation's earlier revisions. See `RevisionHistory.find`. */
+  #findInHistory(record: number, atMain: number): number {
+    return this.#history.find(this.#word(record, historyAt), this.#word(record, historyCountAt), atMain);
+  }
+
+  /** Drops all but the last `keep` of the generation's earlier revisions. */
+  #trimHistory(record: number, keep: number): void {
+    const history = this.#history.trim(this.#word(record, historyAt), this.#word(record, historyCountAt), keep);
+    this.#setWord(record, historyAt, history);
+    this.#setWord(record, historyCountAt, keep);
   }
 
   /** Makes (main, sub) the newest revision of the key's newest generation. */
   #advance(id: number, main: number, sub: number): void {
     this.#assertNewer(id, main, sub);
-    const doubles = this.#doubles[id >>> chunkShift]!;
-    const words = this.#words[id >>> chunkShift]!;
-    const d = (id & chunkMask) * recordDoubles;
-    const w = (id & chunkMask) * recordWords;
-    const count = words[w + historyCountAt]!;
-    this.previousMain = doubles[d + modMainAt]!;
-    this.previousSub = words[w + modSubAt]!;
-    words[w + historyAt] = this.#history.append(words[w + historyAt]!, count, this.previousMain, this.previousSub);
-    words[w + historyCountAt] = count + 1;
-    doubles[d + modMainAt] = main;
-    words[w + modSubAt] = sub;
-    this.modMain = main;
-    this.modSub = sub;
-    this.createMain = doubles[d + createMainAt]!;
-    this.version = doubles[d + versionAt] = doubles[d + versionAt]! + 1;
+    this.previousMain = this.#newestMain(id);
+    this.previousSub = this.#newestSub(id);
+    const count = this.#word(id, historyCountAt);
+    const history = this.#history.append(this.#word(id, historyAt), count, this.previousMain, this.previousSub);
+    this.#setWord(id, historyAt, history);
+    this.#setWord(id, historyCountAt, count + 1);
+    this.#setNewest(id, main, sub, this.#double(id, createMainAt), this.#double(id, versionAt) + 1);
   }
 
   /** Fills a record with the first revision of a generation. */
   #begin(id: number, main: number, sub: number, createMain: number, version: number): void {
-    const doubles = this.#doubles[id >>> chunkShift]!;
-    const words = this.#words[id >>> chunkShift]!;
-    const d = (id & chunkMask) * recordDoubles;
-    const w = (id & chunkMask) * recordWords;
-    doubles[d + modMainAt] = this.modMain = main;
-    doubles[d + createMainAt] = this.createMain = createMain;
-    doubles[d + versionAt] = this.version = version;
-    words[w + modSubAt] = this.modSub = sub;
-    words[w + historyAt] = 0;
-    words[w + historyCountAt] = 0;
     this.previousMain = 0;
     this.previousSub = 0;
+    this.#setWord(id, historyAt, 0);
+    this.#setWord(id, historyCountAt, 0);
+    this.#setNewest(id, main, sub, createMain, version);
+  }
+
+  /** Marks the generation's newest revision, whose sub revision is `sub`, as a tombstone. */
+  #close(id: number, sub: number): void {
+    this.#setWord(id, modSubAt, sub | closedBit);
   }
 
   #assertNewer(id: number, main: number, sub: number): void {
-    const newest = this.#doubles[id >>> chunkShift]![(id & chunkMask) * recordDoubles + modMainAt]!;
+    const newest = this.#newestMain(id);
     if (main > newest) return;
-    const newestSub = this.#words[id >>> chunkShift]![(id & chunkMask) * recordWords + modSubAt]! & subMask;
+    const newestSub = this.#newestSub(id);
     if (main !== newest || sub <= newestSub) {
       fail("a key's revision did not increase", { main, sub, newest, newestSub });
     }
   }
 
-  #dropOlder(record: number): void {
-    if (record !== 0) this.#dropped.push(record);
+  // Record storage. The methods above deal only in revisions and generations.
+
+  #newestMain(record: number): number {
+    return this.#double(record, modMainAt);
   }
 
-  #copy(from: number, to: number): void {
-    const source = this.#words[from >>> chunkShift]!;
-    const target = this.#words[to >>> chunkShift]!;
-    const sourceAt = (from & chunkMask) * recordWords;
-    const targetAt = (to & chunkMask) * recordWords;
-    for (let i = 0; i < recordWords; i++) target[targetAt + i] = source[sourceAt + i]!;
+  #newestSub(record: number): number {
+    return this.#word(record, modSubAt) & subMask;
+  }
+
+  #older(record: number): number {
+    return this.#word(record, olderAt);
+  }
+
+  #double(record: number, at: number): number {
+    return this.#doubles[record >>> chunkShift]![(record & chunkMask) * recordDoubles + at]!;
+  }
+
+  #word(record: number, at: number): number {
+    return this.#words[record >>> chunkShift]![(record & chunkMask) * recordWords + at]!;
+  }
+
+  #setWord(record: number, at: number, value: number): void {
+    this.#words[record >>> chunkShift]![(record & chunkMask) * recordWords + at] = value;
+  }
+
+  /** Stores a generation's newest revision, and makes it the result of the current operation. */
+  #setNewest(record: number, main: number, sub: number, createMain: number, version: number): void {
+    const doubles = this.#doubles[record >>> chunkShift]!;
+    const start = (record & chunkMask) * recordDoubles;
+    doubles[start + modMainAt] = this.modMain = main;
+    doubles[start + createMainAt] = this.createMain = createMain;
+    doubles[start + versionAt] = this.version = version;
+    this.modSub = sub;
+    this.#setWord(record, modSubAt, sub);
   }
 
   #allocate(): number {
     const free = this.#freeHead;
     if (free !== 0) {
       this.#freeRecords--;
-      this.#freeHead = this.#words[free >>> chunkShift]![(free & chunkMask) * recordWords + olderAt]!;
+      this.#freeHead = this.#older(free);
       return free;
     }
     if (this.#used >= this.#capacity) this.#grow();
