@@ -43,7 +43,7 @@ export {
   staleSnapshotText,
 } from "./snapshot-freshness.js";
 export { CursorStack, mergeVariants, nextField, OpKind, OpReader, TxnTag } from "./txn-walk.js";
-export { validate, validatedDepth } from "./validate.js";
+export { MessageValidator, validate } from "./validate.js";
 export {
   depthMax,
   emptyBytes,

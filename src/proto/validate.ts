@@ -9,139 +9,83 @@
  */
 import { isUtf8 } from "node:buffer";
 import type { FieldDescriptor, MessageDescriptor } from "./descriptor.js";
-import {
-  depthMax,
-  fieldNumberMax,
-  invalidUtf8,
-  invalidWireFormat,
-  recursionTooDeep,
-  skipBytes,
-  skipField,
-  skipVarint,
-} from "./wire.js";
+import { depthMax, emptyBytes, invalidUtf8, ProtoError, recursionTooDeep, WireReader, WireType } from "./wire.js";
 
-const Kind = { Unknown: 0, Varint: 1, Varints: 2, Bytes: 3, String: 4, Message: 5 } as const;
+export class MessageValidator {
+  /** Nesting depth of the last valid message. It is 1 if there were no sub-messages. */
+  depth = 0;
+  readonly #reader = new WireReader(emptyBytes, 0);
+  // Stacks with the types and end offsets of the messages that enclose the one being read.
+  readonly #outerTypes: MessageDescriptor[] = [];
+  readonly #outerEnds: number[] = [];
 
-/**
- * Validation tables for one message type: the kind of each field by number, and the tables of its sub-messages, which
- * are built on first use.
- */
-interface Plan {
-  readonly dense: Uint8Array;
-  readonly descriptor: MessageDescriptor;
-  readonly sub: Map<number, Plan>;
-}
+  /** Returns undefined if `bytes[start, end)` parses as `type`, and otherwise the error message of Go's parser. */
+  check(type: MessageDescriptor, bytes: Uint8Array, start: number, end: number): string | undefined {
+    this.depth = 1;
+    this.#reader.reset(bytes, start);
+    try {
+      this.#walk(type, bytes, end);
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof ProtoError)) throw error;
+      this.#outerTypes.length = this.#outerEnds.length = 0;
+      return error.message === invalidUtf8 ? invalidUtf8 : `proto: ${error.message}`;
+    } finally {
+      // The reader must not keep the caller's buffer alive.
+      this.#reader.reset(emptyBytes, 0);
+    }
+  }
 
-const denseNumberMax = 127;
-const plans = new Map<MessageDescriptor, Plan>();
-/** Parallel stacks with the end offsets and validation tables (`Plan`) of the messages that enclose the current one. */
-const ends: number[] = [];
-const open: Plan[] = [];
-let deepest = 0;
+  /** Reads all fields, including those of sub-messages. Throws `ProtoError` at the first invalid one. */
+  #walk(type: MessageDescriptor, bytes: Uint8Array, end: number): void {
+    const reader = this.#reader;
+    while (reader.at < end || this.#outerEnds.length > 0) {
+      if (reader.at === end) {
+        type = this.#outerTypes.pop()!;
+        end = this.#outerEnds.pop()!;
+        continue;
+      }
+      const tag = reader.tag(end);
+      // Only the content of a length-delimited value depends on its field. Go skips a field of the wrong wire type.
+      const field = (tag & 7) === WireType.Bytes ? type.byNumber.get(tag >>> 3) : undefined;
+      if (field === undefined) reader.skip(tag, end);
+      else if (field.type !== "message") this.#checkDelimited(field, bytes, reader.length(end));
+      else {
+        const innerEnd = reader.length(end);
+        this.#pushOuter(type, end);
+        type = field.message!;
+        end = innerEnd;
+      }
+    }
+  }
 
-function kindOf(field: FieldDescriptor | undefined): number {
-  switch (field?.type) {
-    case undefined:
-      return Kind.Unknown;
-    case "string":
-      return Kind.String;
-    case "bytes":
-      return Kind.Bytes;
-    case "message":
-      return Kind.Message;
-    default:
-      return field?.repeated ? Kind.Varints : Kind.Varint;
+  #pushOuter(type: MessageDescriptor, end: number): void {
+    this.#outerTypes.push(type);
+    this.#outerEnds.push(end);
+    this.depth = Math.max(this.depth, this.#outerEnds.length + 1);
+    if (this.depth > depthMax) throw new ProtoError(recursionTooDeep);
+  }
+
+  /** Reads a string, a bytes value or a packed list of varints, which ends at `end`. */
+  #checkDelimited(field: FieldDescriptor, bytes: Uint8Array, end: number): void {
+    const reader = this.#reader;
+    if (field.type === "string") {
+      if (reader.at < end && !isUtf8(bytes.subarray(reader.at, end))) throw new ProtoError(invalidUtf8);
+    } else if (field.repeated && field.type !== "bytes") {
+      while (reader.at < end) reader.varint(end);
+    }
+    reader.at = end;
   }
 }
 
-function planOf(descriptor: MessageDescriptor): Plan {
-  const known = plans.get(descriptor);
-  if (known) return known;
-  const dense = new Uint8Array(denseNumberMax + 1);
-  for (const field of descriptor.fields) if (field.number <= denseNumberMax) dense[field.number] = kindOf(field);
-  const plan: Plan = { dense, descriptor, sub: new Map() };
-  plans.set(descriptor, plan);
-  return plan;
-}
+const validator = new MessageValidator();
 
-function subPlan(plan: Plan, number: number): Plan {
-  const known = plan.sub.get(number);
-  if (known) return known;
-  const created = planOf(plan.descriptor.byNumber.get(number)!.message!);
-  plan.sub.set(number, created);
-  return created;
-}
-
-/** Returns undefined if `bytes[start, end)` parses as `descriptor`, and otherwise the error message of Go's parser. */
+/** Returns undefined if `bytes[start, end)` parses as `type`, and otherwise the error message of Go's parser. */
 export function validate(
-  descriptor: MessageDescriptor,
+  type: MessageDescriptor,
   bytes: Uint8Array,
   start = 0,
   end = bytes.length,
 ): string | undefined {
-  const text = walk(planOf(descriptor), bytes, start, end);
-  ends.length = 0;
-  open.length = 0;
-  if (text === undefined || text === invalidUtf8) return text;
-  return `proto: ${text}`;
-}
-
-/** Returns the nesting depth of the last validated message. It is 1 if there were no sub-messages. */
-export function validatedDepth(): number {
-  return deepest;
-}
-
-function walk(plan: Plan, bytes: Uint8Array, at: number, end: number): string | undefined {
-  deepest = 1;
-  for (;;) {
-    while (at >= end) {
-      if (ends.length === 0) return undefined;
-      end = ends.pop()!;
-      plan = open.pop()!;
-    }
-    const tag = readTag(bytes, at, end);
-    if (tag < 0) return invalidWireFormat;
-    at = skipVarint(bytes, at, end);
-    const number = tag >>> 3;
-    const type = tag & 7;
-    const kind = number <= denseNumberMax ? plan.dense[number]! : kindOf(plan.descriptor.byNumber.get(number));
-    if (type === 2 && kind >= Kind.Varints) {
-      const stop = skipBytes(bytes, at, end);
-      if (stop < 0) return invalidWireFormat;
-      if (kind === Kind.Message) {
-        if (ends.length + 2 > depthMax) return recursionTooDeep;
-        ends.push(end);
-        open.push(plan);
-        if (ends.length >= deepest) deepest = ends.length + 1;
-        plan = subPlan(plan, number);
-        at = skipVarint(bytes, at, end);
-        end = stop;
-        continue;
-      }
-      const from = kind === Kind.Bytes ? stop : skipVarint(bytes, at, end);
-      if (kind === Kind.String && from < stop && !isUtf8(bytes.subarray(from, stop))) return invalidUtf8;
-      if (kind === Kind.Varints && !areVarints(bytes, from, stop)) return invalidWireFormat;
-      at = stop;
-      continue;
-    }
-    at = skipField(bytes, at, end, tag);
-    if (at < 0) return invalidWireFormat;
-  }
-}
-
-/** Returns the tag at `at` as an unsigned 32-bit number, or -1 if it is malformed. */
-function readTag(bytes: Uint8Array, at: number, end: number): number {
-  const first = bytes[at]!;
-  if (first < 0x80) return first < 8 ? -1 : first;
-  const tagEnd = skipVarint(bytes, at, end);
-  if (tagEnd < 0) return -1;
-  let tag = 0;
-  for (let i = tagEnd - 1; i >= at; i--) tag = tag * 128 + (bytes[i]! & 0x7f);
-  const number = Math.floor(tag / 8);
-  return number < 1 || number > fieldNumberMax ? -1 : tag;
-}
-
-function areVarints(bytes: Uint8Array, at: number, end: number): boolean {
-  while (at >= 0 && at < end) at = skipVarint(bytes, at, end);
-  return at === end;
+  return validator.check(type, bytes, start, end);
 }

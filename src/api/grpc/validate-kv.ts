@@ -20,14 +20,13 @@ import {
   DeleteRangeFields,
   invalidWireFormat,
   mergeTxnRequest,
+  MessageValidator,
   newTxnRequest,
   ProtoError,
   PutFields,
   RangeFields,
   type TxnRequest,
   TxnRequestDescriptor,
-  validate,
-  validatedDepth,
   WireReader,
 } from "../../proto/index.js";
 import { checkTxn, isSortOptionKnown } from "./validate-txn.js";
@@ -61,6 +60,7 @@ export class KvValidator {
   readonly deleteRange = new DeleteRangeFields();
   /** The last Txn that passed `checkTxn`. Its bytes fields are views into the request's buffer. */
   txn: TxnRequest = newTxnRequest();
+  readonly #validator = new MessageValidator();
   readonly #txnOpsMax: number;
 
   constructor(options: { txnOpsMax: number }) {
@@ -96,7 +96,7 @@ export class KvValidator {
   }
 
   checkTxn(bytes: Uint8Array, start: number, end: number): EtcdError | undefined {
-    const text = validate(TxnRequestDescriptor, bytes, start, end);
+    const text = this.#validator.check(TxnRequestDescriptor, bytes, start, end);
     if (text !== undefined) return unmarshalRequestError(text);
     // Each nesting level uses at least one op of the budget and two levels of message depth (TxnRequest, RequestOp).
     // Anything deeper than this need not be decoded, because some level above it already exceeds its budget.
@@ -105,7 +105,7 @@ export class KvValidator {
     mergeTxnRequest(txn, new WireReader(bytes, start, depth, true), end);
     const error = checkTxn(txn, this.#txnOpsMax);
     if (error) return error;
-    if (validatedDepth() > depth) return new ErrTooManyOps();
+    if (this.#validator.depth > depth) return new ErrTooManyOps();
     this.txn = txn;
     return undefined;
   }
