@@ -4,7 +4,7 @@
  * Values are separated by `", "` as in etcd's build; streams use compact JSON, so the separator is a parameter.
  * The input must come from this server: fields in field number order, and each non-repeated field at most once.
  */
-import { type FieldDescriptor, type MessageDescriptor, WireReader } from "../../proto/index.js";
+import { type FieldDescriptor, type MessageDescriptor, WireReader, WireType } from "../../proto/index.js";
 
 /** Output is flushed in chunks of about this length, so that a response can exceed V8's maximum string length. */
 const chunkLengthMax = 1 << 22;
@@ -43,100 +43,85 @@ class JsonWriter {
   message(descriptor: MessageDescriptor, end: number): void {
     const reader = this.#reader;
     this.#text += "{";
-    let last = 0;
-    let isFirst = true;
+    // The last field that was written. If it is repeated, its list is still open.
+    let previous: FieldDescriptor | undefined;
     while (reader.at < end) {
       const tag = reader.tag(end);
       const field = descriptor.byNumber.get(tag >>> 3);
-      if (!field) {
+      if (field === undefined || this.#isOmitted(field, tag)) {
         reader.skip(tag, end);
         continue;
       }
-      const continuesList = field.number === last && field.repeated;
-      if (field.number <= last && !continuesList) throw new EncodeJsonError(`${descriptor.name}: fields out of order`);
-      const before = this.#text.length;
-      if (continuesList) this.#text += this.#separator;
-      else this.#head(field, isFirst, last > 0 && isListOpen(descriptor, last));
-      const isWritten = this.#values(field, tag, end);
-      if (!isWritten) {
-        this.#text = this.#text.slice(0, before);
-        continue;
-      }
-      last = field.number;
-      isFirst = false;
+      if (field === previous && field.repeated) this.#text += this.#separator;
+      else this.#beginField(descriptor, field, previous);
+      this.#value(field, tag, end);
+      previous = field;
       if (this.#text.length > chunkLengthMax) this.#flush();
     }
-    this.#text += last > 0 && isListOpen(descriptor, last) ? "]}" : "}";
+    this.#text += previous?.repeated ? "]}" : "}";
   }
 
-  #head(field: FieldDescriptor, isFirst: boolean, closesList: boolean): void {
-    if (closesList) this.#text += "]";
-    if (!isFirst) this.#text += this.#separator;
+  /** Returns true if the reader is at an empty packed list, or at a zero scalar that is not in a list or a oneof. */
+  #isOmitted(field: FieldDescriptor, tag: number): boolean {
+    // The number zero and the length of an empty value are both encoded as a zero byte.
+    if (this.#message[this.#reader.at] !== 0 || field.type === "message") return false;
+    return field.repeated ? isPacked(field, tag) : field.oneof === undefined;
+  }
+
+  /** Ends the previous field, and writes everything that precedes the first value of `field`. */
+  #beginField(descriptor: MessageDescriptor, field: FieldDescriptor, previous: FieldDescriptor | undefined): void {
+    if (previous !== undefined) {
+      if (field.number <= previous.number) throw new EncodeJsonError(`${descriptor.name}: fields out of order`);
+      if (previous.repeated) this.#text += "]";
+      this.#text += this.#separator;
+    }
     this.#text += field.repeated ? `"${field.name}":[` : `"${field.name}":`;
   }
 
-  /** Writes the value of one tag, or all values of a packed list. Returns false if there was nothing to write. */
-  #values(field: FieldDescriptor, tag: number, end: number): boolean {
+  /** Writes the value that follows `tag`: a submessage, the elements of a packed list, or a scalar. */
+  #value(field: FieldDescriptor, tag: number, end: number): void {
     const reader = this.#reader;
     if (field.message) {
-      const stop = reader.enter(end);
-      this.message(field.message, stop);
+      this.message(field.message, reader.enter(end));
       reader.leave();
-      return true;
-    }
-    const isPacked = field.repeated && (tag & 7) === 2 && field.type !== "string" && field.type !== "bytes";
-    if (!isPacked) return this.#scalar(field, end);
-    const stop = reader.length(end);
-    const isAny = reader.at < stop;
-    while (reader.at < stop) {
-      this.#scalar(field, stop);
-      if (reader.at < stop) this.#text += this.#separator;
-    }
-    return isAny;
+    } else if (isPacked(field, tag)) {
+      const stop = reader.length(end);
+      this.#text += this.#scalar(field, stop);
+      while (reader.at < stop) this.#text += this.#separator + this.#scalar(field, stop);
+    } else this.#text += this.#scalar(field, end);
   }
 
-  #scalar(field: FieldDescriptor, end: number): boolean {
-    const text = this.#scalarText(field, end);
-    if (text === undefined && !field.repeated && field.oneof === undefined) return false;
-    this.#text += text ?? zeroText(field);
-    return true;
-  }
-
-  /** Returns a scalar's JSON text, or undefined for a zero value. */
-  #scalarText(field: FieldDescriptor, end: number): string | undefined {
+  /** Reads a scalar and returns its JSON text. */
+  #scalar(field: FieldDescriptor, end: number): string {
     const reader = this.#reader;
     switch (field.type) {
       case "bool":
-        return reader.bool(end) ? "true" : undefined;
+        return String(reader.bool(end));
       case "bytes": {
         const stop = reader.span(end);
-        return stop === reader.spanStart ? undefined : `"${this.#base64(reader.spanStart, stop)}"`;
+        return `"${this.#base64(reader.spanStart, stop)}"`;
       }
-      case "string": {
-        const text = reader.string(end);
-        return text === "" ? undefined : JSON.stringify(text);
-      }
+      case "string":
+        return JSON.stringify(reader.string(end));
       case "enum": {
         const number = reader.int32(end);
         const name = field.enum!.byNumber.get(number);
-        return number === 0 ? undefined : name === undefined ? String(number) : `"${name}"`;
+        return name === undefined ? String(number) : `"${name}"`;
       }
       case "int32":
-      case "uint32": {
-        const number = field.type === "int32" ? reader.int32(end) : reader.uint32(end);
-        return number === 0 ? undefined : String(number);
-      }
+        return String(reader.int32(end));
+      case "uint32":
+        return String(reader.uint32(end));
       default:
         return this.#integer64(field.type.startsWith("u"), end);
     }
   }
 
   /** Formats a 64-bit integer. Most are small enough to avoid a bigint. */
-  #integer64(isUnsigned: boolean, end: number): string | undefined {
+  #integer64(isUnsigned: boolean, end: number): string {
     const reader = this.#reader;
     reader.varint(end);
     const { lo, hi } = reader;
-    if ((lo | hi) === 0) return undefined;
     if (hi >>> 0 < 0x20_0000) return `"${(hi >>> 0) * 2 ** 32 + (lo >>> 0)}"`;
     return `"${(BigInt(isUnsigned ? hi >>> 0 : hi | 0) << 32n) | BigInt(lo >>> 0)}"`;
   }
@@ -152,23 +137,6 @@ class JsonWriter {
   }
 }
 
-function isListOpen(descriptor: MessageDescriptor, number: number): boolean {
-  return descriptor.byNumber.get(number)!.repeated;
-}
-
-function zeroText(field: FieldDescriptor): string {
-  switch (field.type) {
-    case "bool":
-      return "false";
-    case "bytes":
-    case "string":
-      return '""';
-    case "enum":
-      return `"${field.enum!.byNumber.get(0) ?? 0}"`;
-    case "int32":
-    case "uint32":
-      return "0";
-    default:
-      return '"0"';
-  }
+function isPacked(field: FieldDescriptor, tag: number): boolean {
+  return field.repeated && (tag & 7) === WireType.Bytes && field.type !== "string" && field.type !== "bytes";
 }
