@@ -65,7 +65,7 @@ function randomOp(prng: Prng, depth: number): RequestOpInit {
     case 6:
       if (prng.oneIn(8)) return {};
       // ignore_lease without a lease is not generated. "Delete from e on, then put e with ignore_lease" passes etcd's
-      // checks (see validate-txn.ts on a range end of "\0"), and then the real etcd panics, because the key is gone by
+      // checks (see txn-conflicts.ts on a range end of "\0"), and then the real etcd panics, because the key is gone by
       // the time of the put.
       if (prng.oneIn(5)) return { request: { case: "requestPut", value: { key, lease: 5n, ignoreLease: true } } };
       return { request: { case: "requestPut", value: { key, lease: prng.oneIn(9) ? 5n : 0n } } };

@@ -7,14 +7,8 @@ import {
   type TxnRequestInit,
   type TxnRequest,
 } from "../../proto/index.js";
-import {
-  checkTxn,
-  isAnyDeleted,
-  isTxnReadonly,
-  isTxnSerializable,
-  type Deletion,
-  type OrderedPut,
-} from "./validate-txn.js";
+import { isAnyDeleted, type RankedDeletion, type RankedPut } from "./txn-conflicts.js";
+import { checkTxn, isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text, "latin1");
 const put = (key: string): RequestOpInit => ({ request: { case: "requestPut", value: { key: bytes(key) } } });
@@ -178,9 +172,9 @@ test("checks keys against deleted ranges in less than quadratic time", () => {
         return Reflect.get(target, name) as unknown;
       },
     });
-  const puts = Array.from({ length: count }, (_, i): OrderedPut => counted({ key: name(2 * i), order: 1 }));
-  const deletions = Array.from({ length: count }, (_, i): Deletion =>
-    counted({ begin: name(2 * i + 1), end: name(2 * i + 2), since: 0 }),
+  const puts = Array.from({ length: count }, (_, i): RankedPut => counted({ key: name(2 * i), rank: 1 }));
+  const deletions = Array.from({ length: count }, (_, i): RankedDeletion =>
+    counted({ begin: name(2 * i + 1), end: name(2 * i + 2), rank: 0 }),
   );
   assert.equal(isAnyDeleted(puts, deletions), false);
   // Two sorts are n log n comparisons of two fields each.
