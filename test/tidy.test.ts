@@ -16,6 +16,7 @@ import { importTable, layerOrder } from "./tidy/import-table.js";
 import { cycleFindings, importFindings, layerFindings } from "./tidy/imports.js";
 import { linkFindings } from "./tidy/links.js";
 import * as rules from "./tidy/rules.js";
+import { rustCycleFindings } from "./tidy/rust-imports.js";
 import { readTree, type Tree } from "./tidy/tree.js";
 import { vocabularyFindings } from "./tidy/vocabulary.js";
 
@@ -124,7 +125,32 @@ const path = "src/low/a.ts";
 
 const oldTerm = "folder";
 
+/** Returns a tree whose paths are relative to the edge's directory. */
+const edgeOf = (files: Readonly<Record<string, string>>): Tree =>
+  new Map(Object.entries(files).map(([name, text]) => [`native/core/src/edge/${name}`, text]));
+
 const examples: Readonly<Record<string, Example>> = {
+  "the edge's modules have no import cycle": {
+    rule: (tree) => rustCycleFindings(tree, "native/core/src/edge/"),
+    bad: [
+      edgeOf({ "mod.rs": "", "a.rs": "use super::b::B;", "b.rs": "fn b() { crate::edge::a::a() }" }),
+      edgeOf({ "mod.rs": "pub use a::A;", "a.rs": "use super::{Options, Tls};" }),
+      edgeOf({
+        "mod.rs": "",
+        "a.rs": "use super::{b::{c::C}};",
+        "b/mod.rs": "",
+        "b/c.rs": "",
+        "b/d.rs": "use crate::edge::a;",
+      }),
+    ],
+    good: [
+      edgeOf({
+        "mod.rs": "pub use a::A;",
+        "a.rs": "use super::b::B;",
+        "b.rs": "// super::a::A\n#[cfg(test)]\nmod tests {\n    use crate::edge::a::A;\n}",
+      }),
+    ],
+  },
   "code named in the docs exists": {
     rule: rules.namedCodeFindings,
     bad: [file("docs/a.md", "`src/low/b.ts`"), treeOf({ "docs/a.md": "`A.#c`", [path]: "class A { #b() {} }" })],

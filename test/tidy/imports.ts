@@ -93,14 +93,14 @@ export function layerFindings(tree: Tree, order: Readonly<Record<string, readonl
   return findings;
 }
 
-type Graph = Map<string, Set<string>>;
+export type Graph = Map<string, Set<string>>;
 
-function addEdge(graph: Graph, from: string, to: string): void {
+export function addEdge(graph: Graph, from: string, to: string): void {
   graph.set(from, (graph.get(from) ?? new Set()).add(to));
 }
 
 /** Returns one cycle as a string, or undefined if there is none. */
-function cycleIn(graph: Graph): string | undefined {
+export function cycleIn(graph: Graph): string | undefined {
   const done = new Set<string>();
   const path: string[] = [];
   const visit = (node: string): string | undefined => {

@@ -1,6 +1,6 @@
 /**
  * Reports one call of the JSON gateway to the audit log, by the same rules as the edge reports gRPC calls
- * (native/core/src/edge/audit_events.rs). Thread: http.
+ * (native/core/src/edge/http2/audit_events.rs). Thread: http.
  */
 import { copyOf } from "../../platform/base/index.js";
 import { GrpcCode } from "../../proto/errors/index.js";

@@ -2,8 +2,8 @@
  * The message of a Sample record: six little-endian f64, and then the first bytes of the request and of the response.
  * The numbers are the weight, the four fields of `Amounts`, and the length of the request's part.
  *
- * native/core/src/edge/load_samples.rs samples gRPC calls, and explains the method. The calls of the JSON gateway do not
- * pass through the edge as calls, so the HTTP thread samples them.
+ * native/core/src/edge/calls/load_sampler.rs samples gRPC calls, and explains the method. The calls of the JSON gateway
+ * do not pass through the edge as calls, so the HTTP thread samples them.
  */
 import { emptyBytes } from "../../proto/index.js";
 

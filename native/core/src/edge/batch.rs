@@ -25,6 +25,9 @@ pub mod call_flag {
     pub const REDIRECTABLE: u8 = 32;
 }
 
+/// Length to which user agents and certificate names are truncated for load accounting.
+pub const NAME_BYTES_MAX: usize = 128;
+
 /// Tags of a call record's metadata.
 pub mod tag {
     pub const TOKEN: u8 = 1;

@@ -2,14 +2,17 @@
 //!
 //! The edge passes calls to JavaScript in batches (`batch.rs`), and any JavaScript thread can send reply batches back.
 //! Connections on the same port that are not HTTP/2 are proxied to the HTTP server (`http1/splice.rs`). HTTP/2
-//! connections negotiated by ALPN can also carry non-gRPC requests (`http1/relay.rs`).
+//! connections negotiated by ALPN can also carry non-gRPC requests (`server/relay.rs`).
 //!
-//! The layers, from the outside in:
+//! The layers, from the top down. Each imports only those below it, and a tidy rule rejects import cycles.
 //!
-//! * The event loop and socket I/O: `event_loop.rs`, `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs`.
-//! * HTTP/2 and gRPC state, without I/O: `connection.rs`, `settings.rs`, `request.rs`, `receive.rs`, `send.rs`,
-//!   `pacing.rs`, `keepalive.rs` and `redirect.rs`.
-//! * Wire formats: `hpack.rs`, `frame.rs` and `grpc.rs`.
+//! 1. `server/`: the event loop and socket I/O.
+//! 2. `http2/`: the state of one HTTP/2 connection, without I/O.
+//! 3. `http1/`: the HTTP/1.1 proxy.
+//! 4. `calls/`: the calls in flight, and the other state that all connections share.
+//! 5. `wire/`: HTTP/2 frames, HPACK and gRPC.
+//! 6. The interfaces to JavaScript (`batch.rs`, `counters.rs`, `shared.rs`) and to the network (`socket.rs`,
+//!    `tunnel.rs`).
 //!
 //! `shared.rs` holds the only state that JavaScript threads access.
 //!
@@ -19,48 +22,24 @@
 //! Invariant: memory is bounded. Calls wait for JavaScript in an 8 MiB queue, and no socket is read while it is full.
 //! [`Limits`] bounds what one connection may hold.
 
-mod admission;
-mod audit_events;
-mod base64;
 mod batch;
-mod call_stats;
-mod call_table;
-mod connection;
-mod context;
+mod calls;
 mod counters;
-mod deadlines;
-mod event_loop;
-mod frame;
-mod grpc;
-mod header_field;
-mod hpack;
 mod http1;
-mod huffman;
-mod inflate;
-mod keepalive;
-mod load_samples;
-mod pacing;
-mod receive;
-mod redirect;
-mod replies;
-mod request;
-mod request_headers;
-mod send;
-mod send_buffer;
+mod http2;
 mod server;
-mod settings;
 mod shared;
 pub(crate) mod socket;
-mod socket_io;
-#[cfg(test)]
-mod tests;
-mod trace_sampling;
+mod tunnel;
+mod wire;
 
 pub use crate::tls::TlsSettings;
 pub use batch::{REPLY_HEADER_BYTES, reply_kind, seal_reply};
-pub use call_table::MethodKind;
-pub use context::{Limits, Method};
+pub use calls::call_table::MethodKind;
+pub use calls::context::Method;
+pub use calls::limits::Limits;
 pub use counters::{Counters, PER_METHOD, TOTALS, VersionCount};
+pub use server::config::{ListenerConfig, ProbeConfig, Tls};
 pub use shared::{
     gateway_submit, pending_reply_bytes, reply_batch, reply_to_call, set_gateway_mailbox,
 };
@@ -69,19 +48,17 @@ pub use socket::{Address, ListenError};
 use crate::audit::{Audit, Lines};
 use crate::queue::byte_queue::BufferTooSmall;
 use crate::tls::{HandshakePool, TlsConfig, TlsConfigHandle};
-use context::Context;
+use calls::context::Context;
 use mio::{Poll, Token, Waker};
-use server::{Server, WAKER_TOKEN};
+use server::event_loop;
+use server::state::{Server, WAKER_TOKEN};
 use shared::Shared;
 use socket::Listener;
 use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 const HANDSHAKE_THREADS_MAX: usize = 4;
-/// Smallest receive window. A client may send HTTP/2's default of 65,535 bytes before it has seen our settings.
-const WINDOW_MIN: u32 = 64 << 10;
 /// Protocols offered through ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
@@ -102,36 +79,6 @@ pub struct Options {
     pub clock_offset: u64,
 }
 
-/// Configuration of one client listener.
-pub struct ListenerConfig {
-    pub address: Address,
-    /// Whether other processes may listen on the same address (SO_REUSEPORT).
-    pub shared: bool,
-    pub tls: Tls,
-    /// Whether this listener serves gRPC. If not, all requests go to the HTTP server.
-    pub grpc: bool,
-    /// The HTTP server's Unix socket, to which HTTP/1 connections are proxied. If `None`, they are closed.
-    pub http_path: Option<PathBuf>,
-    /// With TLS, whether a client's certificate must be valid for the address that it connects from.
-    pub checks_hosts: bool,
-}
-
-/// A server that responds to health probes while the HTTP server is not listening.
-pub struct ProbeConfig {
-    pub socket_path: PathBuf,
-    /// It receives the GET requests for these paths and their subpaths.
-    pub http_paths: Vec<String>,
-}
-
-/// Whether a listener uses TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tls {
-    None,
-    /// Accepts both TLS and plaintext connections.
-    Optional,
-    Required,
-}
-
 /// A running edge.
 pub struct Edge {
     shared: Arc<Shared>,
@@ -139,63 +86,6 @@ pub struct Edge {
     tls_config: Option<TlsConfigHandle>,
     addresses: Vec<String>,
     thread: Mutex<Option<JoinHandle<()>>>,
-}
-
-impl Limits {
-    /// Returns the default limits, given the maximum size of a request message.
-    pub fn new(receive_bytes_max: usize) -> Limits {
-        let (stream_window, granted_bytes_max, in_flight_max) = (256 << 10, 16 << 20, 1024);
-        Limits {
-            receive_bytes_max,
-            concurrent_streams_max: u32::MAX,
-            stream_window,
-            connection_window: 16 << 20,
-            granted_bytes_max,
-            // Clients interleave their messages, so every call that may be in flight can have a nearly complete message
-            // buffered at the same time.
-            assembly_bytes_max: in_flight_max * stream_window as usize
-                + granted_bytes_max
-                + receive_bytes_max,
-            deferred_bytes_max: 16 << 20,
-            overhead_bytes_max: 64 << 20,
-            in_flight_max,
-            orphan_time: 1_000_000,
-            pending_bytes_max: 4 << 20,
-            reading_pending_bytes_max: 64 << 20,
-            pending_bytes_total_max: 256 << 20,
-            stall_time: 30_000_000,
-            stall_bytes_min: 1 << 20,
-            out_bytes_max: 256 << 10,
-            writable_bytes: 64 << 10,
-            ping_interval_min: 5_000_000,
-            ping_without_stream: false,
-            probe_after: 7_200_000_000,
-            probe_timeout: 20_000_000,
-            slow_after: u64::MAX,
-            traced_per_million: None,
-            samples_load: false,
-            descriptors_max: usize::MAX,
-        }
-    }
-
-    /// Reduces the limits on buffered requests and responses to `share` of their size, for a member with little memory.
-    pub fn scale_buffers(&mut self, share: f64) {
-        let scaled = |bytes: usize| (bytes as f64 * share) as usize;
-        self.stream_window = WINDOW_MIN.max(scaled(self.stream_window as usize) as u32);
-        self.connection_window = WINDOW_MIN.max(scaled(self.connection_window as usize) as u32);
-        for limit in [
-            &mut self.granted_bytes_max,
-            &mut self.deferred_bytes_max,
-            &mut self.overhead_bytes_max,
-            &mut self.reading_pending_bytes_max,
-            &mut self.pending_bytes_total_max,
-        ] {
-            *limit = scaled(*limit);
-        }
-        self.assembly_bytes_max = self.in_flight_max * self.stream_window as usize
-            + self.granted_bytes_max
-            + self.receive_bytes_max;
-    }
 }
 
 impl Edge {

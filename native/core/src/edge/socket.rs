@@ -1,6 +1,6 @@
 //! Listening sockets and connected sockets: TCP, Unix, TLS and in-memory relays.
 
-use super::http1::relay::Tunnel;
+use super::tunnel::Tunnel;
 use crate::tls::TlsStream;
 use mio::event::Source;
 use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -190,7 +190,7 @@ pub enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
     Tls(Box<TlsStream>),
-    /// The in-memory socket of a virtual client (see `http1/relay.rs`). It produces no poll events.
+    /// The in-memory socket of a virtual client (see `server/relay.rs`). It produces no poll events.
     Relay(Box<Tunnel>),
 }
 

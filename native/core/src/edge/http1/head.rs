@@ -5,7 +5,7 @@
 //! requests, which load balancer health checks send, are converted to HTTP/1.1.
 
 use super::body::{Body, Malformed};
-use crate::edge::load_samples::NAME_BYTES_MAX;
+use crate::edge::batch::NAME_BYTES_MAX;
 
 /// Maximum size of a request head, as in Go.
 pub const HEAD_BYTES_MAX: usize = (1 << 20) + 4096;

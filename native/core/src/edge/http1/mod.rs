@@ -4,13 +4,11 @@
 //! * `head.rs` parses and normalizes request heads, and `body.rs` finds the end of a message body.
 //! * `response.rs` converts responses to the client's HTTP version.
 //! * `splice.rs` proxies one HTTP/1.1 connection.
-//! * `relay.rs` passes non-gRPC requests that arrive over HTTP/2 through the same proxy.
 //!
 //! Invariant: the HTTP server receives only complete, well-formed request heads, and one request at a time per
 //! connection.
 
 mod body;
 pub(super) mod head;
-pub(super) mod relay;
-mod response;
+pub(super) mod response;
 pub(super) mod splice;

@@ -1,0 +1,212 @@
+//! Accepts client connections, within a budget of file descriptors.
+//!
+//! The process reserves some descriptors for its own files, because the member exits if the WAL cannot open its next
+//! segment. As in etcd, clients beyond the limit wait in the listen backlog until other clients disconnect. An HTTP/1.1
+//! client uses three descriptors: its own socket and both ends of the connection to the HTTP server. Every client
+//! counts as HTTP/1.1 until it is known to use HTTP/2.
+
+use super::config::Tls;
+use super::state::{Client, Server};
+use crate::edge::batch::{call_kind, put_metadata, tag};
+use crate::edge::http1::splice::Side;
+use crate::edge::socket::Socket;
+use crate::tls::{AcceptedConnection, HandshakeOutcome, HandshakePool, Rejected};
+
+/// Maximum number of connections accepted from a listener at a time. The rest are accepted on the next retry.
+const ACCEPTS_MAX: usize = 256;
+/// Microseconds to wait before retrying when the process is out of file descriptors or the HTTP server's backlog is
+/// full.
+const RETRY_DELAY_US: u64 = 20_000;
+/// File descriptors counted for a client that may use HTTP/1.1, and for one that is known to use HTTP/2.
+pub(super) const DESCRIPTORS_HTTP: usize = 3;
+const DESCRIPTORS_HTTP2: usize = 1;
+
+impl Server {
+    /// Returns the number of file descriptors that clients use or could start to use at any moment.
+    pub(super) fn descriptors(&self) -> usize {
+        let handshaking = self.handshakes.as_ref().map_or(0, |pool| pool.pending);
+        let all = self.live_clients() + handshaking;
+        (all - self.http2_clients) * DESCRIPTORS_HTTP + self.http2_clients * DESCRIPTORS_HTTP2
+    }
+
+    /// Called when a client disconnects or turns out to need fewer descriptors. Resumes accepting if the limit had been
+    /// reached.
+    pub(super) fn on_descriptors_freed(&mut self) {
+        if std::mem::take(&mut self.at_descriptor_limit) {
+            self.retry_at = Some(self.context.now);
+        }
+    }
+
+    pub(super) fn live_clients(&self) -> usize {
+        self.clients.len() - self.free.len() - self.freed.len()
+    }
+
+    pub(super) fn update_connection_count(&self) {
+        let connections = self.live_clients() - self.relays.len();
+        self.shared.counters.set_connections(connections);
+    }
+
+    /// When the retry time has come, retries the accepts and connects that failed for lack of descriptors or backlog
+    /// space.
+    pub(super) fn retry(&mut self) {
+        if self.retry_at.is_none_or(|at| self.context.now < at) {
+            return;
+        }
+        self.retry_at = None;
+        for index in 0..self.listeners.len() {
+            self.accept(index);
+        }
+        for slot in std::mem::take(&mut self.awaiting_http_server) {
+            self.mark_readable(slot);
+        }
+    }
+
+    pub(super) fn schedule_retry(&mut self) {
+        self.retry_at = Some(self.context.now + RETRY_DELAY_US);
+    }
+
+    pub(super) fn accept(&mut self, index: usize) {
+        if self.close_at.is_some() {
+            return;
+        }
+        for _ in 0..ACCEPTS_MAX {
+            if self.descriptors() + DESCRIPTORS_HTTP > self.context.limits.descriptors_max {
+                self.at_descriptor_limit = true;
+                return;
+            }
+            match self.listeners[index].accept() {
+                Ok((socket, remote)) => self.on_accepted(index, socket, remote),
+                Err(error) => match error.kind() {
+                    std::io::ErrorKind::WouldBlock => return,
+                    std::io::ErrorKind::Interrupted | std::io::ErrorKind::ConnectionAborted => {}
+                    // Out of file descriptors or memory. Clients wait in the backlog until the retry.
+                    _ => break,
+                },
+            }
+        }
+        self.schedule_retry();
+    }
+
+    /// Starts the TLS handshake for a new connection, or admits it directly if the listener does not use TLS.
+    fn on_accepted(&mut self, listener: usize, socket: Socket, remote: String) {
+        match (&mut self.handshakes, self.listener_configs[listener].tls) {
+            (Some(handshakes), tls @ (Tls::Optional | Tls::Required)) => {
+                handshakes.submit(AcceptedConnection {
+                    socket,
+                    remote,
+                    listener,
+                    accepts_plain: tls == Tls::Optional,
+                    checks_host: self.listener_configs[listener].checks_hosts,
+                })
+            }
+            _ => self.admit(listener, socket, remote, String::new()),
+        }
+    }
+
+    /// Admits clients whose TLS handshake succeeded, and reports the rejected ones to JavaScript.
+    pub(super) fn process_handshake_results(&mut self) {
+        let outcomes = self.handshakes.as_mut().map(HandshakePool::take_outcomes);
+        for outcome in outcomes.into_iter().flatten() {
+            match outcome {
+                HandshakeOutcome::Admitted(client) if self.close_at.is_none() => {
+                    self.admit(
+                        client.listener,
+                        client.socket,
+                        client.remote,
+                        client.common_name,
+                    );
+                }
+                HandshakeOutcome::Admitted(_) | HandshakeOutcome::Closed => {
+                    self.on_descriptors_freed()
+                }
+                HandshakeOutcome::Rejected(rejected) => {
+                    self.on_descriptors_freed();
+                    self.report_rejection(&rejected);
+                }
+            }
+        }
+    }
+
+    fn report_rejection(&mut self, rejected: &Rejected) {
+        let mut metadata = Vec::new();
+        let mut put = |tag, value: &str| put_metadata(&mut metadata, tag, value.as_bytes());
+        put(tag::REMOTE_ADDRESS, &rejected.remote);
+        put(tag::SERVER_NAME, &rejected.server_name);
+        put(tag::REASON, &rejected.why);
+        if let Some(certificate) = &rejected.certificate {
+            let addresses = certificate
+                .extensions
+                .ip_addresses
+                .iter()
+                .map(ToString::to_string);
+            put(tag::IP_ADDRESSES, &addresses.collect::<Vec<_>>().join(","));
+            put(tag::DNS_NAMES, &certificate.extensions.dns_names.join(","));
+        }
+        self.context
+            .put_connection_record(0, call_kind::REJECTED, &metadata);
+    }
+
+    /// Returns an unused slot in `clients`.
+    pub(super) fn allocate_slot(&mut self) -> u32 {
+        self.free.pop().unwrap_or_else(|| {
+            self.clients.push(None);
+            self.clients.len() as u32 - 1
+        })
+    }
+
+    fn admit(&mut self, listener: usize, mut socket: Socket, remote: String, common_name: String) {
+        let slot = self.allocate_slot();
+        if socket
+            .register(&self.registry, self.token(slot, Side::Client))
+            .is_err()
+        {
+            return self.free.push(slot);
+        }
+        // Data that arrived with the end of the TLS handshake is already buffered, so no poll event will announce it.
+        let may_have_buffered_data = matches!(socket, Socket::Tls(_));
+        self.clients[slot as usize] = Some(Client {
+            common_name,
+            since: self.context.now,
+            ..Client::new(socket, remote, listener)
+        });
+        self.update_connection_count();
+        if may_have_buffered_data {
+            self.mark_readable(slot);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::edge::http2::connection::Connection;
+    use crate::edge::server::event_loop::PREFACE_TIMEOUT_US;
+    use crate::edge::server::state::ClientState;
+    use crate::edge::server::tests::server;
+    use mio::net::UnixStream;
+
+    #[test]
+    fn keeps_a_silent_client_until_the_descriptor_limit_is_reached() {
+        let mut server = server().0;
+        let (_client, socket) = UnixStream::pair().expect("a pair");
+        server.admit(0, Socket::Unix(socket), "@".into(), String::new());
+        server.context.now += 10 * PREFACE_TIMEOUT_US;
+        server.tick();
+        assert_eq!(server.live_clients(), 1);
+        server.at_descriptor_limit = true;
+        server.tick();
+        assert_eq!(server.live_clients(), 0);
+    }
+
+    #[test]
+    fn skips_connection_ids_in_use_after_wraparound() {
+        let mut server = server().0;
+        let (_client, socket) = UnixStream::pair().expect("a pair");
+        server.admit(0, Socket::Unix(socket), "@".into(), String::new());
+        let open = Connection::new(0, server.new_connection_id(), &server.context);
+        server.clients[0].as_mut().expect("admitted").state = ClientState::Http2(Box::new(open));
+        server.next_connection = u32::MAX;
+        assert_eq!(server.new_connection_id(), u32::MAX);
+        assert_eq!(server.new_connection_id(), 2);
+    }
+}
