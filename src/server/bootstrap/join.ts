@@ -86,7 +86,7 @@ const alreadyBootstrapped = ({ id }: Member): string =>
   `member ${memberIdText(id)} has already been bootstrapped, but its data directory is empty. If --data-dir is wrong or ` +
   "its volume is not mounted, correct that. If the data is lost, start with --rejoin-after-loss, or run " +
   `"etcdctl member remove ${memberIdText(id)}" and "etcdctl member add", and start with ` +
-  "--initial-cluster-state=existing (docs/recovery.md)";
+  "--initial-cluster-state=existing (docs/operation.md)";
 
 /**
  * Returns the initial cluster according to flags or DNS. With a discovery service, it contains only this member at

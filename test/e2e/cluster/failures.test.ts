@@ -1,5 +1,5 @@
 /**
- * Tests the failures described in docs/failures.md, one test per section. Clients must see what the page says, and no
+ * Tests the failures described in docs/failures.md and docs/disk.md. Clients must see what the page says, and no
  * data may be lost.
  */
 import assert from "node:assert/strict";

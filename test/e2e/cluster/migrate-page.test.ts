@@ -7,18 +7,11 @@ import { dirname } from "node:path";
 import { test } from "node:test";
 import { etcdBinaries, ourCommand, temporaryDir, until } from "../../support/index.js";
 import { etcdutl } from "../data-dir/harness.js";
+import { addLearner, memberVariables, promoteLearner, removeMember, startLearner } from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
-/**
- * Adapts the page's variables to one host. As the page says, they hold its name and address, and the other two hosts as
- * endpoints.
- */
-const variablesFor = (host: Host, variables: string): string => {
-  const others = hosts.filter((each) => each !== host).map((each) => `http://10.0.0.${each}:2379`);
-  return variables
-    .replace("name=n1 address=10.0.0.1", `name=n${host} address=10.0.0.${host}`)
-    .replace(/(ETCDCTL_ENDPOINTS=).*/, `$1${others.join()}`);
-};
+/** The list from which the page's start command reads the members, as `member add` prints it. */
+const initialCluster = `ETCD_INITIAL_CLUSTER="${hosts.map((host) => `n${host}=http://10.0.0.${host}:2380`).join()}"\n`;
 
 test("the page's commands switch a cluster to etcd-ts and back, in place and by replacing members", async (t) => {
   const cache = await etcdBinaries();
@@ -35,18 +28,19 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   const [before = ""] = await section("Before you start");
   const [compare = ""] = await section("Switch in place");
   const [convert = ""] = await section("Switch back");
-  const [variables = "", remove = "", moveDataAside = "", add = "", start = "", promote = ""] =
-    await section("Replace members instead");
   // convert.test.ts runs the one remaining block.
-  assert.equal((await blocksOf("migrate.md", "sh")).length, 10);
-  const bootstrap = (host: Host): Promise<void> =>
-    operator.serve(host, binaries.etcd, variablesFor(host, variables), start.replace("existing", "new"));
-  await Promise.all(hosts.map((host) => operator.runCommands(host, "mkdir -p /var/lib/").then(() => bootstrap(host))));
+  assert.equal((await blocksOf("migrate.md", "sh")).length, 4);
+  const bootstrap = async (host: Host): Promise<void> => {
+    await operator.runCommands(host, "mkdir -p /var/lib/");
+    await operator.write(host, "/var/lib/member-add.txt", initialCluster);
+    await operator.serve(host, binaries.etcd, memberVariables(host), startLearner.replace("existing", "new"));
+  };
+  await Promise.all(hosts.map(bootstrap));
   await operator.runCommands(1, before, "etcdctl put kept value");
   const waitForEqualHashes = async (host: Host): Promise<void> => {
     const hashes = async (): Promise<string[]> => {
       // A new member may not have learned yet that it was promoted.
-      const table = await operator.runCommands(host, variablesFor(host, variables), compare).catch(() => "");
+      const table = await operator.runCommands(host, memberVariables(host), compare).catch(() => "");
       return [...table.matchAll(/^│ http\S+ +│ +(\d+) │ +(\d+) │/gm)].map(([, hash, at]) => `${hash} at ${at}`);
     };
     await until(async () => (await hashes()).length === 3 && new Set(await hashes()).size === 1, "equal hashes");
@@ -56,21 +50,20 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
     for (const host of hosts) {
       await operator.serving.get(host)!.stop();
       if (server === binaries.etcd) await operator.runCommands(host, convert.replace("etcdutl", etcdutl));
-      await operator.serve(host, server, variablesFor(host, variables), start);
+      await operator.serve(host, server, memberVariables(host), startLearner);
       await waitForEqualHashes(host);
     }
   }
   for (const server of servers) {
     for (const host of hosts) {
-      const hostVariables = variablesFor(host, variables);
-      await operator.runWithRetry(host, hostVariables, remove);
+      const hostVariables = memberVariables(host);
+      await operator.runWithRetry(host, hostVariables, removeMember);
       await operator.serving.get(host)!.exited;
-      await operator.runCommands(host, moveDataAside);
-      await operator.runWithRetry(host, hostVariables, add);
-      await operator.serve(host, server, hostVariables, start);
-      await operator.runCommands(host, hostVariables, promote, "etcdctl put last $name");
+      await operator.runWithRetry(host, hostVariables, addLearner);
+      await operator.serve(host, server, hostVariables, startLearner);
+      await operator.runCommands(host, hostVariables, promoteLearner, "etcdctl put last $name");
       await waitForEqualHashes(host);
     }
   }
-  assert.match(await operator.runCommands(1, variables, "etcdctl get kept"), /^kept\nvalue\n$/);
+  assert.match(await operator.runCommands(1, memberVariables(1), "etcdctl get kept"), /^kept\nvalue\n$/);
 });

@@ -1,10 +1,19 @@
 /**
- * Follows docs/operation.md as an operator would, with three hosts. One of them loses its disk and gets a new member.
+ * Follows docs/operation.md as an operator would, with three hosts. One of them loses its disk and gets a new member,
+ * and another moves to a new address.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
+import {
+  addLearner,
+  memberVariables,
+  promoteLearner,
+  removeMember,
+  startLearner,
+  updateMember,
+} from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
 /** Adapts the first host's config file to another host. As the page says, only the name and address differ. */
@@ -15,7 +24,7 @@ const fileFor = (host: Host, file: string): string =>
 
 const skip = process.platform === "linux" ? false : "needs several loopback addresses";
 
-test("the page's commands start three members, and replace a dead one", { skip }, async (t) => {
+test("the page's commands start three members, replace a dead one, and move another", { skip }, async (t) => {
   const dir = await temporaryDir();
   const operator = new Operator(dir.path, join(packageRoot, "dist", "bin"));
   t.after(async () => {
@@ -33,16 +42,25 @@ test("the page's commands start three members, and replace a dead one", { skip }
   await Promise.all(hosts.map(bootstrap));
   assert.equal((await operator.runCommands(1, status)).match(/^│ \S+:2379 /gm)?.length, 3);
 
-  const [replace = "", restart = "", promote = ""] = await blocksOf("operation.md", "sh", "Replace a failed member");
-  const [useSurvivors = "", remove = "", add = ""] = replace.split("\n");
-  await operator.runCommands(1, useSurvivors, "etcdctl put kept value");
+  const onThird = memberVariables(3);
+  await operator.runCommands(3, onThird, "etcdctl put kept value");
   await operator.serving.get(3)!.kill();
   await operator.runCommands(3, "rm -rf /var/lib/etcd");
-  await operator.runWithRetry(1, useSurvivors, remove);
-  await operator.runWithRetry(1, useSurvivors, add);
-  await operator.serve(3, server, restart);
-  await operator.runCommands(1, useSurvivors, promote);
+  await operator.runWithRetry(3, onThird, removeMember);
+  await operator.runWithRetry(3, onThird, addLearner);
+  await operator.serve(3, server, onThird, startLearner);
+  await operator.runCommands(3, onThird, promoteLearner);
   assert.match(await operator.runCommands(3, "etcdctl --endpoints=10.0.0.3:2379 get kept"), /^kept\nvalue\n$/);
-  const members = await operator.runCommands(1, useSurvivors, "etcdctl member list");
+  const members = await operator.runCommands(3, onThird, "etcdctl member list");
   assert.deepEqual(members.match(/, started, n\d, .*, false$/gm)?.length, 3, members);
+
+  const onSecond = memberVariables(2);
+  const idBefore = await operator.runCommands(2, onSecond, "id_of n2");
+  await operator.runWithRetry(2, onSecond, "address=10.0.0.4", updateMember);
+  await operator.write(2, "/etc/etcd/etcd.yml", fileFor(2, file).replaceAll("10.0.0.2", "10.0.0.4"));
+  await operator.serving.get(2)!.stop();
+  await operator.serve(2, server, start);
+  assert.equal(await operator.runCommands(2, "etcdctl --endpoints=10.0.0.4:2379 get kept"), "kept\nvalue\n");
+  const moved = new RegExp(`^${idBefore.trim()}, started, n2, \\S+\\.4:2380, \\S+\\.4:2379, false$`, "m");
+  assert.match(await operator.runCommands(2, onSecond, "etcdctl member list"), moved);
 });

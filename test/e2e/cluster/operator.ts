@@ -18,7 +18,11 @@ const net = `127.${1 + (process.pid % 250)}.${1 + (Math.floor(process.pid / 250)
  * Returns the page's code blocks in `language`, in order and without list indentation. With `heading`, returns only
  * those in that section.
  */
-export async function blocksOf(page: string, language: "sh" | "yaml", heading?: string): Promise<readonly string[]> {
+export async function blocksOf(
+  page: string,
+  language: "sh" | "console" | "yaml",
+  heading?: string,
+): Promise<readonly string[]> {
   const text = await readFile(join(packageRoot, "docs", page), "utf8");
   const [, section = ""] = heading === undefined ? ["", text] : text.split(new RegExp(`^#+ ${heading}$`, "m"));
   const part = heading === undefined ? text : section.split(/^#+ /m)[0]!;
@@ -71,10 +75,10 @@ export class Operator {
     await writeFile(this.#onHost(host, path), this.#onHost(host, text));
   }
 
-  /** Runs commands of which the last starts a member. `server` replaces `dist/bin/etcd` in them. */
+  /** Runs commands of which the last starts a member. `server` replaces the command `etcd` in them. */
   async serve(host: Host, server: string, ...commands: readonly string[]): Promise<void> {
     const typed = commands.map((command) => this.#onHost(host, command)).join("\n");
-    const script = typed.replaceAll("dist/bin/etcd ", `exec ${server} `);
+    const script = typed.replace(/^etcd(?=\s)/m, `exec ${server}`);
     const options = { command: ["bash", "--norc", "-c", script], dataDir: "", clientPort: 2379, peerPort: 2380 };
     const member = Member.launchBare(options, []);
     this.serving.set(host, member);

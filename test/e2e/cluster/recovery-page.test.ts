@@ -4,6 +4,7 @@ import { dirname } from "node:path";
 import { test, type TestContext } from "node:test";
 import { ourCommand, temporaryDir } from "../../support/index.js";
 import { etcdctl, Site } from "../data-dir/harness.js";
+import { addLearner, memberVariables, promoteLearner, startLearner } from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
 const section = (heading: string): Promise<readonly string[]> => blocksOf("recovery.md", "sh", heading);
@@ -11,9 +12,8 @@ const [variables = "", preserve = ""] = await section("Prepare");
 const [check = "", force = ""] = await section("Continue from one member");
 const [status = "", fromDatabase = ""] = await section("Start from a database file");
 const [restore = "", start = ""] = await section("Restore from a snapshot");
-const [add = "", startAdded = "", promote = ""] = await section("Grow the cluster");
 const [verify = ""] = await section("Verify");
-const [fromOverwritten = ""] = await section("If etcd has overwritten an old etcd-ts directory");
+const [fromOverwritten = ""] = await blocksOf("development-builds.md", "sh", "Data directory");
 const skip = process.platform !== "linux" && "needs several loopback addresses";
 
 const variablesFor = (host: Host): string =>
@@ -39,12 +39,7 @@ class Runbook {
   }
 
   serve(host: Host, commands: string): Promise<void> {
-    return this.operator.serve(
-      host,
-      ourCommand().join(" "),
-      variablesFor(host),
-      commands.replace(/^etcd /m, "dist/bin/etcd "),
-    );
+    return this.operator.serve(host, ourCommand().join(" "), variablesFor(host), commands);
   }
 
   /** Stops all members gracefully, so that each database has every write. */
@@ -55,9 +50,10 @@ class Runbook {
 
   async grow(): Promise<void> {
     for (const host of [2, 3] as const) {
-      await this.operator.runWithRetry(host, variablesFor(host), add);
-      await this.serve(host, startAdded);
-      await this.runCommands(host, promote);
+      const throughRecovered = memberVariables(host, [1]);
+      await this.operator.runWithRetry(host, throughRecovered, addLearner);
+      await this.serve(host, `${throughRecovered}\n${startLearner}`);
+      await this.runCommands(host, throughRecovered, promoteLearner);
     }
   }
 
@@ -75,7 +71,7 @@ class Runbook {
 
 test("every command block of the page is run here", async () => {
   // kubernetes-incidents.test.ts runs two of them.
-  assert.equal((await blocksOf("recovery.md", "sh")).length, 15);
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 11);
 });
 
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {
