@@ -7,16 +7,9 @@ import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { apiserverTests, etcdBinaries, ourCommand, temporaryDir } from "../support/index.js";
-import { blocksOf, hosts, Operator, type Host } from "./cluster/operator.js";
+import { hosts, Operator } from "./cluster/operator.js";
+import { certificates, startOn, users } from "./cluster/security-commands.js";
 import { goTestsPass } from "./go-tests.js";
-
-const commandsIn = (block: string): readonly string[] => block.trimEnd().split(/(?<!\\)\n/);
-
-/** Adapts the first host's start command to another host. As the page says, only the name and address differ. */
-const startOn = (host: Host, command: string): string =>
-  command
-    .replace("--name n1", `--name n${host}`)
-    .replaceAll("-urls https://10.0.0.1:", `-urls https://10.0.0.${host}:`);
 
 test("the page's commands create a secure cluster that serves etcdctl and a kube-apiserver", async (t) => {
   const [cache, program] = [await etcdBinaries(), await apiserverTests("factory")];
@@ -29,11 +22,9 @@ test("the page's commands create a secure cluster that serves etcdctl and a kube
     await dir.remove();
   });
   const cdToDir = `cd ${dir.path}`;
-  const blocks = await blocksOf("security.md", "sh", "A secure cluster in ten commands");
-  const [certificates = [], [start = ""] = [], users = []] = blocks.map(commandsIn);
   assert.equal(certificates.length + hosts.length + users.length, 10);
   await operator.runCommands(1, cdToDir, ...certificates);
-  await Promise.all(hosts.map((host) => operator.serve(host, ourCommand().join(" "), cdToDir, startOn(host, start))));
+  await Promise.all(hosts.map((host) => operator.serve(host, ourCommand().join(" "), cdToDir, startOn(host))));
   await operator.runCommands(1, cdToDir, ...users);
 
   const [endpoints = "", files = ""] = users;
