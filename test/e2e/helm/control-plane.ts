@@ -1,6 +1,5 @@
 /** A real kube-apiserver and kube-controller-manager on loopback, stored in an etcd-ts member. */
 import { execFile } from "node:child_process";
-import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import {
@@ -9,10 +8,9 @@ import {
   Member,
   optionsWithFixedIds,
   ourCommand,
-  packageRoot,
   until,
 } from "../../support/index.js";
-import { customResourceDefinitions, kubernetesPrograms, type Helm } from "./programs.js";
+import { chart, customResourceDefinitions, kubernetesPrograms, type Helm } from "./programs.js";
 
 const controllers = [
   "statefulset",
@@ -30,7 +28,7 @@ const controllers = [
 export const apiAddress = "10.1.0.1";
 
 export class ControlPlane {
-  /** The working directory of `shell`. It has a link to scripts/. */
+  /** The working directory of `shell`. It holds the chart, under the name that it has in a release. */
   readonly directory: string;
   #api: KubeApiserver | undefined;
   readonly #processes: Member[] = [];
@@ -51,7 +49,7 @@ export class ControlPlane {
     if (paths.includes(null)) throw new Error("installing Kubernetes needs micromamba or conda");
     const PATH = [...paths, process.env["PATH"]].join(":");
     plane.#env = { PATH, HOME: directory };
-    symlinkSync(join(packageRoot, "scripts"), join(directory, "scripts"));
+    await plane.shell(`tar --create --gzip --file etcd-ts-chart-0.1.0.tgz --directory ${chart}/.. etcd-ts`);
     try {
       await plane.#startPrograms();
     } catch (error) {
