@@ -4,7 +4,7 @@ import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import type { SeedResult, SeedTask, WorkerTotals } from "./seed-worker.js";
 
-interface SeedRun {
+export interface SeedRun {
   readonly firstSeed: number;
   readonly count: number;
   readonly isLong: boolean;
@@ -13,6 +13,8 @@ interface SeedRun {
   readonly workerFile?: string;
   /** Whether to stop at the first failure. */
   readonly untilFailure?: boolean;
+  /** Whether to count rare branches, which costs about 40% more CPU time. */
+  readonly countsBranches?: boolean;
   readonly onResult?: (summary: SeedSummary) => void;
 }
 
@@ -30,7 +32,7 @@ export interface SeedSummary {
   readonly counts: Record<string, number>;
   /** Number of faults that took effect, by kind. */
   readonly faultCounts: Record<string, number>;
-  /** Number of times that each rare branch ran. Filled in at the end, unless `untilFailure` is set. */
+  /** Number of times that each rare branch ran. Filled in at the end, if `countsBranches` is set. */
   readonly branchCounts: Record<string, number>;
   readonly failures: SeedFailure[];
 }
@@ -78,7 +80,7 @@ class SeedRunner {
 
   #startWorker(): void {
     const file = this.#run.workerFile ?? fileURLToPath(new URL("seed-worker.js", import.meta.url));
-    const args = this.#run.untilFailure === true ? [] : ["--count-branches"];
+    const args = this.#run.countsBranches === true ? ["--count-branches"] : [];
     const worker = fork(file, args, { stdio: ["ignore", "inherit", "inherit", "ipc"] });
     this.#workers.add(worker);
     let expected: number[] = [];

@@ -203,6 +203,7 @@ async function runMany({ count, first, isLong, workers, mayShrink }: Options): P
     firstSeed,
     count,
     isLong,
+    countsBranches: true,
     ...(workers === null ? {} : { workers }),
     onResult: progress(count),
   });

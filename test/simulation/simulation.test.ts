@@ -1,29 +1,41 @@
 /** The simulation as run in CI: short seeds and the regression scenarios. LONG=1 runs enough to reach every rare branch. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { test } from "node:test";
+import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 import { faultEffects } from "./fault-counts.js";
 import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
-import { runSeeds, type SeedSummary } from "./seed-runner.js";
+import { runSeeds, type SeedRun, type SeedSummary } from "./seed-runner.js";
 
 const seeds = Number(process.env["SIMULATION_SEEDS"] ?? (process.env["LONG"] === "1" ? seedsToReachAll.short : 250));
+/** A smaller number of seeds may not trigger every kind of fault. */
+const reachesAll = seeds >= seedsToReachAll.short;
+const basicSeeds = Math.min(seeds, 50);
 
-test(`${seeds} seeds pass`, async (t) => {
-  const { failures, simulatedMs, done, faultCounts, branchCounts } = await runSeeds({
-    firstSeed: 1,
-    count: seeds,
-    isLong: false,
-  });
-  t.diagnostic(`${(simulatedMs / 3_600_000).toFixed(2)} simulated hours`);
+async function assertSeedsPass(t: TestContext, run: SeedRun): Promise<SeedSummary> {
+  const summary = await runSeeds(run);
+  t.diagnostic(`${(summary.simulatedMs / 3_600_000).toFixed(2)} simulated hours`);
   assert.deepEqual(
-    failures.map(({ seed, message }) => `SEED=${seed} npm run simulate: ${message}`),
+    summary.failures.map(({ seed, message }) => `SEED=${seed} npm run simulate: ${message}`),
     [],
   );
-  assert.equal(done, seeds);
-  // A smaller number of seeds may not trigger every kind of fault.
-  if (seeds < seedsToReachAll.short) return;
+  assert.equal(summary.done, run.count);
+  return summary;
+}
+
+test(`${basicSeeds} seeds pass`, async (t) => {
+  // Each worker spends seconds of CPU time on compiling, which few seeds do not repay.
+  await assertSeedsPass(t, { firstSeed: 1, count: basicSeeds, isLong: false, workers: 1 });
+});
+
+extendedTest(`${seeds} seeds pass`, { skip: seeds === basicSeeds }, async (t) => {
+  // The counts must cover all seeds. Otherwise, those of the basic tier need not run again.
+  const skipped = reachesAll ? 0 : basicSeeds;
+  const run = { firstSeed: 1 + skipped, count: seeds - skipped, isLong: false, countsBranches: reachesAll };
+  const { faultCounts, branchCounts } = await assertSeedsPass(t, run);
+  if (!reachesAll) return;
   assert.deepEqual(unreachedBranches(branchCounts), [], "rare branches that were never reached");
   assert.deepEqual(
     faultEffects.filter((what) => (faultCounts[what] ?? 0) === 0),
