@@ -13,6 +13,7 @@ import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { packageRoot } from "../../src/platform/base/index.js";
 import { endedCpuMs } from "./child-cpu.js";
+import { runFilesConcurrently } from "./scheduler.js";
 import { StallTimer } from "./stall.js";
 import { causeOf, outcomeOf, type Outcome, type RunEvent, type TestEvent } from "./tally.js";
 
@@ -97,14 +98,6 @@ async function runFile(file: string, onResult: (result: TestResult) => void): Pr
   reportIfHeavy(file);
 }
 
-async function runFiles(files: readonly string[], onResult: (result: TestResult) => void): Promise<void> {
-  const queue = files.values();
-  const worker = async (): Promise<void> => {
-    for (const file of queue) await runFile(file, onResult);
-  };
-  await Promise.all(Array.from({ length: Number(concurrency) }, worker));
-}
-
 /**
  * Writes one wrapper file per directory, which runs that directory's test files in one process. Each test file gets
  * its own `describe`, so that its hooks do not apply to the others. Returns the test files by wrapper.
@@ -133,14 +126,15 @@ async function main(isByDirectory: boolean, files: readonly string[]): Promise<v
     : new Map(files.map((file) => [file, [file]]));
   const counted = new Set<string>();
   const retries = new Map<string, string[]>();
-  await runFiles([...processes.keys()], (result) => {
+  const onFirstResult = (result: TestResult): void => {
     const { outcome, name, file, text } = result;
     if (file !== undefined) counted.add(file);
     if (outcome !== "failed" || file === undefined) return report(result);
     process.stdout.write(`once more: ${text}`);
     // If a shared process exited early or failed to load a file, its other results are unreliable. Retry all its files.
     for (const member of processes.get(file) ?? [file]) retries.set(member, [...(retries.get(member) ?? []), name]);
-  });
+  };
+  await runFilesConcurrently([...processes.keys()], Number(concurrency), (file) => runFile(file, onFirstResult));
   rmSync(wrapperDirectory, { recursive: true });
   for (const file of files) {
     const [failed, isNew] = [retries.get(file), !counted.has(file)];

@@ -9,7 +9,7 @@ import { packageRoot } from "../../src/platform/base/index.js";
 import { until } from "../support/index.js";
 import { chosenSuites, closingLine, unassignedFiles, resultLine } from "./run.js";
 import { runSuite, type SuiteResult, type Write } from "./run-suite.js";
-import { runConcurrently } from "./scheduler.js";
+import { runConcurrently, runFilesConcurrently } from "./scheduler.js";
 import { allSuites, testFiles, type Suite } from "./suites.js";
 import { addCargoLine, outcomeOf, type TestEvent } from "./tally.js";
 import { extendedFiles, isMixed, bundledNodeFiles, runsOnBundledNode } from "./tiers.js";
@@ -76,7 +76,8 @@ describe("the table", () => {
       [tiers("e2e"), tiers("--basic", "e2e"), tiers("--extended", "e2e")],
       [[null], ["basic"], ["extended"]],
     );
-    for (const name of ["etcd", "programs"]) assert.ok(!names()!.includes(name) && names("--extended")!.includes(name));
+    for (const name of ["etcd", "programs", "release"])
+      assert.ok(!names()!.includes(name) && names("--extended")!.includes(name));
     assert.equal(names("nope"), undefined);
     assert.equal(names("--nope"), undefined);
   });
@@ -260,6 +261,32 @@ test("suites start in order, up to the concurrency limit, after their dependenci
     runConcurrently([suite("a", "b"), suite("b", "a")], 2, run),
     /circular dependency between suites: a,b/,
   );
+});
+
+test("idle CPU time starts additional files, one per sample, up to twice the concurrency", async () => {
+  const finishers = new Map<string, () => void>();
+  const run = (file: string): Promise<void> => new Promise((resolve) => finishers.set(file, resolve));
+  let endSample = (_isIdle: boolean): void => {};
+  const sample = (): Promise<boolean> => new Promise((resolve) => (endSample = resolve));
+  const startedAfter = async (event: () => void): Promise<string> => {
+    event();
+    await new Promise((resolve) => setImmediate(resolve));
+    return [...finishers.keys()].join("");
+  };
+  let isDone = false;
+  void runFilesConcurrently(["a", "b", "c", "d", "e", "f"], 2, run, sample).then(() => (isDone = true));
+  assert.equal(await startedAfter(() => endSample(false)), "ab");
+  assert.equal(await startedAfter(() => endSample(true)), "abc");
+  assert.equal(await startedAfter(() => endSample(true)), "abcd");
+  assert.equal(await startedAfter(() => endSample(true)), "abcd");
+  assert.equal(await startedAfter(finishers.get("c")!), "abcd", "an additional file is not replaced without a sample");
+  assert.equal(await startedAfter(() => endSample(true)), "abcde");
+  assert.equal(await startedAfter(finishers.get("a")!), "abcdef");
+  await startedAfter(() => endSample(true));
+  for (const file of ["b", "d", "f"]) await startedAfter(finishers.get(file)!);
+  assert.equal(isDone, false);
+  await startedAfter(finishers.get("e")!);
+  assert.equal(isDone, true);
 });
 
 /** Returns whether the process has exited. A zombie that has not been reaped yet counts as exited. */
