@@ -1,6 +1,7 @@
 /**
  * Builds or downloads the external programs that tests need, which takes minutes the first time, and caches them.
- * The argument is `etcd` for the reference etcd, or `programs` for the other Go programs and the versions of Node.js.
+ * The argument is `etcd` for the reference etcd, `programs` for the other Go programs and the versions of Node.js, or
+ * `release` for the archive of a release, whose compiled programs the other artifacts reuse.
  * Without Go nothing is built, and the tests that need it are skipped, or fail if CI=true.
  */
 import {
@@ -14,6 +15,8 @@ import {
   nodeBinDir,
   nodeVersions,
   previousServer,
+  releaseArtifact,
+  sandboxSkip,
 } from "../support/index.js";
 
 async function prepareEtcd(): Promise<void> {
@@ -35,4 +38,13 @@ async function preparePrograms(): Promise<void> {
   await fetched;
 }
 
-await (process.argv[2] === "etcd" ? prepareEtcd() : preparePrograms());
+async function prepareRelease(): Promise<void> {
+  process.stdout.write(`${sandboxSkip() || (await releaseArtifact("archive"))}\n`);
+}
+
+const steps: Readonly<Record<string, () => Promise<void>>> = {
+  etcd: prepareEtcd,
+  programs: preparePrograms,
+  release: prepareRelease,
+};
+await steps[process.argv[2]!]!();

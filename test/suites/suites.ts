@@ -25,7 +25,7 @@ export type Suite =
   | (Common & {
       readonly kind: "node";
       readonly files: readonly string[];
-      /** Maximum number of concurrent processes. */
+      /** Number of concurrent processes. `runFilesConcurrently` starts more while the machine is idle. */
       readonly concurrency: number;
       /** Whether the files of a directory share a process. Many take longer to load their imports than to run. */
       readonly isByDirectory: boolean;
@@ -144,6 +144,8 @@ export function allSuites(): readonly Suite[] {
     // The longest suite, though it is often idle. A file whose program is not built yet waits for that build.
     node("e2e", longestFirst(testFiles("test/e2e")), { after: ["etcd"], concurrency: 3 }),
     externalPrograms("programs", ["etcd"]),
+    // Much of this build uses one processor, so it runs next to e2e, before the tests of the release wait for it.
+    externalPrograms("release", ["addon"]),
     check("format", bin("oxfmt", "--check", ".")),
     check("lint", bin("oxlint", "--type-aware", "--deny-warnings")),
     check("generated code", script("dist/scripts/generate-proto.js", "--check")),

@@ -108,7 +108,9 @@ const nameOf = (file: string): string => relative(join(packageRoot(), "dist"), f
 
 /** Returns whether the extended tier runs all tests of the compiled file on the Node.js that releases bundle. */
 export function runsOnBundledNode(file: string): boolean {
-  return bundledNodeFiles.some((name) => `${nameOf(file)}/`.startsWith(`${name}/`));
+  if (!bundledNodeFiles.some((name) => `${nameOf(file)}/`.startsWith(`${name}/`))) return false;
+  // Without LONG=1, a file that the basic tier has run in full is repeated only if its subject is Node.js's memory use.
+  return process.env["LONG"] === "1" || hasTestsOf("extended", file) || nameOf(file) === "test/e2e/resource-limits";
 }
 
 /** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */

@@ -33,7 +33,9 @@ async function hashSources(): Promise<string> {
 /** Runs `npm run release`. `env` adds variables, for example to select a toolchain. */
 export async function runRelease(args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<void> {
   requireExtendedTier("the release's downloads");
-  await run("npm", ["run", "release", "--", ...args], { cwd: packageRoot, env: { ...npmEnvironment(), ...env } });
+  // Cargo locks its target directory for the whole build, and concurrent tests build in the default one.
+  const variables = { ...npmEnvironment(), CARGO_TARGET_DIR: join(cache, "target"), ...env };
+  await run("npm", ["run", "release", "--", ...args], { cwd: packageRoot, env: variables });
 }
 
 async function build(artifact: string, architecture: string, env: NodeJS.ProcessEnv): Promise<string> {
