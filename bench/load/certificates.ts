@@ -21,7 +21,7 @@ export function issueCertificates(dir: string): Certificates {
     `--peer-trusted-ca-file=${ca.certFile}`,
     "--peer-client-cert-auth",
   ];
-  return { flags, client: { cert: client.certFile, key: client.keyFile } };
+  return { flags, client: { cert: client.certFile, key: client.keyFile, cacert: ca.certFile } };
 }
 
 /** Returns the flag that opens a TLS port for the load. The plaintext port remains for the benchmark's own checks. */

@@ -13,9 +13,9 @@ import { describeMachine, isMemoryFileSystem, type Machine } from "./machine.js"
 import type { BenchOptions } from "./options.js";
 import { drawCurves, drawLatencies, type Curve } from "./plot.js";
 import { measureContent, type ContentRun } from "./content.js";
-import { buildPrograms, toolVersion } from "./programs.js";
+import { buildPrograms, programPath, toolVersion } from "./programs.js";
 import { contentRows, noiseWarningOf, serverRows, table, goalRows, walRows, type Rows } from "./report.js";
-import { hasLowerBound, measureLowerBound } from "./lower-bound.js";
+import { measureLowerBound } from "./lower-bound.js";
 import { isFirstMinute, runSuites, serverOrder, type RunEnvironment } from "./scenario-runs.js";
 import { scenarioTables } from "./scenario-tables.js";
 import type { Scenario } from "./scenarios.js";
@@ -64,14 +64,14 @@ function progress(text: string): void {
 async function runWorkloads<S extends SystemUnderTest>(
   workloads: readonly Workload<S>[],
   start: (serverKind: ServerKind, workload: Workload<S>) => Promise<S>,
-  { names, runCount }: { readonly names: readonly string[]; readonly runCount: number },
+  { names, options }: { readonly names: readonly string[]; readonly options: BenchOptions },
   contextOptions: WorkloadContextOptions,
 ): Promise<WorkloadSummary[]> {
   const summaries: WorkloadSummary[] = [];
   for (const workload of workloads.filter(({ name }) => names.includes(name))) {
     const readings: Record<ServerKind, Readings[]> = { ours: [], etcd: [] };
-    for (let runIndex = 0; runIndex < runCount; runIndex++) {
-      for (const serverKind of serverOrder(runIndex)) {
+    for (let runIndex = 0; runIndex < options.turns; runIndex++) {
+      for (const serverKind of serverOrder(runIndex, options)) {
         progress(`${serverKind}: ${workload.title}`);
         try {
           const found = await WorkloadContext.run(workload, await start(serverKind, workload), contextOptions);
@@ -97,7 +97,9 @@ function printHeader(options: BenchOptions, machine: Machine, h2load: string | n
   const { cpu, cores, memoryGiB, kernel, node, fileSystem, loadAverage } = machine;
   console.log(`${cpu}, ${cores} cores, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, ${fileSystem}`);
   console.log(`initial load average: ${loadAverage.toFixed(2)}`);
+  if (options.baseline !== undefined) console.log(`results that are labeled "etcd" are those of ${options.baseline}`);
   if (options.mutualTls) console.log("mutual TLS on the client and peer ports");
+  if (options.peerRttMs > 0) console.log(`${options.peerRttMs} ms of added round-trip time between members`);
   if (options.cold) console.log("first minute after the start, without warm-up");
   if (options.idleMs > 0) console.log(`first minute after at least ${options.idleMs / 1000} s of idle time`);
   const { turns: runCount, measureMs, keys, valueBytes, seed } = options;
@@ -111,12 +113,21 @@ function printHeader(options: BenchOptions, machine: Machine, h2load: string | n
   console.log();
 }
 
+/** Returns the Rust programs that the plans need. Each takes long to link. */
+function programsOf(plans: readonly Plan[]): string[] {
+  return [
+    "load",
+    ...(plans.some(({ others }) => others.includes("wal")) ? ["wal_bench"] : []),
+    ...(plans.some(({ bounded }) => bounded.length > 0) ? ["lower_bound"] : []),
+  ];
+}
+
 /** Runs the comparison, prints the results, and returns them. */
 export async function compare(options: BenchOptions, selections = selectionsOf(options)): Promise<Report> {
   const h2load = toolVersion("h2load");
   const plans = selections.map((selection) => planOf(selection, options, h2load !== null));
-  const implementations = await findImplementations();
-  const [load, walBench, lowerBound] = buildPrograms(["load", "wal_bench", "lower_bound"]) as [string, string, string];
+  const implementations = await findImplementations(options.baseline);
+  const [load] = buildPrograms(programsOf(plans)) as [string];
   const machine = describeMachine(options.folder);
   printHeader(options, machine, h2load);
   const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
@@ -131,7 +142,7 @@ export async function compare(options: BenchOptions, selections = selectionsOf(o
   };
   try {
     const beforeRun = async (runIndex: number): Promise<void> => {
-      for (const plan of plans) await measureOthers(plan, runIndex, { ...environment, walBench, lowerBound }, found);
+      for (const plan of plans) await measureOthers(plan, runIndex, environment, found);
     };
     found.runs.push(...(await runSuites(plans, environment, beforeRun)));
     for (const plan of plans)
@@ -155,23 +166,22 @@ interface Measurements {
 
 /** Takes one run's measurements that are neither scenarios nor workloads. */
 async function measureOthers(
-  { members, scenarios, others }: Plan,
+  { members, bounded, others }: Plan,
   runIndex: number,
-  environment: RunEnvironment & { readonly walBench: string; readonly lowerBound: string },
+  { implementations, options, tools }: RunEnvironment,
   found: Measurements,
 ): Promise<void> {
-  const { implementations, options, tools } = environment;
   if (others.includes("wal")) {
     progress("WAL microbenchmark");
-    found.wal.push(await measureWal(environment.walBench, options));
+    found.wal.push(await measureWal(programPath("wal_bench"), options));
   }
-  for (const serverKind of others.includes("content") ? serverOrder(runIndex) : []) {
+  for (const serverKind of others.includes("content") ? serverOrder(runIndex, options) : []) {
     progress(`${serverKind}: startup time and memory`);
     found.content[serverKind].push(await measureContent(implementations[serverKind], options, tools));
   }
-  for (const scenario of hasConditions(options) ? [] : scenarios.filter(hasLowerBound)) {
+  for (const scenario of bounded) {
     progress(`lower bound: ${scenario.title}`);
-    const bound = await measureLowerBound(environment.lowerBound, scenario, members, options);
+    const bound = await measureLowerBound(programPath("lower_bound"), scenario, members, options);
     found.lowerBounds.set(scenario, [...(found.lowerBounds.get(scenario) ?? []), bound]);
   }
 }
@@ -181,13 +191,13 @@ function measureWorkloads(
   { implementations, options, tools }: RunEnvironment,
   curves: Curve[],
 ): Promise<WorkloadSummary[]> {
-  const { folder: parent, seed, scale } = options;
+  const { folder: parent, seed, scale, mutualTls: hasTls, peerRttMs } = options;
   const contextOptions = { program: tools.load, dir: tools.dir, seed, scale, curves };
-  const selected = { names: others, runCount: options.turns };
+  const selected = { names: others, options };
   const startServer = (kind: ServerKind, workload: Workload): Promise<Server> =>
     Server.start(implementations[kind], parent, workload);
-  const startCluster = (kind: ServerKind): Promise<ServerCluster> =>
-    ServerCluster.start(implementations[kind], { members, dir: parent });
+  const startCluster = (kind: ServerKind, { flags = [] }: Workload<ServerCluster>): Promise<ServerCluster> =>
+    ServerCluster.start(implementations[kind], { members, dir: parent, flags, hasTls, peerRttMs });
   return members === 1
     ? runWorkloads(serverWorkloads, startServer, selected, contextOptions)
     : runWorkloads(clusterWorkloads, startCluster, selected, contextOptions);

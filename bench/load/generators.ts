@@ -5,8 +5,8 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Histogram } from "hdr-histogram-js";
-import { encodeMessage, frame } from "../../test/support/index.js";
-import { busySeconds, preciseCpuSeconds, processCpuSeconds } from "./machine.js";
+import { base64, encodeMessage, frame } from "../../test/support/index.js";
+import { busySeconds, cpuSecondsOf, preciseCpuSeconds, processCpuSeconds } from "./machine.js";
 import { runForOutput, packageBin } from "./programs.js";
 import { newHistogram, recordFile } from "./statistics.js";
 import { rangeKey, type Target } from "./system-under-test.js";
@@ -124,15 +124,14 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
  */
 export async function runH2load(target: Target, settings: LoadSettings): Promise<LoadResult> {
   const body = join(settings.dir, "h2load.body");
-  const request = { key: base64(rangeKey), value: Buffer.alloc(settings.valueBytes, 97).toString("base64") };
-  writeFileSync(body, frame(encodeMessage("etcdserverpb.PutRequest", request)));
-  const seconds = Math.max(1, Math.round(settings.measureMs / 1000));
+  writeFileSync(body, frame(encodeMessage("etcdserverpb.PutRequest", putOfOneKey(settings.valueBytes))));
+  const seconds = wholeSeconds(settings.measureMs);
   const headers = ["--header=content-type: application/grpc", "--header=te: trailers"];
   const shape = [`-c${settings.connections}`, `-m${settings.streams}`, "-t1", `-D${seconds}`, `-d${body}`];
   const url = `http://${target.address}/etcdserverpb.KV/Put`;
-  const before = cpuSecondsOf(target);
+  const before = cpuSecondsOf(target.pids);
   const text = await runForOutput("h2load", [...shape, ...headers, url], seconds * 1000 + graceMs);
-  const cpu = cpuSecondsOf(target) - before;
+  const cpu = cpuSecondsOf(target.pids) - before;
   const counts = /requests: \d+ total, (\d+) started, \d+ done, (\d+) succeeded, (\d+) failed/.exec(text);
   if (counts === null) throw new Error(`unexpected h2load output:\n${text}`);
   const [started, completed, failed] = counts.slice(1).map(Number) as [number, number, number];
@@ -168,28 +167,34 @@ interface AutocannonOutput {
   readonly latency: { readonly average: number; readonly p50: number; readonly p99: number };
 }
 
-/** Sends range requests through the JSON gateway. */
-export async function runAutocannon(target: Target, settings: LoadSettings): Promise<LoadResult> {
-  const program = packageBin("autocannon");
-  const runFor = async (seconds: number): Promise<AutocannonOutput> => {
-    const body = `{"key":"${base64(rangeKey)}"}`;
-    const shape = ["--json", "-n", "-c", `${settings.connections}`, "-d", `${seconds}`, "-m", "POST", "-b", body];
-    const url = `http://${target.address}/v3/kv/range`;
-    const args = [...shape, "-H", "content-type=application/json", url];
-    return JSON.parse(await runForOutput(program, args, seconds * 1000 + graceMs)) as AutocannonOutput;
+/** Sends puts or range requests for one key through the JSON gateway. Durations are rounded to whole seconds. */
+export async function runAutocannon(
+  target: Target,
+  settings: Pick<LoadSettings, "call" | "connections" | "valueBytes" | "warmupMs" | "measureMs">,
+): Promise<LoadResult> {
+  const { call, connections } = settings;
+  const body = JSON.stringify(call === "put" ? putOfOneKey(settings.valueBytes) : { key: base64(rangeKey) });
+  const runFor = async (ms: number): Promise<AutocannonOutput> => {
+    const shape = ["--json", "-n", "-c", `${connections}`, "-d", `${wholeSeconds(ms)}`, "-m", "POST", "-b", body];
+    const args = [...shape, "-H", "content-type=application/json", `http://${target.address}/v3/kv/${call}`];
+    return JSON.parse(await runForOutput(packageBin("autocannon"), args, ms + graceMs)) as AutocannonOutput;
   };
-  await runFor(1);
-  const before = cpuSecondsOf(target);
-  const printed = await runFor(Math.max(1, Math.round(settings.measureMs / 1000)));
-  const cpu = cpuSecondsOf(target) - before;
+  const failedIn = ({ non2xx, errors }: AutocannonOutput): number => non2xx + errors;
+  const warmUp = await runFor(settings.warmupMs);
+  const before = cpuSecondsOf(target.pids);
+  const printed = await runFor(settings.measureMs);
+  const cpu = cpuSecondsOf(target.pids) - before;
   const completed = printed["2xx"];
+  const succeededMin = warmUp["2xx"] + completed;
+  // Each of the two runs abandons one request per connection.
+  const unconfirmed = failedIn(warmUp) + failedIn(printed) + 2 * connections;
   const { average, p50, p99 } = printed.latency;
   return {
     requestsPerSecond: completed / printed.duration,
     completed,
-    succeededMin: 0,
-    succeededMax: 0,
-    failed: printed.non2xx + printed.errors,
+    succeededMin,
+    succeededMax: succeededMin + unconfirmed,
+    failed: failedIn(printed),
     cpuUs: (cpu * 1e6) / completed,
     generatorCpuUs: Number.NaN,
     foreignCpu: Number.NaN,
@@ -199,25 +204,23 @@ export async function runAutocannon(target: Target, settings: LoadSettings): Pro
   };
 }
 
-function base64(text: string): string {
-  return Buffer.from(text).toString("base64");
-}
+const wholeSeconds = (ms: number): number => Math.max(1, Math.round(ms / 1000));
 
-function cpuSecondsOf({ pids }: Pick<Target, "pids">): number {
-  return pids.reduce((sum, pid) => sum + processCpuSeconds(pid), 0);
+function putOfOneKey(valueBytes: number): { key: string; value: string } {
+  return { key: base64(rangeKey), value: base64("a".repeat(valueBytes)) };
 }
 
 /** Measures how much CPU other processes use, since a measurement on a busy machine is unreliable. */
 export class ForeignCpuMeter {
-  readonly #target: Pick<Target, "pids">;
+  readonly #pids: readonly number[];
   readonly #busy = busySeconds();
   readonly #targetCpu: number;
   readonly #startMs = performance.now();
   readonly #cpu = processCpuSeconds("self");
 
-  constructor(target: Pick<Target, "pids">) {
-    this.#target = target;
-    this.#targetCpu = cpuSecondsOf(target);
+  constructor({ pids, relayPids = [] }: Pick<Target, "pids" | "relayPids">) {
+    this.#pids = [...pids, ...relayPids];
+    this.#targetCpu = cpuSecondsOf(this.#pids);
   }
 
   /**
@@ -225,7 +228,7 @@ export class ForeignCpuMeter {
    * generator that is not one of the target's processes.
    */
   foreignCores(generatorCpuSeconds = 0): number {
-    const target = cpuSecondsOf(this.#target) - this.#targetCpu;
+    const target = cpuSecondsOf(this.#pids) - this.#targetCpu;
     const bench = processCpuSeconds("self") - this.#cpu;
     const foreign = busySeconds() - this.#busy - target - bench - generatorCpuSeconds;
     const seconds = (performance.now() - this.#startMs) / 1000;

@@ -1,21 +1,22 @@
 /** Measures the CPU usage of servers that receive no requests. */
 import { setTimeout as delay } from "node:timers/promises";
 import { ForeignCpuMeter, type LoadResult, type LoadSettings } from "./generators.js";
-import { preciseCpuSeconds, processCpuSeconds, threadCpuNs } from "./machine.js";
+import { cpuSecondsOf, preciseCpuSeconds, threadCpuNs } from "./machine.js";
 import type { Target } from "./system-under-test.js";
 
 /** Waits for `warmupMs`, then measures. The result's `cpuUs` is the CPU time per second instead of per request. */
 export async function measureIdle(
-  { pids }: Pick<Target, "pids">,
+  target: Target,
   { warmupMs, measureMs }: Pick<LoadSettings, "warmupMs" | "measureMs">,
 ): Promise<LoadResult> {
+  const { pids } = target;
   const sample = (): { threads: Map<number, number>; seconds: number; atMs: number } => ({
     threads: new Map(pids.flatMap((pid) => [...threadCpuNs(pid)])),
-    seconds: pids.reduce((sum, pid) => sum + processCpuSeconds(pid), 0),
+    seconds: cpuSecondsOf(pids),
     atMs: performance.now(),
   });
   await delay(warmupMs);
-  const meter = new ForeignCpuMeter({ pids });
+  const meter = new ForeignCpuMeter(target);
   const before = sample();
   await delay(measureMs);
   const after = sample();

@@ -58,6 +58,16 @@ export function processCpuSeconds(pid: number | "self"): number {
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
+export function cpuSecondsOf(pids: readonly number[]): number {
+  return pids.reduce((sum, pid) => sum + processCpuSeconds(pid), 0);
+}
+
+/** Returns the bytes that the processes have written directly or dirtied in the page cache since they started. */
+export function diskBytesWrittenBy(pids: readonly number[]): number {
+  const of = (pid: number): number => Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, "utf8"))?.[1]);
+  return pids.reduce((sum, pid) => sum + of(pid), 0);
+}
+
 /** Returns the scheduler's account of each thread's CPU time in nanoseconds, by thread ID. */
 export function threadCpuNs(pid: number): Map<number, number> {
   const times = new Map<number, number>();

@@ -22,6 +22,9 @@ test("rejects invalid options with an error that names them", () => {
   assertRejected(/--cold and --after-idle/, "--cold", "--after-idle", "5");
   assertRejected(/--after-idle: soon is not/, "--after-idle", "soon");
   assertRejected(/--mutual-tls and --page/, "--mutual-tls", "--page");
+  assertRejected(/--peer-rtt requires/, "--peer-rtt", "1");
+  assertRejected(/--peer-rtt and --page/, "--peer-rtt", "1", "--members", "3", "--page");
+  assertRejected(/--baseline and --page/, "--baseline", "etcd", "--page");
   assertRejected(/--turns: 1.5 is not a whole number/, "--turns", "1.5");
   assertRejected(/nosuch/, "--nosuch");
 });

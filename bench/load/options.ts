@@ -17,6 +17,12 @@ export interface BenchOptions {
   readonly withClusters: boolean;
   /** Run the scenarios with mutual TLS on the client and peer ports. */
   readonly mutualTls: boolean;
+  /** Round-trip time that is added between the members of a cluster. */
+  readonly peerRttMs: number;
+  /** Do not run etcd, for example while etcd-ts is being profiled. */
+  readonly oursOnly: boolean;
+  /** Path of another build of etcd-ts that takes etcd's place in the comparison. */
+  readonly baseline: string | undefined;
   /** Run the scenarios in the first minute after the start, without any warm-up. */
   readonly cold: boolean;
   /** If not 0, run the scenarios in the first minute after an idle period of at least this length. */
@@ -62,7 +68,11 @@ export interface BenchOptions {
 export const usage = `npm run bench -- [options]
   --quick           one short run (about 2 minutes), as a smoke test; its results are not meaningful
   --members N       number of members per cluster (default: a single server, and the scenarios also on three)
-  --mutual-tls      run the scenarios with mutual TLS on the client and peer ports, as kubeadm configures it
+  --mutual-tls      run the scenarios with mutual TLS on the client and peer ports, as kubeadm configures it;
+                    also applies to the workloads kube-apiserver, value-10kb, value-100kb and value-1mb
+  --peer-rtt MS     add this round-trip time between the members of a cluster, in milliseconds
+  --ours-only       run only etcd-ts
+  --baseline PATH   compare with another build of etcd-ts, given as the path of its dist/bin/etcd, instead of etcd
   --cold            run the scenarios in the first minute after the start, without any warm-up
   --after-idle S    run the scenarios in the first minute after the servers have been idle for S seconds
   --endpoints A,B   load an existing etcd-ts or etcd cluster instead; give the host:port of its members
@@ -89,6 +99,23 @@ const defaults = { turns: 3, seconds: 4, warmup: 1, content: 100_000, scale: 1 }
 const page = { ...defaults, turns: 5, seconds: 2, warmup: 0.5 };
 const quick = { turns: 1, seconds: 1.5, warmup: 0.5, content: 20_000, scale: 0.1 };
 
+/** Pairs of groups of options. No option of one group can be combined with an option of the other. */
+const conflicts: readonly (readonly [readonly string[], readonly string[]])[] = [
+  [["endpoints"], ["members", "peer-rtt"]],
+  [["kubernetes"], ["only"]],
+  [
+    ["mutual-tls", "cold", "after-idle"],
+    ["endpoints", "tune", "kubernetes", "page", "all"],
+  ],
+  [["cold"], ["after-idle"]],
+  [["peer-rtt"], ["page"]],
+  [
+    ["ours-only", "baseline"],
+    ["endpoints", "tune", "page"],
+  ],
+  [["ours-only"], ["baseline"]],
+];
+
 /** Parses the arguments. Returns undefined for --help. Throws if an argument is invalid. */
 export function readOptions(args: readonly string[]): BenchOptions | undefined {
   const text = { type: "string" } as const;
@@ -102,6 +129,9 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       scale: text,
       members: text,
       "mutual-tls": { type: "boolean" },
+      "peer-rtt": text,
+      "ours-only": { type: "boolean" },
+      baseline: text,
       cold: { type: "boolean" },
       "after-idle": text,
       endpoints: text,
@@ -128,22 +158,24 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
   if (positionals.length > 0) throw new Error("unexpected argument without a flag; see --help");
   if (values.help === true) return undefined;
   if (values.endpoints === "") throw new Error("--endpoints must not be empty");
-  if (values.endpoints !== undefined && values.members !== undefined) {
-    throw new Error("--endpoints and --members are mutually exclusive");
+  for (const groups of conflicts) {
+    const [first, second] = groups.map((group) => group.find((name) => name in values));
+    if (first !== undefined && second !== undefined)
+      throw new Error(`--${first} and --${second} are mutually exclusive`);
   }
   const kubernetes = values.kubernetes === true;
-  if (kubernetes && values.only !== undefined) throw new Error("--kubernetes and --only are mutually exclusive");
-  const [condition] = (["mutual-tls", "cold", "after-idle"] as const).filter((name) => name in values);
-  const [mode] = (["endpoints", "tune", "kubernetes", "page", "all"] as const).filter((name) => name in values);
-  if (condition !== undefined && mode !== undefined)
-    throw new Error(`--${condition} and --${mode} are mutually exclusive`);
-  if (values.cold === true && "after-idle" in values) throw new Error("--cold and --after-idle are mutually exclusive");
+  const members = integerOf("members", values.members, 1);
+  if ("peer-rtt" in values && members === 1 && values.tune !== true)
+    throw new Error("--peer-rtt requires --tune, or --members with at least 2");
   const base = values.quick === true ? quick : values.page === true ? page : defaults;
   const seconds = numberOf("seconds", values.seconds, base.seconds);
   return {
-    members: integerOf("members", values.members, 1),
+    members,
     withClusters: !["members", "only", "kubernetes", "quick"].some((name) => name in values),
     mutualTls: values["mutual-tls"] === true,
+    peerRttMs: "peer-rtt" in values ? numberOf("peer-rtt", values["peer-rtt"], Number.NaN) : 0,
+    oursOnly: values["ours-only"] === true,
+    baseline: values.baseline,
     cold: values.cold === true,
     idleMs: "after-idle" in values ? numberOf("after-idle", values["after-idle"], Number.NaN) * 1000 : 0,
     endpoints: values.endpoints?.split(",") ?? [],

@@ -12,22 +12,27 @@ import { packageRoot } from "../../src/platform/base/index.js";
 const outputBytesMax = 64 << 20;
 const run = promisify(execFile);
 
+const nativeDir = (): string => join(packageRoot(), "native");
+const targetDir = (): string => process.env["CARGO_TARGET_DIR"] ?? join(nativeDir(), "target");
+
+/** Returns the path at which `buildPrograms` leaves a program. */
+export const programPath = (name: string): string =>
+  join(targetDir(), "release", name === "load" ? "" : "examples", name);
+
 /** Builds `load` (native/loadgen) or examples of native/core in release mode, and returns their paths. */
 export function buildPrograms(names: readonly string[]): string[] {
-  const native = join(packageRoot(), "native");
-  const target = process.env["CARGO_TARGET_DIR"] ?? join(native, "target");
   const cargoBin = join(process.env["CARGO_HOME"] ?? join(homedir(), ".cargo"), "bin");
   // Selecting both packages unifies their features, so that AWS-LC is not compiled a second time.
   const args = ["build", "--release", "--locked", "-p", "etcd-core", "-p", "etcd-loadgen"];
   const targets = names.flatMap((name) => [name === "load" ? "--bin" : "--example", name]);
   const { status, error } = spawnSync("cargo", [...args, ...targets], {
-    cwd: native,
-    env: { ...process.env, CARGO_TARGET_DIR: target, PATH: `${process.env["PATH"] ?? ""}${delimiter}${cargoBin}` },
+    cwd: nativeDir(),
+    env: { ...process.env, CARGO_TARGET_DIR: targetDir(), PATH: `${process.env["PATH"] ?? ""}${delimiter}${cargoBin}` },
     stdio: ["ignore", 2, 2],
   });
   if (error !== undefined) throw new Error(`failed to run cargo to build the load generator: ${error.message}`);
   if (status !== 0) throw new Error("failed to build the load generator; see the output above");
-  return names.map((name) => join(target, "release", name === "load" ? "" : "examples", name));
+  return names.map(programPath);
 }
 
 /** Returns the first line of a tool's --version output, or null if the tool is not installed. */

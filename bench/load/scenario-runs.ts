@@ -56,8 +56,10 @@ const settleMs = 6000;
 export const isFirstMinute = ({ cold, idleMs }: BenchOptions): boolean => cold || idleMs > 0;
 
 /** Returns the order of the servers in a run. It alternates, so that drift affects both equally. */
-export const serverOrder = (runIndex: number): ServerKind[] =>
-  runIndex % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
+export function serverOrder(runIndex: number, { oursOnly }: BenchOptions): ServerKind[] {
+  if (oursOnly) return ["ours"];
+  return runIndex % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
+}
 
 /** Splits the scenarios into groups that each get fresh processes. */
 export function groupScenarios(scenarios: readonly Scenario[], options: BenchOptions): Scenario[][] {
@@ -84,11 +86,11 @@ export async function runSuites(
   const { options } = environment;
   const newRuns = (): ServerRun[] =>
     Array.from({ length: options.turns }, () => ({ fastFsyncShare: Number.NaN, results: new Map() }));
-  const runs = suites.map(() => ({ ours: newRuns(), etcd: newRuns() }));
+  const runs = suites.map(() => ({ ours: newRuns(), etcd: options.oursOnly ? [] : newRuns() }));
   const jobsOf = (runIndex: number): Job[] =>
     suites.flatMap(({ members, scenarios }, i) =>
       groupScenarios(scenarios, options).flatMap((group) =>
-        serverOrder(runIndex).map((serverKind) => {
+        serverOrder(runIndex, options).map((serverKind) => {
           return { members, scenarios: group, serverKind, runIndex, run: runs[i]![serverKind][runIndex]! };
         }),
       ),
@@ -118,11 +120,11 @@ const labelOf = ({ serverKind, members, runIndex }: Job): string => `run ${runIn
 
 async function start(job: Job, { implementations, options, tools, progress }: RunEnvironment): Promise<StartedJob> {
   const { members, serverKind } = job;
-  const { folder: dir, mutualTls: hasTls } = options;
+  const { folder: dir, mutualTls: hasTls, peerRttMs } = options;
   const system =
     members === 1
       ? await Server.start(implementations[serverKind], dir, { hasTls })
-      : await ServerCluster.start(implementations[serverKind], { members, dir, hasTls });
+      : await ServerCluster.start(implementations[serverKind], { members, dir, hasTls, peerRttMs });
   try {
     await system.put(rangeKey, new Uint8Array(options.valueBytes).fill(97));
     if (!options.cold) {

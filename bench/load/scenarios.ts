@@ -175,16 +175,8 @@ export async function measureChecked(
   const before = await system.revision();
   const result = await measure(system, each, options, tools);
   if (result.completed === 0) throw new Error(`${system.name}, ${each.title}: no request succeeded`);
-  const revisionIncrease = (await system.settledRevision()) - before;
-  const isPut = each.call === "put";
-  const hasExtraWrites = revisionIncrease > (isPut ? result.succeededMax : 0);
-  if (revisionIncrease < (isPut ? result.succeededMin : 0) || (system.isOnlyWriter && hasExtraWrites)) {
-    const counted = `${result.succeededMin} … ${result.succeededMax}`;
-    const hint = hasExtraWrites ? "; is another client writing?" : "";
-    throw new Error(
-      `${system.name}, ${each.title}: counted ${counted} successful requests, but the revision increased by ${revisionIncrease}${hint}`,
-    );
-  }
+  const [min, max] = each.call === "put" ? [result.succeededMin, result.succeededMax] : [0, 0];
+  await system.checkPutCount(before, min, max);
   return result;
 }
 

@@ -31,6 +31,8 @@ test("omits or rejects what cannot run under a condition", () => {
     [],
   );
   assert.throws(() => selected("--cold", "--only", "compaction"), /unknown name compaction/);
+  assert.throws(() => selected("--mutual-tls", "--members", "3", "--only", "join"), /unknown name join/);
+  assert.deepEqual(selected("--mutual-tls", "--members", "3", "--only", "value-1mb"), ["3/value-1mb"]);
 });
 
 test("starts new processes for scenarios that would end after the first minute", () => {

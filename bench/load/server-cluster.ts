@@ -3,6 +3,7 @@ import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster, freePorts, type ClusterMember } from "../../test/support/index.js";
 import { issueCertificates, listenFlag, type Certificates } from "./certificates.js";
+import { DelayedNetwork } from "./delayed-network.js";
 import { SystemUnderTest, type Implementation, type Destination, type Target } from "./system-under-test.js";
 
 interface ClusterSettings {
@@ -11,6 +12,8 @@ interface ClusterSettings {
   readonly flags?: readonly string[];
   /** Use mutual TLS between the members and for the load. */
   readonly hasTls?: boolean;
+  /** Round-trip time that is added between the members. */
+  readonly peerRttMs?: number;
 }
 
 interface ClusterTls extends Certificates {
@@ -23,31 +26,41 @@ export class ServerCluster extends SystemUnderTest {
   readonly implementation: Implementation;
   readonly cluster: Cluster;
   readonly #tls: ClusterTls | null;
+  readonly #network: DelayedNetwork | null;
   #leader: ClusterMember;
 
-  private constructor(implementation: Implementation, cluster: Cluster, leader: ClusterMember, tls: ClusterTls | null) {
+  private constructor(
+    implementation: Implementation,
+    cluster: Cluster,
+    leader: ClusterMember,
+    tls: ClusterTls | null,
+    network: DelayedNetwork | null,
+  ) {
     super();
     this.implementation = implementation;
     this.cluster = cluster;
     this.#leader = leader;
     this.#tls = tls;
+    this.#network = network;
   }
 
   static async start(
     implementation: Implementation,
-    { members, dir, flags = [], hasTls = false }: ClusterSettings,
+    { members, dir, flags = [], hasTls = false, peerRttMs = 0 }: ClusterSettings,
   ): Promise<ServerCluster> {
     const commands = Array.from({ length: members }, () => implementation.command);
     const tls = hasTls ? await prepareTls(dir, members) : null;
+    const network = peerRttMs > 0 ? new DelayedNetwork(peerRttMs) : null;
     let cluster: Cluster | undefined;
     try {
       cluster = await Cluster.start(commands, [...flags, ...(tls?.flags ?? [])], {
         parent: dir,
+        ...(network !== null && { network }),
         peerScheme: hasTls ? "https" : "http",
         founderFlags: ({ clientPort }, i) =>
           tls === null ? [] : [listenFlag({ clientPort, securePort: tls.ports[i]! })],
       });
-      return new ServerCluster(implementation, cluster, await cluster.leader(), tls);
+      return new ServerCluster(implementation, cluster, await cluster.leader(), tls, network);
     } catch (error) {
       await cluster?.stop();
       if (tls !== null) rmSync(tls.dir, { recursive: true, force: true });
@@ -88,7 +101,8 @@ export class ServerCluster extends SystemUnderTest {
         : members.filter((each) => (each === leader) === (destination === "leader")).slice(0, 1);
     const ports = loaded.map((each) => this.#tls?.ports[members.indexOf(each)] ?? each.clientPort);
     const address = ports.map((port) => `127.0.0.1:${port}`).join();
-    return { address, pids: this.pids, ...(this.#tls !== null && { tls: this.#tls.client }) };
+    const relayPids = this.#network?.pids ?? [];
+    return { address, pids: this.pids, relayPids, ...(this.#tls !== null && { tls: this.#tls.client }) };
   }
 
   /** Checks that all members have the same data. */

@@ -75,6 +75,10 @@ export class Server extends SystemUnderTest {
     return this.#member.waitForLog(text, msMax);
   }
 
+  hasLogged(text: string): boolean {
+    return this.#member.log.some((line) => line.includes(text));
+  }
+
   /** The server's TLS port, as a load target. */
   get secureTarget(): Target {
     if (this.#secureTarget === null) throw new Error(`${this.name} was started without TLS`);

@@ -21,14 +21,13 @@ export interface Implementation {
   readonly command: readonly string[];
 }
 
-/** Returns both implementations, building etcd if necessary. */
-export async function findImplementations(): Promise<Record<Implementation["name"], Implementation>> {
+/** Returns both implementations, building etcd if necessary. A `baseline` build of etcd-ts takes etcd's place. */
+export async function findImplementations(baseline?: string): Promise<Record<Implementation["name"], Implementation>> {
+  const ours = { name: "ours", command: ourCommand() } as const;
+  if (baseline !== undefined) return { ours, etcd: { name: "ours", command: [baseline] } };
   const cached = await etcdBinaries();
   if (cached.kind === "skipped") throw new Error(`cannot build etcd: ${cached.reason}`);
-  return {
-    ours: { name: "ours", command: ourCommand() },
-    etcd: { name: "etcd", command: [cached.binaries.etcd] },
-  };
+  return { ours, etcd: { name: "etcd", command: [cached.binaries.etcd] } };
 }
 
 /** Where requests go in a cluster: to the leader, to one follower, or to all members. */
@@ -40,6 +39,8 @@ export interface Target {
   readonly address: string;
   /** The server processes whose CPU time is counted. */
   readonly pids: readonly number[];
+  /** The processes that delay the traffic between members. Their CPU time counts neither for the servers nor as noise. */
+  readonly relayPids?: readonly number[];
   /** With TLS, the load generator's arguments for it, such as `cert` and `key`; see native/loadgen. */
   readonly tls?: Readonly<Record<string, string>>;
   /** With authentication, yields the auth token and then each replacement, until `signal` is aborted. */
@@ -106,6 +107,17 @@ export abstract class SystemUnderTest {
       last = revision;
     }
     return last;
+  }
+
+  /** Throws unless the revision has grown since `before` by a number of puts between `min` and `max`. */
+  async checkPutCount(before: number, min: number, max: number): Promise<void> {
+    const increase = (await this.settledRevision()) - before;
+    const hasExtraWrites = increase > max;
+    if (increase >= min && !(hasExtraWrites && this.isOnlyWriter)) return;
+    const hint = hasExtraWrites ? "; is another client writing?" : "";
+    throw new Error(
+      `${this.name}: counted ${min} … ${max} successful puts, but the revision increased by ${increase}${hint}`,
+    );
   }
 
   /** Calls an etcd method such as "KV/Put" and returns the response as a plain object. The call may take minutes. */

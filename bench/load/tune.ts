@@ -67,7 +67,7 @@ export async function tune(options: BenchOptions): Promise<void> {
   const { cpu, cores, fileSystem } = describeMachine(options.folder);
   console.log(`${members} members on one machine: ${cpu}, ${cores} cores, ${fileSystem}\n`);
   const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
-  const { seed, scale } = options;
+  const { seed, scale, peerRttMs } = options;
   const measured: (Setting & Readings)[] = [];
   try {
     for (const setting of settings) {
@@ -78,7 +78,7 @@ export async function tune(options: BenchOptions): Promise<void> {
         `--snapshot-count=${snapshotCount}`,
       ];
       const implementation = { name: "ours", command: ourCommand() } as const;
-      const cluster = await ServerCluster.start(implementation, { members, dir: options.folder, flags });
+      const cluster = await ServerCluster.start(implementation, { members, dir: options.folder, flags, peerRttMs });
       const workload = { run: (context: WorkloadContext<ServerCluster>) => measure(context, setting) };
       const readings = await WorkloadContext.run(workload, cluster, { program, dir, seed, scale, curves: [] });
       measured.push({ ...setting, ...readings });

@@ -73,6 +73,7 @@ export const extendedFiles: readonly string[] = [
     "bench-endpoints-secure",
     "bench-kubernetes",
     "bench-scenarios",
+    "bench-workloads",
     "hostile-clients",
   ]),
   ...inDirectory("test/e2e/cluster", [

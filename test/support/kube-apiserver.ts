@@ -105,6 +105,11 @@ export class KubeApiserver {
     return objects;
   }
 
+  /** Returns the server's metrics in Prometheus's text format. */
+  async metrics(): Promise<string> {
+    return await text(await this.#request("GET", "/metrics", ""));
+  }
+
   async stop(): Promise<void> {
     await this.#process.kill();
   }

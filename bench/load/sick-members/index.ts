@@ -88,14 +88,16 @@ function drawChart(results: readonly Result[]): string {
 }
 
 /** Returns the results as a table, and draws them in bench/results/sick-members.svg. */
-export async function sickMemberRows({ turns, scale }: BenchOptions): Promise<Rows> {
+export async function sickMemberRows(options: BenchOptions): Promise<Rows> {
+  const { turns, scale } = options;
   const skip = await volatileDiskSkip();
   if (skip) throw new Error(skip);
   const implementations = await findImplementations();
   const results = scenarios.map((scenario): Result => ({ ...scenario, ours: [], etcd: [] }));
   for (const result of results) {
     for (let runIndex = 0; runIndex < turns; runIndex++)
-      for (const kind of serverOrder(runIndex)) result[kind].push(await run(implementations[kind], result, scale));
+      for (const kind of serverOrder(runIndex, options))
+        result[kind].push(await run(implementations[kind], result, scale));
     console.error(`bench: ${rowOf(result).join(" | ")}`);
   }
   mkdirSync(resultsDir, { recursive: true });

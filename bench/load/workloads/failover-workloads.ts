@@ -80,12 +80,7 @@ export async function failLeaderUnderLoad(
   if (signal === "SIGSTOP") leader.member!.signal("SIGCONT");
   else await restart(leader);
   await server.leader();
-  const revisionIncrease = (await server.settledRevision()) - before;
-  if (revisionIncrease < succeededMin || revisionIncrease > succeededMax) {
-    throw new Error(
-      `${server.name}: counted ${succeededMin} … ${succeededMax} successful puts, but the revision increased by ${revisionIncrease}`,
-    );
-  }
+  await server.checkPutCount(before, succeededMin, succeededMax);
   const timeline = readTimeline(timelineFile);
   context.remove("timeline");
   return { timeline, failureUs, failed };

@@ -10,7 +10,9 @@ import type { ServerKind, GoalResult } from "../summary.js";
 import { accessWorkloads } from "./access-workloads.js";
 import { failoverWorkloads } from "./failover-workloads.js";
 import { fairListsWorkload } from "./fair-lists-workload.js";
+import { gatewayWorkload } from "./gateway-workload.js";
 import { joinWorkload } from "./join-workload.js";
+import { kubeApiserverWorkload } from "./kube-apiserver-workload.js";
 import { kubernetesWorkload } from "./kubernetes-workload.js";
 import { largeWorkloads } from "./large-workloads.js";
 import { leaseWorkloads } from "./lease-workloads.js";
@@ -19,6 +21,7 @@ import { clusterStagesWorkload, serverStagesWorkload } from "./stage-workloads.j
 import { sharedConnectionWorkload } from "./shared-connection-workload.js";
 import { steadyWorkload } from "./steady-workload.js";
 import { storeWorkloads } from "./store-workloads.js";
+import { valueSizeWorkloads } from "./value-size-workloads.js";
 import type { Readings, Workload } from "./workload.js";
 import { watchedPutsWorkload } from "./watched-puts-workload.js";
 import { watchWorkloads } from "./watch-workloads.js";
@@ -35,6 +38,7 @@ export const serverWorkloads: readonly Workload<Server>[] = [
   sharedConnectionWorkload,
   fairListsWorkload,
   ...accessWorkloads,
+  gatewayWorkload,
   kubernetesWorkload,
 ];
 /** Workloads for a cluster. */
@@ -42,6 +46,8 @@ export const clusterWorkloads: readonly Workload<ServerCluster>[] = [
   clusterStagesWorkload,
   offeredLoadWorkload,
   watchedPutsWorkload,
+  ...valueSizeWorkloads,
+  kubeApiserverWorkload,
   ...failoverWorkloads,
   joinWorkload,
   steadyWorkload,

@@ -31,6 +31,8 @@ export interface Workload<S extends SystemUnderTest = Server> {
   readonly title: string;
   /** The server must also listen on a TLS port. */
   readonly hasTls?: boolean;
+  /** The workload can run on a cluster with --mutual-tls. */
+  readonly supportsMutualTls?: boolean;
   /** The workload takes most of an hour, and runs only if it is named in --only. */
   readonly isLong?: boolean;
   /** The workload is part of the default run. */
