@@ -169,6 +169,17 @@ const examples: Readonly<Record<string, Example>> = {
       file(path, 'export * from "./gen/index.js";'),
     ],
   },
+  "clients take RPC paths from the generated tables": {
+    rule: rules.rpcPathFindings,
+    bad: [
+      file("src/tools/a.ts", 'call("/etcdserverpb.KV/Put");'),
+      file("src/client/a.ts", "call(`/usagepb.${name}`);"),
+    ],
+    good: [
+      file("src/tools/a.ts", '/** Calls "/etcdserverpb.KV/Put". */\ncall(kvRpc.Put.path, "/metrics");'),
+      file("src/tools/a.test.ts", 'call("/etcdserverpb.KV/Put");'),
+    ],
+  },
   "raft is pure": {
     rule: rules.pureFindings,
     bad: [file("src/raft/a.ts", "async function a() {}"), file("src/raft/a.ts", "let a: Promise<void>;")],

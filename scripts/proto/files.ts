@@ -78,33 +78,49 @@ export function fileCode(source: Source, fileByType: ReadonlyMap<protobuf.Reflec
   return parts.join("\n");
 }
 
+const servicesOf = ({ namespace }: Source): protobuf.Service[] =>
+  namespace.nestedArray.filter((one) => one instanceof protobuf.Service);
+
+/** Returns the name of a service's table of typed methods, such as `kvRpc`. */
+const tableName = (service: protobuf.Service): string => `${service.name.toLowerCase()}Rpc`;
+
+/**
+ * Generates a table of typed methods for each service, and the list of all descriptors. They are separate so that a
+ * bundle contains only the codecs or descriptors that it uses.
+ */
 export function methodsCode(
   sources: readonly Source[],
   fileByType: ReadonlyMap<protobuf.ReflectionObject, string>,
 ): string {
-  const rows: string[] = [];
   const used = new Map<string, Set<string>>();
-  const use = (type: protobuf.Type | null): string => {
-    const file = fileByType.get(type!)!;
-    used.set(file, (used.get(file) ?? new Set()).add(`${nameOf(type!)}Descriptor`));
-    return `${nameOf(type!)}Descriptor`;
+  const use = (prefix: string, type: protobuf.Type, suffix = ""): string => {
+    const file = fileByType.get(type)!;
+    const name = prefix + nameOf(type) + suffix;
+    used.set(file, (used.get(file) ?? new Set()).add(name));
+    return name;
   };
-  for (const { namespace } of sources) {
-    for (const service of namespace.nestedArray.filter((one) => one instanceof protobuf.Service)) {
-      const name = fullNameOf(service);
-      for (const method of service.methodsArray) {
-        rows.push(
-          `{ path: "/${name}/${method.name}", service: "${name}", name: "${method.name}",` +
-            ` clientStreams: ${method.requestStream === true}, serverStreams: ${method.responseStream === true},` +
-            ` request: ${use(method.resolvedRequestType)}, response: ${use(method.resolvedResponseType)} }`,
-        );
-      }
-    }
-  }
+  const descriptors: string[] = [];
+  const tables = sources.flatMap(servicesOf).map((service) => {
+    const serviceName = fullNameOf(service);
+    const rows = service.methodsArray.map((method) => {
+      const path = `/${serviceName}/${method.name}`;
+      const [request, response] = [method.resolvedRequestType!, method.resolvedResponseType!];
+      descriptors.push(
+        `{ path: "${path}", service: "${serviceName}", name: "${method.name}",` +
+          ` clientStreams: ${method.requestStream === true}, serverStreams: ${method.responseStream === true},` +
+          ` request: ${use("", request, "Descriptor")}, response: ${use("", response, "Descriptor")} }`,
+      );
+      return (
+        `${method.name}: { path: "${path}", encode: ${use("encode", request)}, decode: ${use("decode", response)},` +
+        ` isRepeatable: ${method.options?.["idempotency_level"] === "NO_SIDE_EFFECTS"} }`
+      );
+    });
+    return `/** The methods of ${serviceName}. */\nexport const ${tableName(service)} = {\n${rows.join(",\n")} } as const;\n\n`;
+  });
   const lines = [...used].map(([file, names]) => `import { ${[...names].join(", ")} } from "./${file}.js";\n`);
   return (
-    `${heading}import type { MethodDescriptor } from "../descriptor.js";\n${lines.join("")}\n` +
-    `/** Every method of every service. */\nexport const methods: readonly MethodDescriptor[] = [${rows.join(",\n")}];\n`
+    `${heading}import type { MethodDescriptor } from "../descriptor.js";\n${lines.join("")}\n${tables.join("")}` +
+    `/** Every method of every service. */\nexport const methods: readonly MethodDescriptor[] = [${descriptors.join(",\n")}];\n`
   );
 }
 
@@ -118,5 +134,6 @@ export function indexCode(sources: readonly Source[]): string {
     }
     return `export { ${names.join(", ")} } from "./${source.name}.js";\n`;
   });
-  return `${heading}${lines.join("")}export { methods } from "./methods.js";\n`;
+  const tables = sources.flatMap(servicesOf).map(tableName);
+  return `${heading}${lines.join("")}export { methods, ${tables.join(", ")} } from "./methods.js";\n`;
 }

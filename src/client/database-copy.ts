@@ -1,7 +1,7 @@
 /** Downloads the database of a running etcd-ts or etcd member to a file, using Maintenance.Snapshot. */
 import { createHash } from "node:crypto";
 import { open } from "node:fs/promises";
-import { decodeSnapshotResponse, encodeSnapshotRequest } from "../proto/index.js";
+import { maintenanceRpc } from "../proto/index.js";
 import { SnapshotDigest } from "./core/index.js";
 import type { GrpcClient } from "./grpc-client.js";
 
@@ -13,9 +13,9 @@ export async function copyDatabase(client: GrpcClient, path: string): Promise<vo
   const digest = new SnapshotDigest(createHash);
   const file = await open(path, "wx", 0o600);
   try {
-    const request = encodeSnapshotRequest({});
-    for await (const message of client.stream("/etcdserverpb.Maintenance/Snapshot", request))
-      await file.writeFile(digest.update(decodeSnapshotResponse(message).blob));
+    const { Snapshot } = maintenanceRpc;
+    for await (const message of client.stream(Snapshot.path, Snapshot.encode({})))
+      await file.writeFile(digest.update(Snapshot.decode(message).blob));
     if (!digest.matches()) throw new Error("the snapshot does not match its SHA-256 digest");
     await file.sync();
   } finally {

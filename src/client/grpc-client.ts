@@ -1,5 +1,6 @@
 /** Makes gRPC calls to one endpoint over a single HTTP/2 connection, which the first call opens. */
 import { errorOf, GrpcCode } from "../proto/errors/index.js";
+import type { Method } from "../proto/index.js";
 import { addressOf, Connection, dial, encodeHeaders, grpcHeaders, GrpcStream, type Address } from "./core/index.js";
 import { secureDialer } from "./load-tls-dialer.js";
 import type { TlsOptions } from "./tls-options.js";
@@ -26,6 +27,11 @@ export class GrpcClient {
     this.#address = addressOf(endpoint, false);
     this.#timeoutMs = timeoutMs;
     this.#dialSecure = secureDialer(tls);
+  }
+
+  /** Makes a unary call. Throws EtcdError, or ProtoError if the response is malformed. */
+  async invoke<Request, Response>(method: Method<Request, Response>, request: NoInfer<Request>): Promise<Response> {
+    return method.decode(await this.unary(method.path, method.encode(request)));
   }
 
   /** Makes a unary call and returns its response message. Throws EtcdError. */

@@ -6,12 +6,12 @@
  * Thread: the caller's.
  *
  *   const client = new GrpcClient("http://10.0.0.1:2379", 5000);
- *   const bytes = await client.unary("/etcdserverpb.KV/Range", encodeRangeRequest({ key }));
+ *   const { kvs } = await client.invoke(kvRpc.Range, { key });
  *   await copyDatabase(client, "/tmp/snapshot.db");
  *   client.close();
  *
  *   const cluster = new EtcdClient({ endpoints, tls, user });
- *   const response = await cluster.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
+ *   const response = await cluster.invoke(kvRpc.Range, { key }, { deadline });
  */
 export { copyDatabase } from "./database-copy.js";
 export {

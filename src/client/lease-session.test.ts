@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { encodeLeaseGrantResponse } from "../proto/index.js";
 import type { EtcdClient } from "./etcd-client.js";
 import { LeaseSession, renewals } from "./lease-session.js";
 
@@ -9,7 +8,7 @@ import { LeaseSession, renewals } from "./lease-session.js";
 function silentCluster(TTL: number) {
   let open = 0;
   const client = {
-    call: async () => encodeLeaseGrantResponse({ ID: 7n, TTL }),
+    invoke: async () => ({ ID: 7n, TTL }),
     open: async () => {
       open++;
       let onCancel = (): void => {};

@@ -1,5 +1,5 @@
 /** Keeps single leases alive for the tools. */
-import { decodeLeaseGrantResponse, encodeLeaseGrantRequest, type LeaseKeepAliveResponse } from "../proto/index.js";
+import { leaseRpc, type LeaseKeepAliveResponse } from "../proto/index.js";
 import { isUnavailable, LeaseKeeper, type Channel, type KeptLease, type LeaseLoss } from "./core/index.js";
 
 /** Time to wait for the first keepalive response, because the lease's TTL is unknown until then. */
@@ -59,8 +59,7 @@ export class LeaseSession {
   /** Grants a lease of `TTL` seconds and starts renewing it. Throws EtcdError. */
   static async open(channel: Channel, TTL: number): Promise<LeaseSession> {
     const sentMs = performance.now();
-    const response = await channel.call("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrantRequest({ TTL }));
-    const granted = decodeLeaseGrantResponse(response);
+    const granted = await channel.invoke(leaseRpc.LeaseGrant, { TTL });
     return new LeaseSession(channel, granted.ID, granted.TTL * 1000, sentMs);
   }
 

@@ -62,6 +62,15 @@ export interface MethodDescriptor {
   readonly response: MessageDescriptor;
 }
 
+/** An RPC method as a client calls it: an entry of a generated table, such as `kvRpc.Put`. */
+export interface Method<Request, Response> {
+  readonly path: string;
+  readonly encode: (request: Request) => Uint8Array;
+  readonly decode: (bytes: Uint8Array) => Response;
+  /** Whether every request is safe to send again: the .proto file declares the method free of side effects. */
+  readonly isRepeatable: boolean;
+}
+
 /** A field in the generated tables: its number, name and type, and any non-default attributes. */
 type FieldRow = readonly [
   number: number,

@@ -12,6 +12,7 @@
  *   const bytes = encodePutRequest({ key, value });                // every field is optional
  *   const put = decodePutRequest(bytes, start, end);               // also newX, mergeX, sizeX, writeX, XDescriptor
  *   const text = validate(PutRequestDescriptor, bytes);            // undefined, or the error of Go's parser
+ *   const response = await channel.invoke(kvRpc.Put, { key });     // each service has a table of typed methods
  *
  * Hot paths read requests in place with reusable reader objects, which do not allocate:
  *
@@ -27,6 +28,7 @@ export {
   type FieldDescriptor,
   type FieldType,
   type MessageDescriptor,
+  type Method,
   type MethodDescriptor,
 } from "./descriptor.js";
 export { FieldCursor } from "./field-cursor.js";
@@ -42,6 +44,7 @@ export {
   snapshotFreshnessTag,
   staleSnapshotText,
 } from "./snapshot-freshness.js";
+export { comparison, createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf, type Operand } from "./txn-parts.js";
 export { CursorStack, mergeVariants, nextField, OpKind, OpReader, TxnTag } from "./txn-walk.js";
 export { MessageValidator, validate } from "./validate.js";
 export {

@@ -67,6 +67,20 @@ export function languageFindings(tree: Tree): string[] {
   });
 }
 
+/** Clients take RPC paths from the generated tables, such as `kvRpc`, which also say whether a retry is safe. */
+export function rpcPathFindings(tree: Tree): string[] {
+  return findInFiles(
+    tree,
+    (path) => /^src\/(client|server|tools)\/.*\.ts$/.test(path) && !isTest(path),
+    (_, text) =>
+      text
+        .split("\n")
+        .filter((line) => !/^\s*(\/\/|\/?\*)/.test(line))
+        .flatMap((line) => /["`]\/(\w+pb|grpc|\$\{\w+\})\.[^"`]*["`]/.exec(line)?.[0] ?? [])
+        .map((literal) => `spells out the RPC path ${literal}`),
+  );
+}
+
 /** src/raft/ must be pure: no async functions, await or promises. */
 export function pureFindings(tree: Tree): string[] {
   return findInFiles(

@@ -10,7 +10,7 @@ import {
   EtcdError,
   GrpcCode,
 } from "../../proto/errors/index.js";
-import { decodeAuthenticateResponse, encodeAuthenticateRequest } from "../../proto/index.js";
+import { authRpc, type Method } from "../../proto/index.js";
 import { LinkedAbortController, onAbort, sleep, type WaitOptions } from "./abort.js";
 import { Connector, type ConnectorOptions } from "./connector.js";
 import { canceled, clientClosed, DeadlineError, markUnsent } from "./failures.js";
@@ -56,7 +56,7 @@ export interface Failure {
 }
 
 interface CallOptions extends WaitOptions {
-  /** Whether the call is safe to retry even if the server may have executed it. */
+  /** Whether the call is safe to retry even if the server may have executed it. `invoke` defaults to the method's. */
   readonly isRepeatable?: boolean;
   /** Whether a member without a leader rejects the call at once. It is then retried, like one rejected for overload. */
   readonly needsLeader?: boolean;
@@ -137,7 +137,17 @@ export class Channel {
     await this.#link(wait, false);
   }
 
-  /** Makes a unary call. Throws EtcdError. */
+  /** Makes a unary call. Throws EtcdError, or ProtoError if the response is malformed. */
+  async invoke<Request, Response>(
+    method: Method<Request, Response>,
+    request: NoInfer<Request>,
+    options: CallOptions = {},
+  ): Promise<Response> {
+    const { isRepeatable = method.isRepeatable } = options;
+    return method.decode(await this.call(method.path, method.encode(request), { ...options, isRepeatable }));
+  }
+
+  /** Makes a unary call with encoded messages. Throws EtcdError. */
   async call(method: string, request: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
     this.#checkSize(request);
     for (let attempt = 0; ; attempt++) {
@@ -268,10 +278,8 @@ export class Channel {
     const { user, credentials } = this.#options;
     const current = credentials === undefined ? user! : await credentials();
     if (typeof current === "string") return current;
-    const request = encodeAuthenticateRequest(current);
     // Some versions of etcd reject even this call if it carries an expired token.
-    const response = await this.call("/etcdserverpb.Auth/Authenticate", request, { ...options, token: "" });
-    return decodeAuthenticateResponse(response).token;
+    return (await this.invoke(authRpc.Authenticate, current, { ...options, token: "" })).token;
   }
 
   async #requestToken(options: CallOptions): Promise<void> {

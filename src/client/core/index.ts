@@ -4,11 +4,11 @@
  *
  * Thread: the caller's.
  *
- * Invariants: a request that the server may have executed is sent again only if the caller marked it as repeatable. A
- * watch delivers each event once. A lease is reported lost before the server can have expired it.
+ * Invariants: a request that the server may have executed is sent again only if it is repeatable. A watch
+ * delivers each event once. A lease is reported lost before the server can have expired it.
  *
  *   const channel = new Channel({ endpoints, hasTls, dialSecure, user, … });
- *   const response = await channel.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
+ *   const response = await channel.invoke(kvRpc.Range, { key }, { deadline });
  *   const watch = new ResumableWatch(new WatchMultiplexer(channel, policy), { key });
  *   const lease = new LeaseKeeper(channel, policy).keep(id, term, { lost });
  */

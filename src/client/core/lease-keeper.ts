@@ -4,7 +4,7 @@
  * The server restarts a lease's TTL at some point after a renewal is sent. The lease is therefore certain to be alive
  * until one TTL after the sending of the last renewal that was acknowledged, on this process's monotonic clock.
  */
-import { decodeLeaseKeepAliveResponse, encodeLeaseKeepAliveRequest } from "../../proto/index.js";
+import { decodeLeaseKeepAliveResponse, encodeLeaseKeepAliveRequest, leaseRpc } from "../../proto/index.js";
 import type { LeaseKeepAliveResponse } from "../../proto/index.js";
 import type { Channel } from "./channel.js";
 import { readingFailed } from "./grpc-messages.js";
@@ -126,7 +126,7 @@ export class LeaseKeeper {
   #start(): void {
     const running = (this.#running = new AbortController());
     const { signal } = running;
-    const method = "/etcdserverpb.Lease/LeaseKeepAlive";
+    const method = leaseRpc.LeaseKeepAlive.path;
     superviseStream(this.#channel, method, this.#policy, signal, (stream) => this.#serve(stream)).catch(
       (error: unknown) => {
         if (this.#running !== running) return;

@@ -1,5 +1,5 @@
 /** Runs any number of watches on one stream, which is open while there are any, and replaced when it fails. */
-import { decodeWatchResponse, type ResponseHeader } from "../../proto/index.js";
+import { decodeWatchResponse, watchRpc, type ResponseHeader } from "../../proto/index.js";
 import type { Channel } from "./channel.js";
 import { readingFailed } from "./grpc-messages.js";
 import type { GrpcStream } from "./grpc-stream.js";
@@ -52,7 +52,7 @@ export class WatchMultiplexer {
     const { signal } = (this.#running = new AbortController());
     const serve = (stream: GrpcStream, isReplacement: boolean): Promise<void> =>
       this.#serve(stream, isReplacement, signal);
-    superviseStream(this.#channel, "/etcdserverpb.Watch/Watch", this.#policy, signal, serve).catch((error: unknown) => {
+    superviseStream(this.#channel, watchRpc.Watch.path, this.#policy, signal, serve).catch((error: unknown) => {
       if (!signal.aborted) for (const each of Array.from(this.#watches)) each.fail(error);
     });
   }

@@ -1,5 +1,5 @@
 /** The operations on the keys under a prefix. */
-import type { KeyValue } from "../../proto/index.js";
+import { kvRpc, type KeyValue } from "../../proto/index.js";
 import type { Abortable, CallOptions, Codec, KeyRange, Subscription } from "./api/common.js";
 import type { Barrier, Leader, Queue, ServiceEndpoint, Session, SessionOptions } from "./api/coordination.js";
 import type * as api from "./api/keyspace.js";
@@ -15,7 +15,7 @@ import { WorkQueue } from "./recipes/queue.js";
 import { endpointCodec } from "./recipes/services.js";
 import { SessionLease } from "./recipes/session-lease.js";
 import { LeasedSession } from "./recipes/session.js";
-import { kv, revisionOf } from "./rpc.js";
+import { revisionOf } from "./rpc.js";
 import { rangeNames, type Scope } from "./scope.js";
 import { subscribe } from "./subscription.js";
 import { Draft, TransactionBuilder } from "./transaction.js";
@@ -63,33 +63,31 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
 
   async put(key: string, value: T, options: CallOptions & api.PutOptions = {}): Promise<number> {
     checkNames("put", options, putNames);
-    return revisionOf(
-      await this.#context.rpc.call(kv.put, this.#scope.putRequest(key, value, options), "write", options),
-    );
+    return revisionOf(await this.#context.rpc.call(kvRpc.Put, this.#scope.putRequest(key, value, options), options));
   }
 
   async delete(key: string, options: CallOptions = {}): Promise<boolean> {
     checkNames("delete", options, callNames);
-    return (await this.#context.rpc.call(kv.deleteRange, { key: this.#scope.key(key) }, "write", options)).deleted > 0;
+    return (await this.#context.rpc.call(kvRpc.DeleteRange, { key: this.#scope.key(key) }, options)).deleted > 0;
   }
 
   async getAndPut(key: string, value: T, options: CallOptions & api.PutOptions = {}): Promise<api.WriteResult<T>> {
     checkNames("put", options, putNames);
     const request = { ...this.#scope.putRequest(key, value, options), prevKv: true };
-    const response = await this.#context.rpc.call(kv.put, request, "write", options);
+    const response = await this.#context.rpc.call(kvRpc.Put, request, options);
     return writeResult(this.#scope, revisionOf(response), response.prevKv);
   }
 
   async getAndDelete(key: string, options: CallOptions = {}): Promise<api.WriteResult<T>> {
     checkNames("delete", options, callNames);
     const request = { key: this.#scope.key(key), prevKv: true };
-    const response = await this.#context.rpc.call(kv.deleteRange, request, "write", options);
+    const response = await this.#context.rpc.call(kvRpc.DeleteRange, request, options);
     return writeResult(this.#scope, revisionOf(response), response.prevKvs[0]);
   }
 
   async deleteAll(range: KeyRange, options?: CallOptions): Promise<number> {
     checkCallOptions(options);
-    return (await this.#context.rpc.call(kv.deleteRange, this.#scope.explicitRange(range), "write", options)).deleted;
+    return (await this.#context.rpc.call(kvRpc.DeleteRange, this.#scope.explicitRange(range), options)).deleted;
   }
 
   async count(options: KeyRange & api.ReadOptions = {}): Promise<number> {

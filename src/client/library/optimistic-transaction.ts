@@ -1,4 +1,5 @@
 /** Software transactional memory: runs a function on a snapshot, and again if the keys that it read have changed. */
+import { createdAt, deleteOp, kvRpc, modifiedAt, putOp, rangeOp, rangesOf } from "../../proto/index.js";
 import type { KeyValue, PutRequestInit, RangeResponse } from "../../proto/index.js";
 import { Backoff } from "../core/index.js";
 import type { CallOptions } from "./api/common.js";
@@ -7,9 +8,8 @@ import type { OptimisticTransaction, PutOptions } from "./api/keyspace.js";
 import { checkCallOptions, checkInteger, checkNames, checkString } from "./arguments.js";
 import { ClosedError, CompactedError, SessionLostError } from "./errors.js";
 import { keyToBytes } from "./keys.js";
-import { kv, revisionOf, type Rpc } from "./rpc.js";
+import { revisionOf, type Rpc } from "./rpc.js";
 import type { Scope } from "./scope.js";
-import { createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf } from "./txn-parts.js";
 
 export async function transact<T, R>(
   rpc: Rpc,
@@ -87,10 +87,10 @@ class Attempt<T> implements OptimisticTransaction<T> {
     compare.push(...this.#fences.map(({ key, fence }) => createdAt(keyToBytes(key), fence)));
     const failure = this.#fences.map(({ key }) => rangeOp({ key: keyToBytes(key) }));
     const response = await this.#rpc.call(
-      kv.txn,
+      kvRpc.Txn,
       { compare, success, failure },
-      isWrite ? "write" : "repeatable",
       this.#options,
+      isWrite ? "write" : "repeatable",
     );
     if (response.succeeded) return true;
     const lost = this.#fences.find(({ fence }, i) => rangesOf(response)[i]?.kvs[0]?.createRevision !== fence);

@@ -13,31 +13,9 @@ import type { HistoryMonitor } from "./history-monitor.js";
 import { publicError } from "./public-error.js";
 import { WaitGroup } from "./wait-group.js";
 
-export interface Method<Request, Response> {
-  readonly path: string;
-  readonly encode: (request: Request) => Uint8Array;
-  readonly decode: (bytes: Uint8Array) => Response;
-}
-
 interface WithHeader {
   readonly header?: proto.ResponseHeader | undefined;
 }
-
-/** Describes a method of the package etcdserverpb, such as "KV/Put". */
-export function method<Request, Response>(
-  name: string,
-  encode: (request: Request) => Uint8Array,
-  decode: (bytes: Uint8Array) => Response,
-): Method<Request, Response> {
-  return { path: `/etcdserverpb.${name}`, encode, decode };
-}
-
-export const kv = {
-  range: method("KV/Range", proto.encodeRangeRequest, proto.decodeRangeResponse),
-  put: method("KV/Put", proto.encodePutRequest, proto.decodePutResponse),
-  deleteRange: method("KV/DeleteRange", proto.encodeDeleteRangeRequest, proto.decodeDeleteRangeResponse),
-  txn: method("KV/Txn", proto.encodeTxnRequest, proto.decodeTxnResponse),
-};
 
 const callKinds = {
   /** Never sent again if the server may have executed it. */
@@ -51,6 +29,8 @@ const callKinds = {
   localWrite: { isWrite: true, needsLeader: false },
 } as const;
 type CallKind = keyof typeof callKinds;
+
+const kvPaths: ReadonlySet<string> = new Set(Object.values(proto.kvRpc).map(({ path }) => path));
 
 export const revisionOf = ({ header }: WithHeader): number => header?.revision ?? 0;
 
@@ -105,11 +85,11 @@ export class Rpc {
   }
 
   async range(request: proto.RangeRequestInit, options?: CallOptions): Promise<proto.RangeResponse> {
-    if (request.serializable === true) return this.call(kv.range, request, "local", options);
-    if (request.rangeEnd !== undefined) return this.call(kv.range, request, "currentRead", options);
+    if (request.serializable === true) return this.call(proto.kvRpc.Range, request, options, "local");
+    if (request.rangeEnd !== undefined) return this.call(proto.kvRpc.Range, request, options, "currentRead");
     const history = this.monitor.current;
     const { revision } = history;
-    const response = await this.call(kv.range, request, "repeatable", options);
+    const response = await this.call(proto.kvRpc.Range, request, options);
     // A leasing proxy serves single keys with old headers, so this is only a suspicion.
     if (revisionOf(response) < revision && history === this.monitor.current)
       await this.verifyHistory(request.key!, options);
@@ -121,19 +101,22 @@ export class Rpc {
     await this.range({ key, rangeEnd: Buffer.concat([key, Buffer.of(0)]), countOnly: true }, options);
   }
 
-  /** Rejects with one of the library's errors, or with the signal's reason. */
+  /**
+   * Rejects with one of the library's errors, or with the signal's reason. `kind` is needed only where the request, and
+   * not just its method, decides how it is sent.
+   */
   call<Request, Response extends WithHeader>(
-    method: Method<Request, Response>,
-    request: Request,
-    kind: CallKind,
+    method: proto.Method<Request, Response>,
+    request: NoInfer<Request>,
     options?: CallOptions,
+    kind: CallKind = method.isRepeatable ? "repeatable" : "write",
   ): Promise<Response> {
     if (!requestChannels.some((channel) => channel.hasSubscribers)) return this.#call(method, request, kind, options);
     return traced(method.path, () => this.#call(method, request, kind, options));
   }
 
   async #call<Request, Response extends WithHeader>(
-    { path, encode, decode }: Method<Request, Response>,
+    { path, encode, decode }: proto.Method<Request, Response>,
     request: Request,
     kind: CallKind,
     options: CallOptions = {},
@@ -141,7 +124,7 @@ export class Rpc {
     const signal = signalOf(options);
     const { isWrite, needsLeader } = callKinds[kind];
     const history = this.monitor.current;
-    const hasCurrentRevision = kind === "currentRead" || (kind === "write" && path.startsWith("/etcdserverpb.KV/"));
+    const hasCurrentRevision = kind === "currentRead" || (kind === "write" && kvPaths.has(path));
     const revisionMin = hasCurrentRevision ? history.revision : 0;
     const policy = { deadline: this.deadline(options), signal, isRepeatable: !isWrite, needsLeader };
     if (isWrite && !this.#acceptsWrites) throw new ClosedError("client");

@@ -1,5 +1,18 @@
 /** Builds and commits a transaction. */
-import { CompareResult, type CompareInit, type RequestOpInit } from "../../proto/index.js";
+import {
+  CompareResult,
+  comparison,
+  createdAt,
+  deleteOp,
+  kvRpc,
+  modifiedAt,
+  putOp,
+  rangeOp,
+  rangesOf,
+  type CompareInit,
+  type Operand,
+  type RequestOpInit,
+} from "../../proto/index.js";
 import type { CallOptions, KeyRange } from "./api/common.js";
 import type { Fence } from "./api/coordination.js";
 import type {
@@ -15,9 +28,8 @@ import type {
 import { checkCallOptions, checkId, checkInteger, checkNames } from "./arguments.js";
 import { keyToBytes } from "./keys.js";
 import { sortingOf, sortNames } from "./listing.js";
-import { kv, revisionOf, type Rpc } from "./rpc.js";
+import { revisionOf, type Rpc } from "./rpc.js";
 import { rangeNames, StoredKey, type Scope } from "./scope.js";
-import { compare, createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf, type Operand } from "./txn-parts.js";
 
 interface Branch {
   readonly operations: RequestOpInit[];
@@ -112,7 +124,7 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
       request.success = [rangeOp({ key: compares[0]!.key, countOnly: true })];
     }
     const isWrite = operations.some((operation) => operation.request?.case !== "requestRange");
-    const response = await rpc.call(kv.txn, request, isWrite ? "write" : "repeatable", options);
+    const response = await rpc.call(kvRpc.Txn, request, options, isWrite ? "write" : "repeatable");
     const ranges = rangesOf(response);
     const reads = (response.succeeded ? success : failure).reads.map(({ kind, scope }, i) => ({
       kind,
@@ -170,7 +182,7 @@ export class TransactionBuilder<T, Read> implements Transaction<T, Read> {
     });
     if (value !== undefined) operands.push({ case: "value", value: this.#scope.encode(value) });
     if (lease !== undefined) operands.push({ case: "lease", value: checkId("the lease", lease) });
-    const compares = operands.map((operand) => compare(key, operand, results[operator]));
+    const compares = operands.map((operand) => comparison(key, operand, results[operator]));
     if (exists !== undefined) compares.push({ ...createdAt(key, 0), result: results[exists ? "!=" : "="] });
     if (compares.length === 0) throw new TypeError(`the condition on ${JSON.stringify(condition.key)} checks nothing`);
     return compares;

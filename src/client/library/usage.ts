@@ -1,21 +1,10 @@
 /** Lists key counts and sizes by prefix, through an etcd-ts extension RPC. */
-import {
-  decodeUsageResponse,
-  encodeUsageRequest,
-  type UsageRequestInit,
-  type UsageResponse,
-} from "../../proto/index.js";
+import { usageRpc } from "../../proto/index.js";
 import type { PrefixUsage, UsageOptions } from "./api/keyspace.js";
 import { checkString } from "./arguments.js";
 import { keyToBytes } from "./keys.js";
-import type { Method, Rpc } from "./rpc.js";
+import type { Rpc } from "./rpc.js";
 import type { Scope } from "./scope.js";
-
-const list: Method<UsageRequestInit, UsageResponse> = {
-  path: "/usagepb.Usage/List",
-  encode: encodeUsageRequest,
-  decode: decodeUsageResponse,
-};
 
 export async function* listUsage(rpc: Rpc, scope: Scope<unknown>, options: UsageOptions): AsyncGenerator<PrefixUsage> {
   const prefix = scope.key(options.prefix ?? "");
@@ -24,7 +13,7 @@ export async function* listUsage(rpc: Rpc, scope: Scope<unknown>, options: Usage
   let last: PrefixUsage | undefined;
   let start: Uint8Array | undefined;
   do {
-    const { children, next } = await rpc.call(list, { prefix, separator, start }, "repeatable", options);
+    const { children, next } = await rpc.call(usageRpc.List, { prefix, separator, start }, options);
     for (const { name: key, isGroup, usage } of children) {
       const name = scope.keyOf({ key });
       const earlier = last?.name === name && last.isGroup === isGroup ? last : undefined;

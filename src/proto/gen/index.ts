@@ -1717,4 +1717,19 @@ export {
   writeDrainResponse,
   encodeDrainResponse,
 } from "./withdrawal.js";
-export { methods } from "./methods.js";
+export {
+  methods,
+  electionRpc,
+  healthRpc,
+  loadRpc,
+  lockRpc,
+  kvRpc,
+  watchRpc,
+  leaseRpc,
+  clusterRpc,
+  maintenanceRpc,
+  authRpc,
+  tenantsRpc,
+  usageRpc,
+  withdrawalRpc,
+} from "./methods.js";

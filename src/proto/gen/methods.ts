@@ -3,119 +3,602 @@ import type { MethodDescriptor } from "../descriptor.js";
 import {
   CampaignRequestDescriptor,
   CampaignResponseDescriptor,
+  encodeCampaignRequest,
+  decodeCampaignResponse,
   ProclaimRequestDescriptor,
   ProclaimResponseDescriptor,
+  encodeProclaimRequest,
+  decodeProclaimResponse,
   LeaderRequestDescriptor,
   LeaderResponseDescriptor,
+  encodeLeaderRequest,
+  decodeLeaderResponse,
   ResignRequestDescriptor,
   ResignResponseDescriptor,
+  encodeResignRequest,
+  decodeResignResponse,
 } from "./election.js";
 import {
   HealthCheckRequestDescriptor,
   HealthCheckResponseDescriptor,
+  encodeHealthCheckRequest,
+  decodeHealthCheckResponse,
   HealthListRequestDescriptor,
   HealthListResponseDescriptor,
+  encodeHealthListRequest,
+  decodeHealthListResponse,
 } from "./health.js";
-import { LoadRequestDescriptor, LoadResponseDescriptor } from "./load.js";
+import { LoadRequestDescriptor, LoadResponseDescriptor, encodeLoadRequest, decodeLoadResponse } from "./load.js";
 import {
   LockRequestDescriptor,
   LockResponseDescriptor,
+  encodeLockRequest,
+  decodeLockResponse,
   UnlockRequestDescriptor,
   UnlockResponseDescriptor,
+  encodeUnlockRequest,
+  decodeUnlockResponse,
 } from "./lock.js";
 import {
   RangeRequestDescriptor,
   RangeResponseDescriptor,
+  encodeRangeRequest,
+  decodeRangeResponse,
   RangeStreamResponseDescriptor,
+  decodeRangeStreamResponse,
   PutRequestDescriptor,
   PutResponseDescriptor,
+  encodePutRequest,
+  decodePutResponse,
   DeleteRangeRequestDescriptor,
   DeleteRangeResponseDescriptor,
+  encodeDeleteRangeRequest,
+  decodeDeleteRangeResponse,
   TxnRequestDescriptor,
   TxnResponseDescriptor,
+  encodeTxnRequest,
+  decodeTxnResponse,
   CompactionRequestDescriptor,
   CompactionResponseDescriptor,
+  encodeCompactionRequest,
+  decodeCompactionResponse,
   WatchRequestDescriptor,
   WatchResponseDescriptor,
+  encodeWatchRequest,
+  decodeWatchResponse,
   LeaseGrantRequestDescriptor,
   LeaseGrantResponseDescriptor,
+  encodeLeaseGrantRequest,
+  decodeLeaseGrantResponse,
   LeaseRevokeRequestDescriptor,
   LeaseRevokeResponseDescriptor,
+  encodeLeaseRevokeRequest,
+  decodeLeaseRevokeResponse,
   LeaseKeepAliveRequestDescriptor,
   LeaseKeepAliveResponseDescriptor,
+  encodeLeaseKeepAliveRequest,
+  decodeLeaseKeepAliveResponse,
   LeaseTimeToLiveRequestDescriptor,
   LeaseTimeToLiveResponseDescriptor,
+  encodeLeaseTimeToLiveRequest,
+  decodeLeaseTimeToLiveResponse,
   LeaseLeasesRequestDescriptor,
   LeaseLeasesResponseDescriptor,
+  encodeLeaseLeasesRequest,
+  decodeLeaseLeasesResponse,
   MemberAddRequestDescriptor,
   MemberAddResponseDescriptor,
+  encodeMemberAddRequest,
+  decodeMemberAddResponse,
   MemberRemoveRequestDescriptor,
   MemberRemoveResponseDescriptor,
+  encodeMemberRemoveRequest,
+  decodeMemberRemoveResponse,
   MemberUpdateRequestDescriptor,
   MemberUpdateResponseDescriptor,
+  encodeMemberUpdateRequest,
+  decodeMemberUpdateResponse,
   MemberListRequestDescriptor,
   MemberListResponseDescriptor,
+  encodeMemberListRequest,
+  decodeMemberListResponse,
   MemberPromoteRequestDescriptor,
   MemberPromoteResponseDescriptor,
+  encodeMemberPromoteRequest,
+  decodeMemberPromoteResponse,
   AlarmRequestDescriptor,
   AlarmResponseDescriptor,
+  encodeAlarmRequest,
+  decodeAlarmResponse,
   StatusRequestDescriptor,
   StatusResponseDescriptor,
+  encodeStatusRequest,
+  decodeStatusResponse,
   DefragmentRequestDescriptor,
   DefragmentResponseDescriptor,
+  encodeDefragmentRequest,
+  decodeDefragmentResponse,
   HashRequestDescriptor,
   HashResponseDescriptor,
+  encodeHashRequest,
+  decodeHashResponse,
   HashKVRequestDescriptor,
   HashKVResponseDescriptor,
+  encodeHashKVRequest,
+  decodeHashKVResponse,
   SnapshotRequestDescriptor,
   SnapshotResponseDescriptor,
+  encodeSnapshotRequest,
+  decodeSnapshotResponse,
   MoveLeaderRequestDescriptor,
   MoveLeaderResponseDescriptor,
+  encodeMoveLeaderRequest,
+  decodeMoveLeaderResponse,
   DowngradeRequestDescriptor,
   DowngradeResponseDescriptor,
+  encodeDowngradeRequest,
+  decodeDowngradeResponse,
   AuthEnableRequestDescriptor,
   AuthEnableResponseDescriptor,
+  encodeAuthEnableRequest,
+  decodeAuthEnableResponse,
   AuthDisableRequestDescriptor,
   AuthDisableResponseDescriptor,
+  encodeAuthDisableRequest,
+  decodeAuthDisableResponse,
   AuthStatusRequestDescriptor,
   AuthStatusResponseDescriptor,
+  encodeAuthStatusRequest,
+  decodeAuthStatusResponse,
   AuthenticateRequestDescriptor,
   AuthenticateResponseDescriptor,
+  encodeAuthenticateRequest,
+  decodeAuthenticateResponse,
   AuthUserAddRequestDescriptor,
   AuthUserAddResponseDescriptor,
+  encodeAuthUserAddRequest,
+  decodeAuthUserAddResponse,
   AuthUserGetRequestDescriptor,
   AuthUserGetResponseDescriptor,
+  encodeAuthUserGetRequest,
+  decodeAuthUserGetResponse,
   AuthUserListRequestDescriptor,
   AuthUserListResponseDescriptor,
+  encodeAuthUserListRequest,
+  decodeAuthUserListResponse,
   AuthUserDeleteRequestDescriptor,
   AuthUserDeleteResponseDescriptor,
+  encodeAuthUserDeleteRequest,
+  decodeAuthUserDeleteResponse,
   AuthUserChangePasswordRequestDescriptor,
   AuthUserChangePasswordResponseDescriptor,
+  encodeAuthUserChangePasswordRequest,
+  decodeAuthUserChangePasswordResponse,
   AuthUserGrantRoleRequestDescriptor,
   AuthUserGrantRoleResponseDescriptor,
+  encodeAuthUserGrantRoleRequest,
+  decodeAuthUserGrantRoleResponse,
   AuthUserRevokeRoleRequestDescriptor,
   AuthUserRevokeRoleResponseDescriptor,
+  encodeAuthUserRevokeRoleRequest,
+  decodeAuthUserRevokeRoleResponse,
   AuthRoleAddRequestDescriptor,
   AuthRoleAddResponseDescriptor,
+  encodeAuthRoleAddRequest,
+  decodeAuthRoleAddResponse,
   AuthRoleGetRequestDescriptor,
   AuthRoleGetResponseDescriptor,
+  encodeAuthRoleGetRequest,
+  decodeAuthRoleGetResponse,
   AuthRoleListRequestDescriptor,
   AuthRoleListResponseDescriptor,
+  encodeAuthRoleListRequest,
+  decodeAuthRoleListResponse,
   AuthRoleDeleteRequestDescriptor,
   AuthRoleDeleteResponseDescriptor,
+  encodeAuthRoleDeleteRequest,
+  decodeAuthRoleDeleteResponse,
   AuthRoleGrantPermissionRequestDescriptor,
   AuthRoleGrantPermissionResponseDescriptor,
+  encodeAuthRoleGrantPermissionRequest,
+  decodeAuthRoleGrantPermissionResponse,
   AuthRoleRevokePermissionRequestDescriptor,
   AuthRoleRevokePermissionResponseDescriptor,
+  encodeAuthRoleRevokePermissionRequest,
+  decodeAuthRoleRevokePermissionResponse,
 } from "./rpc.js";
 import {
   TenantChangeRequestDescriptor,
   TenantChangeResponseDescriptor,
+  encodeTenantChangeRequest,
+  decodeTenantChangeResponse,
   TenantListRequestDescriptor,
   TenantListResponseDescriptor,
+  encodeTenantListRequest,
+  decodeTenantListResponse,
 } from "./tenants.js";
-import { UsageRequestDescriptor, UsageResponseDescriptor } from "./usage.js";
-import { DrainRequestDescriptor, DrainResponseDescriptor } from "./withdrawal.js";
+import { UsageRequestDescriptor, UsageResponseDescriptor, encodeUsageRequest, decodeUsageResponse } from "./usage.js";
+import {
+  DrainRequestDescriptor,
+  DrainResponseDescriptor,
+  encodeDrainRequest,
+  decodeDrainResponse,
+} from "./withdrawal.js";
+
+/** The methods of v3electionpb.Election. */
+export const electionRpc = {
+  Campaign: {
+    path: "/v3electionpb.Election/Campaign",
+    encode: encodeCampaignRequest,
+    decode: decodeCampaignResponse,
+    isRepeatable: false,
+  },
+  Proclaim: {
+    path: "/v3electionpb.Election/Proclaim",
+    encode: encodeProclaimRequest,
+    decode: decodeProclaimResponse,
+    isRepeatable: false,
+  },
+  Leader: {
+    path: "/v3electionpb.Election/Leader",
+    encode: encodeLeaderRequest,
+    decode: decodeLeaderResponse,
+    isRepeatable: true,
+  },
+  Observe: {
+    path: "/v3electionpb.Election/Observe",
+    encode: encodeLeaderRequest,
+    decode: decodeLeaderResponse,
+    isRepeatable: true,
+  },
+  Resign: {
+    path: "/v3electionpb.Election/Resign",
+    encode: encodeResignRequest,
+    decode: decodeResignResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of grpc.health.v1.Health. */
+export const healthRpc = {
+  Check: {
+    path: "/grpc.health.v1.Health/Check",
+    encode: encodeHealthCheckRequest,
+    decode: decodeHealthCheckResponse,
+    isRepeatable: true,
+  },
+  List: {
+    path: "/grpc.health.v1.Health/List",
+    encode: encodeHealthListRequest,
+    decode: decodeHealthListResponse,
+    isRepeatable: true,
+  },
+  Watch: {
+    path: "/grpc.health.v1.Health/Watch",
+    encode: encodeHealthCheckRequest,
+    decode: decodeHealthCheckResponse,
+    isRepeatable: true,
+  },
+} as const;
+
+/** The methods of loadpb.Load. */
+export const loadRpc = {
+  List: { path: "/loadpb.Load/List", encode: encodeLoadRequest, decode: decodeLoadResponse, isRepeatable: true },
+} as const;
+
+/** The methods of v3lockpb.Lock. */
+export const lockRpc = {
+  Lock: { path: "/v3lockpb.Lock/Lock", encode: encodeLockRequest, decode: decodeLockResponse, isRepeatable: false },
+  Unlock: {
+    path: "/v3lockpb.Lock/Unlock",
+    encode: encodeUnlockRequest,
+    decode: decodeUnlockResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of etcdserverpb.KV. */
+export const kvRpc = {
+  Range: {
+    path: "/etcdserverpb.KV/Range",
+    encode: encodeRangeRequest,
+    decode: decodeRangeResponse,
+    isRepeatable: true,
+  },
+  RangeStream: {
+    path: "/etcdserverpb.KV/RangeStream",
+    encode: encodeRangeRequest,
+    decode: decodeRangeStreamResponse,
+    isRepeatable: true,
+  },
+  Put: { path: "/etcdserverpb.KV/Put", encode: encodePutRequest, decode: decodePutResponse, isRepeatable: false },
+  DeleteRange: {
+    path: "/etcdserverpb.KV/DeleteRange",
+    encode: encodeDeleteRangeRequest,
+    decode: decodeDeleteRangeResponse,
+    isRepeatable: false,
+  },
+  Txn: { path: "/etcdserverpb.KV/Txn", encode: encodeTxnRequest, decode: decodeTxnResponse, isRepeatable: false },
+  Compact: {
+    path: "/etcdserverpb.KV/Compact",
+    encode: encodeCompactionRequest,
+    decode: decodeCompactionResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of etcdserverpb.Watch. */
+export const watchRpc = {
+  Watch: {
+    path: "/etcdserverpb.Watch/Watch",
+    encode: encodeWatchRequest,
+    decode: decodeWatchResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of etcdserverpb.Lease. */
+export const leaseRpc = {
+  LeaseGrant: {
+    path: "/etcdserverpb.Lease/LeaseGrant",
+    encode: encodeLeaseGrantRequest,
+    decode: decodeLeaseGrantResponse,
+    isRepeatable: false,
+  },
+  LeaseRevoke: {
+    path: "/etcdserverpb.Lease/LeaseRevoke",
+    encode: encodeLeaseRevokeRequest,
+    decode: decodeLeaseRevokeResponse,
+    isRepeatable: false,
+  },
+  LeaseKeepAlive: {
+    path: "/etcdserverpb.Lease/LeaseKeepAlive",
+    encode: encodeLeaseKeepAliveRequest,
+    decode: decodeLeaseKeepAliveResponse,
+    isRepeatable: false,
+  },
+  LeaseTimeToLive: {
+    path: "/etcdserverpb.Lease/LeaseTimeToLive",
+    encode: encodeLeaseTimeToLiveRequest,
+    decode: decodeLeaseTimeToLiveResponse,
+    isRepeatable: true,
+  },
+  LeaseLeases: {
+    path: "/etcdserverpb.Lease/LeaseLeases",
+    encode: encodeLeaseLeasesRequest,
+    decode: decodeLeaseLeasesResponse,
+    isRepeatable: true,
+  },
+} as const;
+
+/** The methods of etcdserverpb.Cluster. */
+export const clusterRpc = {
+  MemberAdd: {
+    path: "/etcdserverpb.Cluster/MemberAdd",
+    encode: encodeMemberAddRequest,
+    decode: decodeMemberAddResponse,
+    isRepeatable: false,
+  },
+  MemberRemove: {
+    path: "/etcdserverpb.Cluster/MemberRemove",
+    encode: encodeMemberRemoveRequest,
+    decode: decodeMemberRemoveResponse,
+    isRepeatable: false,
+  },
+  MemberUpdate: {
+    path: "/etcdserverpb.Cluster/MemberUpdate",
+    encode: encodeMemberUpdateRequest,
+    decode: decodeMemberUpdateResponse,
+    isRepeatable: false,
+  },
+  MemberList: {
+    path: "/etcdserverpb.Cluster/MemberList",
+    encode: encodeMemberListRequest,
+    decode: decodeMemberListResponse,
+    isRepeatable: true,
+  },
+  MemberPromote: {
+    path: "/etcdserverpb.Cluster/MemberPromote",
+    encode: encodeMemberPromoteRequest,
+    decode: decodeMemberPromoteResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of etcdserverpb.Maintenance. */
+export const maintenanceRpc = {
+  Alarm: {
+    path: "/etcdserverpb.Maintenance/Alarm",
+    encode: encodeAlarmRequest,
+    decode: decodeAlarmResponse,
+    isRepeatable: false,
+  },
+  Status: {
+    path: "/etcdserverpb.Maintenance/Status",
+    encode: encodeStatusRequest,
+    decode: decodeStatusResponse,
+    isRepeatable: true,
+  },
+  Defragment: {
+    path: "/etcdserverpb.Maintenance/Defragment",
+    encode: encodeDefragmentRequest,
+    decode: decodeDefragmentResponse,
+    isRepeatable: false,
+  },
+  Hash: {
+    path: "/etcdserverpb.Maintenance/Hash",
+    encode: encodeHashRequest,
+    decode: decodeHashResponse,
+    isRepeatable: true,
+  },
+  HashKV: {
+    path: "/etcdserverpb.Maintenance/HashKV",
+    encode: encodeHashKVRequest,
+    decode: decodeHashKVResponse,
+    isRepeatable: true,
+  },
+  Snapshot: {
+    path: "/etcdserverpb.Maintenance/Snapshot",
+    encode: encodeSnapshotRequest,
+    decode: decodeSnapshotResponse,
+    isRepeatable: true,
+  },
+  MoveLeader: {
+    path: "/etcdserverpb.Maintenance/MoveLeader",
+    encode: encodeMoveLeaderRequest,
+    decode: decodeMoveLeaderResponse,
+    isRepeatable: false,
+  },
+  Downgrade: {
+    path: "/etcdserverpb.Maintenance/Downgrade",
+    encode: encodeDowngradeRequest,
+    decode: decodeDowngradeResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of etcdserverpb.Auth. */
+export const authRpc = {
+  AuthEnable: {
+    path: "/etcdserverpb.Auth/AuthEnable",
+    encode: encodeAuthEnableRequest,
+    decode: decodeAuthEnableResponse,
+    isRepeatable: false,
+  },
+  AuthDisable: {
+    path: "/etcdserverpb.Auth/AuthDisable",
+    encode: encodeAuthDisableRequest,
+    decode: decodeAuthDisableResponse,
+    isRepeatable: false,
+  },
+  AuthStatus: {
+    path: "/etcdserverpb.Auth/AuthStatus",
+    encode: encodeAuthStatusRequest,
+    decode: decodeAuthStatusResponse,
+    isRepeatable: true,
+  },
+  Authenticate: {
+    path: "/etcdserverpb.Auth/Authenticate",
+    encode: encodeAuthenticateRequest,
+    decode: decodeAuthenticateResponse,
+    isRepeatable: false,
+  },
+  UserAdd: {
+    path: "/etcdserverpb.Auth/UserAdd",
+    encode: encodeAuthUserAddRequest,
+    decode: decodeAuthUserAddResponse,
+    isRepeatable: false,
+  },
+  UserGet: {
+    path: "/etcdserverpb.Auth/UserGet",
+    encode: encodeAuthUserGetRequest,
+    decode: decodeAuthUserGetResponse,
+    isRepeatable: true,
+  },
+  UserList: {
+    path: "/etcdserverpb.Auth/UserList",
+    encode: encodeAuthUserListRequest,
+    decode: decodeAuthUserListResponse,
+    isRepeatable: true,
+  },
+  UserDelete: {
+    path: "/etcdserverpb.Auth/UserDelete",
+    encode: encodeAuthUserDeleteRequest,
+    decode: decodeAuthUserDeleteResponse,
+    isRepeatable: false,
+  },
+  UserChangePassword: {
+    path: "/etcdserverpb.Auth/UserChangePassword",
+    encode: encodeAuthUserChangePasswordRequest,
+    decode: decodeAuthUserChangePasswordResponse,
+    isRepeatable: false,
+  },
+  UserGrantRole: {
+    path: "/etcdserverpb.Auth/UserGrantRole",
+    encode: encodeAuthUserGrantRoleRequest,
+    decode: decodeAuthUserGrantRoleResponse,
+    isRepeatable: false,
+  },
+  UserRevokeRole: {
+    path: "/etcdserverpb.Auth/UserRevokeRole",
+    encode: encodeAuthUserRevokeRoleRequest,
+    decode: decodeAuthUserRevokeRoleResponse,
+    isRepeatable: false,
+  },
+  RoleAdd: {
+    path: "/etcdserverpb.Auth/RoleAdd",
+    encode: encodeAuthRoleAddRequest,
+    decode: decodeAuthRoleAddResponse,
+    isRepeatable: false,
+  },
+  RoleGet: {
+    path: "/etcdserverpb.Auth/RoleGet",
+    encode: encodeAuthRoleGetRequest,
+    decode: decodeAuthRoleGetResponse,
+    isRepeatable: true,
+  },
+  RoleList: {
+    path: "/etcdserverpb.Auth/RoleList",
+    encode: encodeAuthRoleListRequest,
+    decode: decodeAuthRoleListResponse,
+    isRepeatable: true,
+  },
+  RoleDelete: {
+    path: "/etcdserverpb.Auth/RoleDelete",
+    encode: encodeAuthRoleDeleteRequest,
+    decode: decodeAuthRoleDeleteResponse,
+    isRepeatable: false,
+  },
+  RoleGrantPermission: {
+    path: "/etcdserverpb.Auth/RoleGrantPermission",
+    encode: encodeAuthRoleGrantPermissionRequest,
+    decode: decodeAuthRoleGrantPermissionResponse,
+    isRepeatable: false,
+  },
+  RoleRevokePermission: {
+    path: "/etcdserverpb.Auth/RoleRevokePermission",
+    encode: encodeAuthRoleRevokePermissionRequest,
+    decode: decodeAuthRoleRevokePermissionResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of tenantspb.Tenants. */
+export const tenantsRpc = {
+  Change: {
+    path: "/tenantspb.Tenants/Change",
+    encode: encodeTenantChangeRequest,
+    decode: decodeTenantChangeResponse,
+    isRepeatable: false,
+  },
+  List: {
+    path: "/tenantspb.Tenants/List",
+    encode: encodeTenantListRequest,
+    decode: decodeTenantListResponse,
+    isRepeatable: true,
+  },
+} as const;
+
+/** The methods of usagepb.Usage. */
+export const usageRpc = {
+  List: { path: "/usagepb.Usage/List", encode: encodeUsageRequest, decode: decodeUsageResponse, isRepeatable: true },
+} as const;
+
+/** The methods of withdrawalpb.Withdrawal. */
+export const withdrawalRpc = {
+  Drain: {
+    path: "/withdrawalpb.Withdrawal/Drain",
+    encode: encodeDrainRequest,
+    decode: decodeDrainResponse,
+    isRepeatable: false,
+  },
+  Undrain: {
+    path: "/withdrawalpb.Withdrawal/Undrain",
+    encode: encodeDrainRequest,
+    decode: decodeDrainResponse,
+    isRepeatable: false,
+  },
+} as const;
 
 /** Every method of every service. */
 export const methods: readonly MethodDescriptor[] = [

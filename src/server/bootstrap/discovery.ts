@@ -8,14 +8,7 @@ import type { Logger } from "../../platform/base/index.js";
 import { EtcdClient, type TlsOptions } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { memberIdText } from "../../state/membership/index.js";
-import {
-  decodeRangeResponse,
-  encodePutRequest,
-  encodeRangeRequest,
-  SortOrder,
-  SortTarget,
-  type KeyValue,
-} from "../../proto/index.js";
+import { kvRpc, SortOrder, SortTarget, type KeyValue, type Method, type RangeRequestInit } from "../../proto/index.js";
 import { discoveryClientOptions } from "../../platform/tls/index.js";
 import { BootstrapError } from "./bootstrap.js";
 
@@ -107,26 +100,28 @@ class DiscoveryService {
   }
 
   async put(key: string, value: string): Promise<void> {
-    const request = encodePutRequest({ key: Buffer.from(key), value: Buffer.from(value) });
-    await this.#call("/etcdserverpb.KV/Put", request, "register member itself");
+    await this.#call(kvRpc.Put, { key: Buffer.from(key), value: Buffer.from(value) }, "register member itself");
   }
 
   close(): void {
     this.#client.close();
   }
 
-  async #range(request: Parameters<typeof encodeRangeRequest>[0]): Promise<readonly KeyValue[]> {
-    const response = await this.#call("/etcdserverpb.KV/Range", encodeRangeRequest(request), "cluster status check");
-    return decodeRangeResponse(response).kvs;
+  async #range(request: RangeRequestInit): Promise<readonly KeyValue[]> {
+    return (await this.#call(kvRpc.Range, request, "cluster status check")).kvs;
   }
 
-  async #call(path: string, request: Uint8Array, reason: string): Promise<Uint8Array> {
+  async #call<Request, Response>(
+    method: Method<Request, Response>,
+    request: Request,
+    reason: string,
+  ): Promise<Response> {
     for (let backoffMs = 2000; ; backoffMs = Math.min(2 * backoffMs, backoffMsMax)) {
       try {
         if (!this.#isLoggedIn) await this.#client.authenticate(performance.now() + this.#config.discoveryDialTimeout);
         this.#isLoggedIn = true;
         const deadline = performance.now() + this.#config.discoveryRequestTimeout;
-        return await this.#client.call(path, request, { deadline, isRepeatable: true });
+        return await this.#client.invoke(method, request, { deadline, isRepeatable: true });
       } catch (error) {
         this.#warn("failed to reach the discovery service", { error: (error as Error).message });
       }

@@ -10,7 +10,7 @@ import type { Config } from "../../platform/config/index.js";
 import { ErrMemberNotFound, ErrUnhealthy, ErrUserEmpty } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { ClusterMembers, PeerRpcResponse, PeerNetwork } from "../../peer/index.js";
-import { decodeMemberAddResponse, encodeMemberAddRequest, encodeMemberRemoveRequest } from "../../proto/index.js";
+import { clusterRpc } from "../../proto/index.js";
 import { memberClientOptions } from "../../platform/tls/index.js";
 import { BootstrapError, type NewMember } from "../bootstrap/bootstrap.js";
 
@@ -142,14 +142,12 @@ async function replaceAsClient(
   { peerURLs }: Member,
 ): Promise<bigint> {
   if (previous !== undefined) {
-    const removal = encodeMemberRemoveRequest({ ID: previous.id });
-    await client.unary("/etcdserverpb.Cluster/MemberRemove", removal).catch((error: unknown) => {
+    await client.invoke(clusterRpc.MemberRemove, { ID: previous.id }).catch((error: unknown) => {
       // An earlier attempt may already have removed it.
       if (!(error instanceof ErrMemberNotFound)) throw error;
     });
   }
-  const addition = encodeMemberAddRequest({ peerURLs: [...peerURLs], isLearner: true });
-  const { member } = decodeMemberAddResponse(await client.unary("/etcdserverpb.Cluster/MemberAdd", addition));
+  const { member } = await client.invoke(clusterRpc.MemberAdd, { peerURLs, isLearner: true });
   if (member === undefined) throw new Error("MemberAdd response has no member");
   return member.ID;
 }

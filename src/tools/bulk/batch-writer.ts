@@ -7,8 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { isTooLarge, type EtcdClient } from "../../client/index.js";
 import { ErrLeaseNotFound, ErrTooManyOps, ErrTooManyRequests, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
-import { CompareResult, CompareTarget, decodeTxnResponse, encodeTxnRequest } from "../../proto/index.js";
-import type { CompareInit, RequestOpInit } from "../../proto/index.js";
+import { deleteOp, kvRpc, modifiedAt, putOp, type CompareInit, type RequestOpInit } from "../../proto/index.js";
 import { retryPauseMs, throttledMsMax } from "./range-reader.js";
 
 export interface Write {
@@ -43,18 +42,11 @@ const sizeOf = ({ key, value }: Write): number => key.length + value.length;
 const half = (count: number): number => Math.ceil(count / 2);
 
 function operationOf({ key, value, lease, isDelete }: Write): RequestOpInit {
-  return {
-    request:
-      isDelete === true
-        ? { case: "requestDeleteRange", value: { key } }
-        : { case: "requestPut", value: { key, value, lease } },
-  };
+  return isDelete === true ? deleteOp({ key }) : putOp({ key, value, lease });
 }
 
-function guardsOf({ key, modRevision: value }: Write): CompareInit[] {
-  return value === undefined
-    ? []
-    : [{ key, target: CompareTarget.MOD, result: CompareResult.EQUAL, targetUnion: { case: "modRevision", value } }];
+function guardsOf({ key, modRevision }: Write): CompareInit[] {
+  return modRevision === undefined ? [] : [modifiedAt(key, modRevision)];
 }
 
 export class BatchWriter {
@@ -62,7 +54,7 @@ export class BatchWriter {
   uncertainCount = 0;
   /** The write that the server rejected even in a transaction of its own. */
   rejectedWrite: Write | null = null;
-  readonly #client: Pick<EtcdClient, "call">;
+  readonly #client: Pick<EtcdClient, "invoke">;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
   #ops = firstOps;
@@ -72,7 +64,7 @@ export class BatchWriter {
   #progressAtMs = performance.now();
 
   /** `timeoutMs` applies to each transaction. `signal` stops the writer between transactions. */
-  constructor(client: Pick<EtcdClient, "call">, timeoutMs: number, signal: AbortSignal) {
+  constructor(client: Pick<EtcdClient, "invoke">, timeoutMs: number, signal: AbortSignal) {
     this.#client = client;
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
@@ -119,14 +111,12 @@ export class BatchWriter {
 
   /** Returns null if the batch is stored, and otherwise why one of its writes prevents that. */
   async #commit(batch: readonly Write[]): Promise<SkipReason | null> {
-    const request = encodeTxnRequest({ compare: batch.flatMap(guardsOf), success: batch.map(operationOf) });
+    const request = { compare: batch.flatMap(guardsOf), success: batch.map(operationOf) };
     const startMs = performance.now();
     try {
-      const response = await this.#client.call("/etcdserverpb.KV/Txn", request, {
-        deadline: startMs + this.#timeoutMs,
-      });
+      const { succeeded } = await this.#client.invoke(kvRpc.Txn, request, { deadline: startMs + this.#timeoutMs });
       this.#progressAtMs = performance.now();
-      if (!decodeTxnResponse(response).succeeded) return "conflict";
+      if (!succeeded) return "conflict";
     } catch (error) {
       if (error instanceof ErrLeaseNotFound) return "lease-ended";
       throw error;

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { EtcdClient } from "../../client/index.js";
 import { decodeRangeRequest, encodeRangeResponse } from "../../proto/index.js";
 import { RangeReader } from "./range-reader.js";
 
@@ -10,14 +11,15 @@ test("pages shrink for large values, grow for small ones, and are all read at on
     value: i < 32 ? large : Buffer.of(1),
   }));
   const requests: { limit: number; revision: number }[] = [];
-  const call = (_: string, bytes: Uint8Array): Promise<Uint8Array> => {
-    const { key, limit, revision } = decodeRangeRequest(bytes);
+  const invoke: EtcdClient["invoke"] = (method, request) => {
+    const { key, limit, revision } = decodeRangeRequest(method.encode(request));
     const rest = all.filter((kv) => kv.key.compare(key) >= 0);
     const header = { revision: 10 + requests.push({ limit, revision }) };
-    return Promise.resolve(encodeRangeResponse({ header, kvs: rest.slice(0, limit), more: rest.length > limit }));
+    const response = encodeRangeResponse({ header, kvs: rest.slice(0, limit), more: rest.length > limit });
+    return Promise.resolve(method.decode(response));
   };
   const keys: string[] = [];
-  for await (const { key } of new RangeReader({ call }, Infinity).keys({ key: Buffer.of(0), rangeEnd: Buffer.of(0) }))
+  for await (const { key } of new RangeReader({ invoke }, Infinity).keys({ key: Buffer.of(0), rangeEnd: Buffer.of(0) }))
     keys.push(Buffer.from(key).toString());
   assert.deepEqual(
     keys,

@@ -2,12 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { clientText, type EtcdClient } from "../../client/index.js";
 import { ErrTooManyRequests, EtcdError } from "../../proto/errors/index.js";
-import {
-  decodeLeaseTimeToLiveResponse,
-  decodeRangeResponse,
-  encodeLeaseTimeToLiveRequest,
-  encodeRangeRequest,
-} from "../../proto/index.js";
+import { kvRpc, leaseRpc, type Method } from "../../proto/index.js";
 import type { KeyValue, RangeRequestInit, RangeResponse } from "../../proto/index.js";
 import { CommandError, ExitCode } from "../cli/index.js";
 
@@ -24,33 +19,29 @@ const pageBytesTarget = 8 << 20;
 const laterTimeoutMsMin = 60_000;
 
 export class RangeReader {
-  readonly #client: Pick<EtcdClient, "call">;
+  readonly #client: Pick<EtcdClient, "invoke">;
   #timeoutMs: number;
 
-  constructor(client: Pick<EtcdClient, "call">, timeoutMs: number) {
+  constructor(client: Pick<EtcdClient, "invoke">, timeoutMs: number) {
     this.#client = client;
     this.#timeoutMs = timeoutMs;
   }
 
   /** Throws CommandError. */
-  async get(request: RangeRequestInit): Promise<RangeResponse> {
-    return decodeRangeResponse(await this.#call("/etcdserverpb.KV/Range", encodeRangeRequest(request)));
+  get(request: RangeRequestInit): Promise<RangeResponse> {
+    return this.#call(kvRpc.Range, request);
   }
 
   /** Throws CommandError. */
   async hasLease(ID: bigint): Promise<boolean> {
-    const response = await this.#call("/etcdserverpb.Lease/LeaseTimeToLive", encodeLeaseTimeToLiveRequest({ ID }));
-    return decodeLeaseTimeToLiveResponse(response).TTL >= 0;
+    return (await this.#call(leaseRpc.LeaseTimeToLive, { ID })).TTL >= 0;
   }
 
   /** Waits out rate limits. The cause of the CommandError that it throws is the EtcdError. */
-  async #call(method: string, request: Uint8Array): Promise<Uint8Array> {
+  async #call<Request, Response>(method: Method<Request, Response>, request: Request): Promise<Response> {
     for (const endMs = performance.now() + throttledMsMax; ; await delay(retryPauseMs)) {
       try {
-        const response = await this.#client.call(method, request, {
-          isRepeatable: true,
-          deadline: performance.now() + this.#timeoutMs,
-        });
+        const response = await this.#client.invoke(method, request, { deadline: performance.now() + this.#timeoutMs });
         this.#timeoutMs = Math.max(this.#timeoutMs, laterTimeoutMsMin);
         return response;
       } catch (error) {

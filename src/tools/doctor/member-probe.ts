@@ -2,24 +2,20 @@
 import { clientText, DeadlineError, EtcdClient, fetchText, type EtcdClientOptions } from "../../client/index.js";
 import { ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
-  decodeHashKVResponse,
-  decodeLeaseLeasesResponse,
-  decodeLeaseTimeToLiveResponse,
-  decodeLoadResponse,
-  decodeMemberListResponse,
-  decodeStatusResponse,
-  encodeHashKVRequest,
-  encodeLeaseTimeToLiveRequest,
-  encodeRangeRequest,
+  clusterRpc,
+  kvRpc,
+  leaseRpc,
+  loadRpc,
+  maintenanceRpc,
   type HashKVResponse,
   type LoadResponse,
   type MemberListResponse,
+  type Method,
   type StatusResponse,
 } from "../../proto/index.js";
 import { Metrics } from "./metrics.js";
 import { leakedLeasesMin, type LeaseSurvey, type Observed } from "./state.js";
 
-const emptyRequest = new Uint8Array(0);
 const leasesSampled = 32;
 /** The key that `etcdctl endpoint health` reads. */
 const healthKey = Buffer.from("health");
@@ -63,12 +59,12 @@ export class MemberProbe {
   }
 
   status(): Promise<Observed<StatusResponse>> {
-    return observe(this.#call("Maintenance/Status", emptyRequest).then(decodeStatusResponse));
+    return observe(this.#call(maintenanceRpc.Status, {}));
   }
 
   /** Reads the member's own copy of the list, which needs no quorum. */
   async memberList(): Promise<Observed<MemberListResponse>> {
-    const list = await observe(this.#call("Cluster/MemberList", emptyRequest).then(decodeMemberListResponse));
+    const list = await observe(this.#call(clusterRpc.MemberList, {}));
     // A gRPC proxy lists itself, without an ID.
     const isProxy = list.value?.members.some(({ ID }) => ID === 0n);
     return isProxy ? { error: `${this.url} is a gRPC proxy; use the endpoint of a member` } : list;
@@ -77,7 +73,7 @@ export class MemberProbe {
   /** The value is null if the member has no load accounting. */
   load(): Promise<Observed<LoadResponse | null>> {
     return observe(
-      this.#call("Load/List", emptyRequest, "loadpb").then(decodeLoadResponse, (error: unknown) => {
+      this.#call(loadRpc.List, {}).catch((error: unknown) => {
         if (error instanceof EtcdError && error.code === GrpcCode.Unimplemented) return null;
         throw error;
       }),
@@ -89,12 +85,11 @@ export class MemberProbe {
   }
 
   async #surveyLeases(): Promise<LeaseSurvey> {
-    const { leases } = decodeLeaseLeasesResponse(await this.#call("Lease/LeaseLeases", emptyRequest));
+    const { leases } = await this.#call(leaseRpc.LeaseLeases, {});
     const count = leases.length;
     const lookups = Array.from({ length: count < leakedLeasesMin ? 0 : leasesSampled }, async (_, i) => {
       const { ID } = leases[Math.floor(((i + Math.random()) * count) / leasesSampled)]!;
-      const response = await this.#call("Lease/LeaseTimeToLive", encodeLeaseTimeToLiveRequest({ ID, keys: true }));
-      const { keys, grantedTTL } = decodeLeaseTimeToLiveResponse(response);
+      const { keys, grantedTTL } = await this.#call(leaseRpc.LeaseTimeToLive, { ID, keys: true });
       return { id: ID, hasKeys: keys.length > 0, ttl: Number(grantedTTL) };
     });
     // A lease that has ended since it was listed has no TTL.
@@ -102,12 +97,12 @@ export class MemberProbe {
   }
 
   hash(revision: number): Promise<Observed<HashKVResponse>> {
-    return observe(this.#call("Maintenance/HashKV", encodeHashKVRequest({ revision })).then(decodeHashKVResponse));
+    return observe(this.#call(maintenanceRpc.HashKV, { revision }));
   }
 
   /** Returns whether a linearizable read completes. Permissions are checked after a quorum has confirmed the read. */
   hasQuorum(): Promise<Observed<boolean>> {
-    const read = this.#call("KV/Range", encodeRangeRequest({ key: healthKey, countOnly: true }));
+    const read = this.#call(kvRpc.Range, { key: healthKey, countOnly: true });
     const timeouts: readonly number[] = [GrpcCode.DeadlineExceeded, GrpcCode.Unavailable];
     return observe(
       read.then(
@@ -136,11 +131,14 @@ export class MemberProbe {
     return isMember ? { value: metrics } : { error: `${this.url} does not serve a member's /metrics` };
   }
 
-  /** The client authenticates when a call requires it, so that calls that need no user work without a quorum. */
-  async #call(method: string, request: Uint8Array, protoPackage = "etcdserverpb"): Promise<Uint8Array> {
+  /**
+   * The client authenticates when a call requires it, so that calls that need no user work without a quorum. A failure
+   * is a finding, so it is not retried.
+   */
+  async #call<Request, Response>(method: Method<Request, Response>, request: Request): Promise<Response> {
     const deadline = performance.now() + this.#timeoutMs;
     await this.#connect(deadline);
-    return this.client.call(`/${protoPackage}.${method}`, request, { deadline });
+    return this.client.invoke(method, request, { deadline, isRepeatable: false });
   }
 
   /** A silent member gets the whole timeout, which may be long. One that refuses connections does not need it. */

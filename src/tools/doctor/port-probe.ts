@@ -4,7 +4,7 @@ import { connect as connectTcp, isIPv4 } from "node:net";
 import { connect, type ConnectionOptions, type TLSSocket } from "node:tls";
 import { EtcdClient, type TlsOptions } from "../../client/index.js";
 import { ErrPermissionDenied, ErrUserEmpty } from "../../proto/errors/index.js";
-import { encodeRangeRequest } from "../../proto/index.js";
+import { kvRpc } from "../../proto/index.js";
 import { describeChain } from "./certificates.js";
 import { observe } from "./member-probe.js";
 import type { Certificate, Observed, PortState } from "./state.js";
@@ -101,18 +101,15 @@ function handshake(
 /** Counts all keys below "\x01" without credentials. The range is nearly empty, but only a broad permission covers it. */
 async function servesAnonymousReads(url: string, timeoutMs: number): Promise<Observed<boolean>> {
   const client = new EtcdClient({ endpoints: [url], tls: url.startsWith("https:") ? { skipVerify: true } : undefined });
-  const request = encodeRangeRequest({
-    key: Uint8Array.of(0),
-    rangeEnd: Uint8Array.of(1),
-    countOnly: true,
-    serializable: true,
-  });
-  const read = client.call("/etcdserverpb.KV/Range", request, { deadline: performance.now() + timeoutMs }).then(
-    () => true,
-    (error: unknown) => {
-      if ([ErrUserEmpty, ErrPermissionDenied].some((kind) => error instanceof kind)) return false;
-      throw error;
-    },
-  );
+  const request = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(1), countOnly: true, serializable: true };
+  const read = client
+    .invoke(kvRpc.Range, request, { deadline: performance.now() + timeoutMs, isRepeatable: false })
+    .then(
+      () => true,
+      (error: unknown) => {
+        if ([ErrUserEmpty, ErrPermissionDenied].some((kind) => error instanceof kind)) return false;
+        throw error;
+      },
+    );
   return observe(read).finally(() => client.close());
 }

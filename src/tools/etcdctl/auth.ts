@@ -15,9 +15,9 @@ import {
 } from "../cli/index.js";
 import type { Invocation, Command, Flags, Values } from "../cli/index.js";
 import { ErrRootRoleNotExist } from "../../proto/errors/index.js";
-import * as proto from "../../proto/index.js";
-import type { MessageDescriptor, Permission, ResponseHeader } from "../../proto/index.js";
-import { messageFormatters, type Display, type Formatters } from "./display.js";
+import { authRpc, PermissionType, PermissionTypeDescriptor, type Method } from "../../proto/index.js";
+import type { Permission, ResponseHeader } from "../../proto/index.js";
+import { formatted, type Display } from "./display.js";
 import { orFail, Session } from "./session.js";
 import { roleExtensionCommands } from "./tenants.js";
 
@@ -27,56 +27,26 @@ function requireArgCount(args: readonly string[], count: number, text: string): 
   if (args.length !== count) throw badArguments(text);
 }
 
-interface Method<T> {
-  readonly name: string;
-  readonly decode: (bytes: Uint8Array) => T;
-  readonly descriptor: MessageDescriptor;
-}
-
 type WithHeader = { readonly header: ResponseHeader | undefined };
 
-async function callAuth<T extends WithHeader>(
-  client: EtcdClient,
-  { name, decode }: Method<T>,
-  request: Uint8Array,
-): Promise<{ response: T; responseBytes: Uint8Array }> {
-  const isRepeatable = /(Get|List)$/.test(name);
-  const responseBytes = await orFail(client.call(`/etcdserverpb.Auth/${name}`, request, { isRepeatable }));
-  return { response: decode(responseBytes), responseBytes };
-}
-
 /** Calls an Auth method and prints its response. If `fields` is omitted, the "fields" format prints only the header. */
-async function callAndPrint<T extends WithHeader>(
+async function callAndPrint<Request, Response extends WithHeader>(
   invocation: Invocation<Flags>,
-  method: Method<T>,
-  request: Uint8Array,
-  simple: (response: T, display: Display) => string,
-  fields: (response: T) => string = () => "",
+  method: Method<Request, Response>,
+  request: NoInfer<Request>,
+  simple: (response: Response) => string,
+  fields: (response: Response) => string = () => "",
 ): Promise<void> {
   const session = await Session.of(invocation);
   const client = await session.connect();
-  const { response, responseBytes } = await callAuth(client, method, request);
+  const { response, formatters } = await orFail(client.invoke(formatted(method), request));
   const { display } = session;
   display.show({
-    simple: () => simple(response, display),
+    simple: () => simple(response),
     fields: () => display.header(response.header) + fields(response),
-    ...messageFormatters(method.descriptor, response, responseBytes),
+    ...formatters,
   });
 }
-
-const method = <T>(name: string, decode: (bytes: Uint8Array) => T, descriptor: MessageDescriptor): Method<T> => ({
-  name,
-  decode,
-  descriptor,
-});
-
-const roleGet = method("RoleGet", proto.decodeAuthRoleGetResponse, proto.AuthRoleGetResponseDescriptor);
-const roleAdd = method("RoleAdd", proto.decodeAuthRoleAddResponse, proto.AuthRoleAddResponseDescriptor);
-const userGrantRole = method(
-  "UserGrantRole",
-  proto.decodeAuthUserGrantRoleResponse,
-  proto.AuthUserGrantRoleResponseDescriptor,
-);
 
 // auth
 
@@ -86,13 +56,13 @@ const statusCommand = command({
   run: async (invocation) => {
     requireArgCount(invocation.args, 0, "auth status command does not accept any arguments");
     const session = await Session.of(invocation);
-    const client = await session.connect();
-    const pending = client.call("/etcdserverpb.Auth/AuthStatus", new Uint8Array(), { deadline: session.deadline });
-    const responseBytes = await orFail(pending);
-    const response = proto.decodeAuthStatusResponse(responseBytes);
+    // Like etcd's client, this does not retry.
+    const { response, formatters } = await orFail(
+      session.callOnce(formatted(authRpc.AuthStatus), {}, { isRepeatable: false }),
+    );
     session.display.show({
       simple: () => `Authentication Status: ${response.enabled}\nAuthRevision: ${response.authRevision}\n`,
-      ...messageFormatters(proto.AuthStatusResponseDescriptor, response, responseBytes),
+      ...formatters,
     });
   },
 });
@@ -105,14 +75,13 @@ const enableCommand = command({
     const session = await Session.of(invocation);
     const client = await session.connect();
     const { deadline } = session;
-    const enable = (): Promise<Uint8Array> =>
-      client.call("/etcdserverpb.Auth/AuthEnable", new Uint8Array(), { deadline });
+    const enable = (): Promise<unknown> => client.invoke(authRpc.AuthEnable, {}, { deadline });
     try {
       await enable();
     } catch (error) {
       if (!(error instanceof ErrRootRoleNotExist)) await orFail(Promise.reject(error));
-      await callAuth(client, roleAdd, proto.encodeAuthRoleAddRequest({ name: "root" }));
-      await callAuth(client, userGrantRole, proto.encodeAuthUserGrantRoleRequest({ user: "root", role: "root" }));
+      await orFail(client.invoke(authRpc.RoleAdd, { name: "root" }));
+      await orFail(client.invoke(authRpc.UserGrantRole, { user: "root", role: "root" }));
       await orFail(enable());
     }
     print("Authentication Enabled\n");
@@ -125,8 +94,7 @@ const disableCommand = command({
   run: async (invocation) => {
     requireArgCount(invocation.args, 0, "auth disable command does not accept any arguments");
     const session = await Session.of(invocation);
-    const client = await session.connect();
-    await orFail(client.call("/etcdserverpb.Auth/AuthDisable", new Uint8Array(), { deadline: session.deadline }));
+    await orFail(session.callOnce(authRpc.AuthDisable, {}));
     print("Authentication Disabled\n");
   },
 });
@@ -174,12 +142,7 @@ const userAddCommand = command({
     requireArgCount(invocation.args, 1, "user add command requires user name as its argument");
     const { name, password } = parseNewUser(invocation.args[0]!, invocation.flags);
     const options = { noPassword: invocation.flags["no-password"] };
-    await callAndPrint(
-      invocation,
-      method("UserAdd", proto.decodeAuthUserAddResponse, proto.AuthUserAddResponseDescriptor),
-      proto.encodeAuthUserAddRequest({ name, password, options }),
-      () => `User ${name} created\n`,
-    );
+    await callAndPrint(invocation, authRpc.UserAdd, { name, password, options }, () => `User ${name} created\n`);
   },
 });
 
@@ -189,12 +152,7 @@ const userDeleteCommand = command({
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "user delete command requires user name as its argument");
     const name = invocation.args[0]!;
-    await callAndPrint(
-      invocation,
-      method("UserDelete", proto.decodeAuthUserDeleteResponse, proto.AuthUserDeleteResponseDescriptor),
-      proto.encodeAuthUserDeleteRequest({ name }),
-      () => `User ${name} deleted\n`,
-    );
+    await callAndPrint(invocation, authRpc.UserDelete, { name }, () => `User ${name} deleted\n`);
   },
 });
 
@@ -207,21 +165,19 @@ const userGetCommand = command({
     const name = invocation.args[0]!;
     const session = await Session.of(invocation);
     const client = await session.connect();
-    const userGet = method("UserGet", proto.decodeAuthUserGetResponse, proto.AuthUserGetResponseDescriptor);
-    const { response, responseBytes } = await callAuth(client, userGet, proto.encodeAuthUserGetRequest({ name }));
+    const { response, formatters } = await orFail(client.invoke(formatted(authRpc.UserGet), { name }));
     const { display } = session;
     if (invocation.flags.detail) {
       print(`User: ${name}\n`);
       for (const role of response.roles) {
         print("\n");
-        const found = await callAuth(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
-        display.show(roleFormatters(display, role, found.response, found.responseBytes));
+        await showRole(client, display, role);
       }
       return;
     }
     display.show({
       simple: () => `User: ${name}\nRoles:${response.roles.map((role) => ` ${role}`).join("")}\n`,
-      ...messageFormatters(proto.AuthUserGetResponseDescriptor, response, responseBytes),
+      ...formatters,
     });
   },
 });
@@ -233,11 +189,10 @@ const userListCommand = command({
     requireArgCount(invocation.args, 0, "user list command requires no arguments");
     const session = await Session.of(invocation);
     const client = await session.connect();
-    const userList = method("UserList", proto.decodeAuthUserListResponse, proto.AuthUserListResponseDescriptor);
-    const { response, responseBytes } = await callAuth(client, userList, new Uint8Array());
+    const { response, formatters } = await orFail(client.invoke(formatted(authRpc.UserList), {}));
     session.display.show({
       simple: () => response.users.map((user) => `${user}\n`).join(""),
-      ...messageFormatters(proto.AuthUserListResponseDescriptor, response, responseBytes),
+      ...formatters,
     });
   },
 });
@@ -250,16 +205,7 @@ const userPasswordCommand = command({
     requireArgCount(invocation.args, 1, "user passwd command requires user name as its argument");
     const name = invocation.args[0]!;
     const password = readNewPassword(name, invocation.flags.interactive);
-    await callAndPrint(
-      invocation,
-      method(
-        "UserChangePassword",
-        proto.decodeAuthUserChangePasswordResponse,
-        proto.AuthUserChangePasswordResponseDescriptor,
-      ),
-      proto.encodeAuthUserChangePasswordRequest({ name, password }),
-      () => "Password updated\n",
-    );
+    await callAndPrint(invocation, authRpc.UserChangePassword, { name, password }, () => "Password updated\n");
   },
 });
 
@@ -269,8 +215,12 @@ const userGrantRoleCommand = command({
   run: async (invocation) => {
     requireArgCount(invocation.args, 2, "user grant command requires user name and role name as its argument");
     const [user = "", role = ""] = invocation.args;
-    const request = proto.encodeAuthUserGrantRoleRequest({ user, role });
-    await callAndPrint(invocation, userGrantRole, request, () => `Role ${role} is granted to user ${user}\n`);
+    await callAndPrint(
+      invocation,
+      authRpc.UserGrantRole,
+      { user, role },
+      () => `Role ${role} is granted to user ${user}\n`,
+    );
   },
 });
 
@@ -282,8 +232,8 @@ const userRevokeRoleCommand = command({
     const [name = "", role = ""] = invocation.args;
     await callAndPrint(
       invocation,
-      method("UserRevokeRole", proto.decodeAuthUserRevokeRoleResponse, proto.AuthUserRevokeRoleResponseDescriptor),
-      proto.encodeAuthUserRevokeRoleRequest({ name, role }),
+      authRpc.UserRevokeRole,
+      { name, role },
       () => `Role ${role} is revoked from user ${name}\n`,
     );
   },
@@ -324,26 +274,22 @@ function roleLines(role: string, perm: readonly Permission[]): string {
       .map(permissionLine)
       .join("");
   };
-  const { READ, WRITE } = proto.PermissionType;
+  const { READ, WRITE } = PermissionType;
   return `Role ${role}\nKV Read:\n${lines(WRITE)}KV Write:\n${lines(READ)}`;
 }
 
-function roleFormatters(
-  display: Display,
-  role: string,
-  response: proto.AuthRoleGetResponse,
-  responseBytes: Uint8Array,
-): Formatters {
-  const typeName = (type: number): string => proto.PermissionTypeDescriptor.byNumber.get(type) ?? String(type);
+async function showRole(client: EtcdClient, display: Display, role: string): Promise<void> {
+  const { response, formatters } = await orFail(client.invoke(formatted(authRpc.RoleGet), { role }));
+  const typeName = (type: number): string => PermissionTypeDescriptor.byNumber.get(type) ?? String(type);
   const fields = response.perm.map(
     ({ permType, key, rangeEnd }) =>
       `"PermType" :  ${typeName(permType)}\n"Key" : ${quoteBytes(key)}\n"RangeEnd" : ${quoteBytes(rangeEnd)}\n`,
   );
-  return {
+  display.show({
     simple: () => roleLines(role, response.perm),
     fields: () => display.header(response.header) + fields.join(""),
-    ...messageFormatters(proto.AuthRoleGetResponseDescriptor, response, responseBytes),
-  };
+    ...formatters,
+  });
 }
 
 const roleAddCommand = command({
@@ -352,7 +298,7 @@ const roleAddCommand = command({
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "role add command requires role name as its argument");
     const name = invocation.args[0]!;
-    await callAndPrint(invocation, roleAdd, proto.encodeAuthRoleAddRequest({ name }), () => `Role ${name} created\n`);
+    await callAndPrint(invocation, authRpc.RoleAdd, { name }, () => `Role ${name} created\n`);
   },
 });
 
@@ -362,12 +308,7 @@ const roleDeleteCommand = command({
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "role delete command requires role name as its argument");
     const role = invocation.args[0]!;
-    await callAndPrint(
-      invocation,
-      method("RoleDelete", proto.decodeAuthRoleDeleteResponse, proto.AuthRoleDeleteResponseDescriptor),
-      proto.encodeAuthRoleDeleteRequest({ role }),
-      () => `Role ${role} deleted\n`,
-    );
+    await callAndPrint(invocation, authRpc.RoleDelete, { role }, () => `Role ${role} deleted\n`);
   },
 });
 
@@ -378,9 +319,7 @@ const roleGetCommand = command({
     requireArgCount(invocation.args, 1, "role get command requires role name as its argument");
     const role = invocation.args[0]!;
     const session = await Session.of(invocation);
-    const client = await session.connect();
-    const { response, responseBytes } = await callAuth(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
-    session.display.show(roleFormatters(session.display, role, response, responseBytes));
+    await showRole(await session.connect(), session.display, role);
   },
 });
 
@@ -391,8 +330,8 @@ const roleListCommand = command({
     requireArgCount(invocation.args, 0, "role list command requires no arguments");
     await callAndPrint(
       invocation,
-      method("RoleList", proto.decodeAuthRoleListResponse, proto.AuthRoleListResponseDescriptor),
-      new Uint8Array(),
+      authRpc.RoleList,
+      {},
       ({ roles }) => roles.map((role) => `${role}\n`).join(""),
       ({ roles }) => `"Roles" :${roles.map((role) => ` ${quoteText(role)}`).join("")}\n`,
     );
@@ -425,7 +364,7 @@ function permissionRange(
   return { key, rangeEnd: bytesOf(end) };
 }
 
-const permissionTypes: Readonly<Record<string, number>> = proto.PermissionType;
+const permissionTypes: Readonly<Record<string, number>> = PermissionType;
 
 const roleGrantCommand = command({
   use: "grant-permission [options] <role name> <permission type> <key> [endkey]",
@@ -438,16 +377,7 @@ const roleGrantCommand = command({
     const permType = permissionTypes[type.toUpperCase()];
     if (permType === undefined) throw badArguments(`invalid permission type: ${type}`);
     const perm = { permType, ...permissionRange(range, invocation.flags) };
-    await callAndPrint(
-      invocation,
-      method(
-        "RoleGrantPermission",
-        proto.decodeAuthRoleGrantPermissionResponse,
-        proto.AuthRoleGrantPermissionResponseDescriptor,
-      ),
-      proto.encodeAuthRoleGrantPermissionRequest({ name, perm }),
-      () => `Role ${name} updated\n`,
-    );
+    await callAndPrint(invocation, authRpc.RoleGrantPermission, { name, perm }, () => `Role ${name} updated\n`);
   },
 });
 
@@ -465,12 +395,8 @@ const roleRevokeCommand = command({
     const what = end === "" ? `key ${range[0]!}` : `range [${closed}`;
     await callAndPrint(
       invocation,
-      method(
-        "RoleRevokePermission",
-        proto.decodeAuthRoleRevokePermissionResponse,
-        proto.AuthRoleRevokePermissionResponseDescriptor,
-      ),
-      proto.encodeAuthRoleRevokePermissionRequest({ role, key, rangeEnd }),
+      authRpc.RoleRevokePermission,
+      { role, key, rangeEnd },
       () => `Permission of ${what} is revoked from role ${role}\n`,
     );
   },

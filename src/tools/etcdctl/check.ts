@@ -3,8 +3,7 @@ import { quoteText } from "../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../client/index.js";
 import { command, CommandError, ExitCode, print, printError, stringFlag, boolFlag } from "../cli/index.js";
 import type { Invocation, Flags } from "../cli/index.js";
-import { decodeDeleteRangeResponse, decodeRangeResponse, encodeCompactionRequest } from "../../proto/index.js";
-import { encodeDefragmentRequest, encodeDeleteRangeRequest, encodeRangeRequest } from "../../proto/index.js";
+import { kvRpc, maintenanceRpc } from "../../proto/index.js";
 import { ProgressBar, runLoad, type LoadResult } from "./load.js";
 import { keyRange } from "./range.js";
 import { readMetrics, type Metrics } from "./server-metrics.js";
@@ -53,17 +52,14 @@ const prefixRange = (prefix: string): ReturnType<typeof keyRange> =>
   keyRange(prefix, undefined, { prefix: true, "from-key": false });
 
 async function requireEmptyPrefix(client: EtcdClient, prefix: string, quote: string): Promise<void> {
-  const request = encodeRangeRequest({ ...prefixRange(prefix), limit: 1 });
-  const responseBytes = await orFail(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
-  if (decodeRangeResponse(responseBytes).kvs.length === 0) return;
+  const { kvs } = await orFail(client.invoke(kvRpc.Range, { ...prefixRange(prefix), limit: 1 }));
+  if (kvs.length === 0) return;
   const advice = `Delete with ${quote}etcdctl del --prefix ${prefix}${quote} first`;
   throw new CommandError(ExitCode.InvalidInput, `prefix ${quoteText(prefix)} has keys. ${advice}`);
 }
 
 async function deleteAll(client: EtcdClient, prefix: string): Promise<number> {
-  const request = encodeDeleteRangeRequest(prefixRange(prefix));
-  const responseBytes = await client.call("/etcdserverpb.KV/DeleteRange", request);
-  return decodeDeleteRangeResponse(responseBytes).header?.revision ?? 0;
+  return (await client.invoke(kvRpc.DeleteRange, prefixRange(prefix))).header?.revision ?? 0;
 }
 
 async function compactAndDefrag(
@@ -75,15 +71,14 @@ async function compactAndDefrag(
   const deadline = (): { deadline: number } => ({ deadline: performance.now() + maintenanceTimeoutMs });
   if (flags["auto-compact"]) {
     print(`Compacting with revision ${revision}\n`);
-    const request = encodeCompactionRequest({ revision, physical: true });
-    await orFail(client.call("/etcdserverpb.KV/Compact", request, deadline()));
+    await orFail(client.invoke(kvRpc.Compact, { revision, physical: true }, deadline()));
     print(`Compacted with revision ${revision}\n`);
   }
   if (!flags["auto-defrag"]) return;
   for (const endpoint of session.endpoints) {
     print(`Defragmenting ${quoteText(endpoint)}\n`);
     const member = await session.connect([endpoint]);
-    await orFail(member.call("/etcdserverpb.Maintenance/Defragment", encodeDefragmentRequest({}), deadline()));
+    await orFail(member.invoke(maintenanceRpc.Defragment, {}, deadline()));
     print(`Defragmented ${quoteText(endpoint)}\n`);
   }
 }
@@ -152,8 +147,7 @@ async function measureRoundTripSeconds(client: EtcdClient): Promise<number> {
   let best = Infinity;
   for (let i = 0; i < 5; i++) {
     const startMs = performance.now();
-    const request = encodeRangeRequest({ key: Buffer.from("health"), serializable: true });
-    await orFail(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
+    await orFail(client.invoke(kvRpc.Range, { key: Buffer.from("health"), serializable: true }));
     best = Math.min(best, (performance.now() - startMs) / 1000);
   }
   return best;

@@ -9,7 +9,7 @@ import {
   clampToSafeInteger,
   boolFlag,
 } from "../cli/index.js";
-import { encodeCompactionRequest } from "../../proto/index.js";
+import { kvRpc } from "../../proto/index.js";
 import { orFail, Session } from "./session.js";
 
 function revisionArgument(given: string): number {
@@ -30,8 +30,7 @@ export const compactionCommand = command({
     if (invocation.args.length !== 1) throw new CommandError(ExitCode.BadArgs, "compaction command needs 1 argument");
     const revision = revisionArgument(invocation.args[0]!);
     const session = await Session.of(invocation);
-    const request = encodeCompactionRequest({ revision, physical: invocation.flags.physical });
-    await orFail(session.callOnce("/etcdserverpb.KV/Compact", request));
+    await orFail(session.callOnce(kvRpc.Compact, { revision, physical: invocation.flags.physical }));
     print(`compacted revision ${revision}\n`);
   },
 });

@@ -6,23 +6,19 @@ import { prefixEnd, type Environment } from "../../platform/base/index.js";
 import { clientText, LeaseSession, type EtcdClient } from "../../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, intFlag, textOf, boolFlag } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
-import { CompareResult, CompareTarget, decodeRangeResponse, decodeTxnResponse } from "../../proto/index.js";
-import { encodeRangeRequest, encodeRangeResponse, encodeTxnRequest, EventType } from "../../proto/index.js";
+import { CompareResult, CompareTarget, kvRpc } from "../../proto/index.js";
+import { encodeTxnRequest, EventType } from "../../proto/index.js";
 import { SortOrder, SortTarget } from "../../proto/index.js";
 import type { KeyValue, RangeRequestInit, RangeResponse, ResponseHeader, TxnResponse } from "../../proto/index.js";
-import { showKeys } from "./get.js";
+import { formatRange, showKeys } from "./get.js";
 import { runProgram } from "./program.js";
 import { Session } from "./session.js";
 import { keyWatch } from "./watch.js";
 
 const electionTtl = 60;
 
-async function range(client: EtcdClient, request: RangeRequestInit): Promise<RangeResponse> {
-  const responseBytes = await client.call("/etcdserverpb.KV/Range", encodeRangeRequest(request), {
-    isRepeatable: true,
-  });
-  return decodeRangeResponse(responseBytes);
-}
+const range = (client: EtcdClient, request: RangeRequestInit): Promise<RangeResponse> =>
+  client.invoke(kvRpc.Range, request);
 
 /**
  * Builds a request for the oldest (ascending order) or newest (descending order) key under a prefix, by create
@@ -85,7 +81,7 @@ class Contender {
     const { EQUAL } = CompareResult;
     const targetUnion = { case: "createRevision", value: revision } as const;
     const compare = [{ result: EQUAL, target: CompareTarget.CREATE, key: bytesOf(this.key), targetUnion }];
-    return decodeTxnResponse(await this.#client.call("/etcdserverpb.KV/Txn", encodeTxnRequest({ compare, success })));
+    return this.#client.invoke(kvRpc.Txn, { compare, success });
   }
 }
 
@@ -133,7 +129,7 @@ async function printHeldKey(
 ): Promise<void> {
   const response = await range(client, { key: bytesOf(contender.key) });
   if (response.kvs.length === 0) throw new CommandError(ExitCode.Error, lostText);
-  showKeys(session.display, response, encodeRangeResponse(response));
+  showKeys(session.display, formatRange(response));
 }
 
 export const lockCommand = command({
@@ -206,8 +202,7 @@ async function* leaders(client: EtcdClient, name: string): AsyncGenerator<RangeR
 
 async function observe(session: Session, client: EtcdClient, name: string): Promise<void> {
   const show = async (): Promise<void> => {
-    for await (const response of leaders(client, name))
-      showKeys(session.display, response, encodeRangeResponse(response));
+    for await (const response of leaders(client, name)) showKeys(session.display, formatRange(response));
   };
   if ((await Promise.race([waitForInterrupt(), show()])) !== "interrupted")
     throw new CommandError(ExitCode.Error, "elect: observer lost");

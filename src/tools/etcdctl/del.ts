@@ -1,13 +1,7 @@
 /** etcdctl del. The txn command reuses its argument parsing and output. */
-import { command, CommandError, ExitCode, printError, quoted, boolFlag } from "../cli/index.js";
-import type { Values } from "../cli/index.js";
-import {
-  decodeDeleteRangeResponse,
-  DeleteRangeResponseDescriptor,
-  encodeDeleteRangeRequest,
-} from "../../proto/index.js";
-import type { DeleteRangeRequestInit, DeleteRangeResponse } from "../../proto/index.js";
-import { messageFormatters, type Display } from "./display.js";
+import { boolFlag, command, CommandError, ExitCode, printError, quoted, type Values } from "../cli/index.js";
+import { kvRpc, type DeleteRangeRequestInit, type DeleteRangeResponse } from "../../proto/index.js";
+import { formatted, type Display } from "./display.js";
 import { keyRange } from "./range.js";
 import { orFail, Session } from "./session.js";
 
@@ -57,15 +51,14 @@ export const delCommand = command({
   group: "kv",
   flags: delFlags,
   run: async (invocation) => {
-    const request = encodeDeleteRangeRequest(await delRequest(invocation.args, invocation.flags));
+    const request = await delRequest(invocation.args, invocation.flags);
     const session = await Session.of(invocation);
     const { display } = session;
-    const responseBytes = await orFail(session.callOnce("/etcdserverpb.KV/DeleteRange", request));
-    const response = decodeDeleteRangeResponse(responseBytes);
+    const { response, formatters } = await orFail(session.callOnce(formatted(kvRpc.DeleteRange), request));
     display.show({
       simple: () => delLines(display, response),
       fields: () => delFieldLines(display, response),
-      ...messageFormatters(DeleteRangeResponseDescriptor, response, responseBytes),
+      ...formatters,
     });
   },
 });

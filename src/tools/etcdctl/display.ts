@@ -1,13 +1,14 @@
 /** Prints responses in the output format selected by --write-out. */
 import { goJsonString, quoteBytes } from "../../platform/base/index.js";
 import { CommandError, ExitCode, print, tableText, textOf } from "../cli/index.js";
+import { methods, type Method } from "../../proto/index.js";
 import type { FieldDescriptor, KeyValue, MessageDescriptor, ResponseHeader } from "../../proto/index.js";
 
 const outputFormats = ["fields", "json", "protobuf", "simple", "table"] as const;
 type OutputFormat = (typeof outputFormats)[number];
 
 /** Formatters for one response, by output format. Selecting a format that has no formatter is an error. */
-export interface Formatters {
+interface Formatters {
   readonly simple?: (() => string) | undefined;
   readonly fields?: (() => string) | undefined;
   readonly json?: (() => string) | undefined;
@@ -129,6 +130,25 @@ export function messageFormatters(
   descriptor: MessageDescriptor,
   message: object,
   bytes: Uint8Array,
-): Pick<Formatters, "json" | "protobuf"> {
+): MessageFormatters {
   return { json: () => `${messageJson(descriptor, message)}\n`, protobuf: () => bytes };
+}
+
+export type MessageFormatters = Pick<Formatters, "json" | "protobuf">;
+
+export interface Formatted<Response> {
+  readonly response: Response;
+  readonly formatters: MessageFormatters;
+}
+
+/** Returns a variant of `method` whose responses come with their `messageFormatters`. */
+export function formatted<Request, Response extends object>(
+  method: Method<Request, Response>,
+): Method<Request, Formatted<Response>> {
+  const descriptor = methods.find(({ path }) => path === method.path)!.response;
+  const decode = (bytes: Uint8Array): Formatted<Response> => {
+    const response = method.decode(bytes);
+    return { response, formatters: messageFormatters(descriptor, response, bytes) };
+  };
+  return { ...method, decode };
 }

@@ -4,14 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { bytesOf, command, CommandError, ExitCode, print, standardFiles } from "../cli/index.js";
-import {
-  CompareResult,
-  CompareTarget,
-  decodeRangeResponse,
-  decodeTxnResponse,
-  encodeRangeRequest,
-  encodeTxnRequest,
-} from "../../proto/index.js";
+import { kvRpc, modifiedAt, putOp } from "../../proto/index.js";
 import { callerEnvironment } from "./program.js";
 import { orFail, Session } from "./session.js";
 
@@ -63,11 +56,7 @@ export const editCommand = command({
     const client = await session.connect();
     const key = bytesOf(name);
     const deadline = (): number => performance.now() + session.flags["command-timeout"];
-    const range = client.call("/etcdserverpb.KV/Range", encodeRangeRequest({ key }), {
-      isRepeatable: true,
-      deadline: deadline(),
-    });
-    const [kv] = decodeRangeResponse(await orFail(range)).kvs;
+    const [kv] = (await orFail(client.invoke(kvRpc.Range, { key }, { deadline: deadline() }))).kvs;
     const before = kv?.value ?? new Uint8Array();
     const directory = mkdtempSync(join(tmpdir(), "etcdctl-edit-"));
     const file = join(directory, "value");
@@ -78,18 +67,13 @@ export const editCommand = command({
     if (failure !== null)
       throw new CommandError(ExitCode.Error, hasUnstoredEdit ? `${failure}; your value is in ${file}` : failure);
     if (value === null || !hasUnstoredEdit) return print("not changed\n");
-    const targetUnion = { case: "modRevision", value: kv?.modRevision ?? 0 } as const;
-    const request = encodeTxnRequest({
-      compare: [{ key, result: CompareResult.EQUAL, target: CompareTarget.MOD, targetUnion }],
-      success: [{ request: { case: "requestPut", value: { key, value, ignoreLease: kv !== undefined } } }],
-    });
+    const request = {
+      compare: [modifiedAt(key, kv?.modRevision ?? 0)],
+      success: [putOp({ key, value, ignoreLease: kv !== undefined })],
+    };
     const what = `could not put the value, which is in ${file}`;
-    const put = await orFail(
-      client.call("/etcdserverpb.KV/Txn", request, { deadline: deadline() }),
-      ExitCode.Error,
-      what,
-    );
-    if (!decodeTxnResponse(put).succeeded)
+    const put = await orFail(client.invoke(kvRpc.Txn, request, { deadline: deadline() }), ExitCode.Error, what);
+    if (!put.succeeded)
       throw new CommandError(ExitCode.Error, `the key changed while you were editing it; your value is in ${file}`);
     hasUnstoredEdit = false;
     print("OK\n");

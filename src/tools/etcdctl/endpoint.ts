@@ -4,8 +4,7 @@ import { clientText } from "../../client/index.js";
 import { command, CommandError, ExitCode, intFlag, print, printError } from "../cli/index.js";
 import type { Invocation, Flags } from "../cli/index.js";
 import { ErrPermissionDenied, EtcdError } from "../../proto/errors/index.js";
-import { AlarmType, decodeAlarmResponse, decodeHashKVResponse, decodeStatusResponse } from "../../proto/index.js";
-import { encodeAlarmRequest, encodeHashKVRequest, encodeRangeRequest, encodeStatusRequest } from "../../proto/index.js";
+import { AlarmType, kvRpc, maintenanceRpc, type Method } from "../../proto/index.js";
 import { HashKVResponseDescriptor, StatusResponseDescriptor } from "../../proto/index.js";
 import type { HashKVResponse, StatusResponse } from "../../proto/index.js";
 import { messageJson, type Display, type Table } from "./display.js";
@@ -26,17 +25,16 @@ async function healthOf(session: Session, endpoint: string): Promise<Health> {
     const client = await session.connect([endpoint]);
     startMs = performance.now();
     const deadline = startMs + session.flags["command-timeout"];
-    const options = { deadline, isRepeatable: true };
     try {
-      await client.call("/etcdserverpb.KV/Range", encodeRangeRequest({ key: Buffer.from("health") }), options);
+      await client.invoke(kvRpc.Range, { key: Buffer.from("health") }, { deadline });
     } catch (error) {
       // A permission error still proves that the cluster responds.
       if (!(error instanceof ErrPermissionDenied)) throw error;
     } finally {
       took = durationText(performance.now() - startMs);
     }
-    const error = await client.call("/etcdserverpb.Maintenance/Alarm", encodeAlarmRequest({}), options).then(
-      (responseBytes) => alarmText(decodeAlarmResponse(responseBytes).alarms.map(({ alarm }) => alarm)),
+    const error = await client.invoke(maintenanceRpc.Alarm, {}, { deadline, isRepeatable: true }).then(
+      ({ alarms }) => alarmText(alarms.map(({ alarm }) => alarm)),
       () => "Unable to fetch the alarm list",
     );
     client.close();
@@ -99,11 +97,10 @@ interface EndpointResponse<T> {
 }
 
 /** Queries each endpoint in turn. Failures are reported on stderr. */
-async function queryEachEndpoint<T>(
+async function queryEachEndpoint<Request, T>(
   session: Session,
   invocation: Invocation<Flags>,
-  { method, request, what }: { method: string; request: Uint8Array; what: string },
-  decode: (responseBytes: Uint8Array) => T,
+  { method, request, what }: { method: Method<Request, T>; request: Request; what: string },
 ): Promise<{ responses: EndpointResponse<T>[]; lastError: string }> {
   const responses: EndpointResponse<T>[] = [];
   let lastError = "";
@@ -111,11 +108,7 @@ async function queryEachEndpoint<T>(
     const client = await session.connect([endpoint]);
     const deadline = performance.now() + session.flags["command-timeout"];
     try {
-      const responseBytes = await client.call(`/etcdserverpb.Maintenance/${method}`, request, {
-        deadline,
-        isRepeatable: true,
-      });
-      responses.push({ endpoint, response: decode(responseBytes) });
+      responses.push({ endpoint, response: await client.invoke(method, request, { deadline }) });
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       lastError = clientText(error);
@@ -208,8 +201,8 @@ The items in the lists are endpoint, ID, version, db size, is leader, is learner
 `,
   run: async (invocation) => {
     const session = await Session.of(invocation);
-    const query = { method: "Status", request: encodeStatusRequest({}), what: "status" };
-    const { responses, lastError } = await queryEachEndpoint(session, invocation, query, decodeStatusResponse);
+    const query = { method: maintenanceRpc.Status, request: {}, what: "status" };
+    const { responses, lastError } = await queryEachEndpoint(session, invocation, query);
     session.display.show({
       simple: () => rowsText(statusTable(responses)),
       fields: () => responses.map((response) => statusFieldLines(session.display, response)).join(""),
@@ -236,8 +229,8 @@ const hashKvCommand = command({
   run: async (invocation) => {
     const session = await Session.of(invocation);
     const { display } = session;
-    const query = { method: "HashKV", request: encodeHashKVRequest({ revision: invocation.flags.rev }), what: "hash" };
-    const { responses, lastError } = await queryEachEndpoint(session, invocation, query, decodeHashKVResponse);
+    const query = { method: maintenanceRpc.HashKV, request: { revision: invocation.flags.rev }, what: "hash" };
+    const { responses, lastError } = await queryEachEndpoint(session, invocation, query);
     const fields = ({ endpoint, response: { header, hash, hashRevision } }: EndpointResponse<HashKVResponse>): string =>
       `${display.header(header)}"Endpoint" : ${quoteText(endpoint)}\n"Hash" : ${hash}\n"HashRevision" : ${hashRevision}\n\n`;
     display.show({

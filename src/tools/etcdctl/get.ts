@@ -1,15 +1,10 @@
 /** etcdctl get. The txn command reuses its argument parsing and output. */
 import { command, CommandError, ExitCode, intFlag, stringFlag, boolFlag } from "../cli/index.js";
 import type { Invocation, Values } from "../cli/index.js";
-import {
-  decodeRangeResponse,
-  decodeRangeStreamResponse,
-  encodeRangeRequest,
-  encodeRangeResponse,
-} from "../../proto/index.js";
+import { encodeRangeResponse, kvRpc } from "../../proto/index.js";
 import { newRangeResponse, SortOrder, SortTarget, RangeResponseDescriptor } from "../../proto/index.js";
 import type { RangeRequestInit, RangeResponse } from "../../proto/index.js";
-import { messageFormatters, type Display } from "./display.js";
+import { formatted, messageFormatters, type Display, type Formatted } from "./display.js";
 import { keyRange } from "./range.js";
 import { orFail, Session } from "./session.js";
 import { showTree, treeFlag, type TreeOptions } from "./tree.js";
@@ -105,31 +100,36 @@ export function getFieldLines(display: Display, { header, kvs, more, count }: Ra
 /** Prints a range response in the selected output format. */
 export function showKeys(
   display: Display,
-  response: RangeResponse,
-  responseBytes: Uint8Array,
+  { response, formatters }: Formatted<RangeResponse>,
   isValueOnly = false,
 ): void {
   display.show({
     simple: () => getLines(display, response, isValueOnly),
     fields: () => getFieldLines(display, response),
-    ...messageFormatters(RangeResponseDescriptor, response, responseBytes),
+    ...formatters,
   });
 }
 
-/** Calls RangeStream and merges its chunks into one encoded RangeResponse. */
-async function readRangeStream(session: Session, request: Uint8Array): Promise<Uint8Array> {
+/** Adds the formatters to a response that etcdctl has assembled itself. */
+export function formatRange(response: RangeResponse): Formatted<RangeResponse> {
+  return { response, formatters: messageFormatters(RangeResponseDescriptor, response, encodeRangeResponse(response)) };
+}
+
+/** Calls RangeStream and merges its chunks into one response. */
+async function readRangeStream(session: Session, request: RangeRequestInit): Promise<Formatted<RangeResponse>> {
+  const { path, encode, decode } = kvRpc.RangeStream;
   const client = await session.connect();
   const { deadline } = session;
   const merged = newRangeResponse();
-  for await (const message of client.serverStream("/etcdserverpb.KV/RangeStream", request, { deadline })) {
-    const chunk = decodeRangeStreamResponse(message).rangeResponse;
+  for await (const message of client.serverStream(path, encode(request), { deadline })) {
+    const chunk = decode(message).rangeResponse;
     if (chunk === undefined) continue;
     merged.header = chunk.header ?? merged.header;
     for (const kv of chunk.kvs) merged.kvs.push(kv);
     merged.more ||= chunk.more;
     merged.count = chunk.count || merged.count;
   }
-  return encodeRangeResponse(merged);
+  return formatRange(merged);
 }
 
 const flagsAllowedWithTree = new Set(["consistency", "keys-only", "limit", "prefix", "rev"]);
@@ -148,19 +148,17 @@ export const getCommand = command({
   extensionFlags: treeFlag,
   run: async (invocation) => {
     if (invocation.flagSet.values(treeFlag).tree) return showTree(invocation, treeOptions(invocation));
-    const request = encodeRangeRequest(getRequest(invocation.args, invocation.flags));
+    const request = getRequest(invocation.args, invocation.flags);
     const session = await Session.of(invocation);
     const { display } = session;
-    const responseBytes = await orFail(
-      invocation.flags.stream
-        ? readRangeStream(session, request)
-        : session.callOnce("/etcdserverpb.KV/Range", request, true),
+    const result = await orFail(
+      invocation.flags.stream ? readRangeStream(session, request) : session.callOnce(formatted(kvRpc.Range), request),
     );
     if (invocation.flags["count-only"] && display.format !== "fields")
       throw new CommandError(ExitCode.BadArgs, "--count-only is only for `--write-out=fields`");
     const isValueOnly = invocation.flags["print-value-only"];
     if (isValueOnly && display.format !== "simple")
       throw new CommandError(ExitCode.BadArgs, "print-value-only is only for `--write-out=simple`");
-    showKeys(display, decodeRangeResponse(responseBytes), responseBytes, isValueOnly);
+    showKeys(display, result, isValueOnly);
   },
 });

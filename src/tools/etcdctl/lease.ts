@@ -10,32 +10,24 @@ import {
   boolFlag,
 } from "../cli/index.js";
 import { clientText, renewals } from "../../client/index.js";
-import { decodeLeaseGrantResponse, decodeLeaseLeasesResponse } from "../../proto/index.js";
-import {
-  decodeLeaseRevokeResponse,
-  decodeLeaseTimeToLiveResponse,
-  encodeLeaseGrantRequest,
-} from "../../proto/index.js";
-import { encodeLeaseLeasesRequest, encodeLeaseRevokeRequest } from "../../proto/index.js";
-import {
-  encodeLeaseTimeToLiveRequest,
-  encodeResponseHeader,
-  LeaseRevokeResponseDescriptor,
-} from "../../proto/index.js";
+import { leaseRpc } from "../../proto/index.js";
+import { encodeResponseHeader } from "../../proto/index.js";
 import { ResponseHeaderDescriptor } from "../../proto/index.js";
 import type { LeaseKeepAliveResponse, ResponseHeader } from "../../proto/index.js";
 import { quoteBytes } from "../../platform/base/index.js";
-import { base64, fieldsJson, leaseText, messageFormatters, type Display, type Formatters } from "./display.js";
+import { base64, fieldsJson, formatted, leaseText, type Display, type MessageFormatters } from "./display.js";
 import { leaseArgument } from "./put.js";
 import { orFail, Session } from "./session.js";
 
 const badId = "bad lease ID arg";
+/** As in etcd's client, grants and revocations are retried. A lease that was granted twice has no keys, and expires. */
+const retried = { isRepeatable: true };
 
 /**
  * Returns formatters for the Go client's own lease structs, which embed the response header. As JSON, the header's
  * fields appear inline; as protobuf, only the header is encoded.
  */
-function withHeader(header: ResponseHeader | undefined, rest: string): Pick<Formatters, "json" | "protobuf"> {
+function withHeader(header: ResponseHeader | undefined, rest: string): MessageFormatters {
   const fields = header === undefined ? "" : fieldsJson(ResponseHeaderDescriptor, header);
   return {
     json: () => `{${fields}${fields === "" || rest === "" ? "" : ","}${rest}}\n`,
@@ -56,8 +48,8 @@ const grantCommand = command({
     const TTL = ttlArgument(invocation.args[0]!);
     const session = await Session.of(invocation);
     const { display } = session;
-    const pending = session.callOnce("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrantRequest({ TTL }), true);
-    const response = decodeLeaseGrantResponse(await orFail(pending, ExitCode.Error, "failed to grant lease"));
+    const pending = session.callOnce(leaseRpc.LeaseGrant, { TTL }, retried);
+    const response = await orFail(pending, ExitCode.Error, "failed to grant lease");
     const { header, ID } = response;
     display.show({
       simple: () => `lease ${leaseText(ID)} granted with TTL(${response.TTL}s)\n`,
@@ -84,13 +76,12 @@ const revokeCommand = command({
     const ID = leaseArgument(invocation.args[0]!, badId);
     const session = await Session.of(invocation);
     const { display } = session;
-    const pending = session.callOnce("/etcdserverpb.Lease/LeaseRevoke", encodeLeaseRevokeRequest({ ID }), true);
-    const responseBytes = await orFail(pending, ExitCode.Error, "failed to revoke lease");
-    const response = decodeLeaseRevokeResponse(responseBytes);
+    const pending = session.callOnce(formatted(leaseRpc.LeaseRevoke), { ID }, retried);
+    const { response, formatters } = await orFail(pending, ExitCode.Error, "failed to revoke lease");
     display.show({
       simple: () => `lease ${leaseText(ID)} revoked\n`,
       fields: () => display.header(response.header),
-      ...messageFormatters(LeaseRevokeResponseDescriptor, response, responseBytes),
+      ...formatters,
     });
   },
 });
@@ -105,13 +96,9 @@ const timeToLiveCommand = command({
     const session = await Session.of(invocation);
     const client = await session.connect();
     const { display } = session;
-    const request = encodeLeaseTimeToLiveRequest({
-      ID: leaseArgument(invocation.args[0]!, badId),
-      keys: invocation.flags.keys,
-    });
-    const pending = client.call("/etcdserverpb.Lease/LeaseTimeToLive", request, { isRepeatable: true });
-    const response = decodeLeaseTimeToLiveResponse(await orFail(pending, ExitCode.BadConnection));
-    const { header, ID, TTL, grantedTTL, keys } = response;
+    const request = { ID: leaseArgument(invocation.args[0]!, badId), keys: invocation.flags.keys };
+    const pending = client.invoke(leaseRpc.LeaseTimeToLive, request);
+    const { header, ID, TTL, grantedTTL, keys } = await orFail(pending, ExitCode.BadConnection);
     const attached = invocation.flags.keys ? `, attached keys([${keys.map(textOf).join(" ")}])` : "";
     const isExpired = Number(grantedTTL) === 0 && Number(TTL) === -1;
     display.show({
@@ -138,10 +125,7 @@ const listCommand = command({
     const session = await Session.of(invocation);
     const client = await session.connect();
     const { display } = session;
-    const pending = client.call("/etcdserverpb.Lease/LeaseLeases", encodeLeaseLeasesRequest({}), {
-      isRepeatable: true,
-    });
-    const { header, leases } = decodeLeaseLeasesResponse(await orFail(pending, ExitCode.BadConnection));
+    const { header, leases } = await orFail(client.invoke(leaseRpc.LeaseLeases, {}), ExitCode.BadConnection);
     display.show({
       simple: () => `found ${leases.length} leases\n${leases.map(({ ID }) => `${leaseText(ID)}\n`).join("")}`,
       fields: () => display.header(header) + leases.map(({ ID }) => `"ID" : ${display.leaseId(ID)}\n`).join(""),

@@ -1,7 +1,7 @@
 /** Load generator for `etcdctl check`: sends puts from many concurrent clients and measures their latency. */
 import { clientText, type EtcdClient } from "../../client/index.js";
 import { isTerminal, printError, standardFiles } from "../cli/index.js";
-import { encodePutRequest } from "../../proto/index.js";
+import { kvRpc } from "../../proto/index.js";
 
 export interface LoadResult {
   readonly putsPerSecond: number;
@@ -62,10 +62,10 @@ export async function runLoad(plan: LoadPlan): Promise<LoadResult> {
   };
   const work = async (client: EtcdClient): Promise<void> => {
     while (await waitForNextPut()) {
-      const request = encodePutRequest({ key: keyOf(prefix, plan.keyBytes), value });
+      const request = { key: keyOf(prefix, plan.keyBytes), value };
       const atMs = performance.now();
       try {
-        await client.call("/etcdserverpb.KV/Put", request);
+        await client.invoke(kvRpc.Put, request);
         latencies.push((performance.now() - atMs) / 1000);
       } catch (error) {
         const text = clientText(error);

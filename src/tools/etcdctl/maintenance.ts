@@ -4,26 +4,16 @@ import { clientText, type EtcdClient } from "../../client/index.js";
 import { command, CommandError, ExitCode, FlagError, parseInteger, print, printError } from "../cli/index.js";
 import type { Command } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
-import { AlarmAction, AlarmResponseDescriptor, AlarmTypeDescriptor, decodeAlarmResponse } from "../../proto/index.js";
-import { decodeDowngradeResponse, decodeMoveLeaderResponse, decodeStatusResponse } from "../../proto/index.js";
-import {
-  DowngradeAction,
-  DowngradeResponseDescriptor,
-  encodeAlarmRequest,
-  encodeAlarmResponse,
-} from "../../proto/index.js";
-import { encodeDefragmentRequest, encodeDowngradeRequest, encodeMoveLeaderRequest } from "../../proto/index.js";
-import { encodeStatusRequest, MoveLeaderResponseDescriptor } from "../../proto/index.js";
+import { AlarmAction, AlarmResponseDescriptor, AlarmTypeDescriptor, maintenanceRpc } from "../../proto/index.js";
+import { DowngradeAction, encodeAlarmResponse } from "../../proto/index.js";
 import type { AlarmMember, AlarmRequestInit, AlarmResponse } from "../../proto/index.js";
-import { messageFormatters, type Display } from "./display.js";
+import { formatted, messageFormatters, type Display } from "./display.js";
 import { clusterFlag } from "./global-flags.js";
 import { targetEndpoints, orFail, Session } from "./session.js";
 
-async function callAlarm(client: EtcdClient, deadline: number, request: AlarmRequestInit): Promise<AlarmResponse> {
-  const options = { deadline, isRepeatable: true };
-  return decodeAlarmResponse(
-    await orFail(client.call("/etcdserverpb.Maintenance/Alarm", encodeAlarmRequest(request), options)),
-  );
+/** Listing and disarming are both safe to repeat. */
+function callAlarm(client: EtcdClient, deadline: number, request: AlarmRequestInit): Promise<AlarmResponse> {
+  return orFail(client.invoke(maintenanceRpc.Alarm, request, { deadline, isRepeatable: true }));
 }
 
 function showAlarms(display: Display, response: AlarmResponse): void {
@@ -96,7 +86,7 @@ export const defragCommand = command({
       const deadline = startMs + session.flags["command-timeout"];
       const took = (): string => `took ${durationText(performance.now() - startMs)}`;
       try {
-        await client.call("/etcdserverpb.Maintenance/Defragment", encodeDefragmentRequest({}), { deadline });
+        await client.invoke(maintenanceRpc.Defragment, {}, { deadline });
         print(`Finished defragmenting etcd member[${endpoint}]. ${took()}\n`);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
@@ -130,21 +120,14 @@ export const moveLeaderCommand = command({
     for (const endpoint of session.endpoints) {
       const client = await session.connect([endpoint]);
       const options = { deadline, isRepeatable: true };
-      const pending = client.call("/etcdserverpb.Maintenance/Status", encodeStatusRequest({}), options);
-      const { header, leader } = decodeStatusResponse(await orFail(pending));
+      const { header, leader } = await orFail(client.invoke(maintenanceRpc.Status, {}, options));
       if (header?.memberId !== leader) {
         client.close();
         continue;
       }
-      const request = encodeMoveLeaderRequest({ targetID });
-      const responseBytes = await orFail(client.call("/etcdserverpb.Maintenance/MoveLeader", request, options));
-      const { json, protobuf } = messageFormatters(
-        MoveLeaderResponseDescriptor,
-        decodeMoveLeaderResponse(responseBytes),
-        responseBytes,
-      );
+      const { formatters } = await orFail(client.invoke(formatted(maintenanceRpc.MoveLeader), { targetID }, options));
       const simple = (): string => `Leadership transferred from ${leader.toString(16)} to ${targetID.toString(16)}\n`;
-      return display.show({ simple, json, protobuf });
+      return display.show({ simple, ...formatters });
     }
     throw new CommandError(ExitCode.BadArgs, `no leader endpoint given at [${session.endpoints.join(" ")}]`);
   },
@@ -170,14 +153,12 @@ function downgradeSubcommand(name: string, use: string, short: string, action: n
     run: async (invocation) => {
       const version = action === DowngradeAction.CANCEL ? "" : versionArgument(invocation.args);
       const session = await Session.of(invocation);
-      const client = await session.connect();
-      const { deadline, display } = session;
-      const request = encodeDowngradeRequest({ action, version });
-      const responseBytes = await orFail(client.call("/etcdserverpb.Maintenance/Downgrade", request, { deadline }));
-      const response = decodeDowngradeResponse(responseBytes);
-      display.show({
+      const { response, formatters } = await orFail(
+        session.callOnce(formatted(maintenanceRpc.Downgrade), { action, version }),
+      );
+      session.display.show({
         simple: () => `Downgrade ${name} success, cluster version ${response.version}\n`,
-        ...messageFormatters(DowngradeResponseDescriptor, response, responseBytes),
+        ...formatters,
       });
     },
   });

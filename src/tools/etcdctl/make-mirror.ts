@@ -3,8 +3,7 @@ import { clientText, type EtcdClient } from "../../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, intFlag, isTerminal, print, standardFiles } from "../cli/index.js";
 import { stringFlag, textOf, boolFlag, uintFlag } from "../cli/index.js";
 import { ErrCompacted } from "../../proto/errors/index.js";
-import { encodeTxnRequest, EventType } from "../../proto/index.js";
-import type { Event, RequestOpInit } from "../../proto/index.js";
+import { deleteOp, EventType, kvRpc, putOp, type Event, type RequestOpInit } from "../../proto/index.js";
 import { ProgressBar } from "./load.js";
 import { RangeReader } from "../bulk/index.js";
 import { keyRange } from "./range.js";
@@ -65,7 +64,7 @@ class Mirror {
           bar?.add(ops.length);
           [ops, bytes] = [[], 0];
         }
-        ops.push({ request: { case: "requestPut", value: { key: this.#destinationKey(key), value } } });
+        ops.push(putOp({ key: this.#destinationKey(key), value }));
         bytes += size;
       }
       if (ops.length > 0) await this.#commit(ops);
@@ -99,12 +98,11 @@ class Mirror {
 
   #copyOf({ type, kv }: Event): RequestOpInit {
     const key = this.#destinationKey(kv?.key ?? new Uint8Array());
-    if (type === EventType.DELETE) return { request: { case: "requestDeleteRange", value: { key } } };
-    return { request: { case: "requestPut", value: { key, value: kv?.value } } };
+    return type === EventType.DELETE ? deleteOp({ key }) : putOp({ key, value: kv?.value });
   }
 
   async #commit(success: readonly RequestOpInit[]): Promise<void> {
-    await this.#to.call("/etcdserverpb.KV/Txn", encodeTxnRequest({ success }));
+    await this.#to.invoke(kvRpc.Txn, { success });
     this.total += success.length;
   }
 

@@ -1,38 +1,35 @@
 /** Implements etcdctl member drain and undrain, which must call the affected member itself. */
 import { clientText } from "../../client/index.js";
 import { ErrUnhealthy, EtcdError, GrpcCode } from "../../proto/errors/index.js";
-import { decodeDrainResponse, DrainResponseDescriptor, encodeDrainRequest } from "../../proto/index.js";
+import { clusterRpc, withdrawalRpc, type DrainResponse } from "../../proto/index.js";
 import { CommandError, ExitCode } from "../cli/index.js";
-import { messageFormatters } from "./display.js";
-import { memberList } from "./member-list.js";
+import { formatted, type Formatted } from "./display.js";
 import { orFail, type Session } from "./session.js";
 
 export async function changeDrain(session: Session, id: bigint, method: "Drain" | "Undrain"): Promise<void> {
   const name = id.toString(16);
   const endpoints = await endpointsOf(session, id);
-  let bytes: Uint8Array;
+  let result: Formatted<DrainResponse>;
   try {
     const client = await session.connect(endpoints, session.security, { onFailure: undefined });
     const deadline = performance.now() + session.flags["command-timeout"];
-    bytes = await client.call(`/withdrawalpb.Withdrawal/${method}`, encodeDrainRequest({ ID: id }), { deadline });
+    result = await client.invoke(formatted(withdrawalRpc[method]), { ID: id }, { deadline });
   } catch (error) {
     if (!(error instanceof EtcdError || error instanceof CommandError)) throw error;
     const text = `cannot ${method.toLowerCase()} member ${name} at ${endpoints.join(",")}: ${explain(error)}`;
     throw new CommandError(ExitCode.Error, text);
   }
-  const message = decodeDrainResponse(bytes);
-  const undrained =
-    message.reason === "" ? "is in service" : `is not drained, but remains withdrawn: ${message.reason}`;
+  const { reason } = result.response;
+  const undrained = reason === "" ? "is in service" : `is not drained, but remains withdrawn: ${reason}`;
   session.display.show({
     simple: () => `Member ${name} ${method === "Drain" ? "is drained" : undrained}\n`,
-    ...messageFormatters(DrainResponseDescriptor, message, bytes),
+    ...result.formatters,
   });
 }
 
 /** Returns the member's client URLs, or the only given endpoint if that is the member, as it may be a tunnel. */
 async function endpointsOf(session: Session, id: bigint): Promise<readonly string[]> {
-  const client = await session.connect();
-  const { header, members } = (await orFail(memberList(client, session.deadline, false))).message;
+  const { header, members } = await orFail(session.callOnce(clusterRpc.MemberList, { linearizable: false }));
   if (header?.memberId === id && session.endpoints.length === 1) return session.endpoints;
   const member = members.find(({ ID }) => ID === id);
   if (member !== undefined && member.clientURLs.length > 0) return member.clientURLs;

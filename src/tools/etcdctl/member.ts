@@ -1,22 +1,24 @@
 /** etcdctl member: add, remove, update, list, promote, drain and undrain. */
 import { goJsonString, quoteText } from "../../platform/base/index.js";
-import { command, CommandError, ExitCode, FlagError, parseInteger, print, stringFlag, boolFlag } from "../cli/index.js";
-import { parseUrls } from "../../platform/config/index.js";
-import type { MemberAddResponse, MessageDescriptor } from "../../proto/index.js";
-import { decodeMemberAddResponse, decodeMemberPromoteResponse } from "../../proto/index.js";
-import { decodeMemberRemoveResponse, decodeMemberUpdateResponse, encodeMemberAddRequest } from "../../proto/index.js";
-import { encodeMemberPromoteRequest, encodeMemberRemoveRequest } from "../../proto/index.js";
 import {
-  encodeMemberUpdateRequest,
-  MemberAddResponseDescriptor,
-  MemberListResponseDescriptor,
-} from "../../proto/index.js";
-import { MemberPromoteResponseDescriptor, MemberRemoveResponseDescriptor } from "../../proto/index.js";
-import { MemberUpdateResponseDescriptor, type Member, type ResponseHeader } from "../../proto/index.js";
-import { messageFormatters, type Display, type Formatters, type Table } from "./display.js";
+  boolFlag,
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  parseInteger,
+  print,
+  stringFlag,
+  type Flags,
+  type Invocation,
+} from "../cli/index.js";
+import { parseUrls } from "../../platform/config/index.js";
+import type { MemberAddResponse } from "../../proto/index.js";
+import { clusterRpc, type Method } from "../../proto/index.js";
+import type { Member, ResponseHeader } from "../../proto/index.js";
+import { formatted, type Display, type Formatted, type MessageFormatters, type Table } from "./display.js";
 import { consistencyFlag, isSerializable } from "./get.js";
 import { changeDrain } from "./member-drain.js";
-import { memberList, type DecodedResponse } from "./member-list.js";
 import { orFail, Session } from "./session.js";
 
 const peerUrlsFlag = (adjective: string): ReturnType<typeof stringFlag> =>
@@ -48,11 +50,9 @@ interface MembershipResponse {
  */
 function memberFormatters(
   display: Display,
-  descriptor: MessageDescriptor,
-  { message, bytes }: DecodedResponse<MembershipResponse>,
-): Pick<Formatters, "json" | "protobuf"> {
-  const usual = messageFormatters(descriptor, message, bytes);
-  return display.isHex ? { ...usual, json: () => hexJson(message) } : usual;
+  { response, formatters }: Formatted<MembershipResponse>,
+): MessageFormatters {
+  return display.isHex ? { ...formatters, json: () => hexJson(response) } : formatters;
 }
 
 function hexJson({ header, member, members }: MembershipResponse): string {
@@ -94,16 +94,15 @@ const memberAddCommand = command({
     const peerURLs = peerUrlsOf(invocation.flags["peer-urls"]);
     const session = await Session.of(invocation);
     const { display } = session;
-    const request = encodeMemberAddRequest({ peerURLs, isLearner: invocation.flags.learner });
-    const bytes = await orFail(session.callOnce("/etcdserverpb.Cluster/MemberAdd", request));
-    const message = decodeMemberAddResponse(bytes);
-    const { header, member } = message;
+    const request = { peerURLs, isLearner: invocation.flags.learner };
+    const result = await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), request));
+    const { header, member } = result.response;
     const role = member?.isLearner === true ? " as learner " : " ";
     display.show({
       simple: () => `Member ${padded(member?.ID ?? 0n)} added${role}to cluster ${padded(header?.clusterId ?? 0n)}\n`,
-      ...memberFormatters(display, MemberAddResponseDescriptor, { message, bytes }),
+      ...memberFormatters(display, result),
     });
-    if (display.format === "simple") print(newMemberSettings(message, name, invocation.flags["peer-urls"]));
+    if (display.format === "simple") print(newMemberSettings(result.response, name, invocation.flags["peer-urls"]));
   },
 });
 
@@ -128,26 +127,19 @@ function memberIdArgument(args: readonly string[]): bigint {
   }
 }
 
-interface MemberChange {
-  readonly method: string;
-  readonly request: Uint8Array;
-  readonly decode: (bytes: Uint8Array) => MembershipResponse;
-  readonly descriptor: MessageDescriptor;
-  /** Phrase for the confirmation message, such as "removed from". */
-  readonly outcome: string;
-}
-
-async function changeMember(
-  session: Session,
-  id: bigint,
-  { method, request, decode, descriptor, outcome }: MemberChange,
+/** `outcome` is the phrase for the confirmation message, such as "removed from". */
+async function changeMember<Request>(
+  invocation: Invocation<Flags>,
+  method: Method<Request, MembershipResponse>,
+  request: NoInfer<Request> & { readonly ID: bigint },
+  outcome: string,
 ): Promise<void> {
-  const { display } = session;
-  const bytes = await orFail(session.callOnce(`/etcdserverpb.Cluster/${method}`, request));
-  const message = decode(bytes);
-  display.show({
-    simple: () => `Member ${padded(id)} ${outcome} cluster ${padded(message.header?.clusterId ?? 0n)}\n`,
-    ...memberFormatters(display, descriptor, { message, bytes }),
+  const session = await Session.of(invocation);
+  const result = await orFail(session.callOnce(formatted(method), request));
+  const clusterId = result.response.header?.clusterId ?? 0n;
+  session.display.show({
+    simple: () => `Member ${padded(request.ID)} ${outcome} cluster ${padded(clusterId)}\n`,
+    ...memberFormatters(session.display, result),
   });
 }
 
@@ -156,13 +148,7 @@ const memberRemoveCommand = command({
   short: "Removes a member from the cluster",
   run: async (invocation) => {
     const ID = memberIdArgument(invocation.args);
-    await changeMember(await Session.of(invocation), ID, {
-      method: "MemberRemove",
-      request: encodeMemberRemoveRequest({ ID }),
-      decode: decodeMemberRemoveResponse,
-      descriptor: MemberRemoveResponseDescriptor,
-      outcome: "removed from",
-    });
+    await changeMember(invocation, clusterRpc.MemberRemove, { ID }, "removed from");
   },
 });
 
@@ -173,13 +159,7 @@ const memberUpdateCommand = command({
   run: async (invocation) => {
     const ID = memberIdArgument(invocation.args);
     const peerURLs = peerUrlsOf(invocation.flags["peer-urls"]);
-    await changeMember(await Session.of(invocation), ID, {
-      method: "MemberUpdate",
-      request: encodeMemberUpdateRequest({ ID, peerURLs }),
-      decode: decodeMemberUpdateResponse,
-      descriptor: MemberUpdateResponseDescriptor,
-      outcome: "updated in",
-    });
+    await changeMember(invocation, clusterRpc.MemberUpdate, { ID, peerURLs }, "updated in");
   },
 });
 
@@ -189,13 +169,7 @@ const memberPromoteCommand = command({
   long: "Promotes a non-voting learner member to a voting one in the cluster.\n",
   run: async (invocation) => {
     const ID = memberIdArgument(invocation.args);
-    await changeMember(await Session.of(invocation), ID, {
-      method: "MemberPromote",
-      request: encodeMemberPromoteRequest({ ID }),
-      decode: decodeMemberPromoteResponse,
-      descriptor: MemberPromoteResponseDescriptor,
-      outcome: "promoted in",
-    });
+    await changeMember(invocation, clusterRpc.MemberPromote, { ID }, "promoted in");
   },
 });
 
@@ -255,15 +229,14 @@ The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learne
   run: async (invocation) => {
     const linearizable = !isSerializable(invocation.flags.consistency);
     const session = await Session.of(invocation);
-    const client = await session.connect();
-    const { deadline, display } = session;
-    const response = await orFail(memberList(client, deadline, linearizable));
-    const table = memberTable(response.message.members);
+    const { display } = session;
+    const result = await orFail(session.callOnce(formatted(clusterRpc.MemberList), { linearizable }));
+    const table = memberTable(result.response.members);
     display.show({
       simple: () => table.rows.map((row) => `${row.join(", ")}\n`).join(""),
-      fields: () => memberFieldLines(display, response.message),
+      fields: () => memberFieldLines(display, result.response),
       table: () => table,
-      ...memberFormatters(display, MemberListResponseDescriptor, response),
+      ...memberFormatters(display, result),
     });
   },
 });

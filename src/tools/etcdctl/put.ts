@@ -11,9 +11,8 @@ import {
   boolFlag,
 } from "../cli/index.js";
 import type { Values } from "../cli/index.js";
-import { decodePutResponse, encodePutRequest, PutResponseDescriptor } from "../../proto/index.js";
-import type { PutRequestInit, PutResponse } from "../../proto/index.js";
-import { messageFormatters, type Display } from "./display.js";
+import { kvRpc, type PutRequestInit, type PutResponse } from "../../proto/index.js";
+import { formatted, type Display } from "./display.js";
 import { orFail, Session } from "./session.js";
 
 export const putFlags = {
@@ -86,15 +85,14 @@ will store the content of the file to <key>.
   group: "kv",
   flags: putFlags,
   run: async (invocation) => {
-    const request = encodePutRequest(putRequest(invocation.args, invocation.flags));
+    const request = putRequest(invocation.args, invocation.flags);
     const session = await Session.of(invocation);
     const { display } = session;
-    const responseBytes = await orFail(session.callOnce("/etcdserverpb.KV/Put", request));
-    const response = decodePutResponse(responseBytes);
+    const { response, formatters } = await orFail(session.callOnce(formatted(kvRpc.Put), request));
     display.show({
       simple: () => putLines(display, response),
       fields: () => putFieldLines(display, response),
-      ...messageFormatters(PutResponseDescriptor, response, responseBytes),
+      ...formatters,
     });
   },
 });

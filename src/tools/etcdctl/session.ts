@@ -10,13 +10,13 @@ import {
   tlsOptionsError,
   type TlsOptions,
 } from "../../client/index.js";
+import { clusterRpc, type Method } from "../../proto/index.js";
 import { RangeReader } from "../bulk/index.js";
 import { promptPassword, CommandError, ExitCode, FlagSet, log, printError, readEnvironment } from "../cli/index.js";
 import type { Invocation, Flags, Values } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { Display } from "./display.js";
 import { clusterFlag, globalFlags } from "./global-flags.js";
-import { memberList } from "./member-list.js";
 
 const watchVariables = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
@@ -75,9 +75,13 @@ export class Session {
   }
 
   /** Connects and makes one call, for commands that make no other. Throws EtcdError. */
-  async callOnce(method: string, request: Uint8Array, isRepeatable = false): Promise<Uint8Array> {
+  async callOnce<Request, Response>(
+    method: Method<Request, Response>,
+    request: NoInfer<Request>,
+    options: { readonly isRepeatable?: boolean } = {},
+  ): Promise<Response> {
     const client = await this.connect();
-    return client.call(method, request, { deadline: this.deadline, isRepeatable });
+    return client.invoke(method, request, { deadline: this.deadline, ...options });
   }
 
   async rangeReader(): Promise<RangeReader> {
@@ -265,7 +269,11 @@ export async function targetEndpoints(session: Session, invocation: Invocation<F
   if (!invocation.flagSet.values(clusterFlag).cluster) return session.flags.endpoints;
   const client = await session.connect();
   try {
-    const { members } = (await memberList(client, session.deadline, true)).message;
+    const { members } = await client.invoke(
+      clusterRpc.MemberList,
+      { linearizable: true },
+      { deadline: session.deadline },
+    );
     return members.flatMap(({ clientURLs }) => clientURLs);
   } catch (error) {
     const text = `failed to fetch endpoints from etcd cluster member list: ${clientText(error)}`;

@@ -18,7 +18,8 @@ import type { Command, FlagSet } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import {
   decodeSnapshotResponse,
-  encodeRangeRequest,
+  kvRpc,
+  maintenanceRpc,
   readSnapshotFreshness,
   SnapshotFreshness,
   snapshotFreshnessRequest,
@@ -54,7 +55,6 @@ interface SavedSnapshot {
 
 const staleFlag = { "fail-if-stale": boolFlag("Fail instead of warning if the snapshot may lack acknowledged writes") };
 
-const rangeMethod = "/etcdserverpb.KV/Range";
 const catchUpMsMax = 3000;
 
 /**
@@ -63,9 +63,9 @@ const catchUpMsMax = 3000;
  */
 async function catchUp(client: EtcdClient, deadline: number): Promise<boolean> {
   const now = performance.now();
-  const options = { deadline: now + Math.min(catchUpMsMax, (deadline - now) / 5), isRepeatable: true };
+  const options = { deadline: now + Math.min(catchUpMsMax, (deadline - now) / 5) };
   try {
-    await client.call(rangeMethod, encodeRangeRequest({ key: Uint8Array.of(0), countOnly: true }), options);
+    await client.invoke(kvRpc.Range, { key: Uint8Array.of(0), countOnly: true }, options);
     return true;
   } catch (error) {
     if (!(error instanceof EtcdError)) throw error;
@@ -76,7 +76,7 @@ async function catchUp(client: EtcdClient, deadline: number): Promise<boolean> {
 /** Streams the member's snapshot into an open file and verifies its trailing SHA-256 digest. */
 async function receive(client: EtcdClient, file: number, deadline: number): Promise<SavedSnapshot> {
   let mayBeStale = !(await catchUp(client, deadline));
-  const stream = await client.open("/etcdserverpb.Maintenance/Snapshot", { deadline });
+  const stream = await client.open(maintenanceRpc.Snapshot.path, { deadline });
   stream.send(snapshotFreshnessRequest);
   stream.end();
   log("info", "opened snapshot stream; downloading", { logger: "client" });
@@ -109,7 +109,7 @@ async function save(session: Session, path: string, failsIfStale: boolean): Prom
     throw new Error(`snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`);
   const client = await session.connect(endpoints, session.security, {
     onFailure: (failure) => {
-      if (failure.method !== rangeMethod) logFailure(failure);
+      if (failure.method !== kvRpc.Range.path) logFailure(failure);
     },
   });
   const partPath = `${path}.part`;

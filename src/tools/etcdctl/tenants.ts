@@ -17,18 +17,9 @@ import {
   uintFlag,
 } from "../cli/index.js";
 import type { Invocation, Command, Flags } from "../cli/index.js";
-import {
-  decodeTenantListResponse,
-  encodeTenantChangeRequest,
-  TenantListResponseDescriptor,
-  type TenantListResponse,
-  type TenantSettingInit,
-} from "../../proto/index.js";
-import { messageFormatters } from "./display.js";
+import { tenantsRpc, type TenantListResponse, type TenantSettingInit } from "../../proto/index.js";
+import { formatted } from "./display.js";
 import { orFail, Session } from "./session.js";
-
-const changeMethod = "/tenantspb.Tenants/Change";
-const listMethod = "/tenantspb.Tenants/List";
 
 function requireArgCount(args: readonly string[], count: number, what: string): void {
   if (args.length !== count) throw new CommandError(ExitCode.BadArgs, `this command requires ${what}`);
@@ -42,7 +33,7 @@ async function change(
   done: string,
 ): Promise<void> {
   const session = await Session.of(invocation);
-  await orFail(session.callOnce(changeMethod, encodeTenantChangeRequest({ setting, remove })));
+  await orFail(session.callOnce(tenantsRpc.Change, { setting, remove }));
   print(`${printable(done)}\n`);
 }
 
@@ -54,13 +45,12 @@ async function list(
 ): Promise<void> {
   requireArgCount(invocation.args, 0, "no arguments");
   const session = await Session.of(invocation);
-  const responseBytes = await orFail(session.callOnce(listMethod, new Uint8Array(), true));
-  const response = decodeTenantListResponse(responseBytes);
+  const { response, formatters } = await orFail(session.callOnce(formatted(tenantsRpc.List), {}));
   const rows = rowsOf(response).map((row) => row.map((cell) => printable(cell)));
   session.display.show({
     simple: () => rows.map((row) => `${row.join(", ")}\n`).join(""),
     table: () => ({ titles, rows }),
-    ...messageFormatters(TenantListResponseDescriptor, response, responseBytes),
+    ...formatters,
   });
 }
 
@@ -80,11 +70,9 @@ const quotaSetCommand = command({
     const { flags } = invocation;
     const prefix = bytesOf(invocation.args[0]!);
     const session = await Session.of(invocation);
-    const { settings } = decodeTenantListResponse(await orFail(session.callOnce(listMethod, new Uint8Array(), true)));
+    const { settings } = await orFail(session.callOnce(tenantsRpc.List, {}));
     const previous = settings.find(({ quota }) => quota !== undefined && prefix.equals(quota.prefix))?.quota;
-    await orFail(
-      session.callOnce(changeMethod, encodeTenantChangeRequest({ setting: { quota: { prefix, ...flags } } })),
-    );
+    await orFail(session.callOnce(tenantsRpc.Change, { setting: { quota: { prefix, ...flags } } }));
     const limits = limitNames.map((name) => `${flags[name] || "unlimited"} ${name}`);
     print(`Quota of ${printable(textOf(prefix))} set: ${limits.join(", ")}\n`);
     if (prefix.length === 0)

@@ -13,15 +13,18 @@ import {
 import { bytesOf, printError, quoted, boolFlag, type Flags, type Values } from "../cli/index.js";
 import {
   CompareResult,
-  CompareTarget,
-  decodeTxnResponse,
-  encodeTxnRequest,
+  comparison,
+  deleteOp,
+  kvRpc,
+  putOp,
+  rangeOp,
   RangeResponseDescriptor,
+  type Operand,
 } from "../../proto/index.js";
 import { DeleteRangeResponseDescriptor, PutResponseDescriptor, ResponseHeaderDescriptor } from "../../proto/index.js";
 import type { CompareInit, RequestOpInit, TxnResponse } from "../../proto/index.js";
 import { delFieldLines, delFlags, delLines, delRequest } from "./del.js";
-import { messageJson, type Display } from "./display.js";
+import { formatted, messageJson, type Display } from "./display.js";
 import { getFieldLines, getFlags, getLines, getRequest } from "./get.js";
 import { putFieldLines, putFlags, putLines, putRequest } from "./put.js";
 import { orFail, Session } from "./session.js";
@@ -62,10 +65,10 @@ function parseCompare(line: string): CompareInit {
   }
   const result = results[middle[1]!];
   if (result === undefined) throw invalid(`malformed comparison: ${line} (unknown operator ${middle[1]!})`);
-  return { result, key: bytesOf(key.text), ...operand(target, value.text, line) };
+  return comparison(bytesOf(key.text), operand(target, value.text, line), result);
 }
 
-function operand(target: string, given: string, line: string): Pick<CompareInit, "target" | "targetUnion"> {
+function operand(target: string, given: string, line: string): Operand {
   const number = (radix: 10 | 16): bigint => {
     try {
       return parseInteger(given, radix);
@@ -76,21 +79,18 @@ function operand(target: string, given: string, line: string): Pick<CompareInit,
   switch (target) {
     case "ver":
     case "version":
-      return { target: CompareTarget.VERSION, targetUnion: { case: "version", value: clampToSafeInteger(number(10)) } };
+      return { case: "version", value: clampToSafeInteger(number(10)) };
     case "c":
     case "create":
-      return {
-        target: CompareTarget.CREATE,
-        targetUnion: { case: "createRevision", value: clampToSafeInteger(number(10)) },
-      };
+      return { case: "createRevision", value: clampToSafeInteger(number(10)) };
     case "m":
     case "mod":
-      return { target: CompareTarget.MOD, targetUnion: { case: "modRevision", value: clampToSafeInteger(number(10)) } };
+      return { case: "modRevision", value: clampToSafeInteger(number(10)) };
     case "val":
     case "value":
-      return { target: CompareTarget.VALUE, targetUnion: { case: "value", value: bytesOf(given) } };
+      return { case: "value", value: bytesOf(given) };
     case "lease":
-      return { target: CompareTarget.LEASE, targetUnion: { case: "lease", value: number(16) } };
+      return { case: "lease", value: number(16) };
     default:
       throw invalid(`malformed comparison: ${line} (unknown target ${target})`);
   }
@@ -110,15 +110,15 @@ async function parseRequest(line: string): Promise<RequestOpInit> {
   try {
     if (found[0] === "put") {
       const { args, flags } = readFlags(rest, putFlags);
-      return { request: { case: "requestPut", value: putRequest(args, flags) } };
+      return putOp(putRequest(args, flags));
     }
     if (found[0] === "get") {
       const { args, flags } = readFlags(rest, getFlags);
-      return { request: { case: "requestRange", value: getRequest(args, flags) } };
+      return rangeOp(getRequest(args, flags));
     }
     if (found[0] === "del") {
       const { args, flags } = readFlags(rest, delFlags);
-      return { request: { case: "requestDeleteRange", value: await delRequest(args, flags) } };
+      return deleteOp(await delRequest(args, flags));
     }
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
@@ -219,14 +219,12 @@ Refer to https://github.com/etcd-io/etcd/blob/main/etcdctl/README.md#txn-options
     const compare = await readBlock(prompt("compares:"), parseCompare);
     const success = await readBlock(prompt("success requests (get, put, del):"), parseRequest);
     const failure = await readBlock(prompt("failure requests (get, put, del):"), parseRequest);
-    const request = encodeTxnRequest({ compare, success, failure });
-    const responseBytes = await orFail(client.call("/etcdserverpb.KV/Txn", request));
-    const response = decodeTxnResponse(responseBytes);
+    const { response, formatters } = await orFail(client.invoke(formatted(kvRpc.Txn), { compare, success, failure }));
     session.display.show({
+      ...formatters,
       simple: () => txnLines(session.display, response),
       fields: () => txnFieldLines(session.display, response),
       json: () => `${txnJson(response)}\n`,
-      protobuf: () => responseBytes,
     });
   },
 });

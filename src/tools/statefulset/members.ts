@@ -3,13 +3,7 @@
  * that a rollout can turn on TLS or authentication.
  */
 import { EtcdClient, type EtcdClientOptions } from "../../client/index.js";
-import {
-  decodeMemberListResponse,
-  encodeMemberAddRequest,
-  encodeMemberListRequest,
-  encodeMemberRemoveRequest,
-  encodeMoveLeaderRequest,
-} from "../../proto/index.js";
+import { clusterRpc, maintenanceRpc, type Method } from "../../proto/index.js";
 import { log } from "../cli/index.js";
 import { Metrics } from "../doctor/index.js";
 import { send, timeoutMs } from "./http.js";
@@ -56,14 +50,14 @@ export class Members {
     switch (change.kind) {
       case "add": {
         const peerURLs = [this.#options.peerUrl.replace("*", pod)];
-        await this.#call(staying, "Cluster/MemberAdd", encodeMemberAddRequest({ peerURLs, isLearner: true }));
+        await this.#call(staying, clusterRpc.MemberAdd, { peerURLs, isLearner: true });
         return log("info", "added a learner", { pod });
       }
       case "transfer":
-        await this.#call(pod, "Maintenance/MoveLeader", encodeMoveLeaderRequest({ targetID: change.id }));
+        await this.#call(pod, maintenanceRpc.MoveLeader, { targetID: change.id });
         return log("info", "transferred leadership from a surplus member", { pod });
       case "remove":
-        await this.#call(staying, "Cluster/MemberRemove", encodeMemberRemoveRequest({ ID: change.id }));
+        await this.#call(staying, clusterRpc.MemberRemove, { ID: change.id });
         return log("info", "removed a member", { pod });
     }
   }
@@ -91,14 +85,15 @@ export class Members {
   }
 
   async #list(source: string): Promise<Member[]> {
-    const response = await this.#call(source, "Cluster/MemberList", encodeMemberListRequest({ linearizable: true }));
-    return decodeMemberListResponse(response).members.map(({ ID, peerURLs: [url = ""], isLearner }) => {
+    const { members } = await this.#call(source, clusterRpc.MemberList, { linearizable: true });
+    return members.map(({ ID, peerURLs: [url = ""], isLearner }) => {
       const [, pod = ""] = /\/\/([^.]+)/.exec(url) ?? [];
       return { id: ID, isLearner, pod: url === this.#options.peerUrl.replace("*", pod) ? pod : null };
     });
   }
 
-  async #call(pod: string, method: string, request: Uint8Array): Promise<Uint8Array> {
+  /** Makes one attempt, because the controller observes the cluster again after a failure. */
+  async #call<Request, Response>(pod: string, method: Method<Request, Response>, request: Request): Promise<Response> {
     const deadline = performance.now() + timeoutMs;
     try {
       if (this.#connection?.pod !== pod) {
@@ -107,10 +102,12 @@ export class Members {
         this.#connection = { pod, client: new EtcdClient({ endpoints, ...(await this.#options.credentials()) }) };
         await this.#connection.client.authenticate(deadline);
       }
-      return await this.#connection.client.call(`/etcdserverpb.${method}`, request, { deadline });
+      return await this.#connection.client.invoke(method, request, { deadline, isRepeatable: false });
     } catch (error) {
       this.close();
-      throw new Error(`${method} on ${pod}: ${(error as Error).message}`, { cause: error });
+      throw new Error(`${method.path.slice(method.path.indexOf(".") + 1)} on ${pod}: ${(error as Error).message}`, {
+        cause: error,
+      });
     }
   }
 }

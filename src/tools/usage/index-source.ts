@@ -1,6 +1,6 @@
 /** Reads sizes with the Usage.List RPC of etcd-ts. */
 import type { EtcdClient } from "../../client/index.js";
-import { decodeUsageResponse, encodeUsageRequest } from "../../proto/index.js";
+import { usageRpc } from "../../proto/index.js";
 import { noUsage, type Batch, type Query, type Source } from "./source.js";
 
 export class IndexSource implements Source {
@@ -16,9 +16,9 @@ export class IndexSource implements Source {
 
   async read(start: Uint8Array | null): Promise<Batch> {
     const { deadline, signal, ...fields } = this.#query;
-    const request = encodeUsageRequest({ ...fields, start: start ?? undefined });
-    const bytes = await this.#client.call("/usagepb.Usage/List", request, { deadline, signal, isRepeatable: true });
-    const { header, children, ungrouped = noUsage, total = noUsage, next, isRestricted } = decodeUsageResponse(bytes);
+    const request = { ...fields, start: start ?? undefined };
+    const response = await this.#client.invoke(usageRpc.List, request, { deadline, signal });
+    const { header, children, ungrouped = noUsage, total = noUsage, next, isRestricted } = response;
     return {
       children: children.map(({ name, isGroup, usage = noUsage }) => ({ name, isGroup, isEstimate: false, ...usage })),
       ungrouped,

@@ -5,7 +5,7 @@
  */
 import type { EtcdClient } from "../../client/index.js";
 import { childPrefixLength, prefixEnd } from "../../platform/base/index.js";
-import { decodeRangeResponse, encodeRangeRequest, type RangeResponse } from "../../proto/index.js";
+import { kvRpc, type RangeRequestInit, type RangeResponse } from "../../proto/index.js";
 import { noUsage, type Batch, type Child, type Query, type Source } from "./source.js";
 
 /** How much a scan reads before it starts to extrapolate, and before it stops. */
@@ -98,12 +98,10 @@ export class ScanSource implements Source {
     this.#limit = Math.max(pageKeys.min, Math.min(fitting, this.#limit * pageKeys.growth, pageKeys.max));
   }
 
-  async #range(fields: Parameters<typeof encodeRangeRequest>[0]): Promise<RangeResponse> {
+  #range(fields: RangeRequestInit): Promise<RangeResponse> {
     const { serializable, deadline, signal } = this.#query;
-    const request = encodeRangeRequest({ ...fields, serializable });
     this.#spent.requests++;
-    const options = { deadline, signal, isRepeatable: true };
-    return decodeRangeResponse(await this.#client.call("/etcdserverpb.KV/Range", request, options));
+    return this.#client.invoke(kvRpc.Range, { ...fields, serializable }, { deadline, signal });
   }
 }
 

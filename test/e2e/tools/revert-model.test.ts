@@ -100,15 +100,15 @@ testWithBoth("a revert restores or reports each key, and overwrites no concurren
   const attempt = async (target: State, revision: number, onlyMissing: boolean): Promise<string> => {
     const [before, currentRevision] = [await other.read(observer), other.revision];
     const [written, skipped] = [new Set<string>(), new Map<string, SkipReason>()];
-    const call: EtcdClient["call"] = async (...args) => {
+    const invoke: EtcdClient["invoke"] = async (...args) => {
       while (prng.oneIn(2)) written.add(await other.write());
       if (prng.oneIn(40)) await other.replaceLease();
       if (prng.oneIn(60)) await other.compact();
-      const response = prng.oneIn(40) ? null : await client.call(...args);
+      const response = prng.oneIn(40) ? null : await client.invoke(...args);
       if (response === null || prng.oneIn(40)) throw new ErrTimeout();
       return response;
     };
-    const reader = new RangeReader({ call }, hangMs);
+    const reader = new RangeReader({ invoke }, hangMs);
     const listener: PlanListener = { skipped: (key, reason) => skipped.set(Buffer.from(key).toString(), reason) };
     const plan = new Plan({ reader, listener, onlyMissing });
     let outcome = "complete";
@@ -118,7 +118,7 @@ testWithBoth("a revert restores or reports each key, and overwrites no concurren
         reader.keys({ ...range, revision }),
       ))
         await plan.add(change);
-      await plan.apply(new BatchWriter({ call }, hangMs, t.signal));
+      await plan.apply(new BatchWriter({ invoke }, hangMs, t.signal));
     } catch (error) {
       const cause = (error as Error).cause ?? error;
       assert.ok(cause instanceof ErrTimeout || cause instanceof ErrCompacted, error as Error);

@@ -1,23 +1,17 @@
 /** The Auth service. */
 import { prefixEnd } from "../../../platform/base/index.js";
-import * as proto from "../../../proto/index.js";
+import { authRpc, type Permission as PermissionMessage } from "../../../proto/index.js";
 import type { Auth, Permission, PermissionKeys } from "../api/admin.js";
 import type { CallOptions } from "../api/common.js";
 import { checkString } from "../arguments.js";
 import { wholeKeyspace } from "../follow.js";
 import { keyToString } from "../keys.js";
-import { method, type Rpc } from "../rpc.js";
-
-const status = method("Auth/AuthStatus", proto.encodeAuthStatusRequest, proto.decodeAuthStatusResponse);
-const userList = method("Auth/UserList", proto.encodeAuthUserListRequest, proto.decodeAuthUserListResponse);
-const userGet = method("Auth/UserGet", proto.encodeAuthUserGetRequest, proto.decodeAuthUserGetResponse);
-const roleList = method("Auth/RoleList", proto.encodeAuthRoleListRequest, proto.decodeAuthRoleListResponse);
-const roleGet = method("Auth/RoleGet", proto.encodeAuthRoleGetRequest, proto.decodeAuthRoleGetResponse);
+import type { Rpc } from "../rpc.js";
 
 /** The access levels in the order of their numbers. */
 const accessLevels = ["read", "write", "readwrite"] as const;
 
-function toPermission({ permType, key, rangeEnd }: proto.Permission): Permission {
+function toPermission({ permType, key, rangeEnd }: PermissionMessage): Permission {
   const access = accessLevels[permType]!;
   const [start, end] = [keyToString(key), keyToString(rangeEnd)];
   if (end === "") return { access, key: start };
@@ -33,78 +27,73 @@ export class AuthCalls implements Auth {
   }
 
   async isEnabled(options?: CallOptions): Promise<boolean> {
-    return (await this.#rpc.call(status, {}, "repeatable", options)).enabled;
+    return (await this.#rpc.call(authRpc.AuthStatus, {}, options)).enabled;
   }
 
-  enable(options?: CallOptions): Promise<void> {
-    return this.#change("AuthEnable", proto.encodeAuthEnableRequest, {}, options);
+  async enable(options?: CallOptions): Promise<void> {
+    await this.#rpc.call(authRpc.AuthEnable, {}, options);
   }
 
-  disable(options?: CallOptions): Promise<void> {
-    return this.#change("AuthDisable", proto.encodeAuthDisableRequest, {}, options);
+  async disable(options?: CallOptions): Promise<void> {
+    await this.#rpc.call(authRpc.AuthDisable, {}, options);
   }
 
   async users(options?: CallOptions): Promise<string[]> {
-    return (await this.#rpc.call(userList, {}, "repeatable", options)).users;
+    return (await this.#rpc.call(authRpc.UserList, {}, options)).users;
   }
 
   async addUser(name: string, password: string | null, options?: CallOptions): Promise<void> {
     const credentials =
       password === null ? { options: { noPassword: true } } : { password: checkString("the password", password) };
-    return this.#change("UserAdd", proto.encodeAuthUserAddRequest, { name, ...credentials }, options);
+    await this.#rpc.call(authRpc.UserAdd, { name, ...credentials }, options);
   }
 
-  deleteUser(name: string, options?: CallOptions): Promise<void> {
-    return this.#change("UserDelete", proto.encodeAuthUserDeleteRequest, { name }, options);
+  async deleteUser(name: string, options?: CallOptions): Promise<void> {
+    await this.#rpc.call(authRpc.UserDelete, { name }, options);
   }
 
   async changePassword(name: string, password: string, options?: CallOptions): Promise<void> {
     const request = { name, password: checkString("the password", password) };
-    return this.#change("UserChangePassword", proto.encodeAuthUserChangePasswordRequest, request, options);
+    await this.#rpc.call(authRpc.UserChangePassword, request, options);
   }
 
   async rolesOf(name: string, options?: CallOptions): Promise<string[]> {
-    return (await this.#rpc.call(userGet, { name }, "repeatable", options)).roles;
+    return (await this.#rpc.call(authRpc.UserGet, { name }, options)).roles;
   }
 
-  grantRole(user: string, role: string, options?: CallOptions): Promise<void> {
-    return this.#change("UserGrantRole", proto.encodeAuthUserGrantRoleRequest, { user, role }, options);
+  async grantRole(user: string, role: string, options?: CallOptions): Promise<void> {
+    await this.#rpc.call(authRpc.UserGrantRole, { user, role }, options);
   }
 
-  revokeRole(name: string, role: string, options?: CallOptions): Promise<void> {
-    return this.#change("UserRevokeRole", proto.encodeAuthUserRevokeRoleRequest, { name, role }, options);
+  async revokeRole(name: string, role: string, options?: CallOptions): Promise<void> {
+    await this.#rpc.call(authRpc.UserRevokeRole, { name, role }, options);
   }
 
   async roles(options?: CallOptions): Promise<string[]> {
-    return (await this.#rpc.call(roleList, {}, "repeatable", options)).roles;
+    return (await this.#rpc.call(authRpc.RoleList, {}, options)).roles;
   }
 
-  addRole(name: string, options?: CallOptions): Promise<void> {
-    return this.#change("RoleAdd", proto.encodeAuthRoleAddRequest, { name }, options);
+  async addRole(name: string, options?: CallOptions): Promise<void> {
+    await this.#rpc.call(authRpc.RoleAdd, { name }, options);
   }
 
-  deleteRole(role: string, options?: CallOptions): Promise<void> {
-    return this.#change("RoleDelete", proto.encodeAuthRoleDeleteRequest, { role }, options);
+  async deleteRole(role: string, options?: CallOptions): Promise<void> {
+    await this.#rpc.call(authRpc.RoleDelete, { role }, options);
   }
 
   async permissionsOf(role: string, options?: CallOptions): Promise<Permission[]> {
-    return (await this.#rpc.call(roleGet, { role }, "repeatable", options)).perm.map(toPermission);
+    return (await this.#rpc.call(authRpc.RoleGet, { role }, options)).perm.map(toPermission);
   }
 
   async grantPermission(name: string, permission: Permission, options?: CallOptions): Promise<void> {
     const permType = accessLevels.indexOf(permission.access);
     if (permType < 0) throw new TypeError(`access must be one of ${accessLevels.join(", ")}`);
     const perm = { permType, ...wholeKeyspace.keyOrRange(permission) };
-    return this.#change("RoleGrantPermission", proto.encodeAuthRoleGrantPermissionRequest, { name, perm }, options);
+    await this.#rpc.call(authRpc.RoleGrantPermission, { name, perm }, options);
   }
 
   async revokePermission(role: string, keys: PermissionKeys, options?: CallOptions): Promise<void> {
     const request = { role, ...wholeKeyspace.keyOrRange(keys) };
-    return this.#change("RoleRevokePermission", proto.encodeAuthRoleRevokePermissionRequest, request, options);
-  }
-
-  /** The responses of all changes have the same form: only a header. */
-  async #change<R>(name: string, encode: (request: R) => Uint8Array, request: R, options?: CallOptions): Promise<void> {
-    await this.#rpc.call(method(`Auth/${name}`, encode, proto.decodeAuthEnableResponse), request, "write", options);
+    await this.#rpc.call(authRpc.RoleRevokePermission, request, options);
   }
 }

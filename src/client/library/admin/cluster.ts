@@ -1,17 +1,11 @@
 /** The Cluster service. */
-import * as proto from "../../../proto/index.js";
+import { clusterRpc, type Member as MemberMessage } from "../../../proto/index.js";
 import type { Cluster, Member } from "../api/admin.js";
 import type { CallOptions } from "../api/common.js";
 import { checkId, checkNames } from "../arguments.js";
-import { method, type Rpc } from "../rpc.js";
+import type { Rpc } from "../rpc.js";
 
-const list = method("Cluster/MemberList", proto.encodeMemberListRequest, proto.decodeMemberListResponse);
-const add = method("Cluster/MemberAdd", proto.encodeMemberAddRequest, proto.decodeMemberAddResponse);
-const update = method("Cluster/MemberUpdate", proto.encodeMemberUpdateRequest, proto.decodeMemberUpdateResponse);
-const promote = method("Cluster/MemberPromote", proto.encodeMemberPromoteRequest, proto.decodeMemberPromoteResponse);
-const remove = method("Cluster/MemberRemove", proto.encodeMemberRemoveRequest, proto.decodeMemberRemoveResponse);
-
-function toMember({ ID, name, peerURLs, clientURLs, isLearner }: proto.Member): Member {
+function toMember({ ID, name, peerURLs, clientURLs, isLearner }: MemberMessage): Member {
   return { id: ID, name, peerUrls: peerURLs, clientUrls: clientURLs, isLearner };
 }
 
@@ -24,7 +18,12 @@ export class ClusterCalls implements Cluster {
 
   async members(options: CallOptions & { readonly serializable?: boolean | undefined } = {}): Promise<Member[]> {
     const linearizable = options.serializable !== true;
-    const { members } = await this.#rpc.call(list, { linearizable }, linearizable ? "repeatable" : "local", options);
+    const { members } = await this.#rpc.call(
+      clusterRpc.MemberList,
+      { linearizable },
+      options,
+      linearizable ? "repeatable" : "local",
+    );
     return members.map(toMember);
   }
 
@@ -33,19 +32,19 @@ export class ClusterCalls implements Cluster {
     options: CallOptions & { readonly learner?: boolean | undefined } = {},
   ): Promise<Member> {
     checkNames("addMember", options, ["learner", "signal", "timeoutMs"]);
-    const { member } = await this.#rpc.call(add, { peerURLs, isLearner: options.learner }, "write", options);
+    const { member } = await this.#rpc.call(clusterRpc.MemberAdd, { peerURLs, isLearner: options.learner }, options);
     return toMember(member!);
   }
 
   async updateMember(id: bigint, peerURLs: readonly string[], options?: CallOptions): Promise<void> {
-    await this.#rpc.call(update, { ID: checkId("the member ID", id), peerURLs }, "write", options);
+    await this.#rpc.call(clusterRpc.MemberUpdate, { ID: checkId("the member ID", id), peerURLs }, options);
   }
 
   async promoteMember(id: bigint, options?: CallOptions): Promise<void> {
-    await this.#rpc.call(promote, { ID: checkId("the member ID", id) }, "write", options);
+    await this.#rpc.call(clusterRpc.MemberPromote, { ID: checkId("the member ID", id) }, options);
   }
 
   async removeMember(id: bigint, options?: CallOptions): Promise<void> {
-    await this.#rpc.call(remove, { ID: checkId("the member ID", id) }, "write", options);
+    await this.#rpc.call(clusterRpc.MemberRemove, { ID: checkId("the member ID", id) }, options);
   }
 }

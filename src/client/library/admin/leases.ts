@@ -1,22 +1,14 @@
 /** The Lease service. */
 import { hasPrefix } from "../../../platform/base/index.js";
-import * as proto from "../../../proto/index.js";
+import { leaseRpc } from "../../../proto/index.js";
 import { LeaseKeeper, waitOr, type KeptLease, type StreamPolicy } from "../../core/index.js";
 import type { LeaseInfo, Leases } from "../api/admin.js";
 import type { CallOptions } from "../api/common.js";
 import { checkCallOptions, checkId, checkInteger } from "../arguments.js";
 import type { Context } from "../context.js";
 import { SessionLostError } from "../errors.js";
-import { leaseGrant, leaseRevoke } from "../recipes/session-lease.js";
-import { method, type Rpc } from "../rpc.js";
+import type { Rpc } from "../rpc.js";
 import type { Scope } from "../scope.js";
-
-const timeToLive = method(
-  "Lease/LeaseTimeToLive",
-  proto.encodeLeaseTimeToLiveRequest,
-  proto.decodeLeaseTimeToLiveResponse,
-);
-const leases = method("Lease/LeaseLeases", proto.encodeLeaseLeasesRequest, proto.decodeLeaseLeasesResponse);
 
 export class LeaseCalls implements Leases {
   readonly #rpc: Rpc;
@@ -30,7 +22,7 @@ export class LeaseCalls implements Leases {
   }
 
   async grant(ttl: number, options?: CallOptions): Promise<{ id: bigint; ttl: number }> {
-    const { ID, TTL } = await this.#rpc.call(leaseGrant, { TTL: checkInteger("ttl", ttl ?? 0, 1) }, "write", options);
+    const { ID, TTL } = await this.#rpc.call(leaseRpc.LeaseGrant, { TTL: checkInteger("ttl", ttl ?? 0, 1) }, options);
     return { id: ID, ttl: TTL };
   }
 
@@ -63,7 +55,7 @@ export class LeaseCalls implements Leases {
 
   async revoke(id: bigint, options?: CallOptions): Promise<boolean> {
     try {
-      await this.#rpc.call(leaseRevoke, { ID: checkId("the lease", id) }, "write", options);
+      await this.#rpc.call(leaseRpc.LeaseRevoke, { ID: checkId("the lease", id) }, options);
       return true;
     } catch (error) {
       if (error instanceof SessionLostError && error !== options?.signal?.reason) return false;
@@ -73,7 +65,7 @@ export class LeaseCalls implements Leases {
 
   async get(id: bigint, options?: CallOptions): Promise<LeaseInfo | undefined> {
     const request = { ID: checkId("the lease", id), keys: true };
-    const { TTL, grantedTTL, keys } = await this.#rpc.call(timeToLive, request, "repeatable", options);
+    const { TTL, grantedTTL, keys } = await this.#rpc.call(leaseRpc.LeaseTimeToLive, request, options);
     if (grantedTTL === 0) return undefined;
     const prefix = this.#namespace.key("");
     const visible = keys.filter((key) => hasPrefix(key, 0, key.length, prefix));
@@ -86,6 +78,6 @@ export class LeaseCalls implements Leases {
   }
 
   async list(options?: CallOptions): Promise<bigint[]> {
-    return (await this.#rpc.call(leases, {}, "repeatable", options)).leases.map(({ ID }) => ID);
+    return (await this.#rpc.call(leaseRpc.LeaseLeases, {}, options)).leases.map(({ ID }) => ID);
   }
 }

@@ -7,15 +7,7 @@ import { checkId, checkInteger, signalOf } from "../arguments.js";
 import { checkEndpoint } from "../channel-options.js";
 import { ClosedError, EtcdError } from "../errors.js";
 import { HistoryMonitor } from "../history-monitor.js";
-import { method, revisionOf, Rpc } from "../rpc.js";
-
-const status = method("Maintenance/Status", proto.encodeStatusRequest, proto.decodeStatusResponse);
-const defragment = method("Maintenance/Defragment", proto.encodeDefragmentRequest, proto.decodeDefragmentResponse);
-const hashKv = method("Maintenance/HashKV", proto.encodeHashKVRequest, proto.decodeHashKVResponse);
-const alarm = method("Maintenance/Alarm", proto.encodeAlarmRequest, proto.decodeAlarmResponse);
-const moveLeader = method("Maintenance/MoveLeader", proto.encodeMoveLeaderRequest, proto.decodeMoveLeaderResponse);
-const downgrade = method("Maintenance/Downgrade", proto.encodeDowngradeRequest, proto.decodeDowngradeResponse);
-const compact = method("KV/Compact", proto.encodeCompactionRequest, proto.decodeCompactionResponse);
+import { revisionOf, Rpc } from "../rpc.js";
 
 const { VALIDATE, ENABLE, CANCEL } = proto.DowngradeAction;
 const downgradeActions = { validate: VALIDATE, enable: ENABLE, cancel: CANCEL };
@@ -30,7 +22,9 @@ export class MaintenanceCalls implements Maintenance {
   }
 
   async status(endpoint: string, options: CallOptions = {}): Promise<MemberStatus> {
-    const response = await this.#at(endpoint, options, (rpc) => rpc.call(status, {}, "local", options));
+    const response = await this.#at(endpoint, options, (rpc) =>
+      rpc.call(proto.maintenanceRpc.Status, {}, options, "local"),
+    );
     const { header, leader, isLearner, version, raftTerm, raftIndex, raftAppliedIndex, errors } = response;
     return {
       clusterId: header?.clusterId ?? 0n,
@@ -55,12 +49,12 @@ export class MaintenanceCalls implements Maintenance {
   ): Promise<void> {
     const request = { revision: checkInteger("revision", revision ?? 0, 1), physical: options.physical };
     const timeoutMs = options.timeoutMs ?? (options.physical === true ? Infinity : undefined);
-    await this.#rpc.call(compact, request, "write", { signal: signalOf(options), timeoutMs });
+    await this.#rpc.call(proto.kvRpc.Compact, request, { signal: signalOf(options), timeoutMs });
   }
 
   async defragment(endpoint: string, options: CallOptions = {}): Promise<void> {
     const patient = { signal: signalOf(options), timeoutMs: options.timeoutMs ?? Infinity };
-    await this.#at(endpoint, options, (rpc) => rpc.call(defragment, {}, "localWrite", patient));
+    await this.#at(endpoint, options, (rpc) => rpc.call(proto.maintenanceRpc.Defragment, {}, patient, "localWrite"));
   }
 
   async hash(
@@ -68,13 +62,20 @@ export class MaintenanceCalls implements Maintenance {
     options: CallOptions & { readonly revision?: number | undefined } = {},
   ): Promise<HistoryHash> {
     const request = { revision: checkInteger("revision", options.revision, 1) };
-    const response = await this.#at(endpoint, options, (rpc) => rpc.call(hashKv, request, "local", options));
+    const response = await this.#at(endpoint, options, (rpc) =>
+      rpc.call(proto.maintenanceRpc.HashKV, request, options, "local"),
+    );
     const revision = response.hashRevision || (options.revision ?? revisionOf(response));
     return { hash: response.hash, revision, compactRevision: Math.max(0, response.compactRevision) };
   }
 
   async alarms(options?: CallOptions): Promise<Alarm[]> {
-    const { alarms } = await this.#rpc.call(alarm, { action: proto.AlarmAction.GET }, "repeatable", options);
+    const { alarms } = await this.#rpc.call(
+      proto.maintenanceRpc.Alarm,
+      { action: proto.AlarmAction.GET },
+      options,
+      "repeatable",
+    );
     return alarms.map((each) => ({
       memberId: each.memberID,
       type: each.alarm === proto.AlarmType.NOSPACE ? "NOSPACE" : "CORRUPT",
@@ -85,28 +86,27 @@ export class MaintenanceCalls implements Maintenance {
     if (type !== "NOSPACE" && type !== "CORRUPT") throw new TypeError(`unknown alarm type ${JSON.stringify(type)}`);
     const memberID = checkId("the member ID", memberId);
     await this.#rpc.call(
-      alarm,
+      proto.maintenanceRpc.Alarm,
       { action: proto.AlarmAction.DEACTIVATE, memberID, alarm: proto.AlarmType[type] },
-      "write",
       options,
     );
   }
 
   async moveLeader(endpoint: string, to: bigint, options: CallOptions = {}): Promise<void> {
     const request = { targetID: checkId("the member ID", to) };
-    await this.#at(endpoint, options, (rpc) => rpc.call(moveLeader, request, "write", options));
+    await this.#at(endpoint, options, (rpc) => rpc.call(proto.maintenanceRpc.MoveLeader, request, options));
   }
 
   async downgrade(action: "validate" | "enable" | "cancel", version: string, options?: CallOptions): Promise<void> {
     if (!Object.hasOwn(downgradeActions, action)) throw new TypeError(`unknown action ${JSON.stringify(action)}`);
-    await this.#rpc.call(downgrade, { action: downgradeActions[action], version }, "write", options);
+    await this.#rpc.call(proto.maintenanceRpc.Downgrade, { action: downgradeActions[action], version }, options);
   }
 
   async *snapshot(options?: Abortable & { readonly failIfStale?: boolean | undefined }): AsyncGenerator<Uint8Array> {
     const signal = signalOf(options);
     const digest = new SnapshotDigest((await import("node:crypto")).createHash);
     for await (const message of this.#stream(
-      "/etcdserverpb.Maintenance/Snapshot",
+      proto.maintenanceRpc.Snapshot.path,
       proto.snapshotFreshnessRequest,
       signal,
     )) {

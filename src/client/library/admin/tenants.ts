@@ -7,17 +7,6 @@ import { wholeKeyspace } from "../follow.js";
 import { keyToString } from "../keys.js";
 import type { Rpc } from "../rpc.js";
 
-const list = {
-  path: "/tenantspb.Tenants/List",
-  encode: proto.encodeTenantListRequest,
-  decode: proto.decodeTenantListResponse,
-};
-const change = {
-  path: "/tenantspb.Tenants/Change",
-  encode: proto.encodeTenantChangeRequest,
-  decode: proto.decodeTenantChangeResponse,
-};
-
 function toMessage(setting: TenantSetting): proto.TenantSettingInit {
   switch (setting.type) {
     case "quota": {
@@ -65,15 +54,15 @@ export class TenantCalls implements Tenants {
   }
 
   async list(options?: CallOptions): Promise<TenantSetting[]> {
-    const { settings, usage } = await this.#rpc.call(list, {}, "repeatable", options);
+    const { settings, usage } = await this.#rpc.call(proto.tenantsRpc.List, {}, options);
     return settings.flatMap((setting) => fromMessage(setting, usage));
   }
 
   async set(setting: TenantSetting, options?: CallOptions): Promise<void> {
-    await this.#rpc.call(change, { setting: toMessage(setting) }, "write", options);
+    await this.#rpc.call(proto.tenantsRpc.Change, { setting: toMessage(setting) }, options);
   }
 
   async remove(setting: TenantSetting, options?: CallOptions): Promise<void> {
-    await this.#rpc.call(change, { setting: toMessage(setting), remove: true }, "write", options);
+    await this.#rpc.call(proto.tenantsRpc.Change, { setting: toMessage(setting), remove: true }, options);
   }
 }

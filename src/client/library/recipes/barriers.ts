@@ -2,15 +2,14 @@
  * Barriers. A single barrier is one key, as in clientv3's recipe. A double barrier counts the keys under
  * "name/waiters/" at every revision since a participant's own write, so a slow participant does not miss its turn.
  */
+import { createdAt, kvRpc, putOp } from "../../../proto/index.js";
 import { LinkedAbortController, waitOr } from "../../core/index.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import type { Barrier, BarrierParticipant, Session } from "../api/coordination.js";
 import { callNames, checkInteger, checkLease, checkNames, signalOf } from "../arguments.js";
 import type { Context } from "../context.js";
 import { untilCount } from "../follow.js";
-import { kv } from "../rpc.js";
 import type { Scope } from "../scope.js";
-import { createdAt, putOp } from "../txn-parts.js";
 import { SessionKey } from "./session-key.js";
 import type { SessionLease } from "./session-lease.js";
 
@@ -27,11 +26,11 @@ export class KeyBarrier implements Barrier {
     checkNames("hold", options, [...callNames, "lease"]);
     const key = this.#key;
     const request = { compare: [createdAt(key, 0)], success: [putOp({ key, lease: checkLease(options.lease) })] };
-    return (await this.#context.rpc.call(kv.txn, request, "write", options)).succeeded;
+    return (await this.#context.rpc.call(kvRpc.Txn, request, options)).succeeded;
   }
 
   async release(options?: CallOptions): Promise<void> {
-    await this.#context.rpc.call(kv.deleteRange, { key: this.#key }, "write", options);
+    await this.#context.rpc.call(kvRpc.DeleteRange, { key: this.#key }, options);
   }
 
   async wait(options?: Abortable): Promise<void> {

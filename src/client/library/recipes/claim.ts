@@ -1,4 +1,15 @@
 /** A consumer's claim on a queue item. Each write is conditional on the claim, so a repetition has no effect. */
+import {
+  comparison,
+  createdAt,
+  deleteOp,
+  kvRpc,
+  leaseRpc,
+  modifiedAt,
+  putOp,
+  rangeOp,
+  rangesOf,
+} from "../../../proto/index.js";
 import type { KeyValue, RequestOpInit, TxnRequestInit, TxnResponse } from "../../../proto/index.js";
 import { LinkedAbortController } from "../../core/index.js";
 import type { CallOptions } from "../api/common.js";
@@ -9,10 +20,7 @@ import type { Context } from "../context.js";
 import { ClosedError, OutcomeUnknownError, SessionLostError } from "../errors.js";
 import { untilDeleted } from "../follow.js";
 import { persistently } from "../persistently.js";
-import { kv } from "../rpc.js";
 import type { Scope } from "../scope.js";
-import { compare, createdAt, deleteOp, modifiedAt, putOp, rangeOp, rangesOf } from "../txn-parts.js";
-import { leaseGrant } from "./session-lease.js";
 
 const lost = (options?: ErrorOptions): Error => new SessionLostError("the claim on the queue item is lost", options);
 
@@ -67,7 +75,7 @@ export class Claim<T> implements QueueItem<T> {
       failure: reads,
     };
     const response = await persistently(signal, () =>
-      this.#context.rpc.call(kv.txn, request, "repeatable", { signal }),
+      this.#context.rpc.call(kvRpc.Txn, request, { signal }, "repeatable"),
     );
     const [claim, item] = rangesOf(response).map(({ kvs }) => kvs[0]);
     if (claim === undefined || item === undefined || text.decode(claim.value) !== text.decode(this.#token))
@@ -92,7 +100,7 @@ export class Claim<T> implements QueueItem<T> {
   async retryAfter(seconds: number, options: CallOptions = {}): Promise<void> {
     this.#checkHeld(options);
     const TTL = checkInteger("seconds", seconds ?? 0, 1);
-    const { ID: lease } = await this.#context.rpc.call(leaseGrant, { TTL }, "repeatable", options);
+    const { ID: lease } = await this.#context.rpc.call(leaseRpc.LeaseGrant, { TTL }, options, "repeatable");
     const { succeeded } = await this.#settle(this.#whileClaimed(putOp({ key: this.#key, lease })), options);
     if (!succeeded && this.#unconfirmed === undefined) throw lost();
     this.#end("closed");
@@ -106,7 +114,7 @@ export class Claim<T> implements QueueItem<T> {
     const request = this.#unconfirmed?.request ?? this.#whileClaimed(deleteOp({ key: this.#key }));
     try {
       await this.#context.awaitRelease(
-        persistently(signal, () => this.#context.rpc.call(kv.txn, request, "repeatable", { signal })),
+        persistently(signal, () => this.#context.rpc.call(kvRpc.Txn, request, { signal }, "repeatable")),
       );
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -133,7 +141,7 @@ export class Claim<T> implements QueueItem<T> {
     const attempt = async (signal: AbortSignal): Promise<TxnResponse> => {
       this.#attempts++;
       try {
-        return await rpc.call(kv.txn, request, "write", { ...options, signal });
+        return await rpc.call(kvRpc.Txn, request, { ...options, signal });
       } catch (error) {
         if (error instanceof OutcomeUnknownError) this.#unconfirmed = { request, error };
         throw error;
@@ -158,6 +166,6 @@ export class Claim<T> implements QueueItem<T> {
   }
 
   #whileClaimed(...success: RequestOpInit[]): TxnRequestInit {
-    return { compare: [compare(this.#key, { case: "value", value: this.#token })], success };
+    return { compare: [comparison(this.#key, { case: "value", value: this.#token })], success };
   }
 }

@@ -3,7 +3,16 @@
  * waits until no conflicting key with a lower create revision is left. It watches only the last of those, so a release
  * wakes one waiter. A contender for a semaphore waits until fewer keys than permits are ahead of it.
  */
-import { SortOrder, SortTarget, type KeyValue } from "../../../proto/index.js";
+import {
+  createdAt,
+  kvRpc,
+  putOp,
+  rangeOp,
+  rangesOf,
+  SortOrder,
+  SortTarget,
+  type KeyValue,
+} from "../../../proto/index.js";
 import type { CallOptions } from "../api/common.js";
 import type { Leadership } from "../api/coordination.js";
 import { text } from "../codecs.js";
@@ -11,9 +20,8 @@ import type { Context } from "../context.js";
 import { SessionLostError } from "../errors.js";
 import { follow, untilDeleted, wholeKeyspace } from "../follow.js";
 import { persistently } from "../persistently.js";
-import { kv, revisionOf } from "../rpc.js";
+import { revisionOf } from "../rpc.js";
 import type { Scope, Span } from "../scope.js";
-import { createdAt, putOp, rangeOp, rangesOf } from "../txn-parts.js";
 import { SessionKey } from "./session-key.js";
 import type { SessionLease } from "./session-lease.js";
 
@@ -77,9 +85,8 @@ export class HeldLock implements Leadership {
     const key = this.#own.bytes;
     const success = [putOp({ key, value: text.encode(value), ignoreLease: true })];
     const response = await this.#context.rpc.call(
-      kv.txn,
+      kvRpc.Txn,
       { compare: [createdAt(key, this.fence)], success },
-      "write",
       options,
     );
     if (!response.succeeded) throw this.#lost();
@@ -114,7 +121,7 @@ export class HeldLock implements Leadership {
     const order = { sortTarget: SortTarget.CREATE, sortOrder: SortOrder.DESCEND, limit: 1, keysOnly: true };
     const success = conflicts.map((span) => rangeOp({ ...span, ...order, maxCreateRevision: this.fence - 1 }));
     const compare = [createdAt(this.#own.bytes, this.fence)];
-    const response = await this.#context.rpc.call(kv.txn, { compare, success }, "repeatable", { signal });
+    const response = await this.#context.rpc.call(kvRpc.Txn, { compare, success }, { signal }, "repeatable");
     if (!response.succeeded) throw this.#lost();
     const found = rangesOf(response).flatMap(({ kvs }) => kvs);
     return { last: found.sort((a, b) => b.createRevision - a.createRevision)[0], revision: revisionOf(response) };

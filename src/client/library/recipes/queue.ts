@@ -3,7 +3,7 @@
  * creating the key of the same name under "name/claims/" with its lease. The claim also rewrites the item, which counts
  * the delivery and makes a delayed copy of the same request fail.
  */
-import { SortOrder, SortTarget, type KeyValue } from "../../../proto/index.js";
+import { kvRpc, SortOrder, SortTarget, type KeyValue } from "../../../proto/index.js";
 import { LinkedAbortController } from "../../core/index.js";
 import type { Abortable, CallOptions } from "../api/common.js";
 import type { Queue, QueueItem, Session } from "../api/coordination.js";
@@ -13,7 +13,7 @@ import type { Context } from "../context.js";
 import { ClusterRestoredError, CompactedError } from "../errors.js";
 import { wholeKeyspace } from "../follow.js";
 import { persistently } from "../persistently.js";
-import { kv, revisionOf } from "../rpc.js";
+import { revisionOf } from "../rpc.js";
 import type { Scope } from "../scope.js";
 import { RevisionWatcher } from "../watcher.js";
 import { Claim } from "./claim.js";
@@ -34,7 +34,7 @@ export class WorkQueue<T> implements Queue<T> {
 
   async push(value: T, options?: CallOptions): Promise<void> {
     checkCallOptions(options);
-    await this.#context.rpc.call(kv.put, this.#items.putRequest(crypto.randomUUID(), value), "write", options);
+    await this.#context.rpc.call(kvRpc.Put, this.#items.putRequest(crypto.randomUUID(), value), options);
   }
 
   async size(options?: CallOptions): Promise<number> {

@@ -1,4 +1,5 @@
 /** Service registration in the format of clientv3's naming/endpoints package: "service/addr" holds a JSON object. */
+import { comparison, deleteOp, kvRpc } from "../../../proto/index.js";
 import { LinkedAbortController } from "../../core/index.js";
 import type { Abortable, Codec } from "../api/common.js";
 import type { Registration, ServiceEndpoint } from "../api/coordination.js";
@@ -8,9 +9,8 @@ import type { Context } from "../context.js";
 import { ClosedError, SessionLostError } from "../errors.js";
 import { untilDeleted } from "../follow.js";
 import { persistently } from "../persistently.js";
-import { kv, revisionOf } from "../rpc.js";
+import { revisionOf } from "../rpc.js";
 import type { Scope } from "../scope.js";
-import { compare, deleteOp } from "../txn-parts.js";
 import type { SessionLease } from "./session-lease.js";
 
 const stored = json<{ readonly Op?: unknown; readonly Addr?: unknown; readonly Metadata?: unknown } | null>();
@@ -50,7 +50,7 @@ export async function register(
   const interrupted = new LinkedAbortController(options.signal, lease.signal);
   const { signal } = interrupted;
   try {
-    const response = await persistently(signal, () => context.rpc.call(kv.put, put, "repeatable", { signal }));
+    const response = await persistently(signal, () => context.rpc.call(kvRpc.Put, put, { signal }, "repeatable"));
     untilDeleted(context, key, revisionOf(response), ended.signal).then(
       () => ended.abort(new SessionLostError("the registration was deleted")),
       (cause: unknown) => ended.abort(new SessionLostError("cannot watch the registration", { cause })),
@@ -66,9 +66,9 @@ export async function register(
 
 /** Deletes the key, unless a restarted instance has registered the same address since. */
 async function withdraw({ rpc }: Context, { id, signal }: SessionLease, key: Uint8Array): Promise<void> {
-  const request = { compare: [compare(key, { case: "lease", value: id })], success: [deleteOp({ key })] };
+  const request = { compare: [comparison(key, { case: "lease", value: id })], success: [deleteOp({ key })] };
   try {
-    await persistently(signal, () => rpc.call(kv.txn, request, "repeatable", { signal }));
+    await persistently(signal, () => rpc.call(kvRpc.Txn, request, { signal }, "repeatable"));
   } catch (error) {
     if (!signal.aborted) throw error;
   }

@@ -2,6 +2,7 @@
  * A unique key that exists from its creation until it is closed or its session ends: a place in the queue of a lock, or
  * in a barrier. Lost responses leave no key behind.
  */
+import { createdAt, kvRpc, putOp, rangeOp, rangesOf } from "../../../proto/index.js";
 import { LinkedAbortController, waitOr } from "../../core/index.js";
 import type { Context } from "../context.js";
 import {
@@ -15,8 +16,7 @@ import {
 import { follow, untilDeleted, wholeKeyspace } from "../follow.js";
 import { keyToBytes } from "../keys.js";
 import { persistently } from "../persistently.js";
-import { kv, revisionOf } from "../rpc.js";
-import { createdAt, putOp, rangeOp, rangesOf } from "../txn-parts.js";
+import { revisionOf } from "../rpc.js";
 import type { SessionLease } from "./session-lease.js";
 
 /** How long a failed wait holds back its error for the deletion of its key, which then continues in the background. */
@@ -83,7 +83,7 @@ export class SessionKey {
     const success = [putOp({ key, value, lease: this.#lease.id })];
     const request = { compare: [createdAt(key, 0)], success, failure: [rangeOp({ key })] };
     try {
-      const response = await this.#context.rpc.call(kv.txn, request, "write", { signal });
+      const response = await this.#context.rpc.call(kvRpc.Txn, request, { signal });
       this.#mayExist = true;
       return rangesOf(response)[0]?.kvs[0]?.createRevision ?? revisionOf(response);
     } catch (error) {
@@ -118,7 +118,7 @@ export class SessionKey {
     const request = { key: this.bytes };
     try {
       return revisionOf(
-        await persistently(signal, () => this.#context.rpc.call(kv.deleteRange, request, "repeatable", { signal })),
+        await persistently(signal, () => this.#context.rpc.call(kvRpc.DeleteRange, request, { signal }, "repeatable")),
       );
     } catch (error) {
       if (signal.aborted) return 0;

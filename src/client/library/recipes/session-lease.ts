@@ -1,15 +1,11 @@
 /** The lease of a session: grants it, has it renewed, and signals its end. */
-import * as proto from "../../../proto/index.js";
+import { leaseRpc, type LeaseGrantResponse } from "../../../proto/index.js";
 import { onAbort, waitOr, type KeptLease, type LeaseLoss } from "../../core/index.js";
 import type { SessionOptions } from "../api/coordination.js";
 import { checkInteger, checkNames } from "../arguments.js";
 import type { Context } from "../context.js";
 import { ClosedError, EtcdError, SessionLostError, UnavailableError } from "../errors.js";
-import { method } from "../rpc.js";
 import { WaitGroup } from "../wait-group.js";
-
-export const leaseGrant = method("Lease/LeaseGrant", proto.encodeLeaseGrantRequest, proto.decodeLeaseGrantResponse);
-export const leaseRevoke = method("Lease/LeaseRevoke", proto.encodeLeaseRevokeRequest, proto.decodeLeaseRevokeResponse);
 
 const defaultTtl = 10;
 const grantAttemptsMax = 3;
@@ -26,7 +22,7 @@ export class SessionLease {
   readonly #tasks = new WaitGroup();
   #revoked: Promise<void> | undefined;
 
-  private constructor(context: Context, { ID, TTL }: proto.LeaseGrantResponse, sinceMs: number) {
+  private constructor(context: Context, { ID, TTL }: LeaseGrantResponse, sinceMs: number) {
     this.id = ID;
     this.ttl = TTL;
     this.#context = context;
@@ -44,7 +40,7 @@ export class SessionLease {
     for (let attempt = 0; attempt < grantAttemptsMax; attempt++) {
       const sinceMs = performance.now();
       // A lease whose grant response was lost has no keys, and simply expires.
-      const granted = await context.rpc.call(leaseGrant, { TTL }, "repeatable", options);
+      const granted = await context.rpc.call(leaseRpc.LeaseGrant, { TTL }, options, "repeatable");
       // If the call took long, as during an election, too little of the TTL is certain to be left.
       if (performance.now() - sinceMs < granted.TTL * 500) return new SessionLease(context, granted, sinceMs);
     }
@@ -99,7 +95,7 @@ export class SessionLease {
 
   async #revoke(): Promise<void> {
     try {
-      await this.#context.rpc.call(leaseRevoke, { ID: this.id }, "repeatable", { timeoutMs: revokeMsMax });
+      await this.#context.rpc.call(leaseRpc.LeaseRevoke, { ID: this.id }, { timeoutMs: revokeMsMax }, "repeatable");
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
     }

@@ -2,14 +2,7 @@
 import { keyToBytes } from "../../../client/library/keys.js";
 import { OutcomeUnknownError, UnavailableError, type Transaction } from "../../../client/library/index.js";
 import { prefixEnd } from "../../../platform/base/index.js";
-import {
-  CompareResult,
-  CompareTarget,
-  decodeRangeResponse,
-  decodeTxnResponse,
-  encodeRangeRequest,
-  encodeTxnRequest,
-} from "../../../proto/index.js";
+import { CompareResult, comparison, deleteOp, kvRpc } from "../../../proto/index.js";
 import type { ResponseOf, WriteResult } from "../protocol.js";
 import { bytesOfSource } from "../values/source.js";
 import type { Context } from "./connection.js";
@@ -66,9 +59,8 @@ export function rangeOf(fields: Fields): { key: Uint8Array; rangeEnd: Uint8Array
 }
 
 export async function countPrefix(context: Context, fields: Fields): Promise<ResponseOf<"countPrefix">> {
-  const request = encodeRangeRequest({ ...rangeOf(fields), countOnly: true });
-  const options = { deadline: context.deadline(), signal: context.read.signal, isRepeatable: true };
-  const { count, header } = decodeRangeResponse(await context.grpc.call("/etcdserverpb.KV/Range", request, options));
+  const options = { deadline: context.deadline(), signal: context.read.signal };
+  const { count, header } = await context.grpc.invoke(kvRpc.Range, { ...rangeOf(fields), countOnly: true }, options);
   return { keys: count, revision: header?.revision ?? 0 };
 }
 
@@ -76,13 +68,10 @@ export async function countPrefix(context: Context, fields: Fields): Promise<Res
 export async function deletePrefix(context: Context, fields: Fields): Promise<ResponseOf<"deletePrefix">> {
   const range = rangeOf(fields);
   const targetUnion = { case: "modRevision", value: fields.integer("revision", 1) + 1 } as const;
-  const request = encodeTxnRequest({
-    compare: [{ ...range, target: CompareTarget.MOD, result: CompareResult.LESS, targetUnion }],
-    success: [{ request: { case: "requestDeleteRange", value: range } }],
-  });
+  const compare = [{ ...comparison(range.key, targetUnion, CompareResult.LESS), ...range }];
+  const request = { compare, success: [deleteOp(range)] };
   try {
-    const bytes = await context.grpc.call("/etcdserverpb.KV/Txn", request, { deadline: context.deadline() });
-    const { succeeded, responses } = decodeTxnResponse(bytes);
+    const { succeeded, responses } = await context.grpc.invoke(kvRpc.Txn, request, { deadline: context.deadline() });
     const response = responses[0]?.response;
     return { ok: succeeded, deleted: response?.case === "responseDeleteRange" ? response.value.deleted : 0 };
   } catch (error) {

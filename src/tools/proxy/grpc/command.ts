@@ -6,7 +6,7 @@ import { clientText, EtcdClient, tlsOptionsError, type TlsOptions } from "../../
 import { grpcCodeNames } from "../../../proto/errors/index.js";
 import { addProcessMetrics, GrpcSeries, registry as metrics } from "../../../platform/metrics/index.js";
 import { edgeCounters, EdgeListenError, type EdgeListener } from "../../../platform/native/index.js";
-import { decodeMemberListResponse, encodeMemberListRequest } from "../../../proto/index.js";
+import { clusterRpc } from "../../../proto/index.js";
 import { listenConfig, type TlsFiles } from "../../../platform/tls/index.js";
 import { discoverEndpoints } from "../discovery.js";
 import { splitHostPort } from "../host-port.js";
@@ -14,14 +14,13 @@ import { ProxyStartError, type ProxyDependencies } from "../proxy-dependencies.j
 import { flags, type GrpcProxyOptions } from "./flags.js";
 import { Frontend, type ServedMethod } from "./frontend.js";
 import { httpServer, listenForEdge } from "./http.js";
-import { ClusterKv, type KvStore } from "./kv-store.js";
+import { clusterKv, type KvStore } from "./kv-store.js";
 import { LeasingKv } from "./leasing.js";
 import { Namespace, NamespacedKv } from "./namespace.js";
 import { checkOptions, clusterTls, listenTls } from "./options.js";
 import { OrderedKv } from "./ordering.js";
 import { servedMethods } from "./proxy.js";
 import { ProxyRegistry } from "./registration.js";
-import { Upstream } from "./upstream.js";
 
 /** grpc-go's default limit on the size of a received message. */
 const receiveBytesMax = 4 << 20;
@@ -60,13 +59,8 @@ async function clusterClient(
 /** Updates the client's endpoints from the member list, because membership can change. */
 async function syncEndpoints(client: EtcdClient, logger: RootLogger): Promise<void> {
   try {
-    const request = encodeMemberListRequest({ linearizable: true });
     const deadline = performance.now() + 5000;
-    const responseBytes = await client.call("/etcdserverpb.Cluster/MemberList", request, {
-      deadline,
-      isRepeatable: true,
-    });
-    const { members } = decodeMemberListResponse(responseBytes);
+    const { members } = await client.invoke(clusterRpc.MemberList, { linearizable: true }, { deadline });
     // Unstarted members and learners cannot serve clients.
     const endpoints = members
       .filter(({ name, isLearner }) => name !== "" && !isLearner)
@@ -100,7 +94,7 @@ async function buildKvLayers(
 ): Promise<KvStore | null> {
   const { "experimental-leasing-prefix": prefix, "experimental-serializable-ordering": isOrdered } = options;
   if (!isOrdered && namespace === null && prefix === "") return null;
-  let store: KvStore = new ClusterKv(new Upstream(client));
+  let store = clusterKv(client);
   if (isOrdered) {
     const ordered = new OrderedKv(store, client);
     await ordered.recover(logger);

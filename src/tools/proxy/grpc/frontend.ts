@@ -17,7 +17,7 @@ import {
   startEdge,
 } from "../../../platform/native/index.js";
 import type { Edge, EdgeOptions } from "../../../platform/native/index.js";
-import { validate, type MethodDescriptor } from "../../../proto/index.js";
+import { electionRpc, lockRpc, validate, type MethodDescriptor } from "../../../proto/index.js";
 import { ClientCall, type ReplyOutput } from "./client-call.js";
 
 /**
@@ -30,7 +30,7 @@ export interface ServedMethod {
 }
 
 /** Unary calls that may block for as long as the client is willing to wait. */
-const blockingPaths = new Set(["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]);
+const blockingPaths = new Set<string>([lockRpc.Lock.path, electionRpc.Campaign.path]);
 
 const kindOf = ({ clientStreams, serverStreams }: MethodDescriptor): MethodKind =>
   clientStreams ? MethodKind.Bidi : serverStreams ? MethodKind.ServerStream : MethodKind.Unary;

@@ -13,7 +13,7 @@ import { httpServer, listenForEdge } from "./http.js";
 /** Returns a client whose reads and watches fail with the given errors. */
 function failingClient(read: EtcdError, watch: EtcdError): EtcdClient {
   const client = {
-    call: () => Promise.reject(read),
+    invoke: () => Promise.reject(read),
     open: () => Promise.reject(watch),
     closed: new AbortController().signal,
   };

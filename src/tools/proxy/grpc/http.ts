@@ -10,7 +10,7 @@ import { goJsonString, type Logger } from "../../../platform/base/index.js";
 import { clientText, fetchText, Watch, type EtcdClient, type TlsOptions } from "../../../client/index.js";
 import { ErrPermissionDenied, EtcdError } from "../../../proto/errors/index.js";
 import { mergeTexts, ProcessMetrics, registry } from "../../../platform/metrics/index.js";
-import { encodeRangeRequest } from "../../../proto/index.js";
+import { kvRpc } from "../../../proto/index.js";
 
 const readMsMax = 1000;
 const watchMsMax = 3000;
@@ -28,10 +28,8 @@ interface HttpOptions {
 
 /** Reads a key. Returns the reason for the failure, or "" on success. */
 async function checkRead(client: EtcdClient): Promise<string> {
-  const request = encodeRangeRequest({ key: anyKey });
-  const deadline = performance.now() + readMsMax;
   try {
-    await client.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
+    await client.invoke(kvRpc.Range, { key: anyKey }, { deadline: performance.now() + readMsMax });
     return "";
   } catch (error) {
     return error instanceof ErrPermissionDenied ? "" : `GET ERROR:${clientText(error)}`;

@@ -15,6 +15,7 @@ import {
   encodeRangeRequest,
   encodeRangeResponse,
   encodeTxnResponse,
+  kvRpc,
 } from "../../../proto/index.js";
 import type { RequestOp, TxnRequest } from "../../../proto/index.js";
 import type { ClientCall } from "./client-call.js";
@@ -62,7 +63,7 @@ export class KvProxy {
       this.#misses.inc();
     }
     const { generation } = this.#cache;
-    const send = this.#upstreamSender(call, "/etcdserverpb.KV/Range", async (store) =>
+    const send = this.#upstreamSender(call, kvRpc.Range.path, async (store) =>
       encodeRangeResponse(await store.range(request, call)),
     );
     this.#respond(call, async () => {
@@ -74,7 +75,7 @@ export class KvProxy {
 
   put(call: ClientCall): void {
     const request = decodePutRequest(call.request);
-    const send = this.#upstreamSender(call, "/etcdserverpb.KV/Put", async (store) =>
+    const send = this.#upstreamSender(call, kvRpc.Put.path, async (store) =>
       encodePutResponse(await store.put(request, call)),
     );
     this.#write(call, [{ key: request.key, rangeEnd: noEnd }], send);
@@ -82,7 +83,7 @@ export class KvProxy {
 
   deleteRange(call: ClientCall): void {
     const request = decodeDeleteRangeRequest(call.request);
-    const send = this.#upstreamSender(call, "/etcdserverpb.KV/DeleteRange", async (store) =>
+    const send = this.#upstreamSender(call, kvRpc.DeleteRange.path, async (store) =>
       encodeDeleteRangeResponse(await store.deleteRange(request, call)),
     );
     this.#write(call, [request], send);
@@ -90,7 +91,7 @@ export class KvProxy {
 
   txn(call: ClientCall): void {
     const request = decodeTxnRequest(call.request);
-    const send = this.#upstreamSender(call, "/etcdserverpb.KV/Txn", async (store) =>
+    const send = this.#upstreamSender(call, kvRpc.Txn.path, async (store) =>
       encodeTxnResponse(await store.txn(request, call)),
     );
     this.#write(call, [...writtenSpans(request)], send);
@@ -99,7 +100,7 @@ export class KvProxy {
   compact(call: ClientCall): void {
     const { revision } = decodeCompactionRequest(call.request);
     this.#respond(call, async () => {
-      const response = await this.#upstream.call("/etcdserverpb.KV/Compact", call.request, call);
+      const response = await this.#upstream.call(kvRpc.Compact.path, call.request, call);
       this.#cache.compact(revision);
       return response;
     });

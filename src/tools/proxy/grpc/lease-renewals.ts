@@ -8,6 +8,7 @@ import {
   decodeLeaseKeepAliveRequest,
   decodeLeaseKeepAliveResponse,
   encodeLeaseKeepAliveRequest,
+  leaseRpc,
 } from "../../../proto/index.js";
 import type { ClientCall } from "./client-call.js";
 
@@ -90,7 +91,7 @@ class SharedStream {
 
   async #open(): Promise<GrpcStream> {
     try {
-      const stream = await this.#client.open("/etcdserverpb.Lease/LeaseKeepAlive", { headers: this.#headers });
+      const stream = await this.#client.open(leaseRpc.LeaseKeepAlive.path, { headers: this.#headers });
       void this.#read(stream);
       return stream;
     } catch (error) {

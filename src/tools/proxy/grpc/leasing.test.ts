@@ -8,6 +8,7 @@ import {
   encodeLeaseGrantResponse,
   encodeWatchResponse,
   newRangeResponse,
+  type Method,
 } from "../../../proto/index.js";
 import type { KvStore } from "./kv-store.js";
 import { LeasingKv } from "./leasing.js";
@@ -19,10 +20,13 @@ class FakeCluster {
   renewals = 0;
   readonly watched: Uint8Array[] = [];
 
-  async call(method: string, request: Uint8Array): Promise<Uint8Array> {
-    if (method.endsWith("LeaseGrant")) return encodeLeaseGrantResponse({ ID: ++this.granted, TTL: 60 });
-    this.revoked.push(decodeLeaseRevokeRequest(request).ID);
-    return new Uint8Array();
+  async invoke<Request, Response>(
+    { path, encode, decode }: Method<Request, Response>,
+    request: Request,
+  ): Promise<Response> {
+    if (path.endsWith("LeaseGrant")) return decode(encodeLeaseGrantResponse({ ID: ++this.granted, TTL: 60 }));
+    this.revoked.push(decodeLeaseRevokeRequest(encode(request)).ID);
+    return decode(new Uint8Array());
   }
 
   async open(method: string): Promise<unknown> {

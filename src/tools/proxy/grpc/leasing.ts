@@ -13,11 +13,15 @@ import type { Logger } from "../../../platform/base/index.js";
 import { clientText, LeaseSession, Watch, type EtcdClient } from "../../../client/index.js";
 import {
   CompareResult,
-  CompareTarget,
-  encodeLeaseRevokeRequest,
+  comparison,
+  createdAt,
+  deleteOp,
   EventType,
+  leaseRpc,
   newDeleteRangeResponse,
   newPutResponse,
+  putOp,
+  rangeOp,
 } from "../../../proto/index.js";
 import type {
   CompareInit,
@@ -44,6 +48,8 @@ const revoke = Buffer.from("REVOKE");
 const noEnd = new Uint8Array();
 
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
+
+const requestReleaseOp = (key: Uint8Array): RequestOpInit => putOp({ key, value: revoke, ignoreLease: true });
 
 /** Yields the key spans that the operations may write. */
 function* writesOf(ops: readonly RequestOpInit[]): Generator<KeySpan> {
@@ -103,14 +109,13 @@ export class LeasingKv implements KvStore {
   }
 
   async put(request: PutRequestInit, caller: Caller): Promise<PutResponse> {
-    const op: RequestOpInit = { request: { case: "requestPut", value: request } };
-    const { header, responses } = await this.#writeKey(request.key ?? noEnd, op, caller);
+    const { header, responses } = await this.#writeKey(request.key ?? noEnd, putOp(request), caller);
     const response = responses[0]?.response;
     return { ...(response?.case === "responsePut" ? response.value : newPutResponse()), header };
   }
 
   async deleteRange(request: DeleteRangeRequestInit, caller: Caller): Promise<DeleteRangeResponse> {
-    const op: RequestOpInit = { request: { case: "requestDeleteRange", value: request } };
+    const op = deleteOp(request);
     const isRange = (request.rangeEnd ?? noEnd).length > 0;
     const { header, responses } = isRange
       ? await this.txn({ success: [op] }, caller)
@@ -150,14 +155,8 @@ export class LeasingKv implements KvStore {
   }
 
   async #requestRelease({ key, createRevision }: KeyValue, caller: Caller): Promise<void> {
-    const value = { key, value: revoke, ignoreLease: true };
-    const { header, succeeded } = await this.#inner.txn(
-      {
-        compare: [{ ...createdBefore(key, createRevision), result: CompareResult.EQUAL }],
-        success: [{ request: { case: "requestPut", value } }],
-      },
-      caller,
-    );
+    const request = { compare: [createdAt(key, createRevision)], success: [requestReleaseOp(key)] };
+    const { header, succeeded } = await this.#inner.txn(request, caller);
     if (succeeded) await this.#waitForDeletion(key, header?.revision ?? 0, caller);
   }
 
@@ -165,7 +164,6 @@ export class LeasingKv implements KvStore {
   async #writeKey(key: Uint8Array, op: RequestOpInit, caller: Caller): Promise<TxnResponse> {
     await this.#ready;
     const lease = this.#leasingKeys.addPrefix({ key }).key;
-    const revokeRequest = { key: lease, value: revoke, ignoreLease: true };
     for (;;) {
       const own = this.#keys.get(textOf(key));
       const response = await this.#withInvalidation([{ key, rangeEnd: noEnd }], () =>
@@ -173,7 +171,7 @@ export class LeasingKv implements KvStore {
           {
             compare: [createdBefore(lease, (own?.revision ?? 0) + 1)],
             success: [op],
-            failure: own === undefined ? [{ request: { case: "requestPut", value: revokeRequest } }] : [],
+            failure: own === undefined ? [requestReleaseOp(lease)] : [],
           },
           caller,
         ),
@@ -214,16 +212,11 @@ export class LeasingKv implements KvStore {
    */
   async #lease(key: Uint8Array, session: LeaseSession, caller: Caller): Promise<RangeResponse> {
     const lease = this.#leasingKeys.addPrefix({ key }).key;
-    const get = (value: RangeRequestInit): RequestOpInit => ({ request: { case: "requestRange", value } });
-    const hold = { key: lease, lease: session.id };
     const { header, succeeded, responses } = await this.#inner.txn(
       {
-        compare: [
-          { ...createdBefore(lease, 0), result: CompareResult.EQUAL },
-          { key, result: CompareResult.EQUAL, target: CompareTarget.LEASE, targetUnion: { case: "lease", value: 0n } },
-        ],
-        success: [get({ key }), { request: { case: "requestPut", value: hold } }],
-        failure: [get({ key })],
+        compare: [createdAt(lease, 0), comparison(key, { case: "lease", value: 0n })],
+        success: [rangeOp({ key }), putOp({ key: lease, lease: session.id })],
+        failure: [rangeOp({ key })],
       },
       caller,
     );
@@ -301,18 +294,13 @@ export class LeasingKv implements KvStore {
       this.#session = null;
       this.#keys.clear();
       await delay(retryMs);
-      const request = encodeLeaseRevokeRequest({ ID: session.id });
-      await this.#client.call("/etcdserverpb.Lease/LeaseRevoke", request).catch(() => {});
+      await this.#client.invoke(leaseRpc.LeaseRevoke, { ID: session.id }).catch(() => {});
       session.abandon();
     }
   }
 
   async #release(lease: Uint8Array, revision: number, caller: Caller): Promise<void> {
-    const value = { key: lease };
-    const request: TxnRequestInit = {
-      compare: [createdBefore(lease, revision)],
-      success: [{ request: { case: "requestDeleteRange", value } }],
-    };
+    const request = { compare: [createdBefore(lease, revision)], success: [deleteOp({ key: lease })] };
     while (this.#session !== null) {
       try {
         await this.#inner.txn(request, caller);
@@ -327,6 +315,5 @@ export class LeasingKv implements KvStore {
 
 /** Returns a compare that holds if the key does not exist or was created before `revision`. */
 function createdBefore(key: Uint8Array, revision: number): CompareInit {
-  const targetUnion = { case: "createRevision", value: revision } as const;
-  return { key, result: CompareResult.LESS, target: CompareTarget.CREATE, targetUnion };
+  return comparison(key, { case: "createRevision", value: revision }, CompareResult.LESS);
 }

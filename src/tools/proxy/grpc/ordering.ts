@@ -5,7 +5,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../../client/index.js";
-import { encodeRangeRequest } from "../../../proto/index.js";
+import { kvRpc } from "../../../proto/index.js";
 import type {
   RangeRequestInit,
   RangeResponse,
@@ -41,10 +41,9 @@ export class OrderedKv implements KvStore {
    */
   async recover(logger: Logger): Promise<void> {
     logger.info("waiting for linearized read from cluster to recover ordering");
-    const request = encodeRangeRequest({ key: Buffer.from("_"), keysOnly: true });
     for (;;) {
       try {
-        await this.#client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true });
+        await this.#client.invoke(kvRpc.Range, { key: Buffer.from("_"), keysOnly: true });
         return;
       } catch (error) {
         logger.warn("ordering recovery failed, retrying in 1s", { error: clientText(error) });

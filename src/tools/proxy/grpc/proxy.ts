@@ -2,14 +2,19 @@
 import type { Logger } from "../../../platform/base/index.js";
 import type { EtcdClient } from "../../../client/index.js";
 import {
+  clusterRpc,
   decodeLeaseTimeToLiveResponse,
   decodeUsageRequest,
   decodeUsageResponse,
-  encodeUsageRequest,
-  encodeUsageResponse,
   encodeLeaseTimeToLiveResponse,
   encodeMemberListResponse,
+  encodeUsageRequest,
+  encodeUsageResponse,
+  kvRpc,
+  leaseRpc,
   methods,
+  usageRpc,
+  watchRpc,
 } from "../../../proto/index.js";
 import type { ClientCall } from "./client-call.js";
 import type { ServedMethod } from "./frontend.js";
@@ -47,19 +52,19 @@ export function servedMethods({
   const renewals = new LeaseRenewals(client);
 
   const revoke = async (call: ClientCall): Promise<void> => {
-    const responseBytes = await upstream.call("/etcdserverpb.Lease/LeaseRevoke", call.request, call);
+    const responseBytes = await upstream.call(leaseRpc.LeaseRevoke.path, call.request, call);
     kv.clearCache();
     call.respond(responseBytes);
   };
   const timeToLive = async (call: ClientCall): Promise<void> => {
-    const responseBytes = await upstream.call("/etcdserverpb.Lease/LeaseTimeToLive", call.request, call);
+    const responseBytes = await upstream.call(leaseRpc.LeaseTimeToLive.path, call.request, call);
     if (namespace === null) return call.respond(responseBytes);
     const response = decodeLeaseTimeToLiveResponse(responseBytes);
     const keys = response.keys.filter((key) => namespace.has(key)).map((key) => namespace.removePrefix(key));
     call.respond(encodeLeaseTimeToLiveResponse({ ...response, keys }));
   };
   const usage = async (call: ClientCall): Promise<void> => {
-    const path = "/usagepb.Usage/List";
+    const path = usageRpc.List.path;
     if (namespace === null) return upstream.forward(path, call);
     const request = decodeUsageRequest(call.request);
     const [prefix, start] = [request.prefix, request.start].map((key) => namespace.addPrefix({ key }).key);
@@ -71,7 +76,7 @@ export function servedMethods({
   };
   const memberList = (call: ClientCall): void => {
     const { address, hostname } = registration;
-    if (address === "") return upstream.forward("/etcdserverpb.Cluster/MemberList", call);
+    if (address === "") return upstream.forward(clusterRpc.MemberList.path, call);
     const known = registry?.known ?? [];
     const listed = known.length > 0 ? known : [{ name: hostname, address }];
     const members = listed.map((one) => ({ name: one.name, clientURLs: [one.address] }));
@@ -83,18 +88,18 @@ export function servedMethods({
       void body(call).catch((error: unknown) => call.fail(error));
 
   const handlers: Readonly<Record<string, (call: ClientCall) => void>> = {
-    "/etcdserverpb.KV/Range": (call) => kv.range(call),
-    "/etcdserverpb.KV/RangeStream": (call) => kv.rangeStream(call),
-    "/etcdserverpb.KV/Put": (call) => kv.put(call),
-    "/etcdserverpb.KV/DeleteRange": (call) => kv.deleteRange(call),
-    "/etcdserverpb.KV/Txn": (call) => kv.txn(call),
-    "/etcdserverpb.KV/Compact": (call) => kv.compact(call),
-    "/etcdserverpb.Watch/Watch": (call) => void new WatchStream(call, watches, logger),
-    "/etcdserverpb.Lease/LeaseKeepAlive": (call) => renewals.open(call),
-    "/etcdserverpb.Lease/LeaseRevoke": asyncHandler(revoke),
-    "/etcdserverpb.Lease/LeaseTimeToLive": asyncHandler(timeToLive),
-    "/etcdserverpb.Cluster/MemberList": memberList,
-    "/usagepb.Usage/List": asyncHandler(usage),
+    [kvRpc.Range.path]: (call) => kv.range(call),
+    [kvRpc.RangeStream.path]: (call) => kv.rangeStream(call),
+    [kvRpc.Put.path]: (call) => kv.put(call),
+    [kvRpc.DeleteRange.path]: (call) => kv.deleteRange(call),
+    [kvRpc.Txn.path]: (call) => kv.txn(call),
+    [kvRpc.Compact.path]: (call) => kv.compact(call),
+    [watchRpc.Watch.path]: (call) => void new WatchStream(call, watches, logger),
+    [leaseRpc.LeaseKeepAlive.path]: (call) => renewals.open(call),
+    [leaseRpc.LeaseRevoke.path]: asyncHandler(revoke),
+    [leaseRpc.LeaseTimeToLive.path]: asyncHandler(timeToLive),
+    [clusterRpc.MemberList.path]: memberList,
+    [usageRpc.List.path]: asyncHandler(usage),
   };
   return methods
     .filter(({ service }) => service !== "grpc.health.v1.Health")

@@ -5,8 +5,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../../platform/base/index.js";
 import { LeaseSession, Watch, type EtcdClient } from "../../../client/index.js";
-import { decodeRangeResponse, encodePutRequest, encodeRangeRequest, EventType } from "../../../proto/index.js";
-import type { KeyValue } from "../../../proto/index.js";
+import { EventType, kvRpc, type KeyValue } from "../../../proto/index.js";
 
 export interface Registration {
   /** Key prefix. If empty, the proxy neither registers itself nor discovers others. */
@@ -70,7 +69,7 @@ export class ProxyRegistry {
       lease: session.id,
     };
     try {
-      await this.#client.call("/etcdserverpb.KV/Put", encodePutRequest(put));
+      await this.#client.invoke(kvRpc.Put, put);
     } catch (error) {
       session.abandon();
       throw error;
@@ -85,10 +84,7 @@ export class ProxyRegistry {
     const prefix = Buffer.from(`${this.#registration.prefix}/`);
     // "0" is the character after "/", so this range covers the prefix.
     const span = { key: prefix, rangeEnd: Buffer.from(`${this.#registration.prefix}0`) };
-    const request = encodeRangeRequest({ ...span, serializable: true });
-    const { kvs, header } = decodeRangeResponse(
-      await this.#client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }),
-    );
+    const { kvs, header } = await this.#client.invoke(kvRpc.Range, { ...span, serializable: true });
     this.#known.clear();
     for (const kv of kvs) this.#addProxy(kv);
     const startRevision = (header?.revision ?? 0) + 1;
