@@ -120,6 +120,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
       "state/auth",
       "state/membership",
       "client",
+      "client/concurrency",
       "server",
       "platform/tls",
     ],
@@ -127,9 +128,10 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   },
   // native: TLS, and the fast path for commands that make a single call.
   client: { dirs: ["proto", "proto/errors", "platform/native", "client/core"] },
-  // These two are published without the addon, and without dependencies.
+  // These three are published without the addon, and without dependencies.
   "client/core": { dirs: ["proto", "proto/errors"] },
-  "client/library": { dirs: ["proto", "proto/errors", "client/core"] },
+  "client/concurrency": { dirs: ["proto", "proto/errors"] },
+  "client/library": { dirs: ["proto", "proto/errors", "client/core", "client/concurrency"] },
   // tls: generating certificates.
   testing: { dirs: ["client/library", "platform/tls"] },
   "tools/cli": { dirs: [] },
@@ -151,6 +153,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
       "proto/errors",
       "platform/config",
       "client",
+      "client/concurrency",
       "tools/cli",
       "tools/bulk",
       "tools/usage",

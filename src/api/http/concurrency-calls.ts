@@ -14,7 +14,7 @@ import {
   resign,
   unlock,
   type ConcurrencyClient,
-} from "../concurrency/index.js";
+} from "../../client/concurrency/index.js";
 import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { MetadataTag, ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import {

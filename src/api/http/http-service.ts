@@ -13,7 +13,7 @@ import {
 } from "../../platform/base/index.js";
 import { auditCall, CallFlag } from "../../platform/native/index.js";
 import { encodeRangeRequest } from "../../proto/index.js";
-import { readBytesMax } from "../concurrency/index.js";
+import { readBytesMax } from "../../client/concurrency/index.js";
 import { CallClient, type Submit } from "./call-client.js";
 import { ConcurrencyCalls } from "./concurrency-calls.js";
 import { methodNotAllowed, type Handler, type HttpRequest, type HttpResponse } from "./exchange.js";

@@ -3,7 +3,7 @@
  * caller's identity, but are not counted as client calls, because etcd's server makes them without gRPC.
  */
 import { assert } from "../../platform/base/index.js";
-import type { ConcurrencyClient } from "../concurrency/index.js";
+import type { ConcurrencyClient } from "../../client/concurrency/index.js";
 import { ErrContextCanceled, ErrRequestTooLarge, ErrWithdrawn, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeDeleteRangeResponse,

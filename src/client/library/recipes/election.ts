@@ -1,5 +1,5 @@
 /** Observes an election. The leader is the contender whose key has the lowest create revision. */
-import { SortOrder, SortTarget } from "../../../proto/index.js";
+import { oldest } from "../../concurrency/index.js";
 import type { CallOptions } from "../api/common.js";
 import type { Leader } from "../api/coordination.js";
 import type { Entry, LiveView } from "../api/keyspace.js";
@@ -15,8 +15,7 @@ export async function readLeader(
   contenders: Scope<string>,
   options?: CallOptions,
 ): Promise<Leader | undefined> {
-  const request = { ...contenders.range(), sortTarget: SortTarget.CREATE, sortOrder: SortOrder.ASCEND, limit: 1 };
-  const [first] = (await context.rpc.range(request, options)).kvs;
+  const [first] = (await context.rpc.range(oldest(contenders.range()), options)).kvs;
   return toLeader(first && contenders.entry(first));
 }
 

@@ -3,16 +3,8 @@
  * waits until no conflicting key with a lower create revision is left. It watches only the last of those, so a release
  * wakes one waiter. A contender for a semaphore waits until fewer keys than permits are ahead of it.
  */
-import {
-  createdAt,
-  kvRpc,
-  putOp,
-  rangeOp,
-  rangesOf,
-  SortOrder,
-  SortTarget,
-  type KeyValue,
-} from "../../../proto/index.js";
+import { createdAt, kvRpc, rangeOp, rangesOf, type KeyValue } from "../../../proto/index.js";
+import { newestUpTo, putIfCreatedAt } from "../../concurrency/index.js";
 import type { CallOptions } from "../api/common.js";
 import type { Leadership } from "../api/coordination.js";
 import { text } from "../codecs.js";
@@ -82,13 +74,8 @@ export class HeldLock implements Leadership {
 
   async proclaim(value: string, options?: CallOptions): Promise<void> {
     this.signal.throwIfAborted();
-    const key = this.#own.bytes;
-    const success = [putOp({ key, value: text.encode(value), ignoreLease: true })];
-    const response = await this.#context.rpc.call(
-      kvRpc.Txn,
-      { compare: [createdAt(key, this.fence)], success },
-      options,
-    );
+    const request = putIfCreatedAt(this.fence, { key: this.#own.bytes, value: text.encode(value), ignoreLease: true });
+    const response = await this.#context.rpc.call(kvRpc.Txn, request, options);
     if (!response.succeeded) throw this.#lost();
   }
 
@@ -118,8 +105,7 @@ export class HeldLock implements Leadership {
     conflicts: readonly Span[],
     signal: AbortSignal,
   ): Promise<{ last: KeyValue | undefined; revision: number }> {
-    const order = { sortTarget: SortTarget.CREATE, sortOrder: SortOrder.DESCEND, limit: 1, keysOnly: true };
-    const success = conflicts.map((span) => rangeOp({ ...span, ...order, maxCreateRevision: this.fence - 1 }));
+    const success = conflicts.map((span) => rangeOp({ ...newestUpTo(span, this.fence - 1), keysOnly: true }));
     const compare = [createdAt(this.#own.bytes, this.fence)];
     const response = await this.#context.rpc.call(kvRpc.Txn, { compare, success }, { signal }, "repeatable");
     if (!response.succeeded) throw this.#lost();

@@ -2,7 +2,8 @@
  * A unique key that exists from its creation until it is closed or its session ends: a place in the queue of a lock, or
  * in a barrier. Lost responses leave no key behind.
  */
-import { createdAt, kvRpc, putOp, rangeOp, rangesOf } from "../../../proto/index.js";
+import { kvRpc } from "../../../proto/index.js";
+import { createIfAbsent, createRevisionOf } from "../../concurrency/index.js";
 import { LinkedAbortController, waitOr } from "../../core/index.js";
 import type { Context } from "../context.js";
 import {
@@ -79,13 +80,11 @@ export class SessionKey {
   }
 
   async #create(value: Uint8Array, signal: AbortSignal): Promise<number> {
-    const key = this.bytes;
-    const success = [putOp({ key, value, lease: this.#lease.id })];
-    const request = { compare: [createdAt(key, 0)], success, failure: [rangeOp({ key })] };
+    const request = createIfAbsent({ key: this.bytes, value, lease: this.#lease.id });
     try {
       const response = await this.#context.rpc.call(kvRpc.Txn, request, { signal });
       this.#mayExist = true;
-      return rangesOf(response)[0]?.kvs[0]?.createRevision ?? revisionOf(response);
+      return createRevisionOf(response);
     } catch (error) {
       this.#mayExist ||=
         error instanceof EtcdError && !(error instanceof UnavailableError || error instanceof AuthError);

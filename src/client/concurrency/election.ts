@@ -6,6 +6,7 @@ import {
   ErrWithdrawn,
   EtcdError,
 } from "../../proto/errors/index.js";
+import { rangesOf } from "../../proto/index.js";
 import type {
   CampaignRequest,
   CampaignResponseInit,
@@ -21,15 +22,13 @@ import type {
 } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import {
-  contenderOf,
+  contenderKey,
+  contendersOf,
+  createIfAbsent,
   createRevisionOf,
   deleteIfCreatedAt,
   oldest,
-  prefixEnd,
-  prefixOf,
   putIfCreatedAt,
-  rangeResponseAt,
-  campaignTxn,
 } from "./requests.js";
 import { isDelete, leaseOf, waitForOlder, watchError } from "./wait.js";
 
@@ -41,16 +40,16 @@ export async function campaign(
   client: ConcurrencyClient,
   { name, lease, value }: CampaignRequest,
 ): Promise<CampaignResponseInit> {
-  const contender = contenderOf(name, await leaseOf(client, lease));
-  const { prefix, key } = contender;
-  const response = await client.txn(campaignTxn(contender, value));
-  const candidate: CandidateKey = { key, rev: createRevisionOf(response), lease: contender.lease };
+  const id = await leaseOf(client, lease);
+  const key = contenderKey(name, id);
+  const response = await client.txn(createIfAbsent({ key, lease: id, value }));
+  const candidate: CandidateKey = { key, rev: createRevisionOf(response), lease: id };
   if (!response.succeeded) {
-    const before = rangeResponseAt(response, 0).kvs[0]?.value ?? new Uint8Array(0);
+    const before = rangesOf(response)[0]!.kvs[0]?.value ?? new Uint8Array(0);
     if (Buffer.compare(before, value) !== 0) await updateCandidateValue(client, candidate, value);
   }
   try {
-    await waitForOlder(client, prefix, candidate.rev - 1);
+    await waitForOlder(client, name, candidate.rev - 1);
   } catch (error) {
     // A caller that has canceled must not be elected. Report the original error even if the cleanup fails.
     if (client.isCanceled) await deleteCandidateKey(client, candidate).catch(() => {});
@@ -78,26 +77,27 @@ export async function resign(client: ConcurrencyClient, { leader }: ResignReques
 
 /** Returns the current leader. */
 export async function leader(client: ConcurrencyClient, { name }: LeaderRequest): Promise<LeaderResponseInit> {
-  const { header, kvs } = await client.range(oldest(prefixOf(name)));
+  const { header, kvs } = await client.range(oldest(contendersOf(name)));
   const kv = kvs[0];
   if (kv === undefined) throw new ErrElectionNoLeader();
   return { header, kv };
 }
 
-/**
- * Yields the current leader, every later leader, and each value they proclaim. As in etcd, the stream ends without an
- * error if a read or a watch fails, unless the member has withdrawn.
- */
+/** Yields the current leader, every later leader, and each value they proclaim. Returns if a watch ends. */
+export async function* leaders(client: ConcurrencyClient, name: Uint8Array): AsyncGenerator<Elected> {
+  while (!client.isCanceled) {
+    const elected = await currentOrNext(client, name);
+    if (elected === undefined) return;
+    yield elected;
+    const watch = client.watch({ key: elected.kv.key, startRevision: (elected.header?.revision ?? 0) + 1 });
+    if (!(yield* proclamations(watch))) return;
+  }
+}
+
+/** Yields `leaders`. As in etcd, a failed read or watch ends the stream without an error, unless the member withdrew. */
 export async function* observe(client: ConcurrencyClient, { name }: LeaderRequest): AsyncGenerator<LeaderResponseInit> {
-  const prefix = prefixOf(name);
   try {
-    while (!client.isCanceled) {
-      const elected = await currentOrNext(client, prefix);
-      if (elected === undefined) return;
-      yield elected;
-      const watch = client.watch({ key: elected.kv.key, startRevision: (elected.header?.revision ?? 0) + 1 });
-      if (!(yield* proclamations(watch))) return;
-    }
+    yield* leaders(client, name);
   } catch (error) {
     if (!(error instanceof EtcdError) || error instanceof ErrWithdrawn) throw error;
   }
@@ -109,11 +109,12 @@ interface Elected {
 }
 
 /** Returns the current leader, or waits for the first one. Returns undefined if the watch ends first. */
-async function currentOrNext(client: ConcurrencyClient, prefix: Uint8Array): Promise<Elected | undefined> {
-  const { header, kvs } = await client.range(oldest(prefix));
+async function currentOrNext(client: ConcurrencyClient, name: Uint8Array): Promise<Elected | undefined> {
+  const contenders = contendersOf(name);
+  const { header, kvs } = await client.range(oldest(contenders));
   if (kvs[0] !== undefined) return { header, kv: kvs[0] };
   const startRevision = header?.revision ?? 0;
-  for await (const response of client.watch({ key: prefix, rangeEnd: prefixEnd(prefix), startRevision })) {
+  for await (const response of client.watch({ ...contenders, startRevision })) {
     if (watchError(response) !== undefined) return undefined;
     const kv = response.events.find((event) => !isDelete(event))?.kv;
     // One response may contain several puts, so the watch on this leader must start right after the leader's own put.
@@ -123,16 +124,14 @@ async function currentOrNext(client: ConcurrencyClient, prefix: Uint8Array): Pro
 }
 
 /** Yields the leader's proclamations. Returns true when its key is deleted, or false if the watch ends. */
-async function* proclamations(
-  watch: ReturnType<ConcurrencyClient["watch"]>,
-): AsyncGenerator<LeaderResponseInit, boolean> {
+async function* proclamations(watch: ReturnType<ConcurrencyClient["watch"]>): AsyncGenerator<Elected, boolean> {
   for await (const response of watch) {
     // A canceled watch does not close its stream.
     if (watchError(response) !== undefined) return false;
     const { header, events } = response;
     for (const event of events) {
       if (isDelete(event)) return true;
-      yield { header, kv: event.kv };
+      if (event.kv !== undefined) yield { header, kv: event.kv };
     }
   }
   return false;

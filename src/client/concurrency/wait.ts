@@ -2,25 +2,32 @@
 import { ErrContextCanceled, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { EventType, type Event, type WatchResponse } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
-import { newestUpTo } from "./requests.js";
+import { contendersOf, newestUpTo } from "./requests.js";
 
 /** TTL in seconds of the lease granted to a caller that does not supply one. */
 const sessionTtl = 60;
+
+/** A watch ended before the event that it was waiting for. */
+export class WatchEndedError extends EtcdError {
+  constructor(message: string) {
+    super(GrpcCode.Unknown, message);
+  }
+}
 
 /** Returns the caller's lease, or grants a new one if it is 0. The new lease is not kept alive. */
 export async function leaseOf(client: ConcurrencyClient, lease: bigint): Promise<bigint> {
   return lease === 0n ? (await client.grantLease({ TTL: sessionTtl })).ID : lease;
 }
 
-/** Resolves when no key of the prefix is left that was created at or before `maxCreateRevision`. */
+/** Resolves when no contender is left whose key was created at or before `maxCreateRevision`. */
 export async function waitForOlder(
   client: ConcurrencyClient,
-  prefix: Uint8Array,
+  name: Uint8Array,
   maxCreateRevision: number,
 ): Promise<void> {
   for (;;) {
     if (client.isCanceled) throw new ErrContextCanceled();
-    const { kvs, header } = await client.range(newestUpTo(prefix, maxCreateRevision));
+    const { kvs, header } = await client.range(newestUpTo(contendersOf(name), maxCreateRevision));
     const last = kvs[0];
     if (last === undefined) return;
     await waitForDelete(client, last.key, header?.revision ?? 0);
@@ -33,7 +40,7 @@ async function waitForDelete(client: ConcurrencyClient, key: Uint8Array, startRe
     if (error !== undefined) throw error;
     if (response.events.some(isDelete)) return;
   }
-  throw new EtcdError(GrpcCode.Unknown, "lost watcher waiting for delete");
+  throw new WatchEndedError("lost watcher waiting for delete");
 }
 
 export function isDelete(event: Event): boolean {
@@ -44,9 +51,8 @@ export function isDelete(event: Event): boolean {
  * Returns the error with which the member ended a watch, worded as in Go's client, or undefined if the watch continues.
  */
 export function watchError({ canceled, compactRevision, cancelReason }: WatchResponse): EtcdError | undefined {
-  if (compactRevision !== 0)
-    return new EtcdError(GrpcCode.Unknown, "etcdserver: mvcc: required revision has been compacted");
+  if (compactRevision !== 0) return new WatchEndedError("etcdserver: mvcc: required revision has been compacted");
   if (!canceled) return undefined;
-  if (cancelReason !== "") return new EtcdError(GrpcCode.Unknown, cancelReason);
-  return new EtcdError(GrpcCode.Unknown, "etcdserver: mvcc: required revision is a future revision");
+  if (cancelReason !== "") return new WatchEndedError(cancelReason);
+  return new WatchEndedError("etcdserver: mvcc: required revision is a future revision");
 }

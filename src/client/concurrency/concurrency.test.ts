@@ -23,7 +23,7 @@ import {
 import type { ConcurrencyClient } from "./client.js";
 import { campaign, observe } from "./election.js";
 import { lock } from "./lock.js";
-import { acquire, contenderOf, prefixEnd, readBytesMax, newestUpTo } from "./requests.js";
+import { contenderKey, contendersOf, createIfAbsent, newestUpTo, oldest, readBytesMax } from "./requests.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
@@ -105,18 +105,19 @@ class FakeMember implements ConcurrencyClient {
 }
 
 test("a contender's key is the name, a slash and the lease ID in hex, signed as in Go", () => {
-  assert.equal(text(contenderOf(bytes("a"), 0x7f3n).key), "a/7f3");
-  assert.equal(text(contenderOf(bytes(""), -5n).key), "/-5");
-  assert.equal(text(prefixEnd(bytes("a/"))), "a0");
+  assert.equal(text(contenderKey(bytes("a"), 0x7f3n)), "a/7f3");
+  assert.equal(text(contenderKey(bytes(""), -5n)), "/-5");
+  assert.equal(text(contendersOf(bytes("a")).rangeEnd), "a0");
 });
 
 test("waits only for older keys under the prefix, newest first", () => {
-  const { key, rangeEnd, limit, maxCreateRevision } = newestUpTo(bytes("a/"), 8);
+  const { key, rangeEnd, limit, maxCreateRevision } = newestUpTo(contendersOf(bytes("a")), 8);
   assert.deepEqual([text(key), text(rangeEnd), limit, maxCreateRevision], ["a/", "a0", 1, 8]);
 });
 
-test("acquire creates the key only if it does not exist", () => {
-  const { compare, success, failure } = acquire(contenderOf(bytes("a"), 7n));
+test("a contender creates its key only if it does not exist", () => {
+  const owner = oldest(contendersOf(bytes("a")));
+  const { compare, success, failure } = createIfAbsent({ key: bytes("a/7"), lease: 7n }, owner);
   assert.deepEqual(compare![0]!.targetUnion, { case: "createRevision", value: 0 });
   assert.deepEqual(
     [success, failure].map((ops) => ops!.map((op) => op.request!.case)),

@@ -1,4 +1,4 @@
-/** The operations that locks and elections perform on the member, on behalf of one caller. */
+/** The operations that locks and elections perform on behalf of one caller. */
 import type {
   DeleteRangeRequestInit,
   DeleteRangeResponse,

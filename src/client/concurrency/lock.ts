@@ -1,20 +1,21 @@
 /** Implements the v3lockpb.Lock service. */
 import { ErrMutexSessionExpired, ErrWithdrawn } from "../../proto/errors/index.js";
+import { rangesOf } from "../../proto/index.js";
 import type { LockRequest, LockResponseInit, UnlockRequest, UnlockResponseInit } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
-import { acquire, contenderOf, createRevisionOf, rangeResponseAt } from "./requests.js";
+import { contenderKey, contendersOf, createIfAbsent, createRevisionOf, oldest } from "./requests.js";
 import { leaseOf, waitForOlder } from "./wait.js";
 
 /** Resolves when the caller holds the lock. Succeeds immediately if the same lease already holds it. */
 export async function lock(client: ConcurrencyClient, { name, lease }: LockRequest): Promise<LockResponseInit> {
-  const contender = contenderOf(name, await leaseOf(client, lease));
-  const { prefix, key } = contender;
-  const acquired = await client.txn(acquire(contender));
+  const id = await leaseOf(client, lease);
+  const key = contenderKey(name, id);
+  const acquired = await client.txn(createIfAbsent({ key, lease: id }, oldest(contendersOf(name))));
   const revision = createRevisionOf(acquired);
-  const owner = rangeResponseAt(acquired, 1).kvs[0];
+  const owner = rangesOf(acquired).at(-1)!.kvs[0];
   if (owner === undefined || owner.createRevision === revision) return { header: acquired.header, key };
   const own = await releasingOnError(client, key, async () => {
-    await waitForOlder(client, prefix, revision - 1);
+    await waitForOlder(client, name, revision - 1);
     return client.range({ key });
   });
   // The lease expired during the wait, or another client unlocked this key.
