@@ -10,6 +10,7 @@ import { cpus } from "node:os";
 import { PerformanceObserver } from "node:perf_hooks";
 import { setImmediate } from "node:timers/promises";
 import { parseArgs } from "node:util";
+import { SeededPrng } from "../../src/platform/base/index.js";
 import { cursorItem, KeyIndex, KeyIndexCursor } from "../../src/storage/mvcc/index.js";
 
 const { values } = parseArgs({
@@ -22,20 +23,14 @@ const { values } = parseArgs({
 });
 const keys = Number(values.keys);
 const revisions = Number(values.revisions);
-let state = Number(values.seed) >>> 0;
-function random(below: number): number {
-  state = (state + 0x6d2b79f5) >>> 0;
-  let t = Math.imul(state ^ (state >>> 15), state | 1);
-  t ^= t + Math.imul(t ^ (t >>> 7), t | 61);
-  return Math.floor((((t ^ (t >>> 14)) >>> 0) / 4294967296) * below);
-}
+const prng = new SeededPrng(Number(values.seed));
 
 /** Returns the key numbers in the order in which they are used. */
 function order(): Uint32Array {
   const numbers = Uint32Array.from({ length: keys }, (_, i) => i);
   if (values.order === "sorted") return numbers;
   for (let i = keys - 1; i > 0; i--) {
-    const j = random(i + 1);
+    const j = prng.below(i + 1);
     const moved = numbers[i]!;
     numbers[i] = numbers[j]!;
     numbers[j] = moved;

@@ -1,12 +1,9 @@
 /** Generates the functions that compute a message's size and encode it. */
+import { sizeVarint } from "../../src/proto/wire.js";
 import { nameOf, plan, wireTypeOf, type FieldPlan, type MessageType } from "./plan.js";
 
 function tagOf(field: FieldPlan): number {
   return field.number * 8 + (field.packed ? 2 : wireTypeOf[field.type]);
-}
-
-function varintLength(value: number): number {
-  return value < 0x80 ? 1 : 1 + varintLength(Math.floor(value / 128));
 }
 
 function sizeValue(field: FieldPlan, value: string): string {
@@ -81,7 +78,7 @@ function eachValue(field: FieldPlan, forValue: (value: string) => string): strin
 }
 
 function sizeStatement(field: FieldPlan): string {
-  const tagBytes = varintLength(tagOf(field));
+  const tagBytes = sizeVarint(tagOf(field));
   if (!field.packed) return eachValue(field, (value) => `size += ${tagBytes} + ${sizeValue(field, value)};`);
   const list = `m.${field.property}`;
   return (

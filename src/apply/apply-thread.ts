@@ -2,7 +2,7 @@
  * Lifecycle of the apply thread: opens the backend and the store, reports "ready" to the main thread, runs the apply
  * loop, and shuts down on request. `apply.worker.ts` supplies its dependencies.
  */
-import { AlarmBoard, type Clock, type Logger, type Prng, SeededPrng } from "../platform/base/index.js";
+import { AlarmBoard, SerialQueue, type Clock, type Logger, type Prng, SeededPrng } from "../platform/base/index.js";
 import { AuthStore } from "../state/auth/index.js";
 import { MembershipStore } from "../state/membership/index.js";
 import type { Registry } from "../platform/metrics/index.js";
@@ -44,7 +44,6 @@ import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-
 import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
 import { Watches } from "./watch/index.js";
 import { StateSampler } from "./maintenance/state-sampler.js";
-import { SerialQueue } from "./maintenance/serial-queue.js";
 
 /** etcd's defaults, used when `ApplyInit` does not set a value. */
 const progressIntervalMs = 600_000;

@@ -8,6 +8,7 @@ import {
   EntryBatch,
   EntryType,
   SeededPrng,
+  SerialQueue,
   silentLogger,
   type Logger,
 } from "../platform/base/index.js";
@@ -43,7 +44,6 @@ import { Calls } from "./calls.js";
 import { Defragmenter } from "./maintenance/defragmenter.js";
 import { HeaderWriter } from "./requests/response.js";
 import { Watches } from "./watch/index.js";
-import { SerialQueue } from "./maintenance/serial-queue.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;
 export const memberId = 0x8e9e05c52164694dn;

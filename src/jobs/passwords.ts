@@ -2,6 +2,7 @@
  * Hashes and verifies passwords off the main thread, one at a time, because each takes 50 to 100 ms of CPU time. The queue
  * is bounded. Thread: main.
  */
+import { SerialQueue } from "../platform/base/index.js";
 import { ErrTooManyRequests } from "../proto/errors/index.js";
 import type { JobPool } from "./job-pool.js";
 
@@ -11,8 +12,8 @@ const waitingMax = 1000;
 export class Passwords {
   readonly #jobs: Pick<JobPool, "hashPassword" | "verifyPassword">;
   readonly #cost: number;
+  readonly #operations = new SerialQueue();
   #waiting = 0;
-  #last: Promise<unknown> = Promise.resolve();
 
   /** `cost` is the value of --bcrypt-cost. */
   constructor(jobs: Pick<JobPool, "hashPassword" | "verifyPassword">, cost: number) {
@@ -33,8 +34,6 @@ export class Passwords {
   #queue<T>(run: () => Promise<T>): Promise<T> {
     if (this.#waiting >= waitingMax) return Promise.reject(new ErrTooManyRequests());
     this.#waiting++;
-    const done = this.#last.then(run).finally(() => this.#waiting--);
-    this.#last = done.catch(() => {});
-    return done;
+    return this.#operations.run(run).finally(() => this.#waiting--);
   }
 }

@@ -8,6 +8,7 @@
  * and be retried.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { bytesText } from "../platform/base/index.js";
 import { ReplyBatchWriter } from "../platform/native/index.js";
 import type { SnapshotFreshness } from "../proto/index.js";
 import type { BoltLayout } from "../storage/bolt/index.js";
@@ -197,7 +198,7 @@ export class SnapshotsJob {
   async #send(transfer: Transfer, callId: number, read: PinnedRead): Promise<void> {
     const writer = new SnapshotWriter(read, callId, transfer.freshness);
     const layout = await this.#size(transfer, writer.size());
-    const sizeFields = { "total-bytes": layout.fileBytes, size: humanSize(layout.fileBytes) };
+    const sizeFields = { "total-bytes": layout.fileBytes, size: bytesText(layout.fileBytes) };
     const version = { "storage-version": writer.version };
     this.#log("info", "sending database snapshot to client", { ...sizeFields, ...version });
     let sliceEndMs = performance.now() + sliceMs;
@@ -296,15 +297,4 @@ export class SnapshotsJob {
   #log(level: "info" | "warn", message: string, fields: Readonly<Record<string, unknown>>): void {
     this.#dependencies.post({ type: "log", level, message, fields });
   }
-}
-
-/** Formats a size as etcd's log output does, such as "20 kB". */
-function humanSize(bytes: number): string {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  let unit = 0;
-  while (bytes >= 1000 && unit < units.length - 1) {
-    bytes /= 1000;
-    unit++;
-  }
-  return `${unit > 0 && bytes < 10 ? bytes.toFixed(1) : Math.round(bytes)} ${units[unit]}`;
 }

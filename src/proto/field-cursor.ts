@@ -97,6 +97,7 @@ export class FieldCursor {
     this.#at = this.end;
   }
 
+  /** Like `WireReader.varint`. Delegating to a reader makes every field of every request a quarter slower to read. */
   #varint(): void {
     const bytes = this.bytes;
     let at = this.#at;

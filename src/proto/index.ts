@@ -50,6 +50,8 @@ export { MessageValidator, validate } from "./validate.js";
 export {
   depthMax,
   emptyBytes,
+  highOf,
+  lowOf,
   skipBytes,
   skipField,
   skipVarint,
@@ -63,4 +65,5 @@ export {
   writeBytes,
   writeVarint,
   writeVarint64,
+  writeVarintHalves,
 } from "./wire.js";

@@ -6,6 +6,7 @@
  * The input may be a truncated request, in which case the missing fields are omitted.
  */
 import { isUtf8 } from "node:buffer";
+import { runeLength } from "../platform/base/index.js";
 import type { FieldDescriptor, MessageDescriptor } from "./descriptor.js";
 import {
   CompareDescriptor,
@@ -208,19 +209,12 @@ function quoted(bytes: Uint8Array): string {
   if (isUtf8(bytes)) return escaped(Buffer.from(bytes).toString());
   let text = "";
   for (let at = 0; at < bytes.length;) {
-    const length = sequenceLength(bytes, at);
+    const length = runeLength(bytes, at);
     if (length === 0) text += `\\x${hex(bytes[at]!, 2)}`;
     else text += escaped(Buffer.from(bytes.subarray(at, at + length)).toString());
     at += Math.max(length, 1);
   }
   return text;
-}
-
-/** Returns the length of the UTF-8 sequence at `at`, or 0 if it is invalid. */
-function sequenceLength(bytes: Uint8Array, at: number): number {
-  const first = bytes[at]!;
-  const length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-  return at + length <= bytes.length && isUtf8(bytes.subarray(at, at + length)) ? length : 0;
 }
 
 function escaped(text: string): string {

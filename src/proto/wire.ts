@@ -44,6 +44,12 @@ function joinHalves(hi: number, lo: number): DataView {
   return scratch64;
 }
 
+/** Returns the low 32 bits of a 64-bit integer, unsigned. */
+export const lowOf = (value: bigint): number => Number(value & 0xffff_ffffn);
+
+/** Returns the high 32 bits of a 64-bit integer, unsigned. */
+export const highOf = (value: bigint): number => lowOf(value >> 32n);
+
 function malformed(): never {
   throw new ProtoError(invalidWireFormat);
 }
@@ -321,9 +327,13 @@ export function writeVarint(value: number, bytes: Uint8Array, at: number): numbe
 }
 
 export function writeVarint64(value: bigint, bytes: Uint8Array, at: number): number {
-  const rest = BigInt.asUintN(64, value);
-  let lo = Number(rest & 0xffff_ffffn);
-  let hi = Number(rest >> 32n);
+  return writeVarintHalves(lowOf(value), highOf(value), bytes, at);
+}
+
+/** Writes a 64-bit integer that is given as two 32-bit halves, so that the caller needs no bigint. */
+export function writeVarintHalves(low: number, high: number, bytes: Uint8Array, at: number): number {
+  let lo = low >>> 0;
+  let hi = high >>> 0;
   while (hi !== 0 || lo > 0x7f) {
     bytes[at++] = (lo & 0x7f) | 0x80;
     lo = ((lo >>> 7) | (hi << 25)) >>> 0;

@@ -3,17 +3,7 @@
  * applied.
  */
 import { EntryType, type EntryBatch } from "../platform/base/index.js";
-
-/** Returns the size in bytes of `value` as a varint. */
-function varintSize(value: number): number {
-  if (value < 0x80) return 1;
-  if (value < 0x4000) return 2;
-  if (value < 0x20_0000) return 3;
-  if (value < 0x1000_0000) return 4;
-  let size = 4;
-  for (let rest = Math.floor(value / 0x1000_0000); rest > 0; rest = Math.floor(rest / 0x80)) size += 1;
-  return size;
-}
+import { sizeVarint } from "../proto/index.js";
 
 /**
  * Returns the encoded size of the entry at position `i` of the batch: term, index, type (unless normal) and data
@@ -21,9 +11,9 @@ function varintSize(value: number): number {
  */
 function entrySize(batch: EntryBatch, i: number): number {
   const length = batch.ends[i]! - (i === 0 ? 0 : batch.ends[i - 1]!);
-  const data = length === 0 ? 0 : 1 + varintSize(length) + length;
+  const data = length === 0 ? 0 : 1 + sizeVarint(length) + length;
   const type = batch.types[i] === EntryType.Normal ? 0 : 2;
-  return 2 + varintSize(batch.term) + varintSize(batch.firstIndex + i) + type + data;
+  return 2 + sizeVarint(batch.term) + sizeVarint(batch.firstIndex + i) + type + data;
 }
 
 /** Returns the total encoded size of the entries in `batches`. */

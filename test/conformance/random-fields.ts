@@ -98,7 +98,7 @@ export const someValue = (prng: Prng): string => {
     case "few":
       return base64(prng.pick(["0", "1", "2", "x", "value", "Wert é"]));
     case "unique":
-      return base64(`v${prng.u32()}`);
+      return base64(`v${prng.uint32()}`);
     case "empty":
       return "";
     case "binary":

@@ -34,7 +34,7 @@ function delimited(bytes: Buffer): Buffer {
 
 /** Returns a random varint, which is occasionally padded or too long. */
 function randomVarint(prng: Prng): Buffer {
-  const value = prng.oneIn(3) ? BigInt(prng.u32()) << BigInt(prng.below(33)) : prng.pick(boundaryValues);
+  const value = prng.oneIn(3) ? BigInt(prng.uint32()) << BigInt(prng.below(33)) : prng.pick(boundaryValues);
   const bytes = varint(value);
   if (!prng.oneIn(12)) return bytes;
   const padding = prng.between(1, 10);

@@ -100,7 +100,7 @@ class CorruptingStream extends Duplex {
 function randomHttp2Frames(prng: Prng): Buffer {
   const parts = [
     preface,
-    rawFrame(FrameKind.Settings, 0, 0, prng.oneIn(4) ? setting(prng.below(8), prng.u32()) : undefined),
+    rawFrame(FrameKind.Settings, 0, 0, prng.oneIn(4) ? setting(prng.below(8), prng.uint32()) : undefined),
   ];
   for (let stream = 1, count = prng.between(1, 12); count > 0; count--) {
     if (prng.oneIn(3)) {

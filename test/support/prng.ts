@@ -2,47 +2,19 @@
  * Seeded randomness for tests: xoshiro128** seeded by splitmix32. A seed produces the same sequence on every machine,
  * so a failing run can be replayed.
  */
+import { splitMix32, Xoshiro128 } from "../../src/platform/base/index.js";
 
-const splitmix = (state: number): number => {
-  let z = (state + 0x9e3779b9) | 0;
-  z = Math.imul(z ^ (z >>> 16), 0x21f0aaad);
-  z = Math.imul(z ^ (z >>> 15), 0x735a2d97);
-  return (z ^ (z >>> 15)) >>> 0;
-};
-
-const rotateLeft = (x: number, bits: number): number => (x << bits) | (x >>> (32 - bits));
-
-/** A seeded pseudo-random number generator. */
-export class Prng {
-  #a: number;
-  #b: number;
-  #c: number;
-  #d: number;
-
+/** A seeded pseudo-random number generator. Recorded regression seeds depend on its seeding and on `below`. */
+export class Prng extends Xoshiro128 {
   constructor(seed: number) {
-    const s = seed >>> 0;
-    this.#a = splitmix(s);
-    this.#b = splitmix(s ^ 0x85ebca6b);
-    this.#c = splitmix(s ^ 0xc2b2ae35);
-    this.#d = splitmix(Math.floor(seed / 2 ** 32) ^ 0x27d4eb2f) | 1;
-  }
-
-  /** Returns a random unsigned 32-bit integer. */
-  u32(): number {
-    const result = Math.imul(rotateLeft(Math.imul(this.#b, 5), 7), 9) >>> 0;
-    const t = this.#b << 9;
-    this.#c ^= this.#a;
-    this.#d ^= this.#b;
-    this.#b ^= this.#c;
-    this.#a ^= this.#d;
-    this.#c ^= t;
-    this.#d = rotateLeft(this.#d, 11);
-    return result;
+    const low = seed >>> 0;
+    const high = Math.floor(seed / 2 ** 32);
+    super(splitMix32(low), splitMix32(low ^ 0x85ebca6b), splitMix32(low ^ 0xc2b2ae35), splitMix32(high ^ 0x27d4eb2f));
   }
 
   /** Returns an integer in [0, bound). */
   below(bound: number): number {
-    return this.u32() % bound;
+    return this.uint32() % bound;
   }
 
   /** Returns an integer in [lo, hi]. */
@@ -76,7 +48,7 @@ export class Prng {
   /** Returns `length` random bytes. */
   bytes(length: number): Buffer {
     const bytes = Buffer.alloc(length);
-    for (let i = 0; i < length; i++) bytes[i] = this.u32() & 0xff;
+    for (let i = 0; i < length; i++) bytes[i] = this.uint32() & 0xff;
     return bytes;
   }
 }

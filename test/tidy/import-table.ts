@@ -227,6 +227,7 @@ export const layerOrder: Readonly<Record<string, readonly string[]>> = {
 export const allowedDeepImports: ReadonlySet<string> = new Set([
   "test/exhaustive/transparent-raft.ts → scripts/plain-fields.ts",
   "scripts/proto/decoder.ts → src/proto/descriptor.ts",
+  "scripts/proto/encoder.ts → src/proto/wire.ts",
   "scripts/proto/plan.ts → src/proto/descriptor.ts",
   "scripts/generate-docs.ts → src/api/grpc/methods.ts",
   "src/tools/console/api/keys.ts → src/client/library/keys.ts",

@@ -3,9 +3,8 @@
  * queued after its first, so that they stay in order. A canceled call is dropped.
  * Thread: main.
  */
-import { bufferBytes, copyOf } from "../../platform/base/index.js";
+import { bufferBytes, copyOf, Fifo } from "../../platform/base/index.js";
 import { CallKind, type CallBatchReader } from "../../platform/native/index.js";
-import { Fifo } from "./fifo.js";
 
 /** Limit on the total size of held records. */
 const bytesMax = bufferBytes(64 << 20);

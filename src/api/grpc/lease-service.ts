@@ -7,18 +7,20 @@
  * the stream wait too. A follower forwards renewals to the leader.
  * Thread: main.
  */
+import { Fifo } from "../../platform/base/index.js";
 import { type EtcdError, GrpcCode, ErrTooManyRequests, unmarshalMessageError } from "../../proto/errors/index.js";
 import {
   decodeLeaseGrantRequest,
   decodeLeaseKeepAliveRequest,
   decodeLeaseTimeToLiveRequest,
+  highOf,
   LeaseKeepAliveRequestDescriptor,
+  lowOf,
   RequestField,
   validate,
   writeVarint64,
 } from "../../proto/index.js";
 import type { ErrorSink, LeaseListener, MemberCore } from "../../server/index.js";
-import { Fifo } from "./fifo.js";
 
 /** Protobuf tag of LeaseGrantRequest.ID, a varint. */
 const grantIdTag = 0x10;
@@ -38,14 +40,6 @@ interface Stream {
   ended: boolean;
   /** Set while the first queued request is being forwarded to the leader. Cancels the wait for the response. */
   cancelForward: (() => void) | null;
-}
-
-/** Returns the low 32 bits of a lease ID. `highOf` returns the high 32 bits. */
-export function lowOf(id: bigint): number {
-  return Number(id & 0xffff_ffffn);
-}
-export function highOf(id: bigint): number {
-  return Number((id >> 32n) & 0xffff_ffffn);
 }
 
 /** Returns the lease ID in a LeaseKeepAliveRequest, or 0 if the request is malformed. */

@@ -1,6 +1,7 @@
 /** Tests which requests are delayed, for how long, and which are rejected. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Fifo } from "../../platform/base/index.js";
 import { requestRates } from "../../platform/config/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import {
@@ -10,7 +11,6 @@ import {
   type TenantSetting,
   type TxnRequest,
 } from "../../proto/index.js";
-import { Fifo } from "./fifo.js";
 import { RateLimits } from "./rate-limits.js";
 
 /** Rate limits with a fake clock. */

@@ -44,11 +44,13 @@ import {
   encodeLoadResponse,
   HashKVRequestDescriptor,
   HashRequestDescriptor,
+  highOf,
   LeaseGrantRequestDescriptor,
   LeaseLeasesRequestDescriptor,
   LeaseRevokeRequestDescriptor,
   LeaseTimeToLiveRequestDescriptor,
   LoadRequestDescriptor,
+  lowOf,
   MemberListRequestDescriptor,
   type MessageDescriptor,
   RequestField,
@@ -71,7 +73,7 @@ import { HealthService } from "./health.js";
 import type { Identities } from "./identities.js";
 import { KvHandlers } from "./kv-handlers.js";
 import { LeaderStreams } from "./leader-streams.js";
-import { highOf, LeaseService, lowOf, renewedLease } from "./lease-service.js";
+import { LeaseService, renewedLease } from "./lease-service.js";
 import { type HandedOverPath, methodIndex, servedMethods, type ServedPath } from "./methods.js";
 import { SnapshotCatchUp } from "./snapshot-catch-up.js";
 

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SeededPrng } from "../../platform/base/index.js";
 import {
   decodeTxnRequest,
   encodeTxnRequest,
@@ -123,18 +124,14 @@ function naiveCheck(ops: readonly RequestOpInit[]): { puts: string[]; dels: [str
 }
 
 test("agrees with the naive implementation on random txns", () => {
-  let state = 12345;
-  const randomBelow = (bound: number): number => {
-    state = (Math.imul(state, 1103515245) + 12345) >>> 0;
-    return (state >>> 8) % bound;
-  };
+  const prng = new SeededPrng(12345);
   const key = (): string =>
-    String.fromCharCode(97 + randomBelow(26)) + (randomBelow(3) === 0 ? String.fromCharCode(randomBelow(256)) : "");
-  const ops = (depth: number): RequestOpInit[] => Array.from({ length: randomBelow(5) }, () => op(depth));
+    String.fromCharCode(97 + prng.below(26)) + (prng.below(3) === 0 ? String.fromCharCode(prng.below(256)) : "");
+  const ops = (depth: number): RequestOpInit[] => Array.from({ length: prng.below(5) }, () => op(depth));
   const op = (depth: number): RequestOpInit => {
-    const kind = randomBelow(depth > 0 ? 8 : 6);
+    const kind = prng.below(depth > 0 ? 8 : 6);
     if (kind < 3) return put(key());
-    if (kind < 6) return del(key(), ["", key(), "\0"][randomBelow(3)]);
+    if (kind < 6) return del(key(), ["", key(), "\0"][prng.below(3)]);
     return txn(ops(depth - 1), ops(depth - 1));
   };
   let rejected = 0;

@@ -5,11 +5,11 @@
  *
  * Thread: apply. It only observes, so it cannot make members differ.
  */
-import type { Prng } from "../../platform/base/index.js";
+import { latin1Of, type Prng } from "../../platform/base/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore, WriteListener } from "../../storage/mvcc/index.js";
 import type { FromApply } from "../messages/control.js";
-import { bytesOfLatin1, latin1Of } from "./prefixes.js";
+import { bytesOfLatin1 } from "./prefixes.js";
 import { responsiblePrefix, type Sample } from "./responsible-prefix.js";
 
 /** No prefix is restricted while more than this share of the quota is free. */

@@ -1,8 +1,8 @@
 /** Exports the sizes of the largest prefixes. The key index has the sums, so the cost does not depend on the number of keys. */
-import { quoteBytes } from "../../platform/base/index.js";
+import { latin1Of, quoteBytes } from "../../platform/base/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
-import { bytesOfLatin1, latin1Of } from "./prefixes.js";
+import { bytesOfLatin1 } from "./prefixes.js";
 
 const prefixesMax = 20;
 /** Number of evenly spaced keys that are looked up. Any prefix with 2% of the live bytes contains one of them. */

@@ -1,7 +1,5 @@
 /** Rules for naming a group of keys by a prefix. Keys are latin1 strings, with one character per byte. */
 
-export const latin1Of = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
-
 export const bytesOfLatin1 = (key: string): Buffer => Buffer.from(key, "latin1");
 
 /** Returns the length of the longest prefix that two keys share. */

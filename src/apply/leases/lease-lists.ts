@@ -8,8 +8,8 @@
  */
 import { ascending, copyOf, sortInSlices } from "../../platform/base/index.js";
 import { ErrTooManyRequests, GrpcCode } from "../../proto/errors/index.js";
-import { writeVarintHalves } from "../../state/lease/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
+import { writeVarintHalves } from "../../proto/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { InternalCallReader } from "./internal-calls.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";

@@ -4,9 +4,9 @@
  */
 import { copyOf } from "../../platform/base/index.js";
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
-import { writeVarintHalves, type LeaseTable } from "../../state/lease/index.js";
+import { type LeaseTable } from "../../state/lease/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
-import { writeVarint } from "../../proto/index.js";
+import { writeVarint, writeVarintHalves } from "../../proto/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { FromApply } from "../messages/control.js";
 import { InternalCallReader, InternalOp } from "./internal-calls.js";

@@ -1,13 +1,12 @@
 /** Tests that Defragment calls run one at a time, with compaction paused, and that each gets a response. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger, type Logger } from "../../platform/base/index.js";
+import { SerialQueue, silentLogger, type Logger } from "../../platform/base/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { MemoryBackend } from "../../storage/backend/index.js";
 import type { FromApply } from "../messages/control.js";
 import { defragmentAtStart, Defragmenter, type DefragmentOptions } from "./defragmenter.js";
 import { ApplyMetrics } from "../requests/metrics.js";
-import { SerialQueue } from "./serial-queue.js";
 
 /** A backend whose defragmentations finish when the test completes them. */
 class SlowBackend extends MemoryBackend {

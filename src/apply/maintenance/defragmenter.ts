@@ -3,12 +3,11 @@
  *
  * Thread: apply.
  */
-import { bytesText, type Clock, durationText, type Logger } from "../../platform/base/index.js";
+import { bytesText, type Clock, durationText, type Logger, type SerialQueue } from "../../platform/base/index.js";
 import type { Backend, BackendSizes, CopyPace } from "../../storage/backend/index.js";
 import type { Compactor } from "./compactor.js";
 import type { FromApply } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
-import type { SerialQueue } from "./serial-queue.js";
 
 /** Maximum number of waiting calls. Each one rewrites the whole file. */
 const waitingMax = 16;

@@ -1,7 +1,7 @@
 /** Tests installing a snapshot on a lagging member while it has work in progress. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { copyOf, silentLogger } from "../../platform/base/index.js";
+import { copyOf, SerialQueue, silentLogger } from "../../platform/base/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import { AlarmAction, AlarmType, type InternalRaftRequestInit } from "../../proto/index.js";
 import { MemoryBackend } from "../../storage/backend/index.js";
@@ -9,7 +9,6 @@ import { MvccStore, RevisionStatus } from "../../storage/mvcc/index.js";
 import { readLeaseEvents } from "../leases/lease-events.js";
 import { memberId, raftTerm, Harness } from "../harness.test-support.js";
 import { installAtStart, SnapshotInstaller } from "./snapshot-installer.js";
-import { SerialQueue } from "./serial-queue.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const yieldTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));

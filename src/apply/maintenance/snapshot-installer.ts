@@ -8,7 +8,7 @@
  *
  * Thread: apply.
  */
-import type { Logger } from "../../platform/base/index.js";
+import { type Logger, type SerialQueue } from "../../platform/base/index.js";
 import { AuthStore } from "../../state/auth/index.js";
 import { LeaseTable } from "../../state/lease/index.js";
 import type { MembershipStore } from "../../state/membership/index.js";
@@ -22,7 +22,6 @@ import type { Compactor } from "./compactor.js";
 import type { FromApply, InstallMark } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
 import type { Watches } from "../watch/index.js";
-import type { SerialQueue } from "./serial-queue.js";
 
 export interface SnapshotInstallerOptions {
   readonly backend: Backend;

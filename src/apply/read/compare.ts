@@ -4,6 +4,7 @@
  * Every key of a range must satisfy the comparison. An empty range is treated as a missing key, whose revisions,
  * version and lease are zero and which has no value.
  */
+import { compareBytes } from "../../platform/base/index.js";
 import { CompareFields, CompareResult, CompareTarget } from "../../proto/index.js";
 import { emptyRecordView } from "../../storage/backend/index.js";
 import {
@@ -15,23 +16,6 @@ import {
   type RangeSink,
   type SliceLimits,
 } from "../../storage/mvcc/index.js";
-
-/** Compares bytewise, like Go's bytes.Compare. */
-function compareBytes(
-  a: Uint8Array,
-  aStart: number,
-  aEnd: number,
-  b: Uint8Array,
-  bStart: number,
-  bEnd: number,
-): number {
-  const length = Math.min(aEnd - aStart, bEnd - bStart);
-  for (let i = 0; i < length; i++) {
-    const difference = a[aStart + i]! - b[bStart + i]!;
-    if (difference !== 0) return difference;
-  }
-  return aEnd - aStart - (bEnd - bStart);
-}
 
 export class CompareEvaluator implements RangeSink {
   readonly #store: MvccStore;
@@ -137,7 +121,7 @@ export class CompareEvaluator implements RangeSink {
       case CompareTarget.MOD:
         return this.#compareNumber(kv.modRevision);
       case CompareTarget.VALUE:
-        return this.#satisfies(compareBytes(kv.bytes, kv.valueStart, kv.valueEnd, bytes, valueStart, valueEnd));
+        return this.#satisfies(compareBytes(kv.bytes, bytes, valueStart, valueEnd, kv.valueStart, kv.valueEnd));
       case CompareTarget.LEASE:
         return this.#compareLease(kv.leaseLow, kv.leaseHigh | 0);
       default:

@@ -14,7 +14,7 @@ import { bufferBytes, copyOf, type Clock } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
-import { RangeFields, sizeVarint, SortTarget, writeVarint } from "../../proto/index.js";
+import { RangeFields, sizeVarint, SortTarget, WireReader, writeVarint } from "../../proto/index.js";
 import {
   KeyValueReader,
   RevisionStatus,
@@ -354,14 +354,9 @@ export class RangeStreams implements RangeSink {
   /** Returns the smallest key that is greater than the last one written. */
   #keyAfterLast(): Uint8Array {
     const { bytes } = this.writer;
-    let length = 0;
-    let at = this.#lastStart + 1;
-    for (let shift = 0; ; shift += 7) {
-      const byte = bytes[at++]!;
-      length += (byte & 0x7f) * 2 ** shift;
-      if (byte < 0x80) break;
-    }
-    this.#kv.read(bytes, at, at + length);
+    const reader = new WireReader(bytes, this.#lastStart + 1);
+    const end = reader.length(bytes.length);
+    this.#kv.read(bytes, reader.at, end);
     const key = new Uint8Array(this.#kv.keyEnd - this.#kv.keyStart + 1);
     key.set(bytes.subarray(this.#kv.keyStart, this.#kv.keyEnd));
     return key;

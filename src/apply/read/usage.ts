@@ -1,8 +1,7 @@
 /** Serves Usage.List (an etcd-ts extension) from the key index, within the ranges that the caller may read. */
-import { prefixEnd } from "../../platform/base/index.js";
+import { isOpenEnd, prefixEnd } from "../../platform/base/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { decodeUsageRequest, encodeUsageResponse } from "../../proto/index.js";
-import { isOpenEnd } from "../../state/auth/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { Authorizer } from "../requests/authorizer.js";
 
@@ -25,7 +24,7 @@ export function respondWithUsage(
   const end = prefixEnd(request.prefix);
   // No key is empty, so a permission that starts at "\0" covers the empty prefix.
   const start = request.prefix.length === 0 ? Uint8Array.of(0) : request.prefix;
-  const readable = authorizer.readableParts({ start, end: isOpenEnd(end, 0, end.length) ? null : end });
+  const readable = authorizer.readableParts({ start, end: isOpenEnd(end) ? null : end });
   if ("rejection" in readable) return replies.status(callId, readable.rejection.code, readable.rejection.message);
   const { next, ...page } = store.childrenOf(request, readable.parts);
   const header = { clusterId, memberId: localId, revision: store.currentRevision, raftTerm };

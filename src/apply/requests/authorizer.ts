@@ -6,8 +6,8 @@
  * Thread: apply. Authorization of an entry is the same on all members, because it depends only on the entry's header,
  * the auth store and the leases.
  */
-import { copyOf, hashOfBytes } from "../../platform/base/index.js";
-import { Access, type AuthStore, compareBytes, type KeyRange, type Rights } from "../../state/auth/index.js";
+import { compareBytes, copyOf, hashOfBytes } from "../../platform/base/index.js";
+import { Access, type AuthStore, type KeyRange, type Rights } from "../../state/auth/index.js";
 import {
   type EtcdErrorClass,
   ErrAuthOldRevision,

@@ -11,7 +11,7 @@
  * Thread: apply.
  */
 import type { AuthStore, RoleExtensions } from "../../state/auth/index.js";
-import { copyOf, type Logger } from "../../platform/base/index.js";
+import { copyOf, latin1Of, type Logger } from "../../platform/base/index.js";
 import {
   ErrMembersChanged,
   ErrRoleNotFound,
@@ -141,10 +141,10 @@ export class TenantStore {
 
   #setSettings(settings: ReadonlyMap<string, TenantSetting>): void {
     const counted: CountedPrefix[] = [];
-    const before = new Map(this.quotas.all.map((each) => [latin1(each.quota.prefix), each]));
+    const before = new Map(this.quotas.all.map((each) => [latin1Of(each.quota.prefix), each]));
     for (const { quota } of settings.values()) {
       if (quota === undefined) continue;
-      const known = before.get(latin1(quota.prefix));
+      const known = before.get(latin1Of(quota.prefix));
       if (known?.quota === quota) counted.push(known);
       else counted.push(new CountedPrefix(quota, known ?? this.#store.usageOf(quota.prefix)));
     }
@@ -159,15 +159,13 @@ export class TenantStore {
   }
 }
 
-const latin1 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
-
 /**
  * Returns the name that identifies a setting; there is at most one setting per name. Returns null for an empty setting.
  */
 function nameOf({ quota, rate, inclusion, anonymous }: TenantSetting): string | null {
-  if (quota !== undefined) return `quota of ${latin1(quota.prefix)}`;
+  if (quota !== undefined) return `quota of ${latin1Of(quota.prefix)}`;
   if (rate !== undefined)
-    return rate.user === "" ? `rate of prefix ${latin1(rate.prefix)}` : `rate of user ${rate.user}`;
+    return rate.user === "" ? `rate of prefix ${latin1Of(rate.prefix)}` : `rate of user ${rate.user}`;
   if (inclusion !== undefined) return `role ${JSON.stringify([inclusion.role, inclusion.included])}`;
   return anonymous === undefined ? null : "role of callers without credentials";
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { copyOf } from "./copy-of.js";
+import { copyOf } from "./bytes.js";
 import { ByteSlab } from "./byte-slab.js";
 import { SeededPrng } from "./prng.js";
 

@@ -5,7 +5,7 @@
  * free list per block size. Keys longer than `blockBytesMax` are allocated individually. Blocks never move, so there
  * are no compaction pauses.
  */
-import { copyOf } from "./copy-of.js";
+import { copyOf } from "./bytes.js";
 
 const chunkBytes = 1 << 16;
 const unitBytes = 8;

@@ -38,16 +38,17 @@ function offsetText(minutes: number): string {
 }
 
 /** Formats a duration as Go's time.Duration does. */
-export function durationText(milliseconds: number): string {
-  const rounded = (value: number, digits: number): number => Number(value.toFixed(digits));
-  if (milliseconds === 0) return "0s";
-  if (milliseconds < 1) return `${rounded(milliseconds * 1000, 3)}µs`;
-  if (milliseconds < 1000) return `${rounded(milliseconds, 6)}ms`;
-  const seconds = milliseconds / 1000;
-  if (seconds < 60) return `${rounded(seconds, 9)}s`;
-  const minutes = Math.floor(seconds / 60);
-  const rest = `${minutes % 60}m${rounded(seconds - minutes * 60, 9)}s`;
-  return minutes < 60 ? rest : `${Math.floor(minutes / 60)}h${rest}`;
+export function durationText(ms: number): string {
+  if (ms === 0) return "0s";
+  if (ms < 0) return `-${durationText(-ms)}`;
+  if (ms < 1e-3) return `${Math.round(ms * 1e6)}ns`;
+  if (ms < 1) return `${Number((ms * 1e3).toFixed(3))}µs`;
+  if (ms < 1000) return `${Number(ms.toFixed(6))}ms`;
+  const hours = Math.floor(ms / 3_600_000);
+  const minutes = Math.floor((ms % 3_600_000) / 60_000);
+  const seconds = `${Number(((ms % 60_000) / 1000).toFixed(9))}s`;
+  if (hours > 0) return `${hours}h${minutes}m${seconds}`;
+  return minutes > 0 ? `${minutes}m${seconds}` : seconds;
 }
 
 const units = ["B", "kB", "MB", "GB", "TB", "PB"] as const;

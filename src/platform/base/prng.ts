@@ -13,7 +13,7 @@ export interface Prng {
 }
 
 /** One round of SplitMix32; spreads a seed over the generator's state. */
-function splitMix32(state: number): number {
+export function splitMix32(state: number): number {
   let z = (state + 0x9e3779b9) | 0;
   z = Math.imul(z ^ (z >>> 16), 0x21f0aaad);
   z = Math.imul(z ^ (z >>> 15), 0x735a2d97);
@@ -27,20 +27,19 @@ function rotateLeft(x: number, bits: number): number {
 /**
  * The xoshiro128** generator (Blackman and Vigna). It is small and fast, and gives the same results on every machine.
  */
-export class SeededPrng implements Prng {
+export class Xoshiro128 {
   #a: number;
   #b: number;
   #c: number;
   #d: number;
 
-  /** `seed` must be a non-negative safe integer. Each seed gives a different sequence. */
-  constructor(seed: number) {
-    if (!Number.isSafeInteger(seed) || seed < 0) fail("prng: seed must be a safe non-negative integer", { seed });
-    this.#a = splitMix32((seed % 0x100000000) | 0);
-    this.#b = splitMix32(this.#a ^ Math.floor(seed / 0x100000000));
-    this.#c = splitMix32(this.#b);
+  /** The arguments are the four 32-bit words of the initial state. */
+  constructor(a: number, b: number, c: number, d: number) {
+    this.#a = a;
+    this.#b = b;
+    this.#c = c;
     // The state must not be all zeros, or the generator would return only zeros.
-    this.#d = splitMix32(this.#c) | 1;
+    this.#d = d | 1;
   }
 
   uint32(): number {
@@ -53,6 +52,17 @@ export class SeededPrng implements Prng {
     this.#c ^= t;
     this.#d = rotateLeft(this.#d, 11);
     return result;
+  }
+}
+
+export class SeededPrng extends Xoshiro128 implements Prng {
+  /** `seed` must be a non-negative safe integer. Each seed gives a different sequence. */
+  constructor(seed: number) {
+    if (!Number.isSafeInteger(seed) || seed < 0) fail("prng: seed must be a safe non-negative integer", { seed });
+    const a = splitMix32((seed % 0x100000000) | 0);
+    const b = splitMix32(a ^ Math.floor(seed / 0x100000000));
+    const c = splitMix32(b);
+    super(a, b, c, splitMix32(c));
   }
 
   below(bound: number): number {

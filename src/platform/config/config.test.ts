@@ -1,11 +1,12 @@
 /** Tests of dependent defaults, the startup log line, the help text and the option table. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { durationText } from "../base/index.js";
 import { failure } from "./load.test-support.js";
 import { makeConfig, printConfig, type OptionValues } from "./config.js";
 import { helpText } from "./help.js";
 import { parseUrls } from "./go-url.js";
-import { parseDurationMs, printDuration, type Option } from "./kinds.js";
+import { parseDurationMs, type Option } from "./kinds.js";
 import { options, type OptionName } from "./options.js";
 
 const given = (values: Partial<Record<OptionName, unknown>>): OptionValues =>
@@ -88,7 +89,7 @@ describe("durations", () => {
       "-1s": -1000,
     };
     for (const [text, ms] of Object.entries(forms)) {
-      assert.equal(printDuration(ms), text);
+      assert.equal(durationText(ms), text);
       assert.equal(parseDurationMs(text), ms);
     }
   });

@@ -3,11 +3,12 @@
  * other options are filled in before validation.
  */
 import { isIP } from "node:net";
+import { durationText } from "../base/index.js";
 import { autoCompactionRule } from "./auto-compaction.js";
 import { cipherSuitesError } from "./cipher-suites.js";
 import { hasFeature, normalizeGates } from "./feature-gates.js";
 import { addressText, type EtcdUrl } from "./go-url.js";
-import { printDuration, type Option } from "./kinds.js";
+import { type Option } from "./kinds.js";
 import { logRotation, readRotation } from "./log-rotation.js";
 import { options, type OptionName } from "./options.js";
 import { requestRates } from "./request-rates.js";
@@ -211,7 +212,7 @@ function checkValues(config: Config): void {
   checkParses(() => autoCompactionRule(config));
   checkParses(() => requestRates(config));
   if (compactHashCheckTime <= 0)
-    throw new ConfigError(`--compact-hash-check-time must be >0 (set to ${printDuration(compactHashCheckTime)})`);
+    throw new ConfigError(`--compact-hash-check-time must be >0 (set to ${durationText(compactHashCheckTime)})`);
   checkTlsVersionsAndSuites(config);
 }
 

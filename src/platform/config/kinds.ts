@@ -2,7 +2,7 @@
  * The types of option values. Each type defines how it is parsed from a flag, an environment variable or YAML, and how
  * it is printed. The error messages match Go's flag package, because etcd's users and tools see them.
  */
-import { parseGoDuration, parseGoInteger } from "../base/index.js";
+import { durationText, parseGoDuration, parseGoInteger } from "../base/index.js";
 import { parseUrls, type EtcdUrl } from "./go-url.js";
 import { OptionValueError } from "./option-value-error.js";
 
@@ -132,7 +132,7 @@ export function integer(spec: OptionSpec<number> & { go?: GoInteger }): Option<n
 
 /** A duration that both the flag and the file give as an integer number of milliseconds. */
 export function milliseconds(spec: OptionSpec<number>): Option<number> {
-  return { ...integer(spec), logged: printDuration };
+  return { ...integer(spec), logged: durationText };
 }
 
 /** Reads a Go duration ("1h15m30.5s") as milliseconds. Throws OptionValueError. */
@@ -142,27 +142,13 @@ export function parseDurationMs(value: string): number {
   return ms;
 }
 
-/** Prints milliseconds as Go prints a duration. */
-export function printDuration(ms: number): string {
-  if (ms === 0) return "0s";
-  if (ms < 0) return `-${printDuration(-ms)}`;
-  if (ms < 1e-3) return `${Math.round(ms * 1e6)}ns`;
-  if (ms < 1) return `${Number((ms * 1e3).toFixed(3))}µs`;
-  if (ms < 1000) return `${Number(ms.toFixed(6))}ms`;
-  const hours = Math.floor(ms / 3_600_000);
-  const minutes = Math.floor((ms % 3_600_000) / 60_000);
-  const seconds = `${Number(((ms % 60_000) / 1000).toFixed(9))}s`;
-  if (hours > 0) return `${hours}h${minutes}m${seconds}`;
-  return minutes > 0 ? `${minutes}m${seconds}` : seconds;
-}
-
 /** A duration option, in milliseconds. The flag takes a Go duration, and the file an integer number of nanoseconds. */
 export function duration(spec: OptionSpec<number>): Option<number> {
   const fromYaml = (value: unknown): number => {
     if (typeof value === "bigint") return Number(value) / 1e6;
     throw new OptionValueError("a duration in the file is a whole number of nanoseconds");
   };
-  return { ...option(spec, parseDurationMs, printDuration), fromYaml };
+  return { ...option(spec, parseDurationMs, durationText), fromYaml };
 }
 
 const periodMsMin = 1000;
@@ -188,7 +174,7 @@ export function period(spec: OptionSpec<number>): Option<number> {
     if (value >= periodMsMin * 1e6) return Number(value) / 1e6;
     throw new OptionValueError(`${value} has no unit and would mean ${value} nanoseconds; ${periodHint}`);
   };
-  return { ...option(spec, parse, printDuration), fromYaml };
+  return { ...option(spec, parse, durationText), fromYaml };
 }
 
 /** An option that must be one of `values`. Anything else is rejected during flag parsing. */

@@ -11,8 +11,7 @@
  *
  * Thread: main. Reads no clock; each tick supplies the time.
  */
-import type { Logger } from "../../platform/base/index.js";
-import { printDuration } from "../../platform/config/index.js";
+import { durationText, type Logger } from "../../platform/base/index.js";
 import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, EtcdError } from "../../proto/errors/index.js";
 import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
 import type { PeerRpcResponse, PeerHash, PeerNetwork } from "../../peer/index.js";
@@ -77,7 +76,7 @@ export class CorruptionChecks {
       schedule(compactionsMs, () => this.compactions()),
     ].filter(({ everyMs }) => everyMs > 0);
     if (periodicMs === 0) return;
-    const interval = printDuration(periodicMs);
+    const interval = durationText(periodicMs);
     logger.info("enabled corruption checking", { "local-member-id": memberIdText(localId), interval });
   }
 
@@ -317,7 +316,7 @@ export class CorruptionChecks {
   /** The log fields for the start of a check. */
   get #startLogFields(): Readonly<Record<string, string>> {
     const { localId, timeoutMs } = this.#options;
-    return { "local-member-id": memberIdText(localId), timeout: printDuration(timeoutMs) };
+    return { "local-member-id": memberIdText(localId), timeout: durationText(timeoutMs) };
   }
 }
 

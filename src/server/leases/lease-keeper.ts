@@ -13,13 +13,16 @@ import { appliedBefore, InternalCallWriter, InternalOp, readLeaseEvents } from "
 import type { Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { EtcdError } from "../../proto/errors/index.js";
-import { LeaseClock, leaseIdOf, Renewal, signedLeaseIdOf, writeVarintHalves } from "../../state/lease/index.js";
+import { LeaseClock, leaseIdOf, Renewal, signedLeaseIdOf } from "../../state/lease/index.js";
 import type { LeaseStatus, PeerNetwork } from "../../peer/index.js";
 import {
   encodeLeaseCheckpointRequest,
   encodeLeaseKeepAliveResponse,
   encodeLeaseTimeToLiveResponse,
+  highOf,
+  lowOf,
   RequestField,
+  writeVarintHalves,
 } from "../../proto/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
@@ -173,7 +176,7 @@ export class LeaseKeeper {
   }
 
   has(id: bigint): boolean {
-    return this.#clock.ttlOf(Number(id & 0xffff_ffffn), Number((id >> 32n) & 0xffff_ffffn)) !== 0;
+    return this.#clock.ttlOf(lowOf(id), highOf(id)) !== 0;
   }
 
   /** Loads the leases that the apply thread found at startup, encoded as a LEASES message. */

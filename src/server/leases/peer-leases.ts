@@ -6,6 +6,7 @@
  */
 import { InternalOp } from "../../apply/index.js";
 import type { PeerRpcCallback, PeerRpcRequest } from "../../peer/index.js";
+import { highOf, lowOf } from "../../proto/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import type { Requests } from "../requests/requests.js";
@@ -108,11 +109,4 @@ function statusOf(
   readonly keys: readonly Uint8Array[];
 } {
   return { ttl: Math.trunc(remainingMs / 1000), grantedTtl, keys };
-}
-
-function lowOf(id: bigint): number {
-  return Number(id & 0xffff_ffffn);
-}
-function highOf(id: bigint): number {
-  return Number((id >> 32n) & 0xffff_ffffn);
 }

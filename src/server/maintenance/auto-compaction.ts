@@ -10,8 +10,8 @@
  *
  * Thread: main. Has no clock of its own; `tick` receives the time.
  */
-import type { Logger } from "../../platform/base/index.js";
-import { printDuration, type AutoCompactionRule } from "../../platform/config/index.js";
+import { durationText, type Logger } from "../../platform/base/index.js";
+import { type AutoCompactionRule } from "../../platform/config/index.js";
 import { ErrCorrupt, ErrTimeout, type EtcdError } from "../../proto/errors/index.js";
 import { encodeCompactionRequest, RequestField } from "../../proto/index.js";
 import { anonymousCaller } from "../requests/callers.js";
@@ -114,7 +114,7 @@ export class AutoCompaction {
     if (compactRevision >= revision) {
       logger.info(`completed auto ${rule.mode} compaction`, {
         ...this.#fields(revision),
-        took: printDuration(nowMs - startMs),
+        took: durationText(nowMs - startMs),
       });
       this.#lastRevision = revision;
       this.#lastMs = nowMs;
@@ -126,7 +126,7 @@ export class AutoCompaction {
     const { rule, logger } = this.#options;
     logger.warn(`failed auto ${rule.mode} compaction`, {
       ...this.#fields(this.#pending!.revision),
-      "retry-interval": printDuration(this.#intervalMs),
+      "retry-interval": durationText(this.#intervalMs),
       error,
     });
     this.#pending = null;
@@ -135,7 +135,7 @@ export class AutoCompaction {
   #fields(revision: number): Record<string, unknown> {
     const { mode, retention } = this.#options.rule;
     return mode === "periodic"
-      ? { revision, "compact-period": printDuration(retention) }
+      ? { revision, "compact-period": durationText(retention) }
       : { revision, "revision-compaction-retention": retention };
   }
 }

@@ -3,8 +3,7 @@
  *
  * Thread: main.
  */
-import type { Logger } from "../../platform/base/index.js";
-import { printDuration } from "../../platform/config/index.js";
+import { durationText, type Logger } from "../../platform/base/index.js";
 import { memberIdText } from "../../state/membership/index.js";
 
 export class HeartbeatDelays {
@@ -34,9 +33,9 @@ export class HeartbeatDelays {
         "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
         {
           to: memberIdText(id),
-          "heartbeat-interval": printDuration(this.#intervalMs),
-          "expected-duration": printDuration(expectedMs),
-          "exceeded-duration": printDuration(exceededMs),
+          "heartbeat-interval": durationText(this.#intervalMs),
+          "expected-duration": durationText(expectedMs),
+          "exceeded-duration": durationText(exceededMs),
         },
       );
     }

@@ -12,8 +12,15 @@
  *
  * Invariant: storage work completes, and its responses are delivered, in the order in which Raft issued it.
  */
-import { bufferBytes, EntryType, fail, memoryBudget, type EntryBatch, type Logger } from "../../platform/base/index.js";
-import { printDuration } from "../../platform/config/index.js";
+import {
+  bufferBytes,
+  durationText,
+  EntryType,
+  fail,
+  memoryBudget,
+  type EntryBatch,
+  type Logger,
+} from "../../platform/base/index.js";
 import {
   MessageType,
   none,
@@ -319,7 +326,7 @@ export class RaftLoop {
     if (token !== this.#durableToken) this.#lastWriteMs = tookMs;
     this.#durableToken = token;
     if (tookMs > slowSyncMs) {
-      const fields = { took: printDuration(tookMs), "expected-duration": printDuration(slowSyncMs) };
+      const fields = { took: durationText(tookMs), "expected-duration": durationText(slowSyncMs) };
       this.#options.logger.warn("slow fdatasync", fields);
     }
     // A snapshot is installed only once its WAL record is durable and has invalidated the earlier entries, so an

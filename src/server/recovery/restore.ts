@@ -3,7 +3,7 @@
  * alarms come from the file. The members and the cluster ID are new.
  */
 import { join } from "node:path";
-import { silentLogger } from "../../platform/base/index.js";
+import { latin1Of, silentLogger } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
 import { parseUrls, type EtcdUrl } from "../../platform/config/index.js";
 import { formatConfState, formatMember, memberIdText, type Member } from "../../state/membership/index.js";
@@ -131,13 +131,11 @@ const confStateOf = (members: readonly Member[]): ConfState => ({
 /** Returns the `meta` bucket entries that describe the new WAL. */
 function newMeta(members: readonly Member[]): ReadonlyMap<string, Uint8Array> {
   return new Map([
-    [textOf(metaKey.confState), formatConfState(confStateOf(members))],
-    [textOf(metaKey.consistentIndex), encodeUint64(members.length)],
-    [textOf(metaKey.term), encodeUint64(firstTerm)],
+    [latin1Of(metaKey.confState), formatConfState(confStateOf(members))],
+    [latin1Of(metaKey.consistentIndex), encodeUint64(members.length)],
+    [latin1Of(metaKey.term), encodeUint64(firstTerm)],
   ]);
 }
-
-const textOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
 
 /** Returns the revision of the last record. */
 async function writeDatabase(
@@ -155,7 +153,7 @@ async function writeDatabase(
     filter: (bucket: SmallBucket, key: Uint8Array) =>
       bucket !== Bucket.Members &&
       bucket !== Bucket.MembersRemoved &&
-      !(bucket === Bucket.Meta && meta.has(textOf(key))),
+      !(bucket === Bucket.Meta && meta.has(latin1Of(key))),
     onProgress,
     maybeYield,
   });

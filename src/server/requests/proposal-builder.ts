@@ -6,7 +6,7 @@
  * Thread: main. The buffer is reused; `takeBatch` copies the batch out of it once.
  */
 import { ByteSlab, EntryBatch, fail, normalEntryTypes } from "../../platform/base/index.js";
-import { RequestField, RequestHeaderTag, sizeVarint } from "../../proto/index.js";
+import { RequestField, RequestHeaderTag, sizeVarint, writeVarint } from "../../proto/index.js";
 import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";
 
@@ -181,10 +181,6 @@ export class ProposalBuilder {
   }
 
   #writeVarint(value: number): void {
-    while (value >= 0x80) {
-      this.#bytes[this.#length++] = (value % 0x80) | 0x80;
-      value = Math.floor(value / 0x80);
-    }
-    this.#bytes[this.#length++] = value;
+    this.#length = writeVarint(value, this.#bytes, this.#length);
   }
 }

@@ -7,7 +7,7 @@
  * Thread: main.
  */
 import { noWaiterCallId } from "../../apply/index.js";
-import { fail } from "../../platform/base/index.js";
+import { fail, Fifo } from "../../platform/base/index.js";
 
 interface WaiterGroup {
   readonly firstSequence: number;
@@ -21,9 +21,8 @@ interface WaiterGroup {
 }
 
 export class Waiters {
-  readonly #groups: WaiterGroup[] = [];
-  /** Index in `#groups` of the first batch of proposals that still has a pending one. */
-  #first = 0;
+  /** The batches of proposals, from the first that still has a pending one. */
+  readonly #groups = new Fifo<WaiterGroup>();
   #open = 0;
   #bytes = 0;
   /** Start time of the most recently resolved proposal. */
@@ -44,7 +43,7 @@ export class Waiters {
    * above all earlier request sequence numbers.
    */
   registerGroup(firstSequence: number, callIds: Uint32Array, startMs: number, deadlineMs: number, bytes = 0): void {
-    const last = this.#groups.at(-1);
+    const last = this.#groups.last;
     if (last !== undefined && firstSequence < last.firstSequence + last.callIds.length) {
       fail("waiters out of order", { firstSequence, last: last.firstSequence, lastCount: last.callIds.length });
     }
@@ -72,7 +71,7 @@ export class Waiters {
 
   /** A request sequence number above those of all pending proposals, or 0 if there are none. */
   get endSequence(): number {
-    const last = this.#groups.at(-1);
+    const last = this.#groups.last;
     return last === undefined ? 0 : last.firstSequence + last.callIds.length;
   }
 
@@ -87,9 +86,7 @@ export class Waiters {
   }
 
   #failWhile(shouldFail: (group: WaiterGroup) => boolean, onFailed: (callId: number, startMs: number) => void): void {
-    for (let i = this.#first; i < this.#groups.length; i++) {
-      const group = this.#groups[i]!;
-      if (!shouldFail(group)) break;
+    for (let group = this.#groups.first; group !== undefined && shouldFail(group); group = this.#groups.first) {
       for (let at = 0; at < group.callIds.length; at++) {
         const callId = group.callIds[at]!;
         if (callId === resolvedMark) continue;
@@ -97,16 +94,16 @@ export class Waiters {
         this.#close(group);
         if (callId !== noCallMark) onFailed(callId, group.startMs);
       }
+      this.#dropResolved();
     }
-    this.#dropResolved();
   }
 
   #find(sequence: number): WaiterGroup | undefined {
-    let lo = this.#first;
+    let lo = 0;
     let hi = this.#groups.length - 1;
     while (lo <= hi) {
       const middle = (lo + hi) >>> 1;
-      const group = this.#groups[middle]!;
+      const group = this.#groups.at(middle)!;
       if (sequence < group.firstSequence) hi = middle - 1;
       else if (sequence >= group.firstSequence + group.callIds.length) lo = middle + 1;
       else return group;
@@ -123,14 +120,7 @@ export class Waiters {
   }
 
   #dropResolved(): void {
-    while (this.#first < this.#groups.length && this.#groups[this.#first]!.open === 0) this.#first++;
-    if (this.#first === this.#groups.length) {
-      this.#groups.length = 0;
-      this.#first = 0;
-    } else if (this.#first > 64) {
-      this.#groups.splice(0, this.#first);
-      this.#first = 0;
-    }
+    while (this.#groups.first?.open === 0) this.#groups.dropFirst();
   }
 }
 

@@ -5,7 +5,7 @@
  * Thread: apply. Invariant: a method's writes and result depend only on the store and the request. Each mutating method
  * returns the error class if it rejects the request, or null.
  */
-import type { Logger } from "../../platform/base/index.js";
+import { isOpenEnd, type Logger } from "../../platform/base/index.js";
 import {
   type EtcdErrorClass,
   ErrInvalidAuthManagement,
@@ -40,7 +40,7 @@ import {
 } from "../../proto/index.js";
 import { Bucket, type Backend, type SmallBucket } from "../../storage/backend/index.js";
 import { decodeBase64 } from "./base64.js";
-import { isOpenEnd, Rights } from "./rights.js";
+import { Rights } from "./rights.js";
 import { sortAsGo } from "./go-sort.js";
 
 const rootName = "root";
@@ -360,7 +360,7 @@ export class AuthStore {
  */
 function isGrantable({ key, rangeEnd }: Permission): boolean {
   if (key.length === 0) return false;
-  return rangeEnd.length === 0 || isOpenEnd(rangeEnd, 0, rangeEnd.length) || Buffer.compare(key, rangeEnd) < 0;
+  return rangeEnd.length === 0 || isOpenEnd(rangeEnd) || Buffer.compare(key, rangeEnd) < 0;
 }
 
 function hasRange(permission: Permission, key: Uint8Array, rangeEnd: Uint8Array): boolean {

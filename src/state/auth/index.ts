@@ -9,8 +9,7 @@
  *   auth.rightsOf("alice")?.allows(Access.Read, bytes, start, end, endStart, endEnd);
  */
 export { AuthStore, passwordBytesMax, type RoleExtensions } from "./auth-store.js";
-export { compareBytes } from "./compare-bytes.js";
-export { Access, isOpenEnd, type Rights } from "./rights.js";
+export { Access, type Rights } from "./rights.js";
 export { JwtTokens } from "./jwt-tokens.js";
 export { openTokens } from "./open-tokens.js";
 export { SimpleTokens } from "./simple-tokens.js";

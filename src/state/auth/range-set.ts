@@ -2,7 +2,7 @@
  * A set of merged key ranges, such as those that a user's roles grant. Checks whether the set contains a key or a whole
  * range in O(log n), in place and without allocating.
  */
-import { compareBytes } from "./compare-bytes.js";
+import { compareBytes } from "../../platform/base/index.js";
 
 /** The half-open range of keys `[start, end)`. A null `end` means unbounded. */
 export interface KeyRange {

@@ -1,7 +1,7 @@
 /** A user's effective key permissions: the merged ranges of all of the user's roles. */
+import { compareBytes, isOpenEnd } from "../../platform/base/index.js";
 import { type Permission, PermissionType } from "../../proto/index.js";
 import { BackwardRanges } from "./backward-ranges.js";
-import { compareBytes } from "./compare-bytes.js";
 import { type KeyRange, RangeSet } from "./range-set.js";
 
 /** The kind of access requested for a key or range. */
@@ -14,12 +14,7 @@ function rangeOf({ key, rangeEnd }: Permission): KeyRange {
     next.set(key);
     return { start: key, end: next };
   }
-  return { start: key, end: isOpenEnd(rangeEnd, 0, rangeEnd.length) ? null : rangeEnd };
-}
-
-/** Returns whether `bytes[start, end)` is a single zero byte, which as a range end means unbounded. */
-export function isOpenEnd(bytes: Uint8Array, start: number, end: number): boolean {
-  return end - start === 1 && bytes[start] === 0;
+  return { start: key, end: isOpenEnd(rangeEnd) ? null : rangeEnd };
 }
 
 /** The ranges on which one kind of access is granted. */

@@ -22,5 +22,4 @@
 export type { KeyWalk } from "./attached-keys.js";
 export { LeaseClock, Renewal } from "./lease-clock.js";
 export { leaseIdOf, signedLeaseIdOf } from "./lease-id.js";
-export { writeVarintHalves } from "./lease-record.js";
 export { LeaseTable, minimumTtl, type LeaseObserver } from "./lease-table.js";

@@ -2,7 +2,7 @@
  * The backend encoding of a lease: the key is its int64 ID in big-endian order, and the value is a leasepb.Lease. The
  * encoders work on the ID's 32-bit halves, so that a grant allocates no bigint.
  */
-import { decodeLease } from "../../proto/index.js";
+import { decodeLease, highOf, lowOf, writeVarint, writeVarintHalves } from "../../proto/index.js";
 import type { BackendEntry } from "../../storage/backend/index.js";
 
 interface LeaseRecord {
@@ -10,24 +10,6 @@ interface LeaseRecord {
   readonly high: number;
   readonly ttl: number;
   readonly remainingTtl: number;
-}
-
-/** Writes an int64, given as two 32-bit halves, as a varint at `at`. Returns the end offset. */
-export function writeVarintHalves(low: number, high: number, bytes: Uint8Array, at: number): number {
-  let lower = low >>> 0;
-  let upper = high >>> 0;
-  while (upper !== 0 || lower > 0x7f) {
-    bytes[at++] = (lower & 0x7f) | 0x80;
-    lower = ((lower >>> 7) | (upper << 25)) >>> 0;
-    upper >>>= 7;
-  }
-  bytes[at++] = lower;
-  return at;
-}
-
-/** Writes a safe integer as a varint. Negative values are encoded as int64. */
-function writeNumber(value: number, bytes: Uint8Array, at: number): number {
-  return writeVarintHalves((value % 0x1_0000_0000) >>> 0, Math.floor(value / 0x1_0000_0000) >>> 0, bytes, at);
 }
 
 /** Returns the record's key in a shared buffer, which is valid until the next call. */
@@ -47,11 +29,11 @@ export function recordValue(low: number, high: number, ttl: number, remainingTtl
   let at = writeVarintHalves(low, high, value, 1);
   if (ttl !== 0) {
     value[at++] = 0x10;
-    at = writeNumber(ttl, value, at);
+    at = writeVarint(ttl, value, at);
   }
   if (remainingTtl !== 0) {
     value[at++] = 0x18;
-    at = writeNumber(remainingTtl, value, at);
+    at = writeVarint(remainingTtl, value, at);
   }
   return value.subarray(0, at);
 }
@@ -59,8 +41,8 @@ export function recordValue(low: number, high: number, ttl: number, remainingTtl
 export function readRecord(entry: BackendEntry): LeaseRecord {
   const { ID, TTL, RemainingTTL } = decodeLease(entry.value, 0, entry.value.length);
   return {
-    low: Number(ID & 0xffff_ffffn),
-    high: Number((ID >> 32n) & 0xffff_ffffn),
+    low: lowOf(ID),
+    high: highOf(ID),
     ttl: TTL,
     remainingTtl: RemainingTTL,
   };

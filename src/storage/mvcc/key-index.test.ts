@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SeededPrng } from "../../platform/base/index.js";
 import {
   cursorEnd,
   cursorItem,
@@ -13,15 +14,9 @@ import { imageOf, KeyIndexLoader } from "./key-index-image.js";
 import { ModelIndex, type ModelItem } from "./key-index-model.test-support.js";
 
 const seed = Number(process.env["SEED"] ?? 20261);
-/** mulberry32 */
 function prng(from: number): (below: number) => number {
-  let state = from >>> 0;
-  return (below) => {
-    state = (state + 0x6d2b79f5) >>> 0;
-    let t = Math.imul(state ^ (state >>> 15), state | 1);
-    t ^= t + Math.imul(t ^ (t >>> 7), t | 61);
-    return Math.floor((((t ^ (t >>> 14)) >>> 0) / 4294967296) * below);
-  };
+  const source = new SeededPrng(from);
+  return (below) => (below === 0 ? 0 : source.below(below));
 }
 
 /** Number of padding bytes before each key, so that the start and end offsets are exercised. */

@@ -8,7 +8,7 @@
  *
  * Invariants: a key's revisions are strictly increasing, and only compaction removes a key from the index.
  */
-import { fail } from "../../platform/base/index.js";
+import { fail, isOpenEnd } from "../../platform/base/index.js";
 import { KeyArena } from "./key-index-arena.js";
 import { GenerationTable } from "./key-index-generations.js";
 import { LivenessLog } from "./key-index-liveness-log.js";
@@ -215,8 +215,4 @@ export class KeyIndex {
     this.tree.insert(leaf, record);
     if (!closed) this.livenessLog.add(record, main, true);
   }
-}
-
-function isOpenEnd(bytes: Uint8Array, start: number, end: number): boolean {
-  return end - start === 1 && bytes[start] === 0;
 }

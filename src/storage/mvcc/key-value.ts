@@ -4,6 +4,7 @@
  * The fields are 1 key, 2 create_revision, 3 mod_revision, 4 version, 5 value and 6 lease. They are written in
  * ascending order, and zero values are omitted. A tombstone holds only field 1.
  */
+import { writeVarint, writeVarintHalves } from "../../proto/index.js";
 import type { RecordView } from "../backend/index.js";
 
 /** Upper bound on the encoded size of everything except the key and value bytes. */
@@ -22,38 +23,11 @@ function copyBytes(target: Uint8Array, at: number, source: Uint8Array, start: nu
   return at + length;
 }
 
-function writeVarint(target: Uint8Array, at: number, value: number): number {
-  let rest = value;
-  while (rest > 0x7fff_ffff) {
-    target[at++] = (rest % 128) | 0x80;
-    rest = Math.floor(rest / 128);
-  }
-  while (rest > 0x7f) {
-    target[at++] = (rest & 0x7f) | 0x80;
-    rest >>>= 7;
-  }
-  target[at++] = rest;
-  return at;
-}
-
-/** Writes a 64-bit varint that is given as two 32-bit halves. */
-function writeVarint64(target: Uint8Array, at: number, low: number, high: number): number {
-  let lower = low >>> 0;
-  let upper = high >>> 0;
-  while (upper !== 0 || lower > 0x7f) {
-    target[at++] = (lower & 0x7f) | 0x80;
-    lower = ((lower >>> 7) | (upper << 25)) >>> 0;
-    upper >>>= 7;
-  }
-  target[at++] = lower;
-  return at;
-}
-
 /** Writes the key field, which is a tombstone's entire value, and returns the end offset. */
 export function writeKeyOnly(target: Uint8Array, at: number, bytes: Uint8Array, start: number, end: number): number {
   if (end === start) return at;
   target[at++] = 0x0a;
-  return copyBytes(target, writeVarint(target, at, end - start), bytes, start, end);
+  return copyBytes(target, writeVarint(end - start, target, at), bytes, start, end);
 }
 
 /** Writes the revision and version fields, which follow the key, and returns the end offset. */
@@ -65,11 +39,11 @@ export function writeRevisions(
   version: number,
 ): number {
   target[at++] = 0x10;
-  at = writeVarint(target, at, createRevision);
+  at = writeVarint(createRevision, target, at);
   target[at++] = 0x18;
-  at = writeVarint(target, at, modRevision);
+  at = writeVarint(modRevision, target, at);
   target[at++] = 0x20;
-  return writeVarint(target, at, version);
+  return writeVarint(version, target, at);
 }
 
 /** Writes the value and lease fields, which follow the version, and returns the end offset. */
@@ -84,11 +58,11 @@ export function writeValueAndLease(
 ): number {
   if (end > start) {
     target[at++] = 0x2a;
-    at = copyBytes(target, writeVarint(target, at, end - start), bytes, start, end);
+    at = copyBytes(target, writeVarint(end - start, target, at), bytes, start, end);
   }
   if (leaseLow === 0 && leaseHigh === 0) return at;
   target[at++] = 0x30;
-  return writeVarint64(target, at, leaseLow, leaseHigh);
+  return writeVarintHalves(leaseLow, leaseHigh, target, at);
 }
 
 /** Decodes a record in place, so that one instance can be reused. Throws if the record is malformed. */
@@ -153,7 +127,10 @@ export class KeyValueReader {
   #high = 0;
   #next = 0;
 
-  /** Decodes a varint into `#low` and `#high`, and sets `#next` to the offset after it. */
+  /**
+   * Decodes a varint into `#low` and `#high`, and sets `#next` to the offset after it. With `WireReader`, reading a
+   * record takes twice as long.
+   */
   #varint(at: number): void {
     let low = 0;
     let high = 0;

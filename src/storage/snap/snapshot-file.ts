@@ -4,6 +4,7 @@
  * contents are untrusted, so the whole file is checked before anything is changed.
  */
 import { join } from "node:path";
+import { compareBytes } from "../../platform/base/index.js";
 import { BoltFile, type BoltEntry } from "../bolt/index.js";
 import { readLmdbPosition, loadRecords, type RecordLoader } from "../../platform/native/index.js";
 import { AlarmMemberDescriptor, LeaseDescriptor, validate } from "../../proto/index.js";
@@ -167,7 +168,7 @@ export function* validatedEntriesOf(file: BoltFile, bucket: Bucket): Generator<B
   if (header === undefined) return;
   let last: Uint8Array = noKey;
   for (const entry of file.entries(header)) {
-    if (compareKeys(last, entry.key) >= 0)
+    if (compareBytes(last, entry.key) >= 0)
       throw new SnapshotFileError(
         `the bucket ${bucket} is out of order: ${keyText(entry.key)} comes after ${keyText(last)}`,
       );
@@ -176,13 +177,6 @@ export function* validatedEntriesOf(file: BoltFile, bucket: Bucket): Generator<B
     last = entry.key;
     yield entry;
   }
-}
-
-/** Compares keys bytewise. They are short, so this loop is faster than a call of `Buffer.compare`. */
-function compareKeys(a: Uint8Array, b: Uint8Array): number {
-  const length = Math.min(a.length, b.length);
-  for (let i = 0; i < length; i++) if (a[i] !== b[i]) return a[i]! - b[i]!;
-  return a.length - b.length;
 }
 
 const noKey = new Uint8Array(0);

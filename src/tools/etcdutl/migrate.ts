@@ -2,7 +2,7 @@
  * etcdutl migrate: changes the storage version of a stopped member's data to another minor version of etcd, from 3.5 to
  * 3.7. The versions differ only in the `storageVersion` key, which 3.5 lacks (see etcd's storage/schema).
  */
-import type { EntryBatch } from "../../platform/base/index.js";
+import { latin1Of, type EntryBatch } from "../../platform/base/index.js";
 import { command, CommandError, ExitCode, log, stringFlag, boolFlag } from "../cli/index.js";
 import { decodeInternalRaftRequest, RaftRequestFields, RequestField } from "../../proto/index.js";
 import { ReplayedLog, type MemberPaths } from "../../server/index.js";
@@ -43,7 +43,7 @@ function parseTarget(given: string): Version {
 function currentVersion(meta: ReadonlyMap<string, Uint8Array>): Version {
   const stored = /^(\d+)\.(\d+)\.\d+/.exec(Buffer.from(meta.get(storageVersion) ?? []).toString());
   if (stored !== null) return { major: Number(stored[1]), minor: Number(stored[2]) };
-  const term = meta.get(nameOf(metaKey.term));
+  const term = meta.get(latin1Of(metaKey.term));
   if (term === undefined || decodeUint64(term) === 0) {
     log(
       "error",
@@ -55,8 +55,7 @@ function currentVersion(meta: ReadonlyMap<string, Uint8Array>): Version {
   return { major: 3, minor: minorMin };
 }
 
-const nameOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
-const storageVersion = nameOf(metaKey.storageVersion);
+const storageVersion = latin1Of(metaKey.storageVersion);
 
 /** Returns the reason why etcd would reject this migration, or null if it is supported. */
 function migrationPlanError(current: Version, target: Version): string | null {
@@ -107,7 +106,7 @@ async function changesFor(
   isForced: boolean,
 ): Promise<MetaChanges | null> {
   const meta = new Map<string, Uint8Array>();
-  for (const { key, value } of database.entries(Bucket.Meta)) meta.set(nameOf(key), Uint8Array.from(value));
+  for (const { key, value } of database.entries(Bucket.Meta)) meta.set(latin1Of(key), Uint8Array.from(value));
   const current = currentVersion(meta);
   if (versionText(current) === versionText(target)) {
     log("info", "storage version up-to-date", { "storage-version": versionText(current) });

@@ -64,7 +64,7 @@ async function runRound(cluster: Cluster, prng: Prng): Promise<void> {
     }
     for (const target of targets) target.close();
   };
-  await Promise.all(Array.from({ length: workers }, () => work(prng.u32())));
+  await Promise.all(Array.from({ length: workers }, () => work(prng.uint32())));
 }
 
 /** Disarms the alarms that the requests have raised, because one of them (CORRUPT) blocks all reads. */

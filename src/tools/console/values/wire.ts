@@ -1,4 +1,5 @@
 /** Splits a protobuf message into its fields, without a schema. */
+import { ProtoError, WireReader, WireType } from "../../../proto/index.js";
 
 export interface WireField {
   readonly number: number;
@@ -8,32 +9,35 @@ export interface WireField {
 
 /** Throws RangeError if the bytes are not a message. */
 export function wireFields(bytes: Buffer): WireField[] {
-  let at = 0;
-  const varint = (): bigint => {
-    let value = 0n;
-    for (let shift = 0n; shift < 70n; shift += 7n) {
-      const byte = bytes.readUInt8(at++);
-      value |= BigInt(byte & 0x7f) << shift;
-      if (byte < 0x80) return BigInt.asIntN(64, value);
-    }
-    throw new RangeError("a varint is too long");
-  };
-  const take = (length: number): Buffer => {
-    if (length < 0 || at + length > bytes.length) throw new RangeError("a field is truncated");
-    return bytes.subarray(at, (at += length));
-  };
-  const readers: Readonly<Record<number, () => bigint | Buffer>> = {
-    0: varint,
-    1: () => take(8).readBigInt64LE(),
-    2: () => take(Number(varint())),
-    5: () => BigInt(take(4).readInt32LE()),
-  };
+  const reader = new WireReader(bytes, 0);
   const fields: WireField[] = [];
-  while (at < bytes.length) {
-    const tag = varint();
-    const read = readers[Number(tag & 7n)];
-    if (read === undefined || tag < 8n) throw new RangeError("a tag is invalid");
-    fields.push({ number: Number(tag >> 3n), value: read() });
+  try {
+    while (reader.at < bytes.length) {
+      const tag = reader.tag(bytes.length);
+      fields.push({ number: tag >>> 3, value: readValue(reader, bytes, tag) });
+    }
+  } catch (error) {
+    throw error instanceof ProtoError ? new RangeError(error.message) : error;
   }
   return fields;
+}
+
+function readValue(reader: WireReader, bytes: Buffer, tag: number): bigint | Buffer {
+  const start = reader.at;
+  switch (tag & 7) {
+    case WireType.Varint:
+      return reader.int64(bytes.length);
+    case WireType.Bytes: {
+      const end = reader.span(bytes.length);
+      return bytes.subarray(reader.spanStart, end);
+    }
+    case WireType.Fixed64:
+      reader.skip(tag, bytes.length);
+      return bytes.readBigInt64LE(start);
+    case WireType.Fixed32:
+      reader.skip(tag, bytes.length);
+      return BigInt(bytes.readInt32LE(start));
+    default:
+      throw new RangeError("a tag is invalid");
+  }
 }

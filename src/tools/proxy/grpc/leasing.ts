@@ -9,7 +9,7 @@
  * Every write checks within its own transaction that no other owner has leased the keys that it changes.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { Logger } from "../../../platform/base/index.js";
+import { latin1Of, type Logger } from "../../../platform/base/index.js";
 import { clientText, LeaseSession, Watch, type EtcdClient } from "../../../client/index.js";
 import {
   CompareResult,
@@ -47,8 +47,6 @@ const retryMs = 1000;
 const revoke = Buffer.from("REVOKE");
 const noEnd = new Uint8Array();
 
-const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
-
 const requestReleaseOp = (key: Uint8Array): RequestOpInit => putOp({ key, value: revoke, ignoreLease: true });
 
 /** Yields the key spans that the operations may write. */
@@ -63,7 +61,7 @@ function* writesOf(ops: readonly RequestOpInit[]): Generator<KeySpan> {
 }
 
 const isWithin = ({ key, rangeEnd }: KeySpan, one: string): boolean => {
-  const [first, end] = [textOf(key), textOf(rangeEnd)];
+  const [first, end] = [latin1Of(key), latin1Of(rangeEnd)];
   return end === "" ? one === first : one >= first && (end === "\0" || one < end);
 };
 
@@ -101,7 +99,7 @@ export class LeasingKv implements KvStore {
     const session = this.#session;
     const readUncached = (): Promise<RangeResponse> => this.#inner.range(request, caller);
     if (rangeEnd.length > 0 || revision > 0 || session?.isAlive !== true) return readUncached();
-    const name = textOf(key);
+    const name = latin1Of(key);
     const leased = this.#keys.get(name);
     if (leased !== undefined) return filterResponse(request, await this.#read(leased, key, caller));
     if (serializable || !this.#keys.mayLease(name)) return readUncached();
@@ -165,7 +163,7 @@ export class LeasingKv implements KvStore {
     await this.#ready;
     const lease = this.#leasingKeys.addPrefix({ key }).key;
     for (;;) {
-      const own = this.#keys.get(textOf(key));
+      const own = this.#keys.get(latin1Of(key));
       const response = await this.#withInvalidation([{ key, rangeEnd: noEnd }], () =>
         this.#inner.txn(
           {
@@ -178,7 +176,7 @@ export class LeasingKv implements KvStore {
       );
       if (response.succeeded) return response;
       if (own === undefined) await this.#waitForDeletion(lease, response.header?.revision ?? 0, caller);
-      else this.#keys.forget(textOf(key));
+      else this.#keys.forget(latin1Of(key));
     }
   }
 
@@ -224,7 +222,7 @@ export class LeasingKv implements KvStore {
     if (found?.case !== "responseRange") throw new Error("the transaction response has no range response");
     const response = { ...found.value, header };
     const leased =
-      succeeded && session === this.#session ? this.#keys.add(textOf(key), header?.revision ?? 0) : undefined;
+      succeeded && session === this.#session ? this.#keys.add(latin1Of(key), header?.revision ?? 0) : undefined;
     if (leased?.writes === 0) leased.cache(response);
     leased?.readers.add(caller.token);
     return response;
@@ -284,7 +282,7 @@ export class LeasingKv implements KvStore {
         for (const { kv } of events) {
           if (kv === undefined || kv.lease !== session.id || !revoke.equals(kv.value)) continue;
           const lease = this.#namespace?.removePrefix(kv.key) ?? kv.key;
-          if (this.#keys.release(textOf(this.#leasingKeys.removePrefix(lease)), kv.modRevision))
+          if (this.#keys.release(latin1Of(this.#leasingKeys.removePrefix(lease)), kv.modRevision))
             await this.#release(lease, kv.modRevision, caller);
         }
       }
