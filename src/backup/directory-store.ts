@@ -4,6 +4,7 @@
  */
 import { mkdir, open, readdir, rename, rmdir, stat } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
+import { syncDirectory } from "../platform/base/index.js";
 import { removeLargeFile, writeThrough } from "../platform/native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { historyNamePattern } from "./catalog.js";
@@ -97,15 +98,6 @@ export class DirectoryStore implements BackupStore {
       (entry) => entry !== history && historyNamePattern.test(entry),
     );
     return join(this.#directory, `${this.#writer}${isShared ? `-${history}` : ""}${extname(name)}.partial`);
-  }
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, "r");
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
   }
 }
 

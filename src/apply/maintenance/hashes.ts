@@ -8,7 +8,7 @@ import type { HashResult, MvccStore } from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
 import { revisionError } from "../requests/errors.js";
-import type { Clock } from "../../platform/base/index.js";
+import { clampToSafeInteger, type Clock } from "../../platform/base/index.js";
 
 const revisionTag = 0x08;
 const hashRevisionTag = 0x20;
@@ -88,7 +88,7 @@ export class Hashes {
           metrics.observeHash(clock.now() - startedAt);
           continue;
         }
-        const result = await store.hashKv(saturated(job.revision));
+        const result = await store.hashKv(clampToSafeInteger(job.revision));
         metrics.observeHashKv(clock.now() - startedAt);
         if (job.onResult === undefined) this.#respond(job, result);
         else job.onResult(result);
@@ -135,9 +135,4 @@ export class Hashes {
     }
     wake();
   }
-}
-
-function saturated(value: bigint): number {
-  const max = BigInt(Number.MAX_SAFE_INTEGER);
-  return Number(value > max ? max : value < -max ? -max : value);
 }

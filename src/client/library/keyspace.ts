@@ -1,11 +1,13 @@
 /** The operations on the keys under a prefix. */
-import { kvRpc, type KeyValue } from "../../proto/index.js";
+import { kvRpc, usageRpc, type KeyValue } from "../../proto/index.js";
 import type { Abortable, CallOptions, Codec, KeyRange, Subscription } from "./api/common.js";
 import type { Barrier, Leader, Queue, ServiceEndpoint, Session, SessionOptions } from "./api/coordination.js";
 import type * as api from "./api/keyspace.js";
-import { callNames, checkCallOptions, checkInteger, checkNames, signalOf } from "./arguments.js";
+import type { PrefixUsage, UsageOptions } from "./api/keyspace.js";
+import { callNames, checkCallOptions, checkInteger, checkNames, checkString, signalOf } from "./arguments.js";
 import { text } from "./codecs.js";
 import type { Context } from "./context.js";
+import { keyToBytes } from "./keys.js";
 import { PagedListing, sortNames } from "./listing.js";
 import { MapView } from "./live-view.js";
 import { transact } from "./optimistic-transaction.js";
@@ -15,11 +17,10 @@ import { WorkQueue } from "./recipes/queue.js";
 import { endpointCodec } from "./recipes/services.js";
 import { SessionLease } from "./recipes/session-lease.js";
 import { LeasedSession } from "./recipes/session.js";
-import { revisionOf } from "./rpc.js";
+import { revisionOf, type Rpc } from "./rpc.js";
 import { rangeNames, type Scope } from "./scope.js";
 import { subscribe } from "./subscription.js";
 import { Draft, TransactionBuilder } from "./transaction.js";
-import { listUsage } from "./usage.js";
 import { RevisionWatcher } from "./watcher.js";
 
 const readNames = [...callNames, "revision", "serializable"];
@@ -172,4 +173,29 @@ export class PrefixKeyspace<T> implements api.Keyspace<T> {
   queue(name: string): Queue<T> {
     return new WorkQueue(this.#context, this.#scope.named(name, this.#scope.codec));
   }
+}
+
+/** Lists key counts and sizes by prefix, through an etcd-ts extension RPC. */
+async function* listUsage(rpc: Rpc, scope: Scope<unknown>, options: UsageOptions): AsyncGenerator<PrefixUsage> {
+  const prefix = scope.key(options.prefix ?? "");
+  const separator = keyToBytes(checkString("the separator", options.separator ?? "/"));
+  // The last child of a response may continue in the next one.
+  let last: PrefixUsage | undefined;
+  let start: Uint8Array | undefined;
+  do {
+    const { children, next } = await rpc.call(usageRpc.List, { prefix, separator, start }, options);
+    for (const { name: key, isGroup, usage } of children) {
+      const name = scope.keyOf({ key });
+      const earlier = last?.name === name && last.isGroup === isGroup ? last : undefined;
+      if (last !== undefined && earlier === undefined) yield last;
+      last = {
+        name,
+        isGroup,
+        keys: (earlier?.keys ?? 0) + (usage?.keys ?? 0),
+        bytes: (earlier?.bytes ?? 0) + (usage?.bytes ?? 0),
+      };
+    }
+    start = next;
+  } while (start.length > 0);
+  if (last !== undefined) yield last;
 }

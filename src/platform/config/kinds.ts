@@ -2,7 +2,7 @@
  * The types of option values. Each type defines how it is parsed from a flag, an environment variable or YAML, and how
  * it is printed. The error messages match Go's flag package, because etcd's users and tools see them.
  */
-import { durationText, parseGoDuration, parseGoInteger } from "../base/index.js";
+import { clampToSafeInteger, durationText, parseGoDuration, parseGoInteger } from "../base/index.js";
 import { parseUrls, type EtcdUrl } from "./go-url.js";
 import { OptionValueError } from "./option-value-error.js";
 
@@ -102,21 +102,13 @@ const goRanges: Readonly<Record<GoInteger, readonly [bigint, bigint]>> = {
   uint32: [0n, (1n << 32n) - 1n],
 };
 
-const safeMax = BigInt(Number.MAX_SAFE_INTEGER);
-
-/** Converts to a number, clamped to ±(2^53 - 1). A value beyond that can only mean "unlimited". */
-function saturated(value: bigint): number {
-  if (value > safeMax) return Number.MAX_SAFE_INTEGER;
-  return value < -safeMax ? Number.MIN_SAFE_INTEGER : Number(value);
-}
-
 /** An integer option. It is unsigned unless `go` specifies a signed type. */
 export function integer(spec: OptionSpec<number> & { go?: GoInteger }): Option<number> {
   const go = spec.go ?? "uint64";
   const [min, max] = goRanges[go];
   const inRange = (value: bigint): number => {
     if (value < min || value > max) throw new OptionValueError("value out of range");
-    return saturated(value);
+    return clampToSafeInteger(value);
   };
   const parse = (value: string): number => {
     const number = parseGoInteger(value);

@@ -34,8 +34,6 @@ export {
   gatewayCallBit,
 } from "./call-batch.js";
 export { crc32c } from "./crc.js";
-export { notifyServiceManager, sendDatagram } from "./datagram.js";
-export { DirLock } from "./dir-lock.js";
 export {
   Edge,
   EdgeListenError,
@@ -68,18 +66,12 @@ export {
   type LoadedRecords,
   type RecordLoader,
 } from "./lmdb.js";
-export { exitNow } from "./exit-now.js";
-export { installCrashHandler } from "./crash-handler.js";
-export { pinSocketToFd } from "./held-socket.js";
 export { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
 export { dropMappedPages, holdForRemoval, removeLargeFile, writeBack, writeThrough } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
-export { collectGarbage, releaseHeap, releaseMemory, setV8Loading } from "./memory.js";
-export { memoryLockOf, type MemoryLock } from "./memory-lock.js";
-export { writeBounded } from "./bounded-write.js";
+export { collectGarbage, memoryLockOf, releaseHeap, releaseMemory, setV8Loading, type MemoryLock } from "./memory.js";
 export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";
 export { PeerSockets, type PeerSocket, type PeerSocketListener } from "./peer-sockets.js";
-export { scheduleV8AsBatch } from "./priority.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
   newFramedRecords,
@@ -97,6 +89,16 @@ export {
   type RecordSnapshot,
 } from "./record-reads.js";
 export { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
+export {
+  DirLock,
+  exitNow,
+  installCrashHandler,
+  notifyServiceManager,
+  pinSocketToFd,
+  scheduleV8AsBatch,
+  sendDatagram,
+  writeBounded,
+} from "./system.js";
 export { createLoopTimer, type LoopTimer } from "./timer.js";
 export {
   systemRoots,

@@ -1,5 +1,5 @@
 /**
- * Configures V8's heaps, and returns unused memory to the operating system.
+ * Configures V8's heaps, locks files in RAM, and returns unused memory to the operating system.
  *
  * Thread: any.
  */
@@ -8,6 +8,7 @@ import { addon } from "./addon.js";
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   collectGarbage(): void;
+  MemoryLock: { of(path: string): MemoryLock };
   releaseMemory(includesProgram: boolean): Promise<void>;
   setV8Loading(isLoading: boolean): void;
 };
@@ -29,3 +30,15 @@ export const releaseMemory = (): Promise<void> => native.releaseMemory(true);
 
 /** Like `releaseMemory`, but keeps the pages of the executable, which a busy member needs. */
 export const releaseHeap = (): Promise<void> => native.releaseMemory(false);
+
+/** Locks the pages of a memory-mapped file in RAM. As declared in native/addon/src/memory_lock.rs. */
+export interface MemoryLock {
+  /**
+   * Locks the pages added since the last call, or the whole file if it was replaced. Resolves to the number of locked
+   * bytes, which is 0 while the file is not mapped. Rejects if the system denies the lock. Runs on libuv's thread pool.
+   */
+  extend(): Promise<number>;
+}
+
+/** Creates a MemoryLock for the file at `path`. Nothing is locked until `extend` is called. */
+export const memoryLockOf = (path: string): MemoryLock => native.MemoryLock.of(path);

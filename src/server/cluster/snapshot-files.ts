@@ -18,7 +18,7 @@ import { randomUUID } from "node:crypto";
 import { mkdir, open, readdir, rename } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { ApplyProgress } from "../../apply/index.js";
-import { writeChunks, type Logger } from "../../platform/base/index.js";
+import { syncDirectory, writeChunks, type Logger } from "../../platform/base/index.js";
 import type { JobPool, OutgoingSnapshot, SnapshotClient } from "../../jobs/index.js";
 import { formatV2Store, memberIdText, parseConfState, parseMember } from "../../state/membership/index.js";
 import type { Histogram, Registry } from "../../platform/metrics/index.js";
@@ -171,15 +171,6 @@ export async function writeFlushed(path: string, bytes: SnapshotBytes, syncs?: H
 export async function makeSnapDir(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 });
   if (made !== undefined) await syncDirectory(dirname(path));
-}
-
-export async function syncDirectory(path: string): Promise<void> {
-  const dir = await open(path, "r");
-  try {
-    await dir.sync();
-  } finally {
-    await dir.close();
-  }
 }
 
 /** Pairs the file with Raft's message. The message takes on the file's metadata, which may be that of a later entry. */

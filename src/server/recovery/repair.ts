@@ -8,7 +8,7 @@
 import { existsSync } from "node:fs";
 import { readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Logger } from "../../platform/base/index.js";
+import { syncDirectory, type Logger } from "../../platform/base/index.js";
 import { copyDatabase, GrpcClient } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { JobPool } from "../../jobs/index.js";
@@ -17,7 +17,7 @@ import type { PeerNetwork } from "../../peer/index.js";
 import type { HardState, SnapshotMark } from "../../proto/index.js";
 import { readSnapshotPosition, snapshotPath } from "../../storage/snap/index.js";
 import { memberClientOptions } from "../../platform/tls/index.js";
-import { makeSnapDir, syncDirectory, writeFlushed } from "../cluster/snapshot-files.js";
+import { makeSnapDir, writeFlushed } from "../cluster/snapshot-files.js";
 import { BootstrapError, initialMembers, type MemberIdentity, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { requestFromPeer, fetchClusterMembers } from "../bootstrap/peer-requests.js";
 import { decodeClaim } from "../divergence/claim.js";

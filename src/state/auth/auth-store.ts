@@ -39,7 +39,6 @@ import {
   type User,
 } from "../../proto/index.js";
 import { Bucket, type Backend, type SmallBucket } from "../../storage/backend/index.js";
-import { decodeBase64 } from "./base64.js";
 import { Rights } from "./rights.js";
 import { sortAsGo } from "./go-sort.js";
 
@@ -382,4 +381,14 @@ function withPermission(permissions: readonly Permission[], added: Permission): 
   if (first !== undefined && hasRange(first, added.key, added.rangeEnd))
     return permissions.with(at, { ...first, permType: added.permType });
   return sortAsGo([...permissions, added], (a, b) => Buffer.compare(a.key, b.key) < 0);
+}
+
+/**
+ * Decodes like Go's base64.StdEncoding: padding is required and newlines are ignored. Returns null if `text` is
+ * malformed.
+ */
+function decodeBase64(text: string): Uint8Array | null {
+  const letters = text.replaceAll(/[\r\n]/g, "");
+  const isValid = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/.test(letters);
+  return isValid ? new Uint8Array(Buffer.from(letters, "base64")) : null;
 }

@@ -1,5 +1,5 @@
 /** Flag parsing and usage text, compatible with Go's pflag package. */
-import { parseGoDuration, parseGoInteger } from "../../platform/base/index.js";
+import { clampToSafeInteger, parseGoDuration, parseGoInteger } from "../../platform/base/index.js";
 import { quoted } from "./text.js";
 
 /** An invalid flag or argument. It is printed together with the command's usage. */
@@ -93,14 +93,6 @@ function parsePlainInteger(input: string, radix: 10 | 16): bigint | undefined {
   if (match === null) return undefined;
   const magnitude = BigInt(radix === 10 ? match[2]! : `0x${match[2]!}`);
   return match[1] === "-" ? -magnitude : magnitude;
-}
-
-/**
- * Clamps a value to the safe integer range of ±(2^53 − 1). This is harmless because servers only compare such numbers.
- */
-export function clampToSafeInteger(value: bigint): number {
-  const bound = BigInt(Number.MAX_SAFE_INTEGER);
-  return Number(value > bound ? bound : value < -bound ? -bound : value);
 }
 
 export function intFlag(usage: string, value = 0, options: FlagOptions = {}): Flag<number> {

@@ -14,7 +14,6 @@
  *   // In `run`: prints "Error: …" and exits with the code.
  *   throw new CommandError(ExitCode.BadArgs, "get needs a key");
  */
-export { painter, type Paint } from "./color.js";
 export { Command, command, type Invocation } from "./command.js";
 export { execute, withHelp } from "./execute.js";
 export { candidates, complete, completionCommand } from "./completion.js";
@@ -26,7 +25,6 @@ export {
   FlagSet,
   intFlag,
   parseInteger,
-  clampToSafeInteger,
   revisionFlag,
   sizeFlag,
   stringFlag,
@@ -39,7 +37,7 @@ export {
 export { promptPassword, readChunks, readInput, readLineOrRest, readLine } from "./input.js";
 export { log } from "./log.js";
 export { runTool } from "./main.js";
-export { CommandError, ExitCode, print, printError } from "./output.js";
+export { CommandError, ExitCode, painter, print, printError, type Paint } from "./output.js";
 export { isTerminal, redirect, standardFiles } from "./standard.js";
 export { columnsText, shortened, tableText } from "./table.js";
 export { bytesOf, exactArguments, printable, quoted, textOf } from "./text.js";

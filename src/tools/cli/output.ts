@@ -3,8 +3,9 @@
  * reader of a pipe may have closed it already.
  */
 import { writeSync } from "node:fs";
-import { systemErrorText } from "../../platform/base/index.js";
-import { standardFiles } from "./standard.js";
+import { styleText } from "node:util";
+import { systemErrorText, type Environment } from "../../platform/base/index.js";
+import { isTerminal, standardFiles } from "./standard.js";
 import { bytesOf } from "./text.js";
 
 /** etcd's exit codes, shared by etcdctl and etcdutl. */
@@ -77,4 +78,15 @@ export function printError(text: string): void {
   } catch {
     // There is nowhere left to report this, and a lost log line must not fail the command.
   }
+}
+
+export type Paint = (style: Parameters<typeof styleText>[0], text: string) => string;
+
+/**
+ * Returns a function that styles text. It leaves the text unchanged if the output is not a terminal, TERM is "dumb" or
+ * NO_COLOR is set.
+ */
+export function painter({ NO_COLOR = "", TERM = "" }: Environment): Paint {
+  const isPlain = !isTerminal(standardFiles.output) || NO_COLOR !== "" || TERM === "dumb";
+  return isPlain ? (_, text) => text : styleText;
 }

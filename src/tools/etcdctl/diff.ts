@@ -1,5 +1,5 @@
 /** etcdctl diff (an etcd-ts extension): shows how keys changed between two revisions. */
-import type { Environment } from "../../platform/base/index.js";
+import { clampToSafeInteger, type Environment } from "../../platform/base/index.js";
 import { alignKeys, type Change, type RangeReader } from "../bulk/index.js";
 import {
   command,
@@ -9,7 +9,6 @@ import {
   painter,
   parseInteger,
   printable,
-  clampToSafeInteger,
   stringFlag,
   textOf,
 } from "../cli/index.js";

@@ -1,20 +1,11 @@
 /** etcdctl lease: grant, revoke, timetolive, list and keep-alive. */
-import {
-  command,
-  CommandError,
-  ExitCode,
-  FlagError,
-  parseInteger,
-  clampToSafeInteger,
-  textOf,
-  boolFlag,
-} from "../cli/index.js";
+import { command, CommandError, ExitCode, FlagError, parseInteger, textOf, boolFlag } from "../cli/index.js";
 import { clientText, renewals } from "../../client/index.js";
 import { leaseRpc } from "../../proto/index.js";
 import { encodeResponseHeader } from "../../proto/index.js";
 import { ResponseHeaderDescriptor } from "../../proto/index.js";
 import type { LeaseKeepAliveResponse, ResponseHeader } from "../../proto/index.js";
-import { quoteBytes } from "../../platform/base/index.js";
+import { clampToSafeInteger, quoteBytes } from "../../platform/base/index.js";
 import { base64, fieldsJson, formatted, leaseText, type Display, type MessageFormatters } from "./display.js";
 import { leaseArgument } from "./put.js";
 import { orFail, Session } from "./session.js";

@@ -1,10 +1,10 @@
-/** The cluster maintenance commands of etcdctl: alarm, defrag, move-leader and downgrade. */
-import { durationText } from "../../platform/base/index.js";
+/** The cluster maintenance commands of etcdctl: alarm, compaction, defrag, move-leader and downgrade. */
+import { clampToSafeInteger, durationText } from "../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../client/index.js";
-import { command, CommandError, ExitCode, FlagError, parseInteger, print, printError } from "../cli/index.js";
+import { boolFlag, command, CommandError, ExitCode, FlagError, parseInteger, print, printError } from "../cli/index.js";
 import type { Command } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
-import { AlarmAction, AlarmResponseDescriptor, AlarmTypeDescriptor, maintenanceRpc } from "../../proto/index.js";
+import { AlarmAction, AlarmResponseDescriptor, AlarmTypeDescriptor, kvRpc, maintenanceRpc } from "../../proto/index.js";
 import { DowngradeAction, encodeAlarmResponse } from "../../proto/index.js";
 import type { AlarmMember, AlarmRequestInit, AlarmResponse } from "../../proto/index.js";
 import { formatted, messageFormatters, type Display } from "./display.js";
@@ -184,4 +184,27 @@ export const downgradeCommand = command({
     ),
     downgradeSubcommand("cancel", "cancel", "Cancel the ongoing downgrade action to cluster", DowngradeAction.CANCEL),
   ],
+});
+
+function revisionArgument(given: string): number {
+  try {
+    return clampToSafeInteger(parseInteger(given, 10));
+  } catch (error) {
+    if (!(error instanceof FlagError)) throw error;
+    throw new CommandError(ExitCode.Error, error.message);
+  }
+}
+
+export const compactionCommand = command({
+  use: "compaction [options] <revision>",
+  short: "Compacts the event history in etcd",
+  group: "kv",
+  flags: { physical: boolFlag("'true' to wait for compaction to physically remove all old revisions") },
+  run: async (invocation) => {
+    if (invocation.args.length !== 1) throw new CommandError(ExitCode.BadArgs, "compaction command needs 1 argument");
+    const revision = revisionArgument(invocation.args[0]!);
+    const session = await Session.of(invocation);
+    await orFail(session.callOnce(kvRpc.Compact, { revision, physical: invocation.flags.physical }));
+    print(`compacted revision ${revision}\n`);
+  },
 });

@@ -2,7 +2,6 @@
 import { command, completionCommand, flagUsages, FlagSet, print, withHelp, type Command } from "../cli/index.js";
 import { authCommand, roleCommand, userCommand } from "./auth.js";
 import { checkCommand } from "./check.js";
-import { compactionCommand } from "./compaction.js";
 import { electCommand, lockCommand } from "./concurrency.js";
 import { consoleCommand } from "./console.js";
 import { delCommand } from "./del.js";
@@ -16,7 +15,7 @@ import { getCommand } from "./get.js";
 import { globalFlags } from "./global-flags.js";
 import { importCommand } from "./import.js";
 import { leaseCommand } from "./lease.js";
-import { alarmCommand, defragCommand, downgradeCommand, moveLeaderCommand } from "./maintenance.js";
+import { alarmCommand, compactionCommand, defragCommand, downgradeCommand, moveLeaderCommand } from "./maintenance.js";
 import { makeMirrorCommand } from "./make-mirror.js";
 import { memberCommand } from "./member.js";
 import { putCommand } from "./put.js";

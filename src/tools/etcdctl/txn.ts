@@ -1,15 +1,6 @@
 /** etcdctl txn: reads compares and requests from standard input, one per line. */
-import {
-  command,
-  CommandError,
-  ExitCode,
-  FlagError,
-  FlagSet,
-  parseInteger,
-  print,
-  readLine,
-  clampToSafeInteger,
-} from "../cli/index.js";
+import { clampToSafeInteger } from "../../platform/base/index.js";
+import { command, CommandError, ExitCode, FlagError, FlagSet, parseInteger, print, readLine } from "../cli/index.js";
 import { bytesOf, printError, quoted, boolFlag, type Flags, type Values } from "../cli/index.js";
 import {
   CompareResult,

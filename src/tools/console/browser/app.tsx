@@ -1,18 +1,17 @@
 /** The frame of the page: sign-in, the header, the banner for an unhealthy cluster, and the current view. */
 import { useEffect, useMemo, useState } from "preact/hooks";
-import type { Overview, Settings } from "../protocol.js";
+import { type Overview, type Settings } from "../protocol.js";
 import { AccessPage } from "./access.js";
 import { saveToken } from "./api.js";
 import { ClientsPage } from "./clients.js";
 import { KeysPage } from "./keys/page.js";
 import { LeasesPage } from "./leases.js";
-import { healthOf } from "./overview/health.js";
 import { OverviewPage } from "./overview/page.js";
 import { linkTo, useRoute } from "./route.js";
 import { pages, Shortcuts } from "./shortcuts.js";
 import { SharedState, useCall, useShared, type Loaded } from "./state.js";
 import { Icon, IconButton } from "./ui/icon.js";
-import { Badge, Empty, Loader, Notice } from "./ui/parts.js";
+import { Badge, Empty, Loader, Notice, type Tone } from "./ui/parts.js";
 import { toggleTheme } from "./ui/theme.js";
 
 const overviewPollMs = 2000;
@@ -170,4 +169,15 @@ function Banner({ overview: { data, error } }: { overview: Loaded<Overview> }) {
       </Notice>
     );
   return null;
+}
+
+/** Sums up the state of the cluster in a word or two. */
+function healthOf({ quorum, findings, members }: Overview): { tone: Tone; title: string } {
+  if (quorum === "unreachable") return { tone: "bad", title: "Unreachable" };
+  if (quorum === "lost") return { tone: "bad", title: "No quorum" };
+  if (findings.some(({ severity }) => severity === "critical")) return { tone: "bad", title: "Critical" };
+  if (findings.some(({ severity }) => severity === "warning")) return { tone: "warn", title: "Needs attention" };
+  if (quorum === "unknown" || members.some(({ status }) => status === null))
+    return { tone: "plain", title: "Not fully checked" };
+  return { tone: "good", title: "Healthy" };
 }

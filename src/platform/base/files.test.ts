@@ -4,7 +4,7 @@ import { chmodSync, chownSync, mkdtempSync, rmSync, statSync, writeFileSync } fr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { keepOwner } from "./keep-owner.js";
+import { keepOwner } from "./files.js";
 
 const rootOnly = { skip: process.getuid?.() !== 0 && "only root can change a file's owner" };
 
@@ -26,7 +26,7 @@ test("leaves the owner unchanged if the process may not change it", rootOnly, (t
   for (const path of [file, replacement]) writeFileSync(path, "");
   chownSync(replacement, 65534, 65534);
   chmodSync(dir, 0o755);
-  const module = new URL("keep-owner.js", import.meta.url).href;
+  const module = new URL("files.js", import.meta.url).href;
   const program = `
     const { keepOwner } = await import(${JSON.stringify(module)});
     process.seteuid(65534);

@@ -1,0 +1,93 @@
+/**
+ * System calls that Node.js lacks. They are implemented in `native/core/src/sys/`.
+ *
+ * Thread: any.
+ */
+import { readdirSync, readFileSync } from "node:fs";
+import { addon } from "./addon.js";
+
+// The cast is safe because the addon is built from this tree or published with this version.
+const native = addon as {
+  DirLock: { acquire(path: string): DirLock };
+  exitNow(code: number): never;
+  installCrashHandler(): void;
+  pinSocketToFd(path: string, descriptor: number): void;
+  scheduleAsBatch(threadId: number): void;
+  sendDatagram(socket: string, datagram: Uint8Array, waitMs: number): boolean;
+  writeBounded(file: number, bytes: Uint8Array, waitMs: number): number;
+};
+
+/**
+ * An exclusive file lock between processes, as declared in native/addon/src/dir_lock.rs. It is held until it is
+ * released or the process exits, even by a crash.
+ */
+export interface DirLock {
+  /** False if the lock was not acquired because another process holds it. */
+  readonly held: boolean;
+  release(): void;
+}
+
+export const DirLock = {
+  /** Tries to lock the file at `path`, creating it if necessary. Throws if the file cannot be opened. */
+  acquire(path: string): DirLock {
+    return native.DirLock.acquire(path);
+  },
+};
+
+/**
+ * Exits with `code` without running any exit handlers, cleanup hooks or library flushes. Use it after a failed disk
+ * write: LMDB's cleanup would sync again, and that sync could report success for data that the first one lost.
+ */
+export const exitNow: (code: number) => never = native.exitNow;
+
+/**
+ * Installs a handler, for all threads, for crashes that are caused by reading the database through LMDB's memory map.
+ * An unreadable page, or a corrupt page that makes LMDB crash, then prints a fatal log line to stderr and exits with
+ * code 1, instead of killing the process with a bare signal. Call it once, on the main thread, after all other SIGSEGV
+ * handlers, including Node's own, are installed.
+ */
+export const installCrashHandler: () => void = native.installCrashHandler;
+
+/**
+ * Makes `/proc/self/fd/<descriptor>` refer to the socket at `path`, and unlinks `path`. The caller must have opened
+ * `descriptor` as a placeholder for this purpose. Linux only.
+ */
+export const pinSocketToFd: (path: string, descriptor: number) => void = native.pinSocketToFd;
+
+/**
+ * Lets requests run ahead of V8's compiler, which would otherwise preempt the thread that woke it for milliseconds. Its
+ * priority is not lowered, because a garbage collection can wait for it.
+ *
+ * Has no effect before Node.js 24, because the threads have no names.
+ */
+export function scheduleV8AsBatch(): void {
+  try {
+    for (const id of readdirSync("/proc/self/task")) {
+      if (readFileSync(`/proc/self/task/${id}/comm`, "latin1").includes("V8Worker")) native.scheduleAsBatch(Number(id));
+    }
+  } catch {
+    // /proc is inaccessible, or a thread has just exited. V8's threads are listed before any that can exit.
+  }
+}
+
+/** Maximum time to wait if the service manager's queue is full. */
+const managerWaitMs = 5000;
+
+/**
+ * Sends a datagram to `socket`, which is a path or `@` followed by an abstract name. Returns false if the socket's
+ * queue stays full for `waitMs`, and throws if there is no listener. An empty datagram is not sent; it only checks for
+ * a listener.
+ */
+export const sendDatagram: (socket: string, datagram: Uint8Array, waitMs: number) => boolean = native.sendDatagram;
+
+/** Sends `state`, such as "READY=1", to the socket named by NOTIFY_SOCKET. Throws if it cannot be delivered. */
+export function notifyServiceManager(socket: string, state: string): void {
+  if (!sendDatagram(socket, Buffer.from(state), managerWaitMs))
+    throw new Error("timed out: the service manager is not reading its socket");
+}
+
+/**
+ * Writes as much as the file descriptor accepts, waiting up to `waitMs` (-1 for no limit) for each 4 KiB. Returns the
+ * number of bytes written. A stalled reader of the log output therefore cannot block the server.
+ */
+export const writeBounded: (file: number, bytes: Uint8Array, waitMs: number) => number = native.writeBounded;
