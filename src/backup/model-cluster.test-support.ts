@@ -112,10 +112,10 @@ function applied({ index, revision, hash }: ModelState, data: Uint8Array): Model
 function bucketOf(name: string, entries: readonly (readonly [Uint8Array, Uint8Array])[]): BucketSource {
   const open: BucketSource["open"] = () => {
     const rest = [...entries];
-    const cursor = { key: entries[0]![0], value: entries[0]![1], keyLength: 0, valueLength: 0, close: () => {} };
+    const cursor = { key: entries[0]![0], value: entries[0]![1], valueLength: 0, close: () => {} };
     const next = (): boolean => {
       const [key, value] = rest.shift() ?? [];
-      if (key !== undefined) Object.assign(cursor, { key, value, keyLength: key.length, valueLength: value!.length });
+      if (key !== undefined) Object.assign(cursor, { key, value, valueLength: value!.length });
       return key !== undefined;
     };
     return Object.assign(cursor, { next });
@@ -139,7 +139,7 @@ export function snapshotOf(state: ModelState, term: number, records = 0): Uint8A
     ]),
   ];
   const output = new PageOutput();
-  runToCompletion(writeBuckets(buckets, runToCompletion(sizeBuckets(buckets)), output, Infinity));
+  runToCompletion(writeBuckets(buckets, runToCompletion(sizeBuckets(buckets)), output));
   return output.bytes.subarray(0, output.length);
 }
 

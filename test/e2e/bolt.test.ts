@@ -38,9 +38,6 @@ const bucketOf = (name: string, kind: BucketShape, seed: number): BucketSource =
         cursor.value = Buffer.alloc(prng.below(1 + prng.below(kind.valueBytesMax + 1)), cursor.at);
         return cursor.at < kind.entries;
       },
-      get keyLength() {
-        return cursor.key.length;
-      },
       get valueLength() {
         return cursor.value.length;
       },
@@ -58,7 +55,7 @@ const fileOf = (sources: readonly BucketSource[], freeList: boolean): Buffer => 
     parts.push(Buffer.from(copyOf(output.bytes, 0, output.length)));
     output.drop(output.length);
   };
-  for (const _ of writeBuckets(sources, layout, output, 1 << 20)) drainOutput();
+  for (const _ of writeBuckets(sources, layout, output)) drainOutput();
   drainOutput();
   return Buffer.concat(parts);
 };

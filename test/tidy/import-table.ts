@@ -57,7 +57,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   "platform/config": { dirs: [], packages: ["yaml"] },
   "platform/native": { dirs: [] },
   raft: { dirs: ["proto"], pure: true },
-  "storage/bolt": { dirs: [] },
+  "storage/bolt": { dirs: ["platform/native"] },
   "storage/wal": { dirs: ["proto", "platform/metrics", "platform/native"] },
   "storage/etcd-log": { dirs: ["proto", "platform/native"] },
   "storage/snap": { dirs: ["proto", "platform/native", "storage/bolt", "storage/backend"] },

@@ -2,6 +2,7 @@
 //! own.
 
 mod audit;
+mod bbolt;
 mod bounded_write;
 mod crash_handler;
 mod datagram;

@@ -1,6 +1,7 @@
 //! N-API bindings for reading records directly from the LMDB file: large ranges, HashKV and prefetching
-//! (`etcd_core::lmdb::reads`), and conversion to bbolt pages.
+//! (`etcd_core::lmdb::reads`).
 
+use crate::bbolt::BboltTree;
 use etcd_core::lmdb::reads::{
     self, FramedBuffer, FramingRead, HashKvRead, HashRules, KeptRevisionSet, RangeResponse,
     RecordRefs, Slice, SortOrder,
@@ -139,11 +140,7 @@ impl RecordSnapshot {
         let Some(records) = self.records.clone() else {
             return Err(Error::from_reason("record view was released"));
         };
-        let tree = match first_page {
-            Some(number) => lmdb::BboltTreeWriter::build(records, number as u64),
-            None => lmdb::BboltTreeWriter::count(records),
-        };
-        Ok(BboltTree { tree: Some(tree) })
+        Ok(BboltTree::new(records, first_page))
     }
 
     /// Starts computing the HashKV CRC-32C on the reader threads, and empties `kept`. The result is reported to
@@ -167,68 +164,6 @@ impl RecordSnapshot {
         HashKvRead::start(records, bounds.crc, filter, number, &find_mailbox(mailbox)?);
         Ok(())
     }
-}
-
-/// Size of the bbolt B+tree for the `key` bucket.
-#[napi(object)]
-pub struct BboltTreeSize {
-    pub entries: f64,
-    pub pages: f64,
-    pub root_pages: f64,
-    pub leaf_bytes: f64,
-}
-
-/// Number of LMDB leaf pages that one `count` call processes.
-const LEAVES_PER_STEP: usize = 500;
-
-/// Generates or counts the pages of the `key` bucket of a bbolt file from the records in the LMDB file.
-#[napi]
-pub struct BboltTree {
-    tree: Option<lmdb::BboltTreeWriter>,
-}
-
-#[napi]
-impl BboltTree {
-    /// Counts pages for about a millisecond. Returns the size when done, or null if the caller must call again.
-    #[napi]
-    pub fn count(&mut self) -> Result<Option<BboltTreeSize>> {
-        let size = self
-            .open_tree()?
-            .count_step(LEAVES_PER_STEP)
-            .map_err(to_js_error)?;
-        Ok(size.map(|size| BboltTreeSize {
-            entries: size.entries as f64,
-            pages: size.pages as f64,
-            root_pages: size.root_pages as f64,
-            leaf_bytes: size.leaf_bytes.map_or(f64::INFINITY, |bytes| bytes as f64),
-        }))
-    }
-
-    /// Fills `into` with the next pages and returns the number of bytes written. The result is short only at the end of
-    /// the tree.
-    #[napi]
-    pub fn read(&mut self, mut into: Uint8ArraySlice<'_>) -> Result<u32> {
-        // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
-        let into = unsafe { into.as_mut() };
-        Ok(self.open_tree()?.read(into).map_err(to_js_error)? as u32)
-    }
-
-    /// Releases the LMDB file.
-    #[napi]
-    pub fn close(&mut self) {
-        self.tree = None;
-    }
-
-    fn open_tree(&mut self) -> Result<&mut lmdb::BboltTreeWriter> {
-        match &mut self.tree {
-            Some(tree) => Ok(tree),
-            None => Err(Error::from_reason("bbolt tree is closed")),
-        }
-    }
-}
-
-fn to_js_error(error: lmdb::LmdbError) -> Error {
-    Error::from_reason(error.to_string())
 }
 
 /// Sort order and limit for a range that is not returned in key order.

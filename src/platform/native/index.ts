@@ -23,6 +23,7 @@ export {
   type AuditField,
   type EdgeAudit,
 } from "./audit.js";
+export { BboltTreeWriter, type BboltTreeSize } from "./bbolt-tree.js";
 export {
   CallBatchReader,
   CallFlag,

@@ -11,6 +11,7 @@
  * Thread: the apply thread. Generating bbolt files is for threads other than the apply and main threads.
  */
 import { addon } from "./addon.js";
+import type { BboltTreeSize } from "./bbolt-tree.js";
 import { InboxBuffer } from "./inbox-buffer.js";
 import { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 
@@ -19,16 +20,6 @@ interface HashBounds {
   readonly crc: number;
   readonly compactRevision: number;
   readonly endRevision: number;
-}
-
-/** The size of the records' B+tree in a bbolt file. */
-interface BboltTreeSize {
-  readonly entries: number;
-  readonly pages: number;
-  /** Number of pages of the root, which is written last. */
-  readonly rootPages: number;
-  /** Size of the tree's only leaf in bytes, or Infinity if it has more than one. */
-  readonly leafBytes: number;
 }
 
 /**

@@ -29,9 +29,6 @@ function sourceOf([name, entries]: Database[number]): BucketSource {
         get value() {
           return entries[at]![1];
         },
-        get keyLength() {
-          return entries[at]![0].length;
-        },
         get valueLength() {
           return entries[at]![1].length;
         },
@@ -47,7 +44,7 @@ export function fileOf(database: Database, options: BoltWriterOptions = {}): Buf
   const layout = runToCompletion(sizeBuckets(sources, options));
   const output = new PageOutput();
   const parts: Buffer[] = [];
-  for (const _ of writeBuckets(sources, layout, output, 64 << 10)) {
+  for (const _ of writeBuckets(sources, layout, output)) {
     parts.push(Buffer.from(copyOf(output.bytes, 0, output.length)));
     output.drop(output.length);
   }

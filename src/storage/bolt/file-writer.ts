@@ -4,16 +4,17 @@
  *
  *   const layout = runToCompletion(sizeBuckets(sources));    // or step by step
  *   const output = new PageOutput();
- *   for (const _ of writeBuckets(sources, layout, output, 1 << 20)) {
+ *   for (const _ of writeBuckets(sources, layout, output)) {
  *     send(output.bytes.subarray(0, output.length));
  *     output.drop(output.length);
  *   }
  *   send(output.bytes.subarray(0, output.length));           // layout.fileBytes in total
  *
  * Page order: the two meta pages, the free list if it is stored, each bucket's tree in name order, and the root
- * bucket's tree.
+ * bucket's tree. The addon builds the pages of each tree.
  */
 import { fail } from "../../platform/base/index.js";
+import { BboltTreeWriter, type BboltTreeSize } from "../../platform/native/index.js";
 import {
   bucketFlag,
   bucketHeaderBytes,
@@ -24,10 +25,7 @@ import {
   writeMeta,
   writePageNumber,
 } from "./format.js";
-import { PageBuilder } from "./page-builder.js";
 import type { PageOutput } from "./page-output.js";
-import { TreeSizer } from "./tree-sizer.js";
-import { TreeWriter } from "./tree-writer.js";
 
 /** Iterates over the entries of a bucket. The arrays are valid until the next call. */
 export interface EntryCursor {
@@ -35,8 +33,7 @@ export interface EntryCursor {
   next(): boolean;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** Lengths of the key and value, for the sizing pass. */
-  readonly keyLength: number;
+  /** Length of the value, for the sizing pass, which does not read values. */
   readonly valueLength: number;
   /** Closes the cursor, whether or not it has reached the end. */
   close(): void;
@@ -50,21 +47,9 @@ export interface BucketSource {
   readonly tree?: TreeSource | undefined;
 }
 
-/** The size of a tree in the file. */
-export interface TreeSize {
-  readonly entries: number;
-  readonly pages: number;
-  /** Number of pages that the root occupies. The root is written last. */
-  readonly rootPages: number;
-  /** Size of the tree's only leaf page in bytes, or Infinity if it has several. */
-  readonly leafBytes: number;
-}
-
-/**
- * An alternative producer of the same pages that `TreeSizer` and `TreeWriter` would produce. Each step must be short.
- */
+/** An alternative producer of the pages that the entries of `open` would result in. Each step must be short. */
 export interface TreeSource {
-  size(): Generator<undefined, TreeSize>;
+  size(): Generator<undefined, BboltTreeSize>;
   /** Appends all pages. */
   write(output: PageOutput): Generator<undefined, void>;
 }
@@ -87,9 +72,6 @@ export interface BoltLayout {
   readonly rootPage: number;
 }
 
-/** Number of entries processed per generator step. */
-const entriesPerStep = 1024;
-
 /** Runs all steps of a generator synchronously, for callers that may block. */
 export function runToCompletion<T>(steps: Generator<unknown, T>): T {
   for (;;) {
@@ -104,64 +86,66 @@ export function* sizeBuckets(
   options: BoltWriterOptions = {},
 ): Generator<undefined, BoltLayout> {
   const buckets: { inline: boolean; rootPages: number }[] = [];
-  const root = new TreeSizer();
+  const root = new BboltTreeWriter(null);
   let pages = 2 + (options.freeList === true ? 1 : 0);
   let entries = 0;
   for (const source of sources) {
     const size = yield* source.tree?.size() ?? sizeBucket(source);
     const inline = size.leafBytes <= inlineBytesMax;
     buckets.push({ inline, rootPages: size.rootPages });
-    root.add(source.name.length, bucketHeaderBytes + (inline ? size.leafBytes : 0));
+    root.count(source.name, bucketHeaderBytes + (inline ? size.leafBytes : 0));
     entries += size.entries;
     pages += inline ? 0 : size.pages;
   }
-  root.finish();
-  pages += root.pages;
-  return { fileBytes: pages * pageBytes, entries, options, buckets, rootPage: pages - root.rootPages };
+  const rootSize = root.finish();
+  pages += rootSize.pages;
+  return { fileBytes: pages * pageBytes, entries, options, buckets, rootPage: pages - rootSize.rootPages };
 }
 
-function* sizeBucket(source: BucketSource): Generator<undefined, TreeSize> {
-  const sizer = new TreeSizer();
+function* sizeBucket(source: BucketSource): Generator<undefined, BboltTreeSize> {
+  const tree = new BboltTreeWriter(null);
   const cursor = source.open();
   try {
     while (cursor.next()) {
-      sizer.add(cursor.keyLength, cursor.valueLength);
-      if (sizer.entries % entriesPerStep === 0) yield;
+      tree.count(cursor.key, cursor.valueLength);
+      if (!tree.isBatchFull) continue;
+      tree.flush();
+      yield;
     }
   } finally {
     cursor.close();
   }
-  const { leafBytes } = sizer;
-  sizer.finish();
-  const { entries, pages, rootPages } = sizer;
-  return { entries, pages, rootPages, leafBytes };
+  return tree.finish();
 }
 
 /**
- * Writes the file to `output`, which the caller drains between steps. A step ends when `stepBytes` have accumulated or
- * after `entriesPerStep` entries. When the generator finishes, `output` holds the remainder of the file.
+ * Writes the file to `output`, which the caller drains between steps. A step adds a few hundred KiB at most, unless an
+ * entry is larger. When the generator finishes, `output` holds the remainder of the file.
  */
 export function* writeBuckets(
   sources: readonly BucketSource[],
   layout: BoltLayout,
   output: PageOutput,
-  stepBytes: number,
 ): Generator<undefined, void> {
   writeHead(layout, output);
-  const root = new TreeWriter(output);
+  const values: Uint8Array[] = [];
   for (const [i, source] of sources.entries()) {
     const { inline, rootPages } = layout.buckets[i]!;
     if (inline) {
-      root.add(bucketFlag, source.name, yield* inlineBucket(source));
+      values.push(inlineBucket(source));
+      yield;
       continue;
     }
-    yield* source.tree?.write(output) ?? writeTree(source, output, stepBytes);
+    yield* source.tree?.write(output) ?? writeTree(source, output);
     const value = new Uint8Array(bucketHeaderBytes);
     writePageNumber(new DataView(value.buffer), 0, output.nextPage - rootPages);
-    root.add(bucketFlag, source.name, value);
+    values.push(value);
   }
-  root.finish();
-  const { rootPage } = root;
+  const root = new BboltTreeWriter(output.nextPage);
+  for (const [i, { name }] of sources.entries()) root.add(bucketFlag, name, values[i]!);
+  const { rootPages } = root.finish();
+  movePages(root, output);
+  const rootPage = output.nextPage - rootPages;
   if (rootPage !== layout.rootPage) {
     fail("bolt: root page differs from the sizing pass", { rootPage, found: layout.rootPage });
   }
@@ -184,32 +168,41 @@ function writeHead({ options, rootPage, fileBytes }: BoltLayout, output: PageOut
   view.setUint16(8, PageFlag.FreeList, true);
 }
 
-/** Builds the value of an inline bucket: its header followed by its only page. */
-function* inlineBucket(source: BucketSource): Generator<undefined, Uint8Array> {
-  const page = new PageBuilder(PageFlag.Leaf);
+/** Builds the value of an inline bucket: its header followed by its only page, whose number is 0. */
+function inlineBucket(source: BucketSource): Uint8Array {
+  const tree = new BboltTreeWriter(0);
   const cursor = source.open();
   try {
-    while (cursor.next()) page.add(0, cursor.key, cursor.value);
+    while (cursor.next()) tree.add(0, cursor.key, cursor.value);
   } finally {
     cursor.close();
   }
-  const value = new Uint8Array(bucketHeaderBytes + page.bytes);
-  page.write(value, bucketHeaderBytes, 0, 0);
-  yield;
+  const { leafBytes } = tree.finish();
+  if (leafBytes > inlineBytesMax) fail("bolt: inline bucket differs from the sizing pass", { leafBytes });
+  const value = new Uint8Array(bucketHeaderBytes + leafBytes);
+  tree.read(value.subarray(bucketHeaderBytes));
   return value;
 }
 
-function* writeTree(source: BucketSource, output: PageOutput, stepBytes: number): Generator<undefined, void> {
-  const tree = new TreeWriter(output);
+function* writeTree(source: BucketSource, output: PageOutput): Generator<undefined, void> {
+  const tree = new BboltTreeWriter(output.nextPage);
   const cursor = source.open();
-  let entries = 0;
   try {
     while (cursor.next()) {
       tree.add(0, cursor.key, cursor.value);
-      if (output.length >= stepBytes || ++entries % entriesPerStep === 0) yield;
+      if (!tree.isBatchFull) continue;
+      tree.flush();
+      movePages(tree, output);
+      yield;
     }
   } finally {
     cursor.close();
   }
   tree.finish();
+  movePages(tree, output);
+}
+
+/** Moves the tree's completed pages to `output`. */
+function movePages(tree: BboltTreeWriter, output: PageOutput): void {
+  output.append(tree.unreadPages, (into) => tree.read(into));
 }

@@ -100,8 +100,3 @@ export function writePageNumber(view: DataView, at: number, value: number): void
   view.setUint32(at, value % 0x1_0000_0000, true);
   view.setUint32(at + 4, Math.floor(value / 0x1_0000_0000), true);
 }
-
-/** Returns the number of pages needed to hold `bytes` bytes. */
-export function pagesFor(bytes: number): number {
-  return Math.ceil(bytes / pageBytes);
-}

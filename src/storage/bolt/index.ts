@@ -26,7 +26,6 @@ export {
   type BoltLayout,
   type BucketSource,
   type EntryCursor,
-  type TreeSize,
   type TreeSource,
 } from "./file-writer.js";
 export { pageBytes } from "./format.js";

@@ -1,4 +1,4 @@
-/** Tests that native code produces the same bbolt file from a store's records as the JavaScript writer does. */
+/** Tests that reading a store's records directly from LMDB's pages results in the same bbolt file as a cursor does. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,11 +21,11 @@ const seed = Number(process.env["SEED"] ?? 3);
 
 function fileOf(sources: readonly BucketSource[]): Buffer {
   const output = new PageOutput();
-  runToCompletion(writeBuckets(sources, runToCompletion(sizeBuckets(sources)), output, 1 << 20));
+  runToCompletion(writeBuckets(sources, runToCompletion(sizeBuckets(sources)), output));
   return Buffer.from(output.bytes.subarray(0, output.length));
 }
 
-/** Asserts that both writers produce the same file for the store at `dbPath`. */
+/** Asserts that both ways of reading produce the same file for the store at `dbPath`. */
 async function assertSameFile(dbPath: string): Promise<void> {
   const reader = new PinnedReader(dbPath);
   const read = reader.pin();

@@ -2,8 +2,8 @@
  * Produces the `key` bucket's tree, which is nearly all of a bbolt file. Native code builds it directly from the pages
  * of the LMDB file.
  */
-import { pageBytes, type PageOutput, type TreeSize, type TreeSource } from "../bolt/index.js";
-import type { RecordSnapshot } from "../../platform/native/index.js";
+import { pageBytes, type PageOutput, type TreeSource } from "../bolt/index.js";
+import type { BboltTreeSize, RecordSnapshot } from "../../platform/native/index.js";
 import { StoreCorruptError } from "../backend/index.js";
 
 /** Pages produced per step. This takes under a millisecond, unless a record is larger. */
@@ -16,7 +16,7 @@ export class RecordTree implements TreeSource {
     this.#records = records;
   }
 
-  *size(): Generator<undefined, TreeSize> {
+  *size(): Generator<undefined, BboltTreeSize> {
     const tree = this.#records.bboltTree(null);
     try {
       for (;;) {

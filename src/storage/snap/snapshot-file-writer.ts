@@ -114,7 +114,7 @@ export class SnapshotFileWriter {
   /** Writes the file. Each step yields the next chunk, which the caller owns, or null if none is complete yet. */
   *write(layout: BoltLayout): Generator<Uint8Array<ArrayBuffer> | null, void> {
     const output = new PageOutput();
-    for (const _ of writeBuckets(this.#sources, layout, output, snapshotChunkBytes)) {
+    for (const _ of writeBuckets(this.#sources, layout, output)) {
       if (output.length < snapshotChunkBytes) yield null;
       else yield* drainChunks(output, false);
     }

@@ -57,7 +57,7 @@ export class SnapshotWriter {
    * before the next step, and false otherwise. When the generator finishes, `replies` holds the last window.
    */
   *write(layout: BoltLayout, replies: ReplyBatchWriter): Generator<boolean, void> {
-    for (const _ of writeBuckets(this.#sources, layout, this.#output, windowBytes)) {
+    for (const _ of writeBuckets(this.#sources, layout, this.#output)) {
       if (this.#output.length < windowBytes) yield false;
       else yield* this.#windows(replies);
     }

@@ -174,7 +174,7 @@ class BoltDatabase implements StoredDatabase {
         for (let at = 0; at < output.length;) at += writeSync(fd, output.bytes, at, output.length - at);
         output.drop(output.length);
       };
-      for (const _ of writeBuckets(sources, layout, output, writeBytes)) if (output.length >= writeBytes) flush();
+      for (const _ of writeBuckets(sources, layout, output)) if (output.length >= writeBytes) flush();
       flush();
       keepOwner(this.#path, path);
       fsyncSync(fd);
@@ -225,9 +225,6 @@ class Cursor implements EntryCursor {
   }
   get value(): Uint8Array {
     return this.#entry.value;
-  }
-  get keyLength(): number {
-    return this.#entry.key.length;
   }
   get valueLength(): number {
     return this.#entry.value.length;

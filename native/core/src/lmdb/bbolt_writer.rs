@@ -1,9 +1,11 @@
-//! Converts the records of an LMDB environment into the B+tree of etcd's `key` bucket in a bbolt file, page by page.
-//! `bbolt_reader.rs` reads such files and documents their layout.
+//! Writes the B+trees of a bbolt file, page by page. `bbolt_reader.rs` documents the layout of a page, and
+//! `src/storage/bolt/file-writer.ts` assembles the trees into a file.
 //!
-//! Pages are filled by the same rules as in `src/storage/bolt/tree-sizer.ts`, which is used for the small buckets, so
-//! both produce identical pages from the same entries. A bbolt file starts with the location of its root, so a counting
-//! pass must precede the pass that writes.
+//! [`BboltTreeWriter`] takes the entries of any bucket from its caller. [`BboltRecordTree`] feeds one with the records
+//! of an LMDB environment, which make up etcd's `key` bucket.
+//!
+//! A bbolt file starts with the location of its root, so a counting pass must precede the pass that writes. Pages are
+//! emitted as they are completed, children before their parents, so only one page per level is being filled.
 
 use super::records::{LeafCursor, Records};
 use super::{CHECKSUM_BYTES, LmdbError, compression, corrupt};
@@ -14,9 +16,10 @@ const HEADER_BYTES: usize = 16;
 const ELEMENT_BYTES: usize = 16;
 const BRANCH: u16 = 1;
 const LEAF: u16 = 2;
-/// Target fill level of a page.
+/// Target fill level of a page, as in etcd's defragmentation. It leaves space for later writes to the file.
 const FILL_BYTES: usize = PAGE_BYTES * 9 / 10;
-/// Minimum number of entries in a leaf before it may be closed.
+/// Minimum number of entries in a leaf before it may be closed, as in bbolt's splitting. Two values slightly larger than
+/// a page then share three pages instead of taking two each.
 const FULL_ENTRIES_MIN: usize = 2;
 /// Minimum number of children of a branch before it may be closed, including the one that moves to the next branch.
 const FULL_CHILDREN_MIN: usize = 3;
@@ -32,43 +35,119 @@ pub struct TreeSize {
     pub leaf_bytes: Option<usize>,
 }
 
-/// A pass over all records that either counts or builds the pages of the bbolt tree.
+/// A pass over the entries of one tree, in key order, that either counts or builds its pages.
 pub struct BboltTreeWriter {
-    records: LeafCursor,
     pages: Pages,
     leaf: Builder,
     /// The branch being filled at each level, lowest level first.
     branches: Vec<Builder>,
-    size: TreeSize,
-    is_finished: bool,
+    entries: u64,
+    /// Set by `finish`.
+    size: Option<TreeSize>,
 }
 
 impl BboltTreeWriter {
-    /// Starts a pass that only counts pages. Drive it with `count_step`.
+    /// Starts a pass that builds pages numbered from `first_page`, or only counts them if it is `None`.
     #[must_use]
-    pub fn count(records: Arc<Records>) -> Self {
-        Self::new(records, None, 0)
-    }
-
-    /// Starts a pass that builds pages, numbered from `first_page`. Drive it with `read`.
-    #[must_use]
-    pub fn build(records: Arc<Records>, first_page: u64) -> Self {
-        Self::new(records, Some(Vec::new()), first_page)
-    }
-
-    fn new(records: Arc<Records>, output: Option<Vec<u8>>, next: u64) -> Self {
+    pub fn new(first_page: Option<u64>) -> Self {
         Self {
-            records: LeafCursor::new(records),
             pages: Pages {
-                next,
+                next: first_page.unwrap_or(0),
+                count: 0,
                 last_count: 0,
-                output,
+                output: first_page.map(|_| Vec::new()),
                 read_offset: 0,
             },
             leaf: Builder::new(LEAF),
             branches: Vec::new(),
-            size: TreeSize::default(),
-            is_finished: false,
+            entries: 0,
+            size: None,
+        }
+    }
+
+    /// Adds a batch of entries. `table` holds the flags, key length and value length of each. `bytes` holds the keys,
+    /// each followed by its value unless this is a counting pass.
+    ///
+    /// # Panics
+    /// Panics if `table` does not describe `bytes`, or if the tree is finished.
+    pub fn add_batch(&mut self, table: &[u32], mut bytes: &[u8]) {
+        let mut take = |length: u32| bytes.split_off(..length as usize).expect("a whole entry");
+        for &[flags, key_length, value_length] in table.as_chunks().0 {
+            let key = take(key_length);
+            let value = if self.only_counts() {
+                Value::Counted(value_length as usize)
+            } else {
+                Value::Known(take(value_length))
+            };
+            self.add(flags, key, &value);
+        }
+        assert_eq!(bytes.len(), 0, "bytes after the last entry");
+    }
+
+    /// Completes the remaining pages.
+    pub fn finish(&mut self) -> TreeSize {
+        assert!(self.size.is_none(), "the tree is finished");
+        let mut leaf = std::mem::replace(&mut self.leaf, Builder::new(LEAF));
+        let leaf_bytes = self.branches.is_empty().then(|| leaf.bytes());
+        close(&mut leaf, 0, &mut self.branches, &mut self.pages);
+        let mut level = 0;
+        while self.branches[level].count() > 1 {
+            close_branch(level, &mut self.branches, &mut self.pages);
+            level += 1;
+        }
+        *self.size.insert(TreeSize {
+            entries: self.entries,
+            pages: self.pages.count,
+            root_pages: self.pages.last_count,
+            leaf_bytes,
+        })
+    }
+
+    /// Returns the number of completed pages that have not been read to their end.
+    #[must_use]
+    pub fn unread_pages(&self) -> usize {
+        self.pages.unread().len().div_ceil(PAGE_BYTES)
+    }
+
+    /// Moves as many bytes of the completed pages as fit to `into`, and returns their number.
+    pub fn read(&mut self, into: &mut [u8]) -> usize {
+        let count = self.pages.read(into);
+        // Free the buffer now, because JavaScript's garbage collector may keep the writer for a long time.
+        if self.size.is_some() && self.pages.unread().is_empty() {
+            self.pages.output = None;
+        }
+        count
+    }
+
+    fn only_counts(&self) -> bool {
+        self.pages.output.is_none()
+    }
+
+    fn add(&mut self, flags: u32, key: &[u8], value: &Value) {
+        assert!(self.size.is_none(), "the tree is finished");
+        let added = ELEMENT_BYTES + key.len() + value.length();
+        if self.leaf.count() >= FULL_ENTRIES_MIN && self.leaf.bytes() + added > FILL_BYTES {
+            close(&mut self.leaf, 0, &mut self.branches, &mut self.pages);
+        }
+        self.leaf.add(flags.into(), key, value);
+        self.entries += 1;
+    }
+}
+
+/// A pass over all records that either counts or builds the pages of their bbolt tree.
+pub struct BboltRecordTree {
+    records: LeafCursor,
+    tree: BboltTreeWriter,
+}
+
+impl BboltRecordTree {
+    /// Starts a pass that builds pages numbered from `first_page`, which `read` drives. If `first_page` is `None`, the
+    /// pass only counts them, and `count_step` drives it.
+    #[must_use]
+    pub fn new(records: Arc<Records>, first_page: Option<u64>) -> Self {
+        Self {
+            records: LeafCursor::new(records),
+            tree: BboltTreeWriter::new(first_page),
         }
     }
 
@@ -78,12 +157,12 @@ impl BboltTreeWriter {
     /// Fails if a page is corrupt.
     pub fn count_step(&mut self, leaves: usize) -> Result<Option<TreeSize>, LmdbError> {
         for _ in 0..leaves {
-            if self.is_finished {
+            if self.tree.size.is_some() {
                 break;
             }
             self.process_next_leaf()?;
         }
-        Ok(self.is_finished.then_some(self.size))
+        Ok(self.tree.size)
     }
 
     /// Fills `into` with the next pages and returns the number of bytes. The result is short, or 0, only at the end.
@@ -91,52 +170,28 @@ impl BboltTreeWriter {
     /// # Errors
     /// Fails if a page is corrupt or a record fails its checksum.
     pub fn read(&mut self, into: &mut [u8]) -> Result<usize, LmdbError> {
-        while !self.is_finished && self.pages.unread().len() < into.len() {
+        while self.tree.size.is_none() && self.tree.pages.unread().len() < into.len() {
             self.process_next_leaf()?;
         }
-        Ok(self.pages.read(into))
+        Ok(self.tree.read(into))
     }
 
     fn process_next_leaf(&mut self) -> Result<(), LmdbError> {
-        let Self {
-            records,
-            pages,
-            leaf,
-            branches,
-            size,
-            ..
-        } = self;
+        let Self { records, tree } = self;
         let mut buffer = Vec::new();
         let has_more = records.visit_next_leaf(&mut |key, stored| {
-            let value = match pages.output {
-                Some(_) => Value::Known(verified_value(key, stored, &mut buffer)?),
-                None => Value::Counted(plain_length(key, stored)?),
+            let value = if tree.only_counts() {
+                Value::Counted(plain_length(key, stored)?)
+            } else {
+                Value::Known(verified_value(key, stored, &mut buffer)?)
             };
-            let added = ELEMENT_BYTES + key.len() + value.length();
-            if leaf.count() >= FULL_ENTRIES_MIN && leaf.bytes() + added > FILL_BYTES {
-                close(leaf, 0, branches, pages);
-            }
-            leaf.add(0, key, &value);
-            size.entries += 1;
+            tree.add(0, key, &value);
             Ok(())
         })?;
         if !has_more {
-            self.finish();
+            tree.finish();
         }
         Ok(())
-    }
-
-    fn finish(&mut self) {
-        self.size.leaf_bytes = self.branches.is_empty().then(|| self.leaf.bytes());
-        close(&mut self.leaf, 0, &mut self.branches, &mut self.pages);
-        let mut level = 0;
-        while self.branches[level].count() > 1 {
-            close_branch(level, &mut self.branches, &mut self.pages);
-            level += 1;
-        }
-        self.size.pages = self.pages.next;
-        self.size.root_pages = self.pages.last_count;
-        self.is_finished = true;
     }
 }
 
@@ -178,7 +233,8 @@ fn close(page: &mut Builder, level: usize, branches: &mut Vec<Builder>, pages: &
     }
     let parent = &mut branches[level];
     if parent.count() >= FULL_CHILDREN_MIN && parent.bytes() > FILL_BYTES {
-        // Move the last child to the next branch, so that the new child is never a branch's only one.
+        // Move the last child to the next branch, so that the new child is never a branch's only one. bbolt panics
+        // when it rebalances below a branch with a single child.
         let (last, last_key) = parent.pop_child();
         close_branch(level, branches, pages);
         branches[level].add(last, &last_key, &Value::Known(&[]));
@@ -195,9 +251,11 @@ fn close_branch(level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
 struct Pages {
     /// Number of the next page.
     next: u64,
+    /// Number of pages so far.
+    count: u64,
     /// Number of pages that the most recently added node occupies.
     last_count: u64,
-    /// The encoded pages, or `None` in a counting pass.
+    /// The encoded pages, or `None` in a counting pass and after the last page has been read.
     output: Option<Vec<u8>>,
     /// Number of bytes of `output` that have been read.
     read_offset: usize,
@@ -208,6 +266,7 @@ impl Pages {
         let number = self.next;
         self.last_count = page.bytes().div_ceil(PAGE_BYTES) as u64;
         self.next += self.last_count;
+        self.count += self.last_count;
         if let Some(output) = &mut self.output {
             page.write(number, self.last_count, output);
         }
@@ -255,7 +314,7 @@ impl Value<'_> {
 }
 
 struct Element {
-    /// The child's page number in a branch. The flags in a leaf, which are always 0 for records.
+    /// The child's page number in a branch. The flags in a leaf.
     child_or_flags: u64,
     key_bytes: usize,
     value_bytes: usize,
@@ -288,14 +347,14 @@ impl Builder {
         HEADER_BYTES + self.count() * ELEMENT_BYTES + self.data_bytes
     }
 
-    fn add(&mut self, first: u64, key: &[u8], value: &Value) {
+    fn add(&mut self, child_or_flags: u64, key: &[u8], value: &Value) {
         self.data.extend_from_slice(key);
         if let Value::Known(value) = value {
             self.data.extend_from_slice(value);
         }
         self.data_bytes += key.len() + value.length();
         self.elements.push(Element {
-            child_or_flags: first,
+            child_or_flags,
             key_bytes: key.len(),
             value_bytes: value.length(),
         });

@@ -10,7 +10,7 @@
 //! * `records.rs` reads individual records while LMDB has the file open, and `prefetch.rs` loads one into the page
 //!   cache.
 //! * `bbolt_reader.rs` reads the records of an etcd bbolt file, and `bulk_load.rs` writes them to a new LMDB file.
-//! * `bbolt_writer.rs` converts records to bbolt pages.
+//! * `bbolt_writer.rs` builds the trees of a bbolt file, from records or from any other entries.
 //!
 //! The stored format (`src/storage/backend/checks.ts`): each value ends with the CRC-32C of its key and value. The
 //! `checks` database contains `layout` and `digests`. `digests` holds the consistent index, followed by each bucket's
@@ -35,7 +35,7 @@ mod tree_walk;
 mod tests;
 
 pub use bbolt_reader::{BboltBucket, BboltReader};
-pub use bbolt_writer::{BboltTreeWriter, TreeSize};
+pub use bbolt_writer::{BboltRecordTree, BboltTreeWriter, TreeSize};
 pub use bulk_load::BulkLoader;
 pub use digest::Digest;
 pub use prefetch::Prefetch;
