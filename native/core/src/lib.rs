@@ -5,7 +5,7 @@
 //! * [`lmdb`]: direct access to the LMDB file: verification, compression, bulk loading and large reads.
 //! * [`password`]: bcrypt password hashes.
 //! * [`peer`]: the sockets that carry Raft messages between members.
-//! * `protobuf`: an in-place reader of protobuf messages.
+//! * [`protobuf`]: an in-place reader of protobuf messages, and encoders for their fields.
 //! * [`queue`]: bounded queues between threads.
 //! * [`sys`]: helpers for the operating system and V8.
 //! * [`tls`]: TLS for clients and peers, and X.509 validation.
@@ -18,7 +18,7 @@ pub mod edge;
 pub mod lmdb;
 pub mod password;
 pub mod peer;
-mod protobuf;
+pub mod protobuf;
 pub mod queue;
 pub mod sys;
 pub mod tls;

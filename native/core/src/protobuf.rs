@@ -1,4 +1,4 @@
-//! A minimal zero-copy reader for protobuf messages.
+//! A minimal zero-copy reader for protobuf messages, and encoders for their fields.
 
 /// A field of a message.
 pub struct Field<'a> {
@@ -60,9 +60,39 @@ pub fn varint(rest: &mut &[u8]) -> Option<u64> {
     None
 }
 
+/// Appends a varint.
+pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+/// Appends a varint field.
+pub fn put_number(out: &mut Vec<u8>, field: u8, value: u64) {
+    put_varint(out, u64::from(field) << 3);
+    put_varint(out, value);
+}
+
+/// Appends a bytes, string or message field.
+pub fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
+    put_varint(out, u64::from(field) << 3 | 2);
+    put_varint(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn encodes_fields() {
+        let mut out = Vec::new();
+        put_number(&mut out, 1, 300);
+        put_bytes(&mut out, 16, &[7, 8]);
+        assert_eq!(out, [0x08, 0xac, 0x02, 0x82, 0x01, 2, 7, 8]);
+    }
 
     #[test]
     fn reads_fields_up_to_the_first_malformed_one() {

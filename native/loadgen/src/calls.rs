@@ -4,9 +4,10 @@
 use crate::connection::Connection;
 use crate::cpu_time;
 use crate::protobuf::{bytes as bytes_of, number};
-use crate::request::{Call, FIRST_LEASE, KEY_PREFIX, Requests, put_varint};
+use crate::request::{Call, FIRST_LEASE, KEY_PREFIX, Requests};
 use crate::run::{GOLDEN, splitmix};
 use crate::streams::{EventLoop, Streams, WINDOW_MAX};
+use etcd_core::protobuf::put_number;
 use mio::{Events, Interest, Poll, Token};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -33,9 +34,10 @@ pub fn keep_alive(settings: &KeepAlives) {
         .collect();
     let mut random = settings.seed;
     let mut next = move || {
-        let mut message = vec![0x08];
-        put_varint(
+        let mut message = Vec::new();
+        put_number(
             &mut message,
+            1,
             FIRST_LEASE + splitmix(random) % settings.leases,
         );
         random = random.wrapping_add(GOLDEN);

@@ -1,8 +1,12 @@
 //! A connection for unary calls. It sends requests and reports how each one completed.
 
-use crate::grpc_status::StatusReader;
-use crate::http2::{END_HEADERS, END_STREAM, Frame, Http2Connection, kind};
+use crate::grpc_status::read_status;
+use crate::http2::Http2Connection;
 use crate::request::{HeaderEncoder, Requests, grpc_frame};
+use etcd_core::edge::frame::flag::{END_HEADERS, END_STREAM};
+use etcd_core::edge::frame::{Header, kind};
+use etcd_core::edge::grpc::PREFIX_BYTES;
+use etcd_core::edge::hpack::Decoder;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
@@ -16,7 +20,6 @@ pub const RESET: u8 = 253;
 
 /// Sentinel start time that marks a request as completed.
 const ENDED: u64 = u64::MAX;
-const PREFIX_BYTES: usize = 5;
 
 /// A completed request.
 pub struct Completion {
@@ -45,7 +48,7 @@ struct Calls {
     pending: VecDeque<PendingCall>,
     first_pending_stream: u32,
     in_flight: usize,
-    statuses: StatusReader,
+    decoder: Decoder,
     keeps_responses: bool,
 }
 
@@ -67,7 +70,7 @@ impl Connection {
                 pending: VecDeque::new(),
                 first_pending_stream: 1,
                 in_flight: 0,
-                statuses: StatusReader::new(),
+                decoder: Decoder::new(),
                 keeps_responses: false,
             },
         }
@@ -134,11 +137,11 @@ impl Connection {
     /// Reads all available data and appends the completed requests to `ended`.
     pub fn receive(&mut self, ended: &mut Vec<Completion>) {
         let calls = &mut self.calls;
-        self.wire.receive(&mut |_, frame| {
-            if let Some(code) = calls.handle_frame(&frame)
-                && calls.is_open(frame.stream)
+        self.wire.receive(&mut |header, payload| {
+            if let Some(code) = calls.handle_frame(header, payload)
+                && calls.is_open(header.stream)
             {
-                ended.push(calls.complete(frame.stream, code));
+                ended.push(calls.complete(header.stream, code));
             }
         });
     }
@@ -146,22 +149,22 @@ impl Connection {
 
 impl Calls {
     /// Processes a frame. Returns the status code if the frame ends its request.
-    fn handle_frame(&mut self, frame: &Frame<'_>) -> Option<u8> {
-        let ends = frame.flags & END_STREAM != 0;
-        match frame.kind {
+    fn handle_frame(&mut self, header: Header, payload: &[u8]) -> Option<u8> {
+        let ends = header.has(END_STREAM);
+        match header.kind {
             kind::DATA => {
-                if self.keeps_responses && self.is_open(frame.stream) {
-                    let at = self.index_of(frame.stream);
-                    self.pending[at].data.extend_from_slice(frame.payload);
+                if self.keeps_responses && self.is_open(header.stream) {
+                    let at = self.index_of(header.stream);
+                    self.pending[at].data.extend_from_slice(payload);
                 }
                 ends.then_some(NO_STATUS)
             }
             kind::HEADERS => {
                 assert!(
-                    frame.flags & END_HEADERS != 0,
+                    header.has(END_HEADERS),
                     "CONTINUATION frames are not supported"
                 );
-                let code = self.statuses.read(frame.payload);
+                let code = read_status(&mut self.decoder, payload);
                 ends.then(|| code.unwrap_or(NO_STATUS))
             }
             kind::RST_STREAM => Some(RESET),

@@ -1,37 +1,14 @@
 //! Framing and flow control for one HTTP/2 connection. A connection error aborts the program.
 
 use crate::transport::Transport;
+use etcd_core::edge::frame::flag::{ACK, END_STREAM};
+use etcd_core::edge::frame::setting::INITIAL_WINDOW_SIZE;
+use etcd_core::edge::frame::{self, HEADER_BYTES, Header, PREFACE, WINDOW_DEFAULT, kind, read_u32};
 use std::collections::HashMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// HTTP/2's default initial flow control window.
-pub const WINDOW_DEFAULT: u32 = 65_535;
-const FRAME_HEADER_BYTES: usize = 9;
 const READ_BYTES: usize = 128 << 10;
-
-pub mod kind {
-    pub const DATA: u8 = 0;
-    pub const HEADERS: u8 = 1;
-    pub const RST_STREAM: u8 = 3;
-    pub const SETTINGS: u8 = 4;
-    pub const PING: u8 = 6;
-    pub const GOAWAY: u8 = 7;
-    pub const WINDOW_UPDATE: u8 = 8;
-}
-pub const END_STREAM: u8 = 1;
-const ACK: u8 = 1;
-pub const END_HEADERS: u8 = 4;
-const INITIAL_WINDOW_SIZE: u16 = 4;
-
-/// A received frame.
-pub struct Frame<'a> {
-    pub kind: u8,
-    pub flags: u8,
-    pub stream: u32,
-    pub payload: &'a [u8],
-}
 
 pub struct Http2Connection {
     pub stream: Transport,
@@ -63,12 +40,9 @@ impl Http2Connection {
             received: 0,
             unacknowledged: HashMap::new(),
         };
-        let mut setting = INITIAL_WINDOW_SIZE.to_be_bytes().to_vec();
-        setting.extend_from_slice(&receive_window.to_be_bytes());
-        wire.put(kind::SETTINGS, 0, 0, &setting);
+        frame::put_settings(&mut wire.out, &[(INITIAL_WINDOW_SIZE, receive_window)]);
         if receive_window > WINDOW_DEFAULT {
-            let more = receive_window - WINDOW_DEFAULT;
-            wire.put(kind::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
+            frame::put_window_update(&mut wire.out, 0, receive_window - WINDOW_DEFAULT);
         }
         wire
     }
@@ -88,8 +62,8 @@ impl Http2Connection {
         self.stream.flush().expect("write");
     }
 
-    /// Reads all available data, and calls `each` for every frame that belongs to a stream.
-    pub fn receive(&mut self, each: &mut impl FnMut(&mut Http2Connection, Frame<'_>)) {
+    /// Reads all available data, and calls `each` with the header and payload of every frame that belongs to a stream.
+    pub fn receive(&mut self, each: &mut impl FnMut(Header, &[u8])) {
         loop {
             match self.stream.read(&mut self.input[self.input_end..]) {
                 Ok(0) => panic!("the server has closed a connection"),
@@ -108,25 +82,19 @@ impl Http2Connection {
         }
     }
 
-    fn process_frames(&mut self, each: &mut impl FnMut(&mut Http2Connection, Frame<'_>)) {
+    fn process_frames(&mut self, each: &mut impl FnMut(Header, &[u8])) {
         let input = std::mem::take(&mut self.input);
         let mut rest = &input[..self.input_end];
-        while rest.len() >= FRAME_HEADER_BYTES {
-            let length = u32::from_be_bytes([0, rest[0], rest[1], rest[2]]) as usize;
-            let end = FRAME_HEADER_BYTES + length;
-            if rest.len() < end {
+        while rest.len() >= HEADER_BYTES {
+            let header = Header::read(rest);
+            let Some((payload, after)) = rest[HEADER_BYTES..].split_at_checked(header.length)
+            else {
                 break;
-            }
-            let frame = Frame {
-                kind: rest[3],
-                flags: rest[4],
-                stream: read_u32(&rest[5..]) & 0x7fff_ffff,
-                payload: &rest[FRAME_HEADER_BYTES..end],
             };
-            if !self.handle_connection_frame(&frame) {
-                each(self, frame);
+            if !self.handle_connection_frame(header, payload) {
+                each(header, payload);
             }
-            rest = &rest[end..];
+            rest = after;
         }
         let left = self.input_end - rest.len()..self.input_end;
         self.input_end = left.len();
@@ -135,37 +103,36 @@ impl Http2Connection {
     }
 
     /// Handles the connection-level effects of a frame. Returns true if the frame needs no further processing.
-    fn handle_connection_frame(&mut self, frame: &Frame<'_>) -> bool {
-        let Frame { kind, flags, .. } = *frame;
-        match kind {
+    fn handle_connection_frame(&mut self, header: Header, payload: &[u8]) -> bool {
+        match header.kind {
             kind::DATA => {
-                self.update_receive_windows(frame.stream, frame.payload.len() as u32);
-                if flags & END_STREAM != 0 {
-                    self.unacknowledged.remove(&frame.stream);
+                self.update_receive_windows(header.stream, payload.len() as u32);
+                if header.has(END_STREAM) {
+                    self.unacknowledged.remove(&header.stream);
                 }
                 false
             }
-            kind::WINDOW_UPDATE if frame.stream == 0 => {
-                self.window += i64::from(read_u32(frame.payload));
+            kind::WINDOW_UPDATE if header.stream == 0 => {
+                self.window += i64::from(read_u32(payload));
                 true
             }
-            kind::HEADERS if flags & END_STREAM != 0 => {
-                self.unacknowledged.remove(&frame.stream);
+            kind::HEADERS if header.has(END_STREAM) => {
+                self.unacknowledged.remove(&header.stream);
                 false
             }
-            kind::SETTINGS if flags & ACK == 0 => {
-                self.apply_settings(frame.payload);
+            kind::SETTINGS if !header.has(ACK) => {
+                self.apply_settings(payload);
                 true
             }
-            kind::PING if flags & ACK == 0 => {
-                self.put(kind::PING, ACK, 0, frame.payload);
+            kind::PING if !header.has(ACK) => {
+                self.put(kind::PING, ACK, 0, payload);
                 true
             }
             kind::GOAWAY => panic!(
                 "the server sent GOAWAY: {}",
-                String::from_utf8_lossy(frame.payload)
+                String::from_utf8_lossy(payload)
             ),
-            _ => frame.stream == 0,
+            _ => header.stream == 0,
         }
     }
 
@@ -175,7 +142,7 @@ impl Http2Connection {
                 self.stream_window = i64::from(read_u32(&setting[2..]));
             }
         }
-        self.put(kind::SETTINGS, ACK, 0, &[]);
+        frame::put_settings_ack(&mut self.out);
     }
 
     fn update_receive_windows(&mut self, stream: u32, bytes: u32) {
@@ -185,31 +152,22 @@ impl Http2Connection {
         if *unacknowledged > 0
             && (self.receive_window == WINDOW_DEFAULT || *unacknowledged > self.receive_window / 2)
         {
-            let unacknowledged = std::mem::take(unacknowledged);
-            self.put(
-                kind::WINDOW_UPDATE,
-                0,
-                stream,
-                &unacknowledged.to_be_bytes(),
-            );
+            frame::put_window_update(&mut self.out, stream, std::mem::take(unacknowledged));
         }
         self.received += bytes;
         if self.received > self.receive_window / 2 {
-            let received = std::mem::take(&mut self.received);
-            self.put(kind::WINDOW_UPDATE, 0, 0, &received.to_be_bytes());
+            frame::put_window_update(&mut self.out, 0, std::mem::take(&mut self.received));
         }
     }
 
     /// Queues a frame.
     pub fn put(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
-        self.out
-            .extend_from_slice(&(payload.len() as u32).to_be_bytes()[1..]);
-        self.out.extend_from_slice(&[kind, flags]);
-        self.out.extend_from_slice(&stream.to_be_bytes());
-        self.out.extend_from_slice(payload);
+        put_frame(&mut self.out, kind, flags, stream, payload);
     }
 }
 
-pub fn read_u32(bytes: &[u8]) -> u32 {
-    u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])
+/// Appends a frame.
+pub fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+    frame::put_header(out, payload.len(), kind, flags, stream);
+    out.extend_from_slice(payload);
 }

@@ -1,16 +1,15 @@
 //! Request templates. A request is one HEADERS and one DATA frame, in which only the stream ID, key, lease and pod
 //! value vary.
 
+use crate::http2::put_frame;
 use crate::kubernetes::Resource;
 use crate::token;
 use crate::transport::has_tls;
+use etcd_core::edge::frame::{self, flag, kind};
+use etcd_core::edge::grpc;
+use etcd_core::protobuf::{put_bytes, put_number, put_varint};
 use std::ops::Range;
 
-const HEADERS: u8 = 1;
-const DATA: u8 = 0;
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
-const FRAME_HEADER_BYTES: usize = 9;
 pub const KEY_PREFIX: &str = "key/";
 pub const LEASE_KEY_PREFIX: &str = "lease/";
 const KEY_DIGITS: usize = 12;
@@ -134,7 +133,7 @@ impl Requests {
 
     /// Returns the number of bytes per request that count toward flow control.
     pub fn data_bytes(&self) -> usize {
-        self.next.bytes.len() - self.next.data_at - FRAME_HEADER_BYTES
+        self.next.bytes.len() - self.next.data_at - frame::HEADER_BYTES
     }
 
     /// Appends a request for this key. `is_first` is true if the connection has not used these templates yet.
@@ -185,9 +184,15 @@ pub fn key_of(prefix: &str, number: u64) -> Vec<u8> {
 impl Frames {
     fn of(block: &[u8], message: &Message) -> Frames {
         let mut bytes = Vec::new();
-        put_frame(&mut bytes, HEADERS, END_HEADERS, block);
+        put_frame(&mut bytes, kind::HEADERS, flag::END_HEADERS, 0, block);
         let data_at = bytes.len();
-        put_frame(&mut bytes, DATA, END_STREAM, &grpc_frame(&message.bytes));
+        put_frame(
+            &mut bytes,
+            kind::DATA,
+            flag::END_STREAM,
+            0,
+            &grpc_frame(&message.bytes),
+        );
         let message_at = bytes.len() - message.bytes.len();
         Frames {
             bytes,
@@ -204,16 +209,7 @@ impl Frames {
 
 /// Prepends gRPC's length prefix to a message.
 pub fn grpc_frame(message: &[u8]) -> Vec<u8> {
-    let mut data = vec![0];
-    data.extend_from_slice(&(message.len() as u32).to_be_bytes());
-    data.extend_from_slice(message);
-    data
-}
-
-fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, payload: &[u8]) {
-    out.extend_from_slice(&(payload.len() as u32).to_be_bytes()[1..]);
-    out.extend_from_slice(&[kind, flags, 0, 0, 0, 0]);
-    out.extend_from_slice(payload);
+    [&grpc::prefix(message.len()), message].concat()
 }
 
 /// A request message, and the offsets of its key digits and lease ID.
@@ -298,25 +294,6 @@ fn message(call: Call, prefix: &str, value_bytes: usize) -> Message {
         }
     }
     message
-}
-
-pub fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
-    out.push(field << 3 | 2);
-    put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
-
-pub fn put_number(out: &mut Vec<u8>, field: u8, value: u64) {
-    out.push(field << 3);
-    put_varint(out, value);
-}
-
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 const METHOD_POST: u8 = 0x83;

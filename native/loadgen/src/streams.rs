@@ -1,16 +1,18 @@
 //! A connection with streaming calls of one method. It sends messages as flow control allows, and passes received
 //! messages to a callback.
 
-use crate::http2::{END_HEADERS, END_STREAM, Frame, Http2Connection, kind, read_u32};
+use crate::http2::Http2Connection;
 use crate::request::{HeaderEncoder, grpc_frame};
+use etcd_core::edge::frame::flag::{END_HEADERS, END_STREAM};
+use etcd_core::edge::frame::{self, Header, kind, read_u32};
+use etcd_core::edge::grpc::PREFIX_BYTES;
 use mio::{Events, Interest, Poll, Token};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The maximum HTTP/2 receive window, which is more than a run transfers.
-pub const WINDOW_MAX: u32 = (1 << 31) - 1;
-const PREFIX_BYTES: usize = 5;
+pub const WINDOW_MAX: u32 = frame::WINDOW_MAX as u32;
 
 pub struct Streams {
     pub wire: Http2Connection,
@@ -84,23 +86,28 @@ impl Streams {
     pub fn receive(&mut self, each: &mut impl FnMut(usize, &[u8])) {
         let calls = &mut self.calls;
         self.wire
-            .receive(&mut |_, frame| calls.handle_frame(&frame, each));
+            .receive(&mut |header, payload| calls.handle_frame(header, payload, each));
         self.flush();
     }
 }
 
 impl Calls {
-    fn handle_frame(&mut self, frame: &Frame<'_>, each: &mut impl FnMut(usize, &[u8])) {
-        let at = frame.stream as usize / 2;
-        match frame.kind {
-            kind::DATA => self.streams[at].data(frame.payload, &mut |message| each(at, message)),
+    fn handle_frame(
+        &mut self,
+        header: Header,
+        payload: &[u8],
+        each: &mut impl FnMut(usize, &[u8]),
+    ) {
+        let at = header.stream as usize / 2;
+        match header.kind {
+            kind::DATA => self.streams[at].data(payload, &mut |message| each(at, message)),
             kind::WINDOW_UPDATE => {
-                self.streams[at].window_offset += i64::from(read_u32(frame.payload));
+                self.streams[at].window_offset += i64::from(read_u32(payload));
             }
             kind::RST_STREAM => panic!("the server has reset a stream"),
             _ => {}
         }
-        self.ended += usize::from(frame.flags & END_STREAM != 0 && frame.kind <= kind::HEADERS);
+        self.ended += usize::from(header.has(END_STREAM) && header.kind <= kind::HEADERS);
     }
 }
 

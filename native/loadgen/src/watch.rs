@@ -8,10 +8,11 @@
 
 use crate::connection::{Completion, Connection};
 use crate::cpu_time;
-use crate::http2::WINDOW_DEFAULT;
 use crate::protobuf::{Event, WatchHead, watch_response};
-use crate::request::{Call, KEY_PREFIX, LEASE_KEY_PREFIX, Requests, key_of, put_bytes, put_number};
+use crate::request::{Call, KEY_PREFIX, LEASE_KEY_PREFIX, Requests, key_of};
 use crate::streams::{EventLoop, Streams, WINDOW_MAX};
+use etcd_core::edge::frame::WINDOW_DEFAULT;
+use etcd_core::protobuf::{put_bytes, put_number};
 use std::io::BufRead;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};

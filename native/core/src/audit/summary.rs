@@ -292,9 +292,9 @@ mod tests {
     }
 
     fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
-        let length = u8::try_from(bytes.len()).expect("short");
-        assert!(length < 0x80);
-        [&[number << 3 | 2, length], bytes].concat()
+        let mut out = Vec::new();
+        crate::protobuf::put_bytes(&mut out, number, bytes);
+        out
     }
 
     #[test]

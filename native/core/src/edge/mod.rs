@@ -44,6 +44,7 @@ pub use shared::{
     gateway_submit, pending_reply_bytes, reply_batch, reply_to_call, set_gateway_mailbox,
 };
 pub use socket::{Address, ListenError};
+pub use wire::{frame, grpc, header_field, hpack};
 
 use crate::audit::{Audit, Lines};
 use crate::queue::byte_queue::BufferTooSmall;

@@ -4,7 +4,7 @@
 use super::cluster::{DELETED, PAGE, SECOND, Task};
 use super::messages::{self, COMPACT, GRANT, RANGE, TXN};
 use super::objects::{RESOURCES, Resource};
-use crate::protobuf::{Fields, Value, bytes, number};
+use crate::protobuf::{bytes, number};
 
 /// An event lease is reused for one minute, and for at most `LEASE_USES_MAX` events.
 const LEASE_USED_FOR: u64 = 60 * SECOND;
@@ -141,10 +141,7 @@ impl Apiserver {
         if self.page_revision == 0 {
             self.page_revision = revision;
         }
-        let last = Fields(response).fold(&[][..], |last, field| match field {
-            (2, Value::Bytes(object)) => object,
-            _ => last,
-        });
+        let last = bytes(response, 2);
         self.page_from = bytes(last, 1).to_vec();
         self.page_from.push(0);
     }

@@ -1,7 +1,7 @@
 //! Encodes etcd requests as a kube-apiserver sends them (clientv3's kubernetes.Client).
 
 use super::objects::Resource;
-use crate::request::{put_bytes, put_number};
+use etcd_core::protobuf::{put_bytes, put_number};
 
 pub const TXN: &str = "/etcdserverpb.KV/Txn";
 pub const RANGE: &str = "/etcdserverpb.KV/Range";

@@ -65,6 +65,12 @@ enum Indexing {
     Skip,
 }
 
+impl Default for Decoder {
+    fn default() -> Decoder {
+        Decoder::new()
+    }
+}
+
 impl Decoder {
     pub fn new() -> Decoder {
         Decoder {

@@ -3,6 +3,7 @@
 
 use super::CorruptRecord;
 use crate::lmdb::{LOOKUP_BATCH_SIZE, LeafFinder, Records, Revision, StoredRecord};
+use crate::protobuf::put_bytes;
 use std::sync::Arc;
 
 /// Protobuf tag of field 2 of RangeResponse, a KeyValue.
@@ -106,12 +107,5 @@ fn is_revision(entry: &[u32]) -> bool {
 
 /// Appends a record as a field of a RangeResponse.
 pub fn frame(out: &mut Vec<u8>, record: &[u8]) {
-    out.push(KVS_TAG);
-    let mut length = record.len();
-    while length >= 0x80 {
-        out.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    out.push(length as u8);
-    out.extend_from_slice(record);
+    put_bytes(out, KVS_TAG >> 3, record);
 }

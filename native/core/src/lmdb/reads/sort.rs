@@ -1,7 +1,7 @@
 //! Sorts a range response by something other than key order. Records are buffered until all have been read.
 
 use super::record_refs::Sink;
-use crate::protobuf::varint;
+use crate::protobuf::Fields;
 use std::mem;
 use std::ops::Range;
 
@@ -124,20 +124,14 @@ impl Sink for SortBuffer {
 
 /// Returns a field's numeric value or the range of its bytes, or `None` if the field is not set.
 fn value_of(record: &[u8], field: u64) -> Option<(i64, Range<usize>)> {
-    let mut rest = record;
-    loop {
-        let tag = varint(&mut rest)?;
-        let number = varint(&mut rest)?;
-        let start = record.len() - rest.len();
-        let length = if tag & 7 == 2 { number as usize } else { 0 };
-        rest = rest.get(length..)?;
-        if tag >> 3 == field {
-            let number = if tag & 7 == 2 {
-                0
-            } else {
-                number.cast_signed()
-            };
-            return Some((number, start..start + length));
-        }
-    }
+    let mut fields = Fields(record);
+    let found = fields.find(|found| found.number() == field)?;
+    let end = record.len() - fields.0.len();
+    let is_bytes = found.tag & 7 == 2;
+    let number = if is_bytes {
+        0
+    } else {
+        found.value.cast_signed()
+    };
+    Some((number, end - found.bytes.len()..end))
 }

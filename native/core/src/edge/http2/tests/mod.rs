@@ -222,17 +222,9 @@ impl Harness {
 /// Encodes an HPACK string literal without Huffman coding.
 pub fn string(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut rest = text.len();
-    if rest < 127 {
-        out.push(rest as u8);
-    } else {
-        out.push(127);
-        rest -= 127;
-        while rest >= 128 {
-            out.push((rest & 0x7f | 0x80) as u8);
-            rest >>= 7;
-        }
-        out.push(rest as u8);
+    out.push(text.len().min(127) as u8);
+    if let Some(rest) = text.len().checked_sub(127) {
+        crate::protobuf::put_varint(&mut out, rest as u64);
     }
     out.extend_from_slice(text);
     out
