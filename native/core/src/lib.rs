@@ -15,11 +15,14 @@
 
 pub mod audit;
 pub mod edge;
+mod little_endian;
 pub mod lmdb;
 pub mod password;
 pub mod peer;
 pub mod protobuf;
 pub mod queue;
+mod sync;
 pub mod sys;
 pub mod tls;
 pub mod wal;
+mod xorshift;

@@ -1,8 +1,9 @@
 //! Maps auth tokens to user names for the audit log. JavaScript resolves tokens, and registers each one when it first
 //! sees it, before it responds to the call.
 
+use crate::sync::lock;
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
 /// Minimum number of tokens that are remembered. Beyond it, the least recently used ones are evicted.
 const TOKENS_MIN: usize = 32 << 10;
@@ -19,7 +20,7 @@ struct Users {
 static USERS: LazyLock<Mutex<Users>> = LazyLock::new(Mutex::default);
 
 fn users() -> MutexGuard<'static, Users> {
-    USERS.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&USERS)
 }
 
 impl Users {

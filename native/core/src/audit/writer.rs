@@ -3,6 +3,7 @@
 //! Invariant: every submitted line is pending, written or dropped, and none is pending after `close`.
 
 use super::output::Output;
+use crate::sync::lock;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -40,7 +41,7 @@ struct Shared {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Waits for at most `timeout` while `condition` holds.

@@ -9,7 +9,7 @@
 //! length and the value length (all `u32`). The value follows the key. A branch element holds the key's offset and
 //! length, and the child page number (`u64`).
 
-use super::page::{u16_at, u32_at, u64_at};
+use crate::little_endian::{u16_at, u32_at, u64_at};
 use crate::protobuf::Fields;
 use std::fs::File;
 use std::os::unix::fs::FileExt;

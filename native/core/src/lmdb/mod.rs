@@ -43,12 +43,13 @@ pub use records::{
     KEY_BYTES, LOOKUP_BATCH_SIZE, LeafFinder, RecordFile, Records, Revision, StoredRecord, Subtree,
 };
 
+use crate::sync::lock;
 use digest::StoredDigests;
 use page::{Meta, Tree};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::{fmt, io};
 use tree_walk::TreeWalker;
@@ -122,8 +123,7 @@ pub fn start_check(path: &Path) -> io::Result<()> {
     let check = thread::Builder::new()
         .name("check".into())
         .spawn(move || check_file(&checked))?;
-    *PENDING_CHECK.lock().unwrap_or_else(PoisonError::into_inner) =
-        Some(PendingCheck { file, check });
+    *lock(&PENDING_CHECK) = Some(PendingCheck { file, check });
     Ok(())
 }
 
@@ -133,10 +133,7 @@ pub fn start_check(path: &Path) -> io::Result<()> {
 /// Returns the first problem found, with its bucket, page and key where they apply.
 pub fn verify_file(path: &Path) -> Result<VerifiedFile, LmdbError> {
     let file = File::open(path)?;
-    let pending = PENDING_CHECK
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .take();
+    let pending = lock(&PENDING_CHECK).take();
     if let Some(PendingCheck { file: other, check }) = pending {
         let (this, other) = (file.metadata()?, other.metadata()?);
         if (this.dev(), this.ino()) == (other.dev(), other.ino()) {

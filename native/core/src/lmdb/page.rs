@@ -6,6 +6,7 @@
 //! mdb.c.
 
 use super::{LmdbError, corrupt};
+use crate::little_endian::{u16_at, u32_at, u64_at};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -26,16 +27,6 @@ const PAGES_BEYOND_MAX: u64 = 1 << 24;
 /// Node flag: the value is stored on overflow pages.
 pub const BIG_DATA: u16 = 1;
 const SUB_DATA: u16 = 2;
-
-pub fn u16_at(bytes: &[u8], at: usize) -> u16 {
-    u16::from_le_bytes([bytes[at], bytes[at + 1]])
-}
-pub fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from(u16_at(bytes, at)) | u32::from(u16_at(bytes, at + 2)) << 16
-}
-pub fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from(u32_at(bytes, at)) | u64::from(u32_at(bytes, at + 4)) << 32
-}
 
 /// A tree's descriptor (`MDB_db`): its root page and statistics.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,10 +7,11 @@
 use super::mmap::Mmap;
 use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, ValueLocation};
 use super::{LmdbError, Prefetch, compression, corrupt};
+use crate::sync::lock;
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Name of the bucket that holds the records. lmdb-js terminates database names with a zero byte.
 pub const KEY_BUCKET_NAME: &[u8] = b"key\0";
@@ -111,7 +112,7 @@ impl RecordFile {
 
     /// Returns a mapping of at least `length` bytes. A new mapping is twice that size, because the file grows.
     fn map(&self, length: usize) -> io::Result<Arc<Mmap>> {
-        let mut cached = self.map.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = lock(&self.map);
         if let Some(map) = cached.as_ref().filter(|map| map.length() >= length) {
             return Ok(map.clone());
         }

@@ -2,15 +2,8 @@
 
 use super::page::{Meta, Page, ValueLocation};
 use super::*;
+use crate::xorshift::xorshift;
 use std::os::unix::fs::FileExt;
-
-/// A small xorshift generator, which avoids a dependency.
-fn random(state: &mut u64) -> u64 {
-    *state ^= *state << 13;
-    *state ^= *state >> 7;
-    *state ^= *state << 17;
-    *state
-}
 
 #[test]
 fn checksum_detects_a_flipped_bit_or_a_different_key() {
@@ -46,12 +39,12 @@ fn parses_random_pages_without_panicking() {
     for round in 0..20_000 {
         let mut bytes = vec![0; 512];
         for byte in &mut bytes {
-            *byte = random(&mut state).to_le_bytes()[0];
+            *byte = xorshift(&mut state).to_le_bytes()[0];
         }
-        let number = random(&mut state);
+        let number = xorshift(&mut state);
         bytes[..8].copy_from_slice(&number.to_le_bytes());
         bytes[18..20].copy_from_slice(&[1 << (round % 2), 0]);
-        let lower = 2 * (random(&mut state) % 60) as u16;
+        let lower = 2 * (xorshift(&mut state) % 60) as u16;
         bytes[20..22].copy_from_slice(&lower.to_le_bytes());
         bytes[22..24].copy_from_slice(&(lower + 40).to_le_bytes());
         let page = Page::parse(&bytes, number).expect("the header is valid");

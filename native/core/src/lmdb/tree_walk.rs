@@ -2,8 +2,9 @@
 //! be on the free list.
 
 use super::digest::Digest;
-use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, Value, ValueLocation, u64_at};
+use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, Value, ValueLocation};
 use super::{LmdbError, corrupt};
+use crate::little_endian::u64_at;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::thread;

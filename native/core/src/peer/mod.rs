@@ -15,12 +15,13 @@ mod tests;
 
 pub use socket::{Failure, PeerSocket};
 
+use crate::sync::lock;
 use mio::{Events, Poll, Registry, Token, Waker};
 use socket::Received;
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Size of the header of each record from [`PeerSockets::receive`]: the socket's ID, and the number of data bytes that
@@ -226,9 +227,4 @@ impl Readiness {
         // This fails only if the set no longer exists.
         let _ = self.waker.wake();
     }
-}
-
-/// A panic aborts the process, so a poisoned lock is never seen.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

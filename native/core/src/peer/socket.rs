@@ -1,7 +1,8 @@
 //! One peer connection, with a buffer for the bytes that the kernel has not accepted yet. Any thread may write to it.
 
-use super::{Readiness, lock};
+use super::Readiness;
 use crate::edge::socket::Socket;
+use crate::sync::lock;
 use mio::Token;
 use mio::event::Event;
 use socket2::{Domain, SockRef};

@@ -5,9 +5,10 @@
 //!
 //! Each record starts with its total length as a little-endian `u32`, which lets the receiver copy only whole records.
 
+use crate::sync::lock;
 use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// An empty buffer larger than this is freed instead of reused.
 const BUFFER_BYTES_KEPT: usize = 1 << 20;
@@ -247,11 +248,6 @@ fn whole_records(bytes: &[u8], space: usize) -> usize {
 
 fn record_length(record: &[u8]) -> usize {
     u32::from_le_bytes(record[..4].try_into().expect("four bytes")) as usize
-}
-
-/// A panic aborts the process, so a poisoned lock is never seen; this keeps `unwrap` out of the callers.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -6,9 +6,10 @@
 //! the prefix.
 
 use crate::queue::byte_queue::{BufferTooSmall, ByteQueue};
+use crate::sync::lock;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 
 /// Size of the prefix before each message.
 pub const PREFIX_BYTES: usize = 8;
@@ -126,7 +127,7 @@ fn frame(message: &[u8]) -> ([u8; PREFIX_BYTES], usize) {
 }
 
 fn registry() -> std::sync::MutexGuard<'static, HashMap<u32, Arc<Mailbox>>> {
-    OPEN.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&OPEN)
 }
 
 #[cfg(test)]

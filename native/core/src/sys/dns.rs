@@ -4,6 +4,7 @@
 //! libuv's pool. While the resolver is slow or failing, callers get the name's last known addresses. These are
 //! discarded as soon as the resolver reports that the name does not exist.
 
+use crate::sync::lock;
 use std::collections::HashMap;
 use std::ffi::CString;
 use std::hash::Hash;
@@ -124,7 +125,7 @@ where
     }
 
     fn entries(&self) -> MutexGuard<'_, HashMap<K, Entry<V>>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.entries)
     }
 }
 

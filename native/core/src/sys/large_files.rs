@@ -4,14 +4,15 @@
 //! next WAL fsync waits for the file system's journal: 60 ms for 4 GB. Unmapping a file holds the address space lock,
 //! which every thread needs to allocate memory: more than a second for 14 GB.
 
+use crate::sync::lock;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::mpsc;
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -132,7 +133,7 @@ pub fn write_through(_: RawFd, _: u64, _: bool) -> io::Result<()> {
 /// `addresses` must be a shared file mapping that is no longer in use.
 pub unsafe fn unmap(addresses: Range<usize>) {
     run_in_background(move || {
-        let _guard = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&UNMAPPING);
         // SAFETY: the caller has transferred ownership of the mapping.
         unsafe { drop_pages(&addresses) };
         // SAFETY: as above.
@@ -148,7 +149,7 @@ pub unsafe fn unmap(addresses: Range<usize>) {
 pub unsafe fn drop_mapped_pages(path: &Path, inode: u64) -> io::Result<()> {
     let dir = fs::canonicalize(path.parent().unwrap_or(path))?;
     let path = dir.join(path.file_name().unwrap_or_default());
-    let _guard = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = lock(&UNMAPPING);
     for addresses in mappings_of_removed_file(&fs::read_to_string("/proc/self/maps")?, &path, inode)
     {
         // SAFETY: this is a shared file mapping. The lock and the caller's guarantee keep it mapped.

@@ -7,8 +7,9 @@
 //! Invariant: every registered heap is alive. The thread that registers a heap must unregister it before the heap is
 //! destroyed.
 
+use crate::sync::lock;
 use std::ffi::{CStr, c_int, c_void};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// `v8::Isolate::GetCurrent()`.
 const CURRENT: &CStr = c"_ZN2v87Isolate10GetCurrentEv";
@@ -86,7 +87,7 @@ fn find_symbol(name: &CStr) -> Option<*mut c_void> {
 }
 
 fn heaps() -> MutexGuard<'static, Vec<Heap>> {
-    HEAPS.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&HEAPS)
 }
 
 #[cfg(test)]

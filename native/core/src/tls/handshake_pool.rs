@@ -10,11 +10,12 @@ use super::error_text::{describe_error, describe_failure};
 use super::host_check::{self, HostCheck};
 use super::stream::{HandshakeProgress, TlsStream};
 use crate::edge::socket::Socket;
+use crate::sync::lock;
 use crate::tls::x509::Certificate;
 use mio::{Events, Poll, Token, Waker};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -476,9 +477,4 @@ impl Shared {
             self.finish(HandshakeOutcome::Closed);
         }
     }
-}
-
-/// A panic aborts the process, so a poisoned lock is never seen.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

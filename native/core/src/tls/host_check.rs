@@ -2,11 +2,12 @@
 //! from one of them, identified by IP address, by a name that resolves to the address, or by a reverse lookup.
 
 use super::reverse_dns::names_of;
+use crate::sync::lock;
 use crate::sys::dns::{LookupError, addresses_of};
 use crate::tls::x509::Certificate;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard};
 
 /// Maximum number of addresses in `LAST_MATCH`.
 const MATCHES_MAX: usize = 1024;
@@ -43,7 +44,7 @@ fn address_in(remote: &str) -> Option<IpAddr> {
 }
 
 fn last_matches() -> MutexGuard<'static, HashMap<IpAddr, String>> {
-    LAST_MATCH.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&LAST_MATCH)
 }
 
 /// Resolves the certificate's names, which can take seconds. Returns the reason if the client is rejected.

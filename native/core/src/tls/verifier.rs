@@ -3,13 +3,14 @@
 use super::config::TlsSettings;
 use super::masked_hello::unmask;
 use super::signatures::{self, Version};
+use crate::sync::lock;
 use crate::tls::x509::{Certificate, ChainError, Purpose, RevokedSerials, Roots, parse_presented};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::cell::RefCell;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Above this size the names of the CAs are not sent to clients, because they would not fit in a handshake message.
 const HINT_BYTES_MAX: usize = 60_000;
@@ -177,7 +178,7 @@ impl ClientCertVerifier for Verifier {
     ) -> Result<ClientCertVerified, Error> {
         let all = std::iter::once(leaf).chain(others);
         let current = Some((now, all.map(|one| one.clone().into_owned()).collect()));
-        let accepted = || self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        let accepted = || lock(&self.accepted);
         if *accepted() == current {
             return Ok(ClientCertVerified::assertion());
         }

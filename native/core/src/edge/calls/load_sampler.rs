@@ -3,7 +3,7 @@
 //! A response is sampled with a probability proportional to its size, and carries the inverse of that probability as
 //! its weight, so that weighted sums are unbiased. Each method has its own budget, so a flood of one hides no other.
 
-use super::trace_sampling::next_random;
+use crate::xorshift::xorshift;
 
 /// Length of a sampling period in microseconds. Samples wait this long, so that they rarely wake the main thread.
 const PERIOD: u64 = 1_000_000;
@@ -37,7 +37,7 @@ impl LoadSampler {
         let [previous, current] = &mut self.costs[usize::from(method)];
         *current += cost;
         let threshold = cost.max((*previous).max(*current) / SAMPLES_PER_PERIOD);
-        let draw = (u128::from(next_random(prng)) * u128::from(threshold)) >> 64;
+        let draw = (u128::from(xorshift(prng)) * u128::from(threshold)) >> 64;
         (draw < u128::from(cost)).then(|| threshold as f64 / cost as f64)
     }
 

@@ -1,20 +1,14 @@
 //! Decides which calls are traced. A valid `traceparent` header (W3C Trace Context) decides for its call, and other
 //! calls are sampled at a configured rate per million.
 
+use crate::xorshift::xorshift;
+
 /// Returns whether to trace a call. `prng` is the generator's state, and must be seeded with a nonzero value.
 pub fn is_traced(parent: &[u8], per_million: u32, prng: &mut u64) -> bool {
     if let Some(sampled) = is_sampled(parent) {
         return sampled;
     }
-    next_random(prng) % 1_000_000 < u64::from(per_million)
-}
-
-/// Marsaglia's xorshift. It is predictable, which is harmless for sampling.
-pub fn next_random(prng: &mut u64) -> u64 {
-    *prng ^= *prng << 13;
-    *prng ^= *prng >> 7;
-    *prng ^= *prng << 17;
-    *prng
+    xorshift(prng) % 1_000_000 < u64::from(per_million)
 }
 
 /// Returns the sampled flag of a "00-<trace>-<span>-<flags>" header, or `None` if the header is invalid.

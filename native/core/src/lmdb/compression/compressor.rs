@@ -3,9 +3,10 @@
 use super::instructions::Instructions;
 use super::{PLAIN_BYTES_MAX, dictionary};
 use crate::lmdb::{CHECKSUM_BYTES, entry_checksum};
+use crate::sync::lock;
 use crate::sys::priority;
 use std::mem;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::thread::{self, JoinHandle};
 use zstd_safe::{CCtx, CParameter, DictAttachPref, ParamSwitch};
 
@@ -204,9 +205,4 @@ impl Samples {
             self.lengths.push(sample.len());
         }
     }
-}
-
-/// A panic aborts the process, so a poisoned lock is never seen.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,24 +1,18 @@
 //! Tests of compression round trips through a transaction, and of corrupt records.
 
 use super::*;
+use crate::xorshift::xorshift;
 use std::sync::OnceLock;
 
 const DATABASE: u32 = 7;
 
-fn random(state: &mut u64) -> u64 {
-    *state ^= *state << 13;
-    *state ^= *state >> 7;
-    *state ^= *state << 17;
-    *state
-}
-
 fn noise(state: &mut u64, length: usize) -> Vec<u8> {
-    (0..length).map(|_| random(state) as u8).collect()
+    (0..length).map(|_| xorshift(state) as u8).collect()
 }
 
 /// Returns a pod-like object. All results are as similar as Kubernetes objects of one kind.
 fn object(state: &mut u64) -> Vec<u8> {
-    let (name, port, zone) = (random(state), random(state) % 9999, random(state) % 5);
+    let (name, port, zone) = (xorshift(state), xorshift(state) % 9999, xorshift(state) % 5);
     let labels = format!("\"labels\":{{\"app\":\"{name:x}\",\"zone\":\"{zone}\"}}");
     let spec = format!("\"spec\":{{\"restartPolicy\":\"Always\",\"containerPort\":{port}}}");
     format!("{{\"kind\":\"Pod\",\"metadata\":{{\"name\":\"{name:x}\",{labels}}},{spec}}}").into()
@@ -167,7 +161,7 @@ fn decodes_records_of_many_dictionaries_in_any_order() {
     let all: Vec<_> = ids.map(pack).collect();
     let mut buffer = Vec::new();
     for _ in 0..200 {
-        let (stored, record) = &all[random(&mut state) as usize % all.len()];
+        let (stored, record) = &all[xorshift(&mut state) as usize % all.len()];
         assert_eq!(decode(&key_of(0), stored, &mut buffer), Some(&record[..]));
     }
 }

@@ -1,9 +1,10 @@
 //! Computes the HashKV checksum over the records in the file. The rules are documented in
 //! `src/storage/mvcc/key-hasher.ts`.
 
-use super::{CorruptRecord, Read, ReadStep, lock, submit, thread_count};
+use super::{CorruptRecord, Read, ReadStep, submit, thread_count};
 use crate::lmdb::{KEY_BYTES, Records, Subtree};
 use crate::queue::mailbox::Mailbox;
+use crate::sync::lock;
 use std::mem;
 use std::sync::{Arc, Mutex};
 

@@ -26,10 +26,11 @@ pub use sort::SortOrder;
 
 use crate::lmdb::Prefetch;
 use crate::queue::mailbox::Mailbox;
+use crate::sync::{lock, wait};
 use crate::sys::priority::{self, StarvationMeter};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, LazyLock, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -203,10 +204,7 @@ impl ThreadPool {
             if let Some(task) = tasks.pop_front() {
                 return task;
             }
-            tasks = self
-                .task_available
-                .wait(tasks)
-                .unwrap_or_else(PoisonError::into_inner);
+            tasks = wait(&self.task_available, tasks);
         }
     }
 }
@@ -239,11 +237,6 @@ impl Task {
         self.completions
             .send_always(&numbers.map(f64::to_le_bytes).concat());
     }
-}
-
-/// A panic aborts the process, so a poisoned lock is never seen.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -1,7 +1,8 @@
 //! Reads and encodes records for the apply thread, which assembles them into RangeStream messages.
 
 use super::record_refs::{RecordRefs, Sink, frame};
-use super::{CorruptRecord, Read, ReadStep, lock};
+use super::{CorruptRecord, Read, ReadStep};
+use crate::sync::lock;
 use std::sync::{Arc, Mutex};
 
 /// Records encoded as fields of a RangeResponse.

@@ -3,10 +3,11 @@
 
 use super::record_refs::{RecordRefs, Sink, frame};
 use super::sort::{SortBuffer, SortOrder};
-use super::{CorruptRecord, Read, ReadStep, lock};
+use super::{CorruptRecord, Read, ReadStep};
 use crate::edge::{REPLY_HEADER_BYTES, reply_kind, reply_to_call, seal_reply};
+use crate::sync::{lock, wait};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 
 /// A part is sent once it reaches this size.
 const PART_BYTES: usize = 256 << 10;
@@ -64,10 +65,7 @@ impl RangeResponse {
     fn wait_for_turn_of(&self, slice: u32) {
         let mut turn = lock(&self.turn);
         while *turn != slice {
-            turn = self
-                .turn_changed
-                .wait(turn)
-                .unwrap_or_else(PoisonError::into_inner);
+            turn = wait(&self.turn_changed, turn);
         }
     }
 

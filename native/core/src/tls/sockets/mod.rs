@@ -11,6 +11,7 @@
 
 use crate::edge::socket::{Address, ListenError, Listener, Socket, prepare, write_some};
 use crate::peer::{Failure, PeerSocket};
+use crate::sync::lock;
 use crate::tls::{
     AcceptedConnection, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool, HandshakeProgress,
     TlsConfig, TlsConfigHandle, TlsSettings, TlsStream, describe_failure,
@@ -25,7 +26,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -707,11 +708,6 @@ impl Flow {
             None => self.ended = true,
         }
     }
-}
-
-/// A panic aborts the process, so a poisoned lock is never seen.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Batches: seals records for a single write, and verifies them when they are read back.
 
-use super::record::{
-    HEADER_BYTES, Kind, Malformed, RECORD_BYTES_MAX, put_record, record_at, u32_at, u64_at,
-};
+use super::record::{HEADER_BYTES, Kind, Malformed, RECORD_BYTES_MAX, put_record, record_at};
+use crate::little_endian::{u32_at, u64_at};
 
 /// The unit of writing. Batches start and end at multiples of it.
 pub const BLOCK_BYTES: usize = 4096;

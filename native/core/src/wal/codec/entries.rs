@@ -1,6 +1,7 @@
 //! Encodes and decodes entries records, each of which holds one batch of Raft entries.
 
-use super::record::{Kind, Malformed, Record, SAFE_INTEGER_MAX, put_record, u32_at, u64_at};
+use super::record::{Kind, Malformed, Record, SAFE_INTEGER_MAX, put_record};
+use crate::little_endian::{u32_at, u64_at};
 
 /// Size of the fixed part of an entries record's data, which precedes `ends`.
 pub const ENTRIES_HEAD_BYTES: usize = 16;

@@ -1,5 +1,6 @@
 //! Encodes and decodes record headers, and the data of all record kinds except entries.
 
+use crate::little_endian::{u16_at, u32_at, u64_at};
 use std::fmt;
 
 /// Size of a record's header.
@@ -71,18 +72,6 @@ pub struct SnapshotMark {
     /// Whether the snapshot was received from a peer, so that the Raft log restarts after it.
     pub install: bool,
     pub conf_state: Vec<u8>,
-}
-
-fn u16_at(bytes: &[u8], at: usize) -> u16 {
-    u16::from_le_bytes(bytes[at..at + 2].try_into().expect("two bytes"))
-}
-
-pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
-}
-
-pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
 /// A decoded record, which borrows from its batch.

@@ -3,16 +3,14 @@
 use super::{Harness, PUT, SNAPSHOT, WATCH, framed, head};
 use crate::edge::batch::reply_kind;
 use crate::edge::wire::frame::{flag, kind};
+use crate::xorshift::xorshift;
 
 /// A small deterministic pseudorandom number generator (xorshift).
 struct Random(u64);
 
 impl Random {
     fn next(&mut self, below: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 16) as usize % below
+        (xorshift(&mut self.0) >> 16) as usize % below
     }
 }
 
