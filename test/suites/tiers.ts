@@ -47,6 +47,7 @@ export const extendedFiles: readonly string[] = [
     "durability",
     "install",
     "kubernetes-incidents",
+    "kubernetes-split",
     "node-versions",
     "npm-etcd3",
     "python-aetcd",
