@@ -119,6 +119,9 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
   };
 }
 
+/** The results that only our own generator reports. */
+const unreported = { generatorCpuUs: Number.NaN, foreignCpu: Number.NaN, threads: [], latency: null } as const;
+
 /**
  * Runs h2load. It has a single request body, so it puts only one key, and it determines success by the HTTP status alone.
  */
@@ -142,10 +145,7 @@ export async function runH2load(target: Target, settings: LoadSettings): Promise
     succeededMax: started,
     failed,
     cpuUs: (cpu * 1e6) / completed,
-    generatorCpuUs: Number.NaN,
-    foreignCpu: Number.NaN,
-    threads: [],
-    latency: null,
+    ...unreported,
     latencyMs: { mean: h2loadMeanMs(text), p50: Number.NaN, p99: Number.NaN },
   };
 }
@@ -196,10 +196,7 @@ export async function runAutocannon(
     succeededMax: succeededMin + unconfirmed,
     failed: failedIn(printed),
     cpuUs: (cpu * 1e6) / completed,
-    generatorCpuUs: Number.NaN,
-    foreignCpu: Number.NaN,
-    threads: [],
-    latency: null,
+    ...unreported,
     latencyMs: { mean: average, p50, p99 },
   };
 }
