@@ -9,7 +9,7 @@ import { performance } from "node:perf_hooks";
 import { packageRoot } from "../../src/platform/base/index.js";
 import { etcdVersion } from "../../test/support/index.js";
 import { ceilingTables } from "./ceiling.js";
-import { describeMachine, isMemoryFileSystem, type Machine } from "./machine.js";
+import { describeMachine, isMemoryFileSystem, machineText, type Machine } from "./machine.js";
 import type { BenchOptions } from "./options.js";
 import { drawCurves, drawLatencies, type Curve } from "./plot.js";
 import { measureContent, type ContentRun } from "./content.js";
@@ -32,6 +32,7 @@ import {
   summarizeWal,
   evaluateGoals,
   type ServerKind,
+  quantitiesOf,
   ratiosToEtcd,
   titleOf,
   type RunsByServer,
@@ -54,10 +55,10 @@ import { measureWal, type WalRun } from "./wal.js";
 /** Directory for the JSON line and the plots. */
 export const resultsDir = join(packageRoot(), "bench", "results");
 const plottedScenarios = ["put-100x10", "put-1x1", "put-10k", "get-linearizable"];
-const startMs = performance.now();
+const benchStartMs = performance.now();
 
 function progress(text: string): void {
-  process.stderr.write(`bench: ${((performance.now() - startMs) / 1000).toFixed(0)} s, ${text}\n`);
+  process.stderr.write(`bench: ${((performance.now() - benchStartMs) / 1000).toFixed(0)} s, ${text}\n`);
 }
 
 /** Runs each selected workload on etcd-ts and etcd in alternating order, on a fresh server or cluster each time. */
@@ -94,9 +95,8 @@ async function runWorkloads<S extends SystemUnderTest>(
 
 function printHeader(options: BenchOptions, machine: Machine, h2load: string | null): void {
   console.log(`etcd-ts vs. etcd ${etcdVersion}, ${new Date().toISOString()}`);
-  const { cpu, cores, memoryGiB, kernel, node, fileSystem, loadAverage } = machine;
-  console.log(`${cpu}, ${cores} cores, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, ${fileSystem}`);
-  console.log(`initial load average: ${loadAverage.toFixed(2)}`);
+  console.log(machineText(machine));
+  console.log(`initial load average: ${machine.loadAverage.toFixed(2)}`);
   if (options.baseline !== undefined) console.log(`results that are labeled "etcd" are those of ${options.baseline}`);
   if (options.mutualTls) console.log("mutual TLS on the client and peer ports");
   if (options.peerRttMs > 0) console.log(`${options.peerRttMs} ms of added round-trip time between members`);
@@ -205,8 +205,9 @@ function measureWorkloads(
 
 /** The summarized results of one benchmark invocation. */
 export interface Report {
-  readonly machine: Machine;
   readonly tables: readonly Rows[];
+  /** The results of each run, by the name of the scenario or workload. A later selection replaces an earlier one's. */
+  readonly readings: ReadonlyMap<string, Readonly<Record<ServerKind, readonly Readings[]>>>;
   /** A warning if other processes used a significant share of the CPU, otherwise null. */
   readonly noiseWarning: string | null;
 }
@@ -250,7 +251,27 @@ function report(options: BenchOptions, machine: Machine, plans: readonly Plan[],
   writeFileSync(join(resultsDir, "bench.json"), `${line}\n`);
   plot(machine, summaries);
   for (const [name, svg] of drawCurves(curves, captionOf(machine))) writePlot(`${name}.svg`, svg);
-  return { machine, tables, noiseWarning };
+  return { tables, readings: readingsOf(summaries, found), noiseWarning };
+}
+
+function readingsOf(
+  summaries: readonly ScenarioSummary[],
+  { content, workloadSummaries }: Measurements,
+): Report["readings"] {
+  const ofContent = ({ startMs, restartMs, fresh, loaded }: ContentRun): Readings => ({
+    startMs,
+    restartMs,
+    freshMiB: fresh.total,
+    loadedMiB: loaded.total,
+  });
+  return new Map([
+    ...summaries.map(
+      ({ scenario, runs }) =>
+        [scenario.name, { ours: runs.ours.map(quantitiesOf), etcd: runs.etcd.map(quantitiesOf) }] as const,
+    ),
+    ...workloadSummaries.map(({ workload, runs }) => [workload.name, runs] as const),
+    ["content", { ours: content.ours.map(ofContent), etcd: content.etcd.map(ofContent) }],
+  ]);
 }
 
 function scenarioJson(summary: ScenarioSummary): object {

@@ -30,6 +30,10 @@ export function describeMachine(dir: string): Machine {
   };
 }
 
+export function machineText({ cpu, cores, memoryGiB, kernel, node, fileSystem }: Machine): string {
+  return `${cpu}, ${cores} cores, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, ${fileSystem}`;
+}
+
 /** Returns whether the directory is on tmpfs, where results say nothing about a disk. */
 export function isMemoryFileSystem(dir: string): boolean {
   return statfsSync(dir).type === tmpfsMagic;

@@ -35,7 +35,7 @@ export interface BenchOptions {
   readonly yes: boolean;
   /** A smoke test, whose results are not meaningful. */
   readonly quick: boolean;
-  /** Measure the parts of docs/benchmarks.md, all or those in `only`, and write them to that page. */
+  /** Measure the results of docs/benchmarks.md, or the parts that `only` or `all` selects, and print Markdown. */
   readonly page: boolean;
   /** Run only the "kubernetes" workload. */
   readonly kubernetes: boolean;
@@ -47,6 +47,8 @@ export interface BenchOptions {
    * are medians over the runs.
    */
   readonly turns: number;
+  /** Whether --turns was given. If not, --page runs its longer parts less often. */
+  readonly hasExplicitTurns: boolean;
   readonly warmupMs: number;
   readonly measureMs: number;
   /** Number of distinct keys that puts choose from. */
@@ -82,8 +84,9 @@ ${connectionUsage}
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
                     slow (one run, under 10 minutes)
-  --page            measure the results of docs/benchmarks.md and update it (takes hours); --only selects parts
-  --turns N         number of runs of each server (default 3; with --page 5, and at most 3 for the longer parts)
+  --page            measure the results of docs/benchmarks.md and print them as Markdown (about 25 minutes);
+                    --only selects parts, and --all adds the detailed ones, which take hours
+  --turns N         number of runs of each server (default 3; with --page 1 to 5, depending on the part)
   --seconds S       measurement time per scenario (default 4; with --page 2); idle and put-200 take 2 and 2.75 times that
   --warmup S        warm-up time per scenario (default 1; with --page 0.5)
   --keys N          number of distinct keys to put (default 500000)
@@ -191,6 +194,7 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       snapshotCounts: numbersOf("snapshot-counts", values["snapshot-counts"] ?? "10000,100000"),
     },
     turns: integerOf("turns", values.turns, kubernetes ? 1 : base.turns),
+    hasExplicitTurns: "turns" in values,
     warmupMs: Math.round(numberOf("warmup", values.warmup, base.warmup) * 1000),
     measureMs: Math.round(seconds * 1000),
     contentPuts: numberOf("content", values.content, base.content),

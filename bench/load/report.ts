@@ -1,4 +1,4 @@
-/** Formats the summarized results as tables, for the terminal and for docs/benchmarks.md. */
+/** Formats the summarized results as tables, in plain text or Markdown. */
 import type { ContentRun } from "./content.js";
 import { median, ratiosOf } from "./statistics.js";
 import type { ScenarioResults, ScenarioSummary, ServerSummary, ServerKind, GoalResult } from "./summary.js";

@@ -64,12 +64,13 @@ export function titleOf({ scenario, members }: ScenarioSummary): string {
   return `${members === 1 ? "1 member" : `${members} members`}: ${scenario.title}`;
 }
 
+export function quantitiesOf(result: LoadResult): Readonly<Record<Quantity, number>> {
+  return { rate: result.requestsPerSecond, cpu: result.cpuUs, ...latencyOfResult(result) };
+}
+
 /** Returns a quantity's value in each run. */
 export function valuesOf({ runs }: ScenarioSummary, serverKind: ServerKind, quantity: Quantity): number[] {
-  return runs[serverKind].map((result) => {
-    if (quantity === "rate") return result.requestsPerSecond;
-    return quantity === "cpu" ? result.cpuUs : latencyOfResult(result)[quantity];
-  });
+  return runs[serverKind].map((result) => quantitiesOf(result)[quantity]);
 }
 
 /** Returns etcd-ts's value divided by etcd's, for each run. */

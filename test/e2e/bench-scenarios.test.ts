@@ -49,6 +49,5 @@ test("the empty pipeline serves puts with and without an apply thread", { skip }
   const { code, stderr } = await runProgram(process.execPath, args);
   assert.equal(code, 0, stderr);
   const page = readFileSync(join(packageRoot, "bench", "results", "benchmarks.md"), "utf8");
-  // Unlike the published results, those of a single run have no range.
   assert.equal(page.match(/^\| empty pipeline[a-z, ]* \| [\d.]+ \| [\d.]+ × \|/gm)?.length, 4);
 });

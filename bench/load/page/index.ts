@@ -1,72 +1,56 @@
 /**
- * `npm run bench -- --page`: measures the parts of docs/benchmarks.md, all or those named in --only, and writes each to
- * its region of that page. With --quick, a copy of the page in bench/results/ is written instead.
+ * `npm run bench -- --page`: measures the results of docs/benchmarks.md, or the parts that --only or --all selects. It
+ * prints them as Markdown, and saves them in bench/results/benchmarks.md.
  */
-import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { etcdVersion, packageRoot } from "../../../test/support/index.js";
+import { etcdVersion } from "../../../test/support/index.js";
 import { resultsDir } from "../compare.js";
-import { describeMachine } from "../machine.js";
+import { describeMachine, machineText } from "../machine.js";
 import type { BenchOptions } from "../options.js";
 import { markdown } from "../report.js";
-import { parts, type Part } from "./parts.js";
-import { replaceRegion } from "./regions.js";
+import { overviewParts } from "./overview.js";
+import { detailedParts, type Part } from "./parts.js";
 
-const docs = join(packageRoot, "docs");
-const pageName = "benchmarks.md";
+const parts = [...overviewParts, ...detailedParts];
 
-/** Returns the parts that --only names, in that order, or all parts. */
-export function selectParts(only: readonly string[]): readonly Part[] {
+export function selectParts({ only, all }: BenchOptions): readonly Part[] {
   const named = (name: string): Part => {
     const part = parts.find((each) => each.name === name);
     if (part !== undefined) return part;
     throw new Error(`--only: unknown part ${name}; expected one of ${parts.map((each) => each.name).join(", ")}`);
   };
-  return only.length === 0 ? parts : only.map(named);
+  if (only.length > 0) return only.map(named);
+  return all ? parts : overviewParts;
 }
 
-/** Updates the page after each part, so that an interrupted invocation keeps its results. Returns false if a part failed. */
+/** Saves the results after each part, so that an interrupted invocation keeps them. Returns false if a part failed. */
 export async function writePage(options: BenchOptions): Promise<boolean> {
-  const selected = selectParts(options.only);
-  // Fail before measuring if a region is missing.
-  for (const { name } of selected) replaceRegion(readFileSync(join(docs, pageName), "utf8"), name, "");
-  const outputDir = options.quick ? resultsDir : docs;
-  if (options.quick) {
-    mkdirSync(resultsDir, { recursive: true });
-    copyFileSync(join(docs, pageName), join(resultsDir, pageName));
-  }
+  const selected = selectParts(options);
+  const day = new Date().toISOString().slice(0, 10);
+  let page = `Measured on ${day} with etcd ${etcdVersion}: ${machineText(describeMachine(options.folder))}.\n`;
   let isComplete = true;
+  mkdirSync(resultsDir, { recursive: true });
   for (const part of selected) {
     try {
-      await writePart(part, { ...options, all: false, turns: Math.min(options.turns, part.runsMax) }, outputDir);
+      const turns = options.hasExplicitTurns ? options.turns : Math.min(options.turns, part.runsMax);
+      page += `\n${await measurePart(part, { ...options, all: false, turns })}\n`;
+      writeFileSync(join(resultsDir, "benchmarks.md"), page);
     } catch (error) {
-      console.error(`bench: ${part.name} failed, and keeps its previous results:`, error);
+      console.error(`bench: ${part.name} failed:`, error);
       isComplete = false;
     }
   }
+  console.log(page);
   return isComplete;
 }
 
-async function writePart(part: Part, options: BenchOptions, outputDir: string): Promise<void> {
+async function measurePart(part: Part, options: BenchOptions): Promise<string> {
   const startMs = performance.now();
   const { tables, noiseWarning } = await part.measure(options);
   if (tables.length === 0) throw new Error("nothing was measured");
-  const blocks = tables.map(markdown);
-  if (part.chart !== undefined) {
-    const { plot, file, title } = part.chart;
-    copyFileSync(join(resultsDir, `${plot}.svg`), join(outputDir, file));
-    blocks.push(`![${title}](${file})`);
-  }
-  blocks.push(captionOf(part, options, noiseWarning));
-  const path = join(outputDir, pageName);
-  writeFileSync(path, replaceRegion(readFileSync(path, "utf8"), part.name, blocks.join("\n\n")));
-  console.error(`bench: wrote ${part.name} to ${path} after ${Math.round((performance.now() - startMs) / 1000)} s`);
-}
-
-function captionOf({ comparesWithEtcd }: Part, { folder, turns }: BenchOptions, noiseWarning: string | null): string {
-  const { cpu, cores, memoryGiB, kernel, node, fileSystem } = describeMachine(folder);
-  const day = new Date().toISOString().slice(0, 10);
-  const runs = `${turns === 1 ? "1 run" : `${turns} runs`} on ${day}${comparesWithEtcd ? ` against etcd ${etcdVersion}` : ""}`;
-  const machine = `${cpu}, ${cores} cores, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, ${fileSystem}`;
-  return `<sub>${runs}: ${machine}.${noiseWarning === null ? "" : ` The machine was busy: ${noiseWarning}.`}</sub>`;
+  const runs = options.turns === 1 ? "1 run" : `${options.turns} runs`;
+  const seconds = Math.round((performance.now() - startMs) / 1000);
+  const warning = noiseWarning === null ? "" : ` The machine was busy: ${noiseWarning}.`;
+  return [`## ${part.name}`, ...tables.map(markdown), `${runs} in ${seconds} s.${warning}`].join("\n\n");
 }

@@ -1,4 +1,4 @@
-/** The parts of docs/benchmarks.md, and what each one measures. */
+/** The parts of --page that print all their results, and run only with --all or --only. */
 import { clientTables } from "../../client/tables.js";
 import { compare, type Report } from "../compare.js";
 import { emptyPipelineTables } from "../empty-pipeline/index.js";
@@ -9,11 +9,8 @@ import { autoMaintenanceRows, compressionRows, featureRows } from "./feature-tab
 
 export interface Part {
   readonly name: string;
-  /** Upper limit for the number of runs, which --turns sets. */
+  /** Upper limit for the number of runs, unless --turns is given. */
   readonly runsMax: number;
-  readonly comparesWithEtcd: boolean;
-  /** A plot that the part draws in bench/results/, and the file in docs/ to which it is copied. */
-  readonly chart?: { readonly plot: string; readonly file: string; readonly title: string };
   readonly measure: (options: BenchOptions) => Promise<Pick<Report, "tables" | "noiseWarning">>;
 }
 
@@ -25,7 +22,7 @@ function comparison(name: string, selections: Selection[], conditions: Partial<B
     const idleMs = Math.round((conditions.idleMs ?? 0) * options.scale);
     return compare({ ...options, ...conditions, idleMs }, selections);
   };
-  return { name, runsMax: 3, comparesWithEtcd: true, measure };
+  return { name, runsMax: 3, measure };
 }
 
 /** Returns a part with the scenarios that are measured under every condition, plus `more` for both cluster sizes. */
@@ -42,30 +39,25 @@ function mainLoads(name: string, conditions: Partial<BenchOptions>, ...more: str
 
 function feature(name: string, runsMax: number, rows: (options: BenchOptions) => Promise<Report["tables"][0]>): Part {
   const measure: Part["measure"] = async (options) => ({ tables: [await rows(options)], noiseWarning: null });
-  return { name, runsMax, comparesWithEtcd: false, measure };
+  return { name, runsMax, measure };
 }
 
-export const parts: readonly Part[] = [
+export const detailedParts: readonly Part[] = [
   mainLoads("loads", {}, "put-100x10-h2load"),
   {
     name: "long-warm-up",
     runsMax: Infinity,
-    comparesWithEtcd: true,
     measure: (options) =>
       compare({ ...options, warmupMs: 3 * options.warmupMs, measureMs: 2 * options.measureMs }, [
         server("put-200"),
         cluster("put-200", "put-2k"),
       ]),
   },
-  {
-    ...comparison("offered-load", [cluster("offered-load")]),
-    chart: { plot: "offered-load", file: "offered-load.svg", title: "Put latency by offered load" },
-  },
+  comparison("offered-load", [cluster("offered-load")]),
   comparison("stages", [server("stages"), cluster("stages")]),
   {
     name: "empty-pipeline",
     runsMax: Infinity,
-    comparesWithEtcd: true,
     measure: async (options) => ({ tables: await emptyPipelineTables(options), noiseWarning: null }),
   },
   { ...comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]), runsMax: Infinity },
@@ -74,7 +66,6 @@ export const parts: readonly Part[] = [
   {
     name: "cold-minute",
     runsMax: Infinity,
-    comparesWithEtcd: true,
     measure: (options) =>
       compare({ ...options, cold: true, measureMs: 10 * options.measureMs }, [
         server("put-200"),
@@ -87,32 +78,21 @@ export const parts: readonly Part[] = [
     server("put-1x1", "put-10k", "put-10x10", "get-linearizable"),
     cluster("follower-100x10", "get-linearizable"),
   ]),
-  {
-    ...comparison("failover", [cluster("failover-kill", "failover-pause", "failover-stop")]),
-    chart: { plot: "failover", file: "failover.svg", title: "Leader failover" },
-  },
-  {
-    ...feature("sick-members", 3, sickMemberRows),
-    comparesWithEtcd: true,
-    chart: { plot: "sick-members", file: "sick-members.svg", title: "Requests that one sick member affects" },
-  },
+  comparison("failover", [cluster("failover-kill", "failover-pause", "failover-stop")]),
+  feature("sick-members", 3, sickMemberRows),
   comparison("fair-lists", [server("fair-lists")]),
   comparison("startup", [server("content", "wal")]),
   comparison("restart", [server("restart"), cluster("join")]),
   comparison("access", [server("tls-puts", "tls-connect", "auth-calls", "auth-logins")]),
   comparison("maintenance", [server("watch-fanout", "lease-calls", "hash", "compaction", "snapshot")]),
   comparison("ranges", [server("list-10000", "beside-lists", "watch-history")]),
-  {
-    ...comparison("kubernetes", [server("kubernetes")]),
-    chart: { plot: "kubernetes", file: "kubernetes-load.svg", title: "Write p99 by cluster size" },
-  },
+  comparison("kubernetes", [server("kubernetes")]),
   feature("compression", 3, compressionRows),
   feature("features", 5, featureRows),
   feature("auto-maintenance", 5, autoMaintenanceRows),
   {
     name: "client",
     runsMax: 5,
-    comparesWithEtcd: true,
     measure: async ({ turns }) => ({ tables: await clientTables(turns), noiseWarning: null }),
   },
 ];

@@ -6,7 +6,8 @@ import { ForeignCpuMeter } from "../generators.js";
 import { InteractiveGenerator } from "./interactive-generator.js";
 import { ratioToEtcd, type WorkloadContext, type Readings, type Workload } from "./workload.js";
 
-const sizes = [1000, 2000, 3000, 5000, 7500, 10_000, 15_000, 20_000, 30_000, 40_000, 50_000, 60_000, 80_000, 100_000];
+const smallSizes = [1000, 2000, 3000];
+const allSizes = [...smallSizes, 5000, 7500, 10_000, 15_000, 20_000, 30_000, 40_000, 50_000, 60_000, 80_000, 100_000];
 const steadyMs = 10_000;
 const compactingMs = 4000;
 /** Time limit per server. No further size is started after it. */
@@ -73,7 +74,7 @@ function printStep({ server }: WorkloadContext, step: Step, outcome: string): vo
   }
 }
 
-async function run(context: WorkloadContext): Promise<Readings> {
+async function run(context: WorkloadContext, sizes: readonly number[]): Promise<Readings> {
   const readings: Record<string, number> = { nodes: 0 };
   const points: [nodes: number, p99: number][] = [];
   const generator = new InteractiveGenerator(context, { call: "kubernetes" });
@@ -115,9 +116,28 @@ async function run(context: WorkloadContext): Promise<Readings> {
   } finally {
     generator.close();
   }
-  context.addCurve("kubernetes", "kube-apiserver write latency by cluster size", points);
+  if (sizes === allSizes) context.addCurve("kubernetes", "kube-apiserver write latency by cluster size", points);
   return readings;
 }
+
+const p99Rows = (sizes: readonly number[]): Workload["resultRows"] =>
+  Object.fromEntries(
+    sizes.map((size) => [`p99At${size}`, [`write p99 at ${size.toLocaleString("en-US")} nodes, ms`, 1]]),
+  );
+
+export const smallKubernetesWorkload: Workload = {
+  name: "kubernetes-small",
+  title: "kube-apiserver load of small clusters",
+  flags: kubernetesFlags,
+  resultRows: p99Rows(smallSizes),
+  run: (context) => run(context, smallSizes),
+  goals: (ours, etcd) =>
+    smallSizes.map((size) => ({
+      goal: `write p99 at ${size} nodes relative to etcd (at most)`,
+      value: ratioToEtcd(`p99At${size}`, ours, etcd),
+      max: 0.8,
+    })),
+};
 
 export const kubernetesWorkload: Workload = {
   name: "kubernetes",
@@ -128,11 +148,9 @@ export const kubernetesWorkload: Workload = {
     rate: ["  writes per second", 0],
     cpu: ["  total server CPU per write, µs", 0],
     foreign: ["cores used by other processes", 2],
-    ...Object.fromEntries(
-      sizes.map((size) => [`p99At${size}`, [`write p99 at ${size.toLocaleString("en-US")} nodes, ms`, 1] as const]),
-    ),
+    ...p99Rows(allSizes),
   },
-  run,
+  run: (context) => run(context, allSizes),
   goals: (ours, etcd) => [
     { goal: "nodes relative to etcd (at least)", value: ratioToEtcd("nodes", ours, etcd), min: 5 },
   ],
