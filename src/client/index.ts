@@ -28,6 +28,7 @@ export { clientText, EtcdClient, rpcText, type EtcdClientOptions } from "./etcd-
 export { fetchText } from "./fetch-text.js";
 export { GrpcClient } from "./grpc-client.js";
 export { LeaseSession, renewals } from "./lease-session.js";
+export { fetchMetrics, fetchMetricsText, Metrics } from "./metrics.js";
 export { srvEndpoints, type SrvEndpoint } from "./srv.js";
 export type { TlsOptions } from "./tls-options.js";
 export { loadTlsDialer, tlsOptionsError } from "./load-tls-dialer.js";

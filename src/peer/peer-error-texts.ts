@@ -7,7 +7,6 @@ export const notLearner = "membership: can only promote a learner member";
 export const idNotFound = "membership: ID not found";
 export const leaseNotFound = "lease not found";
 export const notPrimary = "not a primary lessor";
-export const leaseTimeout = "waiting for node to catch up its applied index has timed out";
 export const removedSender = '{"message":"cannot process message from removed member"}';
 export const wrongReceiver = '{"message":"cannot process message to mismatch member"}';
 export const compactedText = "mvcc: required revision has been compacted";

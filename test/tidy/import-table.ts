@@ -139,8 +139,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.
   "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/usage"] },
-  // doctor: its parser for /metrics.
-  "tools/statefulset": { dirs: ["proto", "client", "tools/cli", "tools/doctor"] },
+  "tools/statefulset": { dirs: ["proto", "client", "tools/cli"] },
   "tools/console": {
     dirs: ["proto", "proto/errors", "client", "client/library", "tools/bulk", "tools/usage", "tools/doctor"],
     // The last three are bundled into the page.

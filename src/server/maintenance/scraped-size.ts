@@ -3,7 +3,7 @@
  * They come from /metrics at its client URLs, which unlike the Status RPC needs no user.
  */
 import { readFile } from "node:fs/promises";
-import { fetchText, type TlsOptions } from "../../client/index.js";
+import { fetchMetrics, type Metrics, type TlsOptions } from "../../client/index.js";
 import type { StorageSize } from "../../peer/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { Member } from "../../state/membership/index.js";
@@ -12,17 +12,16 @@ import type { Member } from "../../state/membership/index.js";
 export async function scrapeStorageSize({ clientURLs }: Member, config: Config): Promise<StorageSize | null> {
   for (const url of clientURLs) {
     // An unreachable URL is not an error: the caller reports the size as unknown.
-    const text = await fetchMetrics(url, config).catch(() => "");
-    const valueOf = (name: string): number => Number(new RegExp(`^${name} (\\S+)$`, "m").exec(text)?.[1]);
-    const totalBytes = valueOf("etcd_mvcc_db_total_size_in_bytes");
-    const quotaBytes = valueOf("etcd_server_quota_backend_bytes");
+    const metrics = await scrape(url, config).catch(() => undefined);
+    const totalBytes = metrics?.get("etcd_mvcc_db_total_size_in_bytes") ?? 0;
+    const quotaBytes = metrics?.get("etcd_server_quota_backend_bytes") ?? 0;
     if (totalBytes > 0 && Number.isFinite(quotaBytes) && quotaBytes !== 0) return { totalBytes, quotaBytes };
   }
   return null;
 }
 
-async function fetchMetrics(url: string, config: Config): Promise<string> {
-  return fetchText(`${url}/metrics`, url.startsWith("https:") ? await tlsOf(config) : undefined);
+async function scrape(url: string, config: Config): Promise<Metrics> {
+  return fetchMetrics(url, url.startsWith("https:") ? await tlsOf(config) : undefined);
 }
 
 /** Trusts the CA of the client port, and presents the certificate with which this member connects to its peers. */

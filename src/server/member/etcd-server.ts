@@ -252,45 +252,27 @@ export class EtcdServer {
     return server;
   }
 
-  private constructor({
-    dependencies,
-    storage,
-    core,
-    network,
-    jobs,
-    snapshots,
-    replies,
-    defragmentations,
-    maintenance,
-    backups,
-    history,
-    divergence,
-    containment,
-    space,
-    tokens,
-    databaseLock,
-    garbage,
-    detach,
-  }: ServerParts) {
+  private constructor(parts: ServerParts) {
+    const { dependencies, storage, core, network, jobs, defragmentations, space, tokens, garbage } = parts;
     this.config = dependencies.config;
     this.memberId = storage.identity.memberId;
     this.clusterId = storage.identity.clusterId;
-    this.replies = replies;
+    this.replies = parts.replies;
     this.defragmentations = defragmentations;
     this.#network = network;
     this.#storage = storage;
     this.#logger = dependencies.logger;
     this.core = core;
-    this.#detach = detach;
+    this.#detach = parts.detach;
     this.#jobs = jobs;
-    this.#backups = backups;
-    this.history = history;
-    this.divergence = divergence;
-    this.containment = containment;
-    this.#maintenance = maintenance;
+    this.#backups = parts.backups;
+    this.history = parts.history;
+    this.divergence = parts.divergence;
+    this.containment = parts.containment;
+    this.#maintenance = parts.maintenance;
     this.tokens = tokens;
     this.passwords = new Passwords(jobs, this.config.bcryptCost);
-    this.snapshots = snapshots;
+    this.snapshots = parts.snapshots;
     this.commitMonitor = new CommitMonitor({ ...dependencies, raft: core.raft, progress: storage.apply.progress });
     defragmentations.subscribe(this.commitMonitor);
     this.#ticker = new Ticker({
@@ -307,9 +289,9 @@ export class EtcdServer {
     const memory = new IdleMemory({ intervalMs: checkIntervalMs, cpuMs, collect: collectGarbage, release });
     this.#checkTimer = setInterval(() => {
       void space.poll();
-      void history.saveIfChanged();
-      divergence?.tick();
-      void containment?.tick();
+      void this.history.saveIfChanged();
+      this.divergence?.tick();
+      void this.containment?.tick();
       memory.tick();
     }, checkIntervalMs);
     this.#growthTimer =
@@ -319,7 +301,7 @@ export class EtcdServer {
         core.requests.checkUnblocked();
       }, growthPollMs);
     void space.poll();
-    this.#databaseLock = databaseLock;
+    this.#databaseLock = parts.databaseLock;
     const { memberId, config } = this;
     this.#cancelTickAdvance = advanceFirstElection({ core, network, config, logger: dependencies.logger, memberId });
   }

@@ -58,7 +58,6 @@ export interface LmdbEnv {
   startWriting(address: number, callback: (status: number) => void): void;
   sync(callback: (error?: Error) => void): void;
   stat(): TreeStat;
-  freeStat(): TreeStat;
   info(): { lastPageNumber: number };
 }
 

@@ -155,11 +155,6 @@ export class Wal {
     return this.#recovered.cut ?? null;
   }
 
-  /** Index of the last entry when the WAL was opened, or of the newest snapshot record if it had no entries. */
-  get recoveredLastIndex(): number {
-    return this.#recovered.lastIndex;
-  }
-
   /** Replays the WAL into `visitor`, reading it in chunks on another thread. Throws `WalError`. */
   async replay(visitor: ReplayVisitor): Promise<void> {
     assert(!this.#ready, "wal: replay must be called once, right after open");

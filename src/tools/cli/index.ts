@@ -12,7 +12,7 @@
  *   await runTool(root, process.argv.slice(2), process.env);
  *
  *   // In `run`: prints "Error: …" and exits with the code.
- *   throw new CommandError(ExitCode.BadArgs, "get needs a key");
+ *   throw badArguments("get needs a key");
  */
 export { Command, command, type Invocation } from "./command.js";
 export { execute, withHelp } from "./execute.js";
@@ -37,7 +37,7 @@ export {
 export { promptPassword, readChunks, readInput, readLineOrRest, readLine } from "./input.js";
 export { log } from "./log.js";
 export { runTool } from "./main.js";
-export { CommandError, ExitCode, painter, print, printError, type Paint } from "./output.js";
+export { badArguments, CommandError, ExitCode, painter, print, printError, type Paint } from "./output.js";
 export { isTerminal, redirect, standardFiles } from "./standard.js";
 export { columnsText, shortened, tableText } from "./table.js";
 export { bytesOf, exactArguments, printable, quoted, textOf } from "./text.js";

@@ -35,6 +35,8 @@ export class CommandError extends Error {
   }
 }
 
+export const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
+
 const sleepCell = new Int32Array(new SharedArrayBuffer(4));
 
 function write(descriptor: number, content: string | Uint8Array): void {

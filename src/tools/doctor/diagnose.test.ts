@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Metrics } from "../../client/index.js";
 import { decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
 import type { Finding } from "./checks/check.js";
 import { diagnose, type CheckResult } from "./diagnose.js";
-import { Metrics } from "./metrics.js";
 import type { ClusterState, MemberState } from "./state.js";
 
 const nowSeconds = 1_800_000_000;

@@ -16,7 +16,6 @@
 export { collectState } from "./collect.js";
 export { checkNames, diagnose, type CheckResult } from "./diagnose.js";
 export { findingIds, type Finding, type Severity } from "./checks/check.js";
-export { Metrics } from "./metrics.js";
 export { StateRefresher } from "./refresh.js";
 export {
   backupMsOf,

@@ -1,5 +1,12 @@
 /** Doctor's read-only requests to one endpoint. None of them throws, and each has a time limit. */
-import { clientText, DeadlineError, EtcdClient, fetchText, type EtcdClientOptions } from "../../client/index.js";
+import {
+  clientText,
+  DeadlineError,
+  EtcdClient,
+  fetchMetricsText,
+  Metrics,
+  type EtcdClientOptions,
+} from "../../client/index.js";
 import { ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   clusterRpc,
@@ -13,7 +20,6 @@ import {
   type Method,
   type StatusResponse,
 } from "../../proto/index.js";
-import { Metrics } from "./metrics.js";
 import { leakedLeasesMin, type LeaseSurvey, type Observed } from "./state.js";
 
 const leasesSampled = 32;
@@ -122,7 +128,7 @@ export class MemberProbe {
     const timeout = new Promise<never>((_, reject) => {
       timer = setTimeout(() => reject(new Error("timed out")), Math.min(this.#timeoutMs, 2 ** 31 - 1));
     });
-    const text = await observe(Promise.race([fetchText(`${this.url}/metrics`, this.#options.tls), timeout]));
+    const text = await observe(Promise.race([fetchMetricsText(this.url, this.#options.tls), timeout]));
     clearTimeout(timer);
     if (text.error !== undefined) return { error: `cannot read /metrics: ${text.error}` };
     const metrics = new Metrics(text.value);

@@ -1,7 +1,7 @@
 /** What doctor knows about a cluster. It holds no connections, and reading it has no side effects. */
+import type { Metrics } from "../../client/index.js";
 import type { HashKVResponse, LoadResponse, StatusResponse } from "../../proto/index.js";
 import type { UsageSummary } from "../usage/index.js";
-import type { Metrics } from "./metrics.js";
 
 /** A value, or the reason why it could not be obtained. */
 export type Observed<T> =

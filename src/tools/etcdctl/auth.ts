@@ -2,11 +2,10 @@
 import { prefixEnd, quoteBytes, quoteText } from "../../platform/base/index.js";
 import type { EtcdClient } from "../../client/index.js";
 import {
+  badArguments,
   promptPassword,
   bytesOf,
   command,
-  CommandError,
-  ExitCode,
   print,
   readLineOrRest,
   stringFlag,
@@ -20,8 +19,6 @@ import type { Permission, ResponseHeader } from "../../proto/index.js";
 import { formatted, type Display } from "./display.js";
 import { orFail, Session } from "./session.js";
 import { roleExtensionCommands } from "./tenants.js";
-
-const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
 
 function requireArgCount(args: readonly string[], count: number, text: string): void {
   if (args.length !== count) throw badArguments(text);

@@ -1,12 +1,11 @@
 /** etcdctl check perf and check datascale: test whether a cluster can sustain a load. Both write to the cluster. */
 import { quoteText } from "../../platform/base/index.js";
-import { clientText, type EtcdClient } from "../../client/index.js";
+import { clientText, fetchMetrics, type EtcdClient, type Metrics } from "../../client/index.js";
 import { command, CommandError, ExitCode, print, printError, stringFlag, boolFlag } from "../cli/index.js";
 import type { Invocation, Flags } from "../cli/index.js";
 import { kvRpc, maintenanceRpc } from "../../proto/index.js";
 import { ProgressBar, runLoad, type LoadResult } from "./load.js";
 import { keyRange } from "./range.js";
-import { readMetrics, type Metrics } from "./server-metrics.js";
 import { orFail, Session } from "./session.js";
 
 const loadNames: Readonly<Record<string, "s" | "m" | "l" | "xl">> = {
@@ -114,7 +113,7 @@ function printErrors({ errors }: LoadResult): void {
  */
 async function tryReadMetrics(session: Session): Promise<Metrics | undefined> {
   try {
-    return await readMetrics(session.endpoints[0]!, session.security.tls);
+    return await fetchMetrics(session.endpoints[0]!, session.security.tls);
   } catch {
     return undefined;
   }

@@ -9,7 +9,7 @@ import {
 } from "../../client/concurrency/index.js";
 import type { Environment } from "../../platform/base/index.js";
 import { clientText, LeaseSession, Watch, type EtcdClient } from "../../client/index.js";
-import { bytesOf, command, CommandError, ExitCode, intFlag, textOf, boolFlag } from "../cli/index.js";
+import { badArguments, bytesOf, command, CommandError, ExitCode, intFlag, textOf, boolFlag } from "../cli/index.js";
 import { ErrMutexSessionExpired, EtcdError } from "../../proto/errors/index.js";
 import { emptyBytes, kvRpc, leaseRpc } from "../../proto/index.js";
 import type { Display } from "./display.js";
@@ -99,8 +99,7 @@ export const lockCommand = command({
   flags: { ttl: intFlag("timeout for session", 10) },
   run: async (invocation) => {
     const [name, ...program] = invocation.args;
-    if (name === undefined)
-      throw new CommandError(ExitCode.BadArgs, "lock takes a lock name argument and an optional command to execute");
+    if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
     const session = await Session.of(invocation);
     const client = await session.connect();
     const ttl = invocation.flags.ttl > 0 ? invocation.flags.ttl : electionTtl;
@@ -134,7 +133,7 @@ export const electCommand = command({
   run: async (invocation) => {
     const [name, proposal] = invocation.args;
     const fail = (text: string): never => {
-      throw new CommandError(ExitCode.BadArgs, text);
+      throw badArguments(text);
     };
     if (name === undefined || invocation.args.length > 2)
       return fail("elect takes one election name argument and an optional proposal argument");

@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
 import {
+  badArguments,
   boolFlag,
   command,
   CommandError,
@@ -15,7 +16,7 @@ import {
 import { readPem, Session } from "./session.js";
 
 function reject(message: string): never {
-  throw new CommandError(ExitCode.BadArgs, message);
+  throw badArguments(message);
 }
 
 function addressOf(text: string): { host: string; port: number } {

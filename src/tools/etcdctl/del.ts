@@ -1,5 +1,5 @@
 /** etcdctl del. The txn command reuses its argument parsing and output. */
-import { boolFlag, command, CommandError, ExitCode, printError, quoted, type Values } from "../cli/index.js";
+import { badArguments, boolFlag, command, printError, quoted, type Values } from "../cli/index.js";
 import { kvRpc, type DeleteRangeRequestInit, type DeleteRangeResponse } from "../../proto/index.js";
 import { formatted, type Display } from "./display.js";
 import { keyRange } from "./range.js";
@@ -20,7 +20,7 @@ export async function delRequest(
 ): Promise<DeleteRangeRequestInit> {
   const [key, rangeEnd] = args;
   const fail = (text: string): never => {
-    throw new CommandError(ExitCode.BadArgs, text);
+    throw badArguments(text);
   };
   if (key === undefined || args.length > 2)
     return fail("del command needs one argument as key and an optional argument as range_end");

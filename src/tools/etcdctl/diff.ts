@@ -2,9 +2,8 @@
 import { clampToSafeInteger, type Environment } from "../../platform/base/index.js";
 import { alignKeys, type Change, type RangeReader } from "../bulk/index.js";
 import {
+  badArguments,
   command,
-  CommandError,
-  ExitCode,
   FlagError,
   painter,
   parseInteger,
@@ -26,7 +25,7 @@ function revisionOf(given: string): number {
     return revision;
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    throw new CommandError(ExitCode.BadArgs, `bad revision (${error.message})`);
+    throw badArguments(`bad revision (${error.message})`);
   }
 }
 
@@ -71,8 +70,7 @@ export const diffCommand = command({
   flags: { prefix: stringFlag("Compare only keys with this prefix") },
   run: async (invocation) => {
     const [from, to] = invocation.args.map(revisionOf);
-    if (from === undefined || invocation.args.length > 2)
-      throw new CommandError(ExitCode.BadArgs, "diff requires one or two revisions");
+    if (from === undefined || invocation.args.length > 2) throw badArguments("diff requires one or two revisions");
     const session = await Session.of(invocation);
     const reader = await session.rangeReader();
     const range = keyRange(invocation.flags.prefix, undefined, { prefix: true, "from-key": false });

@@ -1,6 +1,6 @@
 /** Runs the checks of `etcdctl doctor`, prints their results and chooses the exit code. */
 import { tlsOptionsError } from "../../client/index.js";
-import { CommandError, ExitCode, print, printable, type Paint } from "../cli/index.js";
+import { badArguments, CommandError, ExitCode, print, printable, type Paint } from "../cli/index.js";
 import {
   checkNames,
   collectState,
@@ -50,10 +50,9 @@ export async function runDoctor(
   if (display.format !== "simple" && display.format !== "json")
     throw new CommandError(ExitCode.BadFeature, `${display.format} not supported as output format`);
   const unknown = ignore.find((name) => !checkNames.includes(name));
-  if (unknown !== undefined)
-    throw new CommandError(ExitCode.BadArgs, `unknown check "${unknown}"; the checks are ${checkNames.join(", ")}`);
+  if (unknown !== undefined) throw badArguments(`unknown check "${unknown}"; the checks are ${checkNames.join(", ")}`);
   const problem = endpoints.length === 0 ? "--endpoints is empty" : await tlsOptionsError(security.tls);
-  if (problem !== undefined) throw new CommandError(ExitCode.BadArgs, problem);
+  if (problem !== undefined) throw badArguments(problem);
   const state = await collectState({
     client: { endpoints, ...security },
     timeoutMs: flags["command-timeout"],

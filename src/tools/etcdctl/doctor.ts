@@ -1,5 +1,5 @@
 /** etcdctl doctor (an etcd-ts extension): the flags. `doctor-report.ts` is loaded only when the command runs. */
-import { command, CommandError, durationFlag, ExitCode, painter, stringListFlag } from "../cli/index.js";
+import { badArguments, command, durationFlag, painter, stringListFlag } from "../cli/index.js";
 import { Session } from "./session.js";
 
 export const doctorCommand = command({
@@ -13,9 +13,9 @@ export const doctorCommand = command({
   },
   run: async (invocation) => {
     const { "heartbeat-interval": heartbeatMs, "election-timeout": electionMs, ignore } = invocation.flags;
-    if (invocation.args.length > 0) throw new CommandError(ExitCode.BadArgs, "doctor takes no arguments");
+    if (invocation.args.length > 0) throw badArguments("doctor takes no arguments");
     if (heartbeatMs <= 0 || electionMs <= 0)
-      throw new CommandError(ExitCode.BadArgs, "--heartbeat-interval and --election-timeout must be positive");
+      throw badArguments("--heartbeat-interval and --election-timeout must be positive");
     const session = await Session.of(invocation);
     const { runDoctor } = await import("./doctor-report.js");
     await runDoctor(

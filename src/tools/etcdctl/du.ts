@@ -1,5 +1,5 @@
 /** etcdctl du (an etcd-ts extension): the flags. `du-report.ts` is loaded only when the command runs. */
-import { boolFlag, command, CommandError, ExitCode, intFlag, stringFlag } from "../cli/index.js";
+import { badArguments, boolFlag, command, intFlag, stringFlag } from "../cli/index.js";
 import { Session } from "./session.js";
 
 export const duCommand = command({
@@ -17,7 +17,7 @@ export const duCommand = command({
     const [prefix = "", ...rest] = invocation.args;
     const { consistency, ...flags } = invocation.flags;
     const reject = (message: string): never => {
-      throw new CommandError(ExitCode.BadArgs, message);
+      throw badArguments(message);
     };
     if (rest.length > 0) reject("du accepts at most one prefix");
     if (flags.separator === "") reject("--separator must not be empty");

@@ -3,7 +3,7 @@ import type { Environment } from "../../platform/base/index.js";
 import { mkdtempSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { bytesOf, command, CommandError, ExitCode, print, standardFiles } from "../cli/index.js";
+import { badArguments, bytesOf, command, CommandError, ExitCode, print, standardFiles } from "../cli/index.js";
 import { kvRpc, modifiedAt, putOp } from "../../proto/index.js";
 import { callerEnvironment } from "./program.js";
 import { orFail, Session } from "./session.js";
@@ -50,8 +50,7 @@ export const editCommand = command({
   isExtension: true,
   run: async (invocation) => {
     const [name] = invocation.args;
-    if (name === undefined || invocation.args.length !== 1)
-      throw new CommandError(ExitCode.BadArgs, "edit requires exactly one key");
+    if (name === undefined || invocation.args.length !== 1) throw badArguments("edit requires exactly one key");
     const session = await Session.of(invocation);
     const client = await session.connect();
     const key = bytesOf(name);

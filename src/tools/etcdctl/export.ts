@@ -1,5 +1,5 @@
 /** etcdctl export (an etcd-ts extension): prints keys as JSON lines, each in the form that `get -w json` uses. */
-import { command, CommandError, ExitCode, print, printable, printError } from "../cli/index.js";
+import { badArguments, command, print, printable, printError } from "../cli/index.js";
 import { KeyValueDescriptor } from "../../proto/index.js";
 import { messageJson } from "./display.js";
 import { ExportMarker } from "./export-markers.js";
@@ -14,7 +14,7 @@ export const exportCommand = command({
   short: "Prints all keys, or those with a prefix, as JSON lines",
   isExtension: true,
   run: async (invocation) => {
-    if (invocation.args.length > 1) throw new CommandError(ExitCode.BadArgs, "export accepts at most one prefix");
+    if (invocation.args.length > 1) throw badArguments("export accepts at most one prefix");
     const [prefix = ""] = invocation.args;
     try {
       const count = await printKeys(await Session.of(invocation), prefix);

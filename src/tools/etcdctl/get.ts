@@ -1,5 +1,5 @@
 /** etcdctl get. The txn command reuses its argument parsing and output. */
-import { command, CommandError, ExitCode, intFlag, stringFlag, boolFlag } from "../cli/index.js";
+import { badArguments, command, CommandError, ExitCode, intFlag, stringFlag, boolFlag } from "../cli/index.js";
 import type { Invocation, Values } from "../cli/index.js";
 import { encodeRangeResponse, kvRpc } from "../../proto/index.js";
 import { newRangeResponse, SortOrder, SortTarget, RangeResponseDescriptor } from "../../proto/index.js";
@@ -136,7 +136,7 @@ const flagsAllowedWithTree = new Set(["consistency", "keys-only", "limit", "pref
 
 function treeOptions({ flags, flagSet }: Invocation<typeof getFlags>): TreeOptions {
   const other = Object.keys(getFlags).find((name) => flagSet.isChanged(name) && !flagsAllowedWithTree.has(name));
-  if (other !== undefined) throw new CommandError(ExitCode.BadArgs, `--${other} cannot be combined with --tree`);
+  if (other !== undefined) throw badArguments(`--${other} cannot be combined with --tree`);
   return { revision: Math.max(0, flags.rev), limit: flags.limit, serializable: isSerializable(flags.consistency) };
 }
 
@@ -155,10 +155,10 @@ export const getCommand = command({
       invocation.flags.stream ? readRangeStream(session, request) : session.callOnce(formatted(kvRpc.Range), request),
     );
     if (invocation.flags["count-only"] && display.format !== "fields")
-      throw new CommandError(ExitCode.BadArgs, "--count-only is only for `--write-out=fields`");
+      throw badArguments("--count-only is only for `--write-out=fields`");
     const isValueOnly = invocation.flags["print-value-only"];
     if (isValueOnly && display.format !== "simple")
-      throw new CommandError(ExitCode.BadArgs, "print-value-only is only for `--write-out=simple`");
+      throw badArguments("print-value-only is only for `--write-out=simple`");
     showKeys(display, result, isValueOnly);
   },
 });

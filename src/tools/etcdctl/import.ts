@@ -3,7 +3,16 @@ import { closeSync, openSync } from "node:fs";
 import { quoteBytes, systemErrorText } from "../../platform/base/index.js";
 import type { KeyValue } from "../../proto/index.js";
 import { finalState, Spool, type BatchWriter, type Change, type RangeReader } from "../bulk/index.js";
-import { bytesOf, command, CommandError, ExitCode, printable, printError, readChunks } from "../cli/index.js";
+import {
+  badArguments,
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  printable,
+  printError,
+  readChunks,
+} from "../cli/index.js";
 import { boolFlag, standardFiles, stringFlag, uintFlag } from "../cli/index.js";
 import { encodings, RecordReader, type Pair } from "./import-records.js";
 import { InputError, jsonValues } from "./json-values.js";
@@ -38,7 +47,7 @@ async function validate(path: string, reader: RecordReader, skip: number, spool:
       throw new CommandError(ExitCode.InvalidInput, `${printable(error.message)} (no keys were written)`);
     throw error;
   }
-  if (skip > count) throw new CommandError(ExitCode.BadArgs, `--skip is ${skip}, but the input has ${count} keys`);
+  if (skip > count) throw badArguments(`--skip is ${skip}, but the input has ${count} keys`);
   return count;
 }
 
@@ -85,10 +94,10 @@ with "key" and "value". It may be gzipped. All of it is validated before the fir
   },
   run: async (invocation) => {
     const { args, flags } = invocation;
-    if (args.length > 1) throw new CommandError(ExitCode.BadArgs, "import accepts at most one file");
+    if (args.length > 1) throw badArguments("import accepts at most one file");
     const encoding = encodings.find((one) => one === flags.encoding);
-    if (encoding === undefined) throw new CommandError(ExitCode.BadArgs, "--encoding must be auto, base64 or text");
-    if (flags.diff && !flags.preview) throw new CommandError(ExitCode.BadArgs, "--diff requires --preview");
+    if (encoding === undefined) throw badArguments("--encoding must be auto, base64 or text");
+    if (flags.diff && !flags.preview) throw badArguments("--diff requires --preview");
     const session = await Session.of(invocation);
     const spool = new Spool<Pair>();
     invocation.cleanups.push(() => spool.close());

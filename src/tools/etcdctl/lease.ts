@@ -1,5 +1,14 @@
 /** etcdctl lease: grant, revoke, timetolive, list and keep-alive. */
-import { command, CommandError, ExitCode, FlagError, parseInteger, textOf, boolFlag } from "../cli/index.js";
+import {
+  badArguments,
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  parseInteger,
+  textOf,
+  boolFlag,
+} from "../cli/index.js";
 import { clientText, renewals } from "../../client/index.js";
 import { leaseRpc } from "../../proto/index.js";
 import { encodeResponseHeader } from "../../proto/index.js";
@@ -34,8 +43,7 @@ const grantCommand = command({
   use: "grant <ttl>",
   short: "Creates leases",
   run: async (invocation) => {
-    if (invocation.args.length !== 1)
-      throw new CommandError(ExitCode.BadArgs, "lease grant command needs TTL argument");
+    if (invocation.args.length !== 1) throw badArguments("lease grant command needs TTL argument");
     const TTL = ttlArgument(invocation.args[0]!);
     const session = await Session.of(invocation);
     const { display } = session;
@@ -55,7 +63,7 @@ function ttlArgument(given: string): number {
     return clampToSafeInteger(parseInteger(given, 10));
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    throw new CommandError(ExitCode.BadArgs, `bad TTL (${error.message})`);
+    throw badArguments(`bad TTL (${error.message})`);
   }
 }
 
@@ -63,7 +71,7 @@ const revokeCommand = command({
   use: "revoke <leaseID>",
   short: "Revokes leases",
   run: async (invocation) => {
-    if (invocation.args.length !== 1) throw new CommandError(ExitCode.BadArgs, "lease revoke command needs 1 argument");
+    if (invocation.args.length !== 1) throw badArguments("lease revoke command needs 1 argument");
     const ID = leaseArgument(invocation.args[0]!, badId);
     const session = await Session.of(invocation);
     const { display } = session;
@@ -82,8 +90,7 @@ const timeToLiveCommand = command({
   short: "Get lease information",
   flags: { keys: boolFlag("Get keys attached to this lease") },
   run: async (invocation) => {
-    if (invocation.args.length !== 1)
-      throw new CommandError(ExitCode.BadArgs, "lease timetolive command needs lease ID as argument");
+    if (invocation.args.length !== 1) throw badArguments("lease timetolive command needs lease ID as argument");
     const session = await Session.of(invocation);
     const client = await session.connect();
     const { display } = session;
@@ -138,8 +145,7 @@ const keepAliveCommand = command({
   short: "Keeps leases alive (renew)",
   flags: { once: boolFlag("Resets the keep-alive time to its original value and cobrautl.Exits immediately") },
   run: async (invocation) => {
-    if (invocation.args.length !== 1)
-      throw new CommandError(ExitCode.BadArgs, "lease keep-alive command needs lease ID as argument");
+    if (invocation.args.length !== 1) throw badArguments("lease keep-alive command needs lease ID as argument");
     const ID = leaseArgument(invocation.args[0]!, badId);
     const session = await Session.of(invocation);
     const client = await session.connect();

@@ -1,7 +1,17 @@
 /** The cluster maintenance commands of etcdctl: alarm, compaction, defrag, move-leader and downgrade. */
 import { clampToSafeInteger, durationText } from "../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../client/index.js";
-import { boolFlag, command, CommandError, ExitCode, FlagError, parseInteger, print, printError } from "../cli/index.js";
+import {
+  badArguments,
+  boolFlag,
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  parseInteger,
+  print,
+  printError,
+} from "../cli/index.js";
 import type { Command } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { AlarmAction, AlarmResponseDescriptor, AlarmTypeDescriptor, kvRpc, maintenanceRpc } from "../../proto/index.js";
@@ -40,8 +50,7 @@ function alarmSubcommand(
     use: name,
     short,
     run: async (invocation) => {
-      if (invocation.args.length !== 0)
-        throw new CommandError(ExitCode.BadArgs, `alarm ${name} command accepts no arguments`);
+      if (invocation.args.length !== 0) throw badArguments(`alarm ${name} command accepts no arguments`);
       const session = await Session.of(invocation);
       const client = await session.connect();
       showAlarms(session.display, await action(client, session.deadline));
@@ -100,12 +109,12 @@ export const defragCommand = command({
 });
 
 function transfereeArgument(args: readonly string[]): bigint {
-  if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "move-leader command needs 1 argument");
+  if (args.length !== 1) throw badArguments("move-leader command needs 1 argument");
   try {
     return parseInteger(args[0]!, 16, true);
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    throw new CommandError(ExitCode.BadArgs, error.message);
+    throw badArguments(error.message);
   }
 }
 
@@ -129,7 +138,7 @@ export const moveLeaderCommand = command({
       const simple = (): string => `Leadership transferred from ${leader.toString(16)} to ${targetID.toString(16)}\n`;
       return display.show({ simple, ...formatters });
     }
-    throw new CommandError(ExitCode.BadArgs, `no leader endpoint given at [${session.endpoints.join(" ")}]`);
+    throw badArguments(`no leader endpoint given at [${session.endpoints.join(" ")}]`);
   },
 });
 
@@ -142,7 +151,7 @@ function versionArgument(args: readonly string[]): string {
         : args[0] === ""
           ? "target version not provided"
           : "";
-  if (problem !== "") throw new CommandError(ExitCode.BadArgs, problem);
+  if (problem !== "") throw badArguments(problem);
   return args[0]!;
 }
 
@@ -201,7 +210,7 @@ export const compactionCommand = command({
   group: "kv",
   flags: { physical: boolFlag("'true' to wait for compaction to physically remove all old revisions") },
   run: async (invocation) => {
-    if (invocation.args.length !== 1) throw new CommandError(ExitCode.BadArgs, "compaction command needs 1 argument");
+    if (invocation.args.length !== 1) throw badArguments("compaction command needs 1 argument");
     const revision = revisionArgument(invocation.args[0]!);
     const session = await Session.of(invocation);
     await orFail(session.callOnce(kvRpc.Compact, { revision, physical: invocation.flags.physical }));

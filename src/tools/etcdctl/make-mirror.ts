@@ -1,6 +1,16 @@
 /** etcdctl make-mirror: continuously copies keys to another cluster. */
 import { clientText, type EtcdClient } from "../../client/index.js";
-import { bytesOf, command, CommandError, ExitCode, intFlag, isTerminal, print, standardFiles } from "../cli/index.js";
+import {
+  badArguments,
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  intFlag,
+  isTerminal,
+  print,
+  standardFiles,
+} from "../cli/index.js";
 import { stringFlag, textOf, boolFlag, uintFlag } from "../cli/index.js";
 import { ErrCompacted } from "../../proto/errors/index.js";
 import { deleteOp, EventType, kvRpc, putOp, type Event, type RequestOpInit } from "../../proto/index.js";
@@ -118,7 +128,7 @@ export const makeMirrorCommand = command({
   flags: mirrorFlags,
   run: async (invocation) => {
     const { args, flags } = invocation;
-    if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "make-mirror takes one destination argument");
+    if (args.length !== 1) throw badArguments("make-mirror takes one destination argument");
     const session = await Session.of(invocation);
     const tls = tlsFrom({
       cert: flags["dest-cert"],
@@ -132,10 +142,7 @@ export const makeMirrorCommand = command({
     const to = await session.connect([args[0]!], { tls, user, token: undefined });
     const from = await session.connect();
     if (flags["no-dest-prefix"] && flags["dest-prefix"] !== "")
-      throw new CommandError(
-        ExitCode.BadArgs,
-        "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
-      );
+      throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
     const newPrefix = flags["no-dest-prefix"] ? "" : flags["dest-prefix"] || flags.prefix;
     const prefixes = { old: bytesOf(flags.prefix), new: bytesOf(newPrefix) };
     const mirror = new Mirror(from, to, prefixes, flags["max-txn-ops"]);

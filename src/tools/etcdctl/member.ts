@@ -1,6 +1,7 @@
 /** etcdctl member: add, remove, update, list, promote, drain and undrain. */
 import { goJsonString, quoteText } from "../../platform/base/index.js";
 import {
+  badArguments,
   boolFlag,
   command,
   CommandError,
@@ -29,7 +30,7 @@ const peerUrlsFlag = (adjective: string): ReturnType<typeof stringFlag> =>
  * cluster.
  */
 function peerUrlsOf(given: string): string[] {
-  if (given === "") throw new CommandError(ExitCode.BadArgs, "member peer urls not provided");
+  if (given === "") throw badArguments("member peer urls not provided");
   try {
     parseUrls(given);
   } catch (error) {
@@ -85,11 +86,11 @@ const memberAddCommand = command({
   flags: { "peer-urls": peerUrlsFlag("new"), learner: boolFlag("indicates if the new member is raft learner") },
   run: async (invocation) => {
     const [name] = invocation.args;
-    if (name === undefined) throw new CommandError(ExitCode.BadArgs, "member name not provided");
+    if (name === undefined) throw badArguments("member name not provided");
     if (invocation.args.length > 1) {
       const meant = invocation.args.filter((arg) => arg.toLowerCase().startsWith("http"));
       const hint = meant.map((url) => `, did you mean --peer-urls=${url}`).join("");
-      throw new CommandError(ExitCode.BadArgs, `too many arguments${hint}`);
+      throw badArguments(`too many arguments${hint}`);
     }
     const peerURLs = peerUrlsOf(invocation.flags["peer-urls"]);
     const session = await Session.of(invocation);
@@ -118,12 +119,12 @@ function newMemberSettings({ member, members }: MemberAddResponse, name: string,
 }
 
 function memberIdArgument(args: readonly string[]): bigint {
-  if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "member ID is not provided");
+  if (args.length !== 1) throw badArguments("member ID is not provided");
   try {
     return parseInteger(args[0]!, 16, true);
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    throw new CommandError(ExitCode.BadArgs, `bad member ID arg (${error.message}), expecting ID in Hex`);
+    throw badArguments(`bad member ID arg (${error.message}), expecting ID in Hex`);
   }
 }
 

@@ -1,9 +1,8 @@
 /** etcdctl put. The txn command reuses its argument parsing and output. */
 import {
+  badArguments,
   bytesOf,
   command,
-  CommandError,
-  ExitCode,
   FlagError,
   parseInteger,
   readInput,
@@ -26,12 +25,12 @@ const argumentsMessage = "put command needs 1 argument and input from stdin or 2
 
 export function putRequest(args: readonly string[], flags: Values<typeof putFlags>): PutRequestInit {
   const [key, given] = args;
-  if (key === undefined) throw new CommandError(ExitCode.BadArgs, argumentsMessage);
+  if (key === undefined) throw badArguments(argumentsMessage);
   const ignoreValue = flags["ignore-value"];
   if (ignoreValue && given !== undefined)
-    throw new CommandError(ExitCode.BadArgs, "put command needs only 1 argument when 'ignore-value' is set");
+    throw badArguments("put command needs only 1 argument when 'ignore-value' is set");
   const value = ignoreValue ? "" : (given ?? readInput());
-  if (!ignoreValue && given === undefined && value === "") throw new CommandError(ExitCode.BadArgs, argumentsMessage);
+  if (!ignoreValue && given === undefined && value === "") throw badArguments(argumentsMessage);
   return {
     key: bytesOf(key),
     value: bytesOf(value),
@@ -48,7 +47,7 @@ export function leaseArgument(given: string, what: string): bigint {
     return parseInteger(given, 16);
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    throw new CommandError(ExitCode.BadArgs, `${what} (${error.message}), expecting ID in Hex`);
+    throw badArguments(`${what} (${error.message}), expecting ID in Hex`);
   }
 }
 

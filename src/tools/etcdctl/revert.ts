@@ -3,6 +3,7 @@ import { ErrCompacted } from "../../proto/errors/index.js";
 import type { KeyValue } from "../../proto/index.js";
 import { alignKeys, finalState, type RangeReader } from "../bulk/index.js";
 import {
+  badArguments,
   boolFlag,
   bytesOf,
   command,
@@ -79,7 +80,7 @@ class Selection {
     try {
       this.#pattern = flags.match === "" ? null : new RegExp(flags.match, "s");
     } catch (error) {
-      throw new CommandError(ExitCode.BadArgs, `--match: ${(error as Error).message}`);
+      throw badArguments(`--match: ${(error as Error).message}`);
     }
   }
 
@@ -143,7 +144,7 @@ changes it during the revert. The exit code is then 7.`,
   flags: revertFlags,
   run: async (invocation) => {
     const problem = usageProblem(invocation);
-    if (problem !== null) throw new CommandError(ExitCode.BadArgs, problem);
+    if (problem !== null) throw badArguments(problem);
     const { flags } = invocation;
     const keys = new Selection(invocation);
     const session = await Session.of(invocation);

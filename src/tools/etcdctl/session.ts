@@ -12,7 +12,16 @@ import {
 } from "../../client/index.js";
 import { clusterRpc, type Method } from "../../proto/index.js";
 import { RangeReader } from "../bulk/index.js";
-import { promptPassword, CommandError, ExitCode, FlagSet, log, printError, readEnvironment } from "../cli/index.js";
+import {
+  badArguments,
+  promptPassword,
+  CommandError,
+  ExitCode,
+  FlagSet,
+  log,
+  printError,
+  readEnvironment,
+} from "../cli/index.js";
 import type { Invocation, Flags, Values } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { Display } from "./display.js";
@@ -96,7 +105,7 @@ export class Session {
   ): Promise<EtcdClient> {
     if (endpoints.length === 0) throw new CommandError(ExitCode.BadConnection, "etcdclient: no available endpoints");
     const problem = await tlsOptionsError(security.tls);
-    if (problem !== undefined) throw new CommandError(ExitCode.BadArgs, problem);
+    if (problem !== undefined) throw badArguments(problem);
     const { flags } = this;
     const client = new EtcdClient({
       endpoints,
@@ -153,7 +162,7 @@ export async function readConnectionSettings(
   const flags = flagSet.values(globalFlags);
   const tls = tlsOf(flags, (name) => flagSet.isChanged(name));
   const problem = await tlsOptionsError(tls);
-  if (problem !== undefined) throw new CommandError(ExitCode.BadArgs, problem);
+  if (problem !== undefined) throw badArguments(problem);
   const { cacert, cert, key } = flags;
   return { tls, ...credentialsOf(flags, true), files: { cacert, cert, key }, dialTimeoutMs: flags["dial-timeout"] };
 }
@@ -182,8 +191,7 @@ async function endpointsOf(flags: Values<typeof globalFlags>): Promise<readonly 
 
 function tlsOf(flags: Values<typeof globalFlags>, isGiven: (name: string) => boolean): TlsOptions | undefined {
   for (const name of ["cert", "key", "cacert"] as const) {
-    if (flags[name] === "" && isGiven(name))
-      throw new CommandError(ExitCode.BadArgs, `empty string is passed to --${name} option`);
+    if (flags[name] === "" && isGiven(name)) throw badArguments(`empty string is passed to --${name} option`);
   }
   return tlsFrom({
     ...flags,
@@ -206,7 +214,7 @@ interface TlsFiles {
 export function tlsFrom({ cert, key, cacert, serverName, isInsecure, skipVerify }: TlsFiles): TlsOptions | undefined {
   if (cert + key + cacert + serverName === "" && isInsecure && !skipVerify) return undefined;
   if ((cert === "") !== (key === ""))
-    throw new CommandError(ExitCode.BadArgs, `KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
+    throw badArguments(`KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
   return { cert: readPem(cert), key: readPem(key), ca: readPem(cacert), serverName, skipVerify };
 }
 
@@ -215,7 +223,7 @@ export function readPem(path: string): Buffer | undefined {
   try {
     return readFileSync(path);
   } catch (error) {
-    throw new CommandError(ExitCode.BadArgs, openErrorText(path, error));
+    throw badArguments(openErrorText(path, error));
   }
 }
 

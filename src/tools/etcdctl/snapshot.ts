@@ -4,6 +4,7 @@ import { dirname, join } from "node:path";
 import { bytesText, durationText, openErrorText, packageRoot, syncPath } from "../../platform/base/index.js";
 import { clientText, SnapshotDigest, snapshotDigestBytes, type EtcdClient } from "../../client/index.js";
 import {
+  badArguments,
   boolFlag,
   bytesOf,
   command,
@@ -161,7 +162,7 @@ const saveCommand = command({
   run: async (invocation) => {
     const [path] = invocation.args;
     if (path === undefined || invocation.args.length !== 1)
-      throw new CommandError(ExitCode.BadArgs, "snapshot save expects one argument <filename>");
+      throw badArguments("snapshot save expects one argument <filename>");
     const session = await Session.of(invocation);
     try {
       const { version, mayBeStale } = await save(session, path, invocation.flagSet.values(staleFlag)["fail-if-stale"]);

@@ -1,6 +1,6 @@
 /** etcdctl statefulset (an etcd-ts extension): the controller and the preStop hook of the Helm chart. */
 import { once } from "node:events";
-import { command, CommandError, ExitCode, stringFlag } from "../cli/index.js";
+import { badArguments, command, stringFlag } from "../cli/index.js";
 import { readConnectionSettings } from "./session.js";
 
 export const statefulSetCommand = command({
@@ -20,7 +20,7 @@ export const statefulSetCommand = command({
     const { KubernetesApi, leaveIfSurplus, Members, runController } = await import("../statefulset/index.js");
     const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = environment;
     if (host === undefined || port === undefined)
-      throw new CommandError(ExitCode.BadArgs, "this command runs only in a pod of the Helm chart");
+      throw badArguments("this command runs only in a pod of the Helm chart");
     const api = new KubernetesApi(flags.name, { host, port });
     // The server ignores a newline at the end of the Secret. A hook that cannot log in would cost a shrink its quorum.
     const password = environment["ETCDCTL_PASSWORD"]?.replace(/\r?\n$/, "");

@@ -4,10 +4,9 @@
  */
 import { quoteBytes } from "../../platform/base/index.js";
 import {
+  badArguments,
   bytesOf,
   command,
-  CommandError,
-  ExitCode,
   print,
   printable,
   printError,
@@ -22,7 +21,7 @@ import { formatted } from "./display.js";
 import { orFail, Session } from "./session.js";
 
 function requireArgCount(args: readonly string[], count: number, what: string): void {
-  if (args.length !== count) throw new CommandError(ExitCode.BadArgs, `this command requires ${what}`);
+  if (args.length !== count) throw badArguments(`this command requires ${what}`);
 }
 
 /** Applies a change and prints `done`. */
@@ -136,8 +135,7 @@ const rateSetCommand = command({
     requireArgCount(invocation.args, 2, "a prefix or user, and the number of requests per second");
     const [name = "", perSecond = ""] = invocation.args;
     if (!/^[1-9]\d{0,8}$/.test(perSecond))
-      throw new CommandError(
-        ExitCode.BadArgs,
+      throw badArguments(
         `invalid rate ${JSON.stringify(perSecond)}: expected a positive number of requests per second`,
       );
     const rate = { ...rateSubject(name, invocation.flags["for-user"]), perSecond: Number(perSecond) };

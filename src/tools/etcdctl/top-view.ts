@@ -3,7 +3,7 @@
  * and of the clients and prefixes that cause the load.
  */
 import { bytesText } from "../../platform/base/index.js";
-import { clientText, Watch, type EtcdClient } from "../../client/index.js";
+import { clientText, fetchMetrics, Watch, type EtcdClient, type Metrics } from "../../client/index.js";
 import {
   columnsText,
   CommandError,
@@ -19,7 +19,6 @@ import type { Paint } from "../cli/index.js";
 import type { StatusResponse } from "../../proto/index.js";
 import { loadTables, MemberProbe, urlOf, type LoadRow } from "../doctor/index.js";
 import { keyRange } from "./range.js";
-import { readMetrics, type Metrics } from "./server-metrics.js";
 import type { Session } from "./session.js";
 import { segmentsOf } from "./tree.js";
 
@@ -82,7 +81,7 @@ class Member {
     this.clusterSize ||= (await this.probe.memberList()).value?.members.length ?? 0;
     const readMs = status.isLearner ? undefined : await this.#timeRead();
     const [metrics, load] = await Promise.all([
-      readMetrics(this.endpoint, this.#session.security.tls).catch(() => undefined),
+      fetchMetrics(this.endpoint, this.#session.security.tls).catch(() => undefined),
       this.probe.load(),
     ]);
     this.#now = { atMs, status, metrics, readMs };
@@ -116,12 +115,11 @@ class Member {
 
   /** The cells under `loadTitles`. */
   loadRow(): readonly string[] {
-    const calls = "grpc_server_handled_total";
     return [
       printable(this.endpoint),
-      this.#rate(calls),
-      this.#rate(`${calls} Range`),
-      this.#rate(`${calls} Put`, `${calls} Txn`, `${calls} DeleteRange`),
+      this.#callRate(),
+      this.#callRate(["Range"]),
+      this.#callRate(["Put", "Txn", "DeleteRange"]),
       this.#now?.readMs === undefined ? unknown : `${this.#now.readMs.toFixed(1)}ms`,
       this.#mean("etcd_disk_wal_fsync_duration_seconds"),
       this.#mean("etcd_disk_backend_commit_duration_seconds"),
@@ -133,15 +131,20 @@ class Member {
     return bytes === undefined ? unknown : bytesText(bytes);
   }
 
-  /** Returns the total increase of these counters since the previous poll, if known. */
-  #increase(...names: readonly string[]): number | undefined {
+  /** Returns the total increase of a counter since the previous poll, if known, for all or the given gRPC methods. */
+  #increase(name: string, methods?: readonly string[]): number | undefined {
     const [before, now] = [this.#before?.metrics, this.#now?.metrics];
     if (before === undefined || now === undefined) return undefined;
-    return names.reduce((sum, name) => sum + (now.get(name) ?? 0) - (before.get(name) ?? 0), 0);
+    const total = (metrics: Metrics): number =>
+      metrics
+        .series(name)
+        .filter(({ labels }) => methods?.includes(labels["grpc_method"] ?? "") ?? true)
+        .reduce((sum, { value }) => sum + value, 0);
+    return total(now) - total(before);
   }
 
-  #rate(...names: readonly string[]): string {
-    const increase = this.#increase(...names);
+  #callRate(methods?: readonly string[]): string {
+    const increase = this.#increase("grpc_server_handled_total", methods);
     if (increase === undefined) return unknown;
     return String(Math.round((increase * 1000) / (this.#now!.atMs - this.#before!.atMs)));
   }

@@ -1,5 +1,5 @@
 /** etcdctl top (an etcd-ts extension): the flags. `top-view.ts` is loaded only when the command runs. */
-import { command, CommandError, durationFlag, ExitCode, intFlag, painter } from "../cli/index.js";
+import { badArguments, command, durationFlag, intFlag, painter } from "../cli/index.js";
 import { clusterFlag } from "./global-flags.js";
 import { Session } from "./session.js";
 
@@ -15,10 +15,10 @@ export const topCommand = command({
     depth: intFlag("Number of slash-separated key segments that form a prefix in the table of changes", 2),
   },
   run: async (invocation) => {
-    if (invocation.args.length > 0) throw new CommandError(ExitCode.BadArgs, "top takes no arguments");
+    if (invocation.args.length > 0) throw badArguments("top takes no arguments");
     const { interval, count, depth, limit } = invocation.flags;
     if (interval <= 0 || count < 0 || depth < 1 || limit < 1)
-      throw new CommandError(ExitCode.BadArgs, "--interval, --count, --limit and --depth must be positive");
+      throw badArguments("--interval, --count, --limit and --depth must be positive");
     const session = await Session.of(invocation);
     const { runTop } = await import("./top-view.js");
     await runTop(session, invocation.flags, painter(invocation.environment));

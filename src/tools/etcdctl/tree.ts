@@ -1,5 +1,5 @@
 /** etcdctl get --tree (an etcd-ts extension): shows keys as a directory tree, splitting them after each slash. */
-import { CommandError, ExitCode, painter, print, printable, textOf, boolFlag } from "../cli/index.js";
+import { badArguments, CommandError, ExitCode, painter, print, printable, textOf, boolFlag } from "../cli/index.js";
 import type { Invocation, Flags, Paint } from "../cli/index.js";
 import { base64 } from "./display.js";
 import { keyRange } from "./range.js";
@@ -75,7 +75,7 @@ export interface TreeOptions {
 
 export async function showTree(invocation: Invocation<Flags>, { limit, ...read }: TreeOptions): Promise<void> {
   const [prefix = "", ...rest] = invocation.args;
-  if (rest.length > 0) throw new CommandError(ExitCode.BadArgs, "get --tree accepts at most one prefix");
+  if (rest.length > 0) throw badArguments("get --tree accepts at most one prefix");
   const session = await Session.of(invocation);
   const { format: form } = session.display;
   if (form !== "simple" && form !== "json")

@@ -1,6 +1,16 @@
 /** etcdctl txn: reads compares and requests from standard input, one per line. */
 import { clampToSafeInteger } from "../../platform/base/index.js";
-import { command, CommandError, ExitCode, FlagError, FlagSet, parseInteger, print, readLine } from "../cli/index.js";
+import {
+  badArguments,
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  FlagSet,
+  parseInteger,
+  print,
+  readLine,
+} from "../cli/index.js";
 import { bytesOf, printError, quoted, boolFlag, type Flags, type Values } from "../cli/index.js";
 import {
   CompareResult,
@@ -203,7 +213,7 @@ Refer to https://github.com/etcd-io/etcd/blob/main/etcdctl/README.md#txn-options
   group: "kv",
   flags: { interactive: boolFlag("Input transaction in interactive mode", false, { short: "i" }) },
   run: async (invocation) => {
-    if (invocation.args.length !== 0) throw new CommandError(ExitCode.BadArgs, "txn command does not accept argument");
+    if (invocation.args.length !== 0) throw badArguments("txn command does not accept argument");
     const session = await Session.of(invocation);
     const client = await session.connect();
     const prompt = (text: string): string => (invocation.flags.interactive ? text : "");

@@ -2,6 +2,7 @@
 import { quoteBytes, type Environment } from "../../platform/base/index.js";
 import { clientText, Watch, type EtcdClient } from "../../client/index.js";
 import {
+  badArguments,
   bytesOf,
   command,
   CommandError,
@@ -50,8 +51,6 @@ class RangeFlagsError extends CommandError {
     super(ExitCode.BadArgs, "`range_end` and `--prefix` are mutually exclusive");
   }
 }
-
-const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
 
 /**
  * Parses the arguments of a watch. `rawArgs` is everything after the word "watch". The key may also come from

@@ -20,9 +20,8 @@ import {
 } from "../../backup/index.js";
 import { parseTime, TimeError } from "../../platform/base/index.js";
 import {
+  badArguments,
   command,
-  CommandError,
-  ExitCode,
   log,
   print,
   stringFlag,
@@ -50,7 +49,7 @@ export function isBackup(path: string): boolean {
   if (path.startsWith("s3://")) return true;
   const found = statSync(path, { throwIfNoEntry: false });
   if (found === undefined && path.startsWith("~"))
-    throw new CommandError(ExitCode.BadArgs, `${path} begins with an unexpanded ~; use an absolute path`);
+    throw badArguments(`${path} begins with an unexpanded ~; use an absolute path`);
   return found?.isDirectory() === true;
 }
 
@@ -63,10 +62,9 @@ interface BackupTarget extends RestoreTarget {
 export function targetOf(set: Invocation<Flags>["flagSet"]): BackupTarget {
   const { "to-revision": revision, "to-time": time, history } = set.values(targetFlags);
   const [hasRevision, hasTime] = [set.isChanged("to-revision"), set.isChanged("to-time")];
-  if (hasRevision && hasTime)
-    throw new CommandError(ExitCode.BadArgs, "--to-revision and --to-time are mutually exclusive");
+  if (hasRevision && hasTime) throw badArguments("--to-revision and --to-time are mutually exclusive");
   if (hasRevision && revision === 0)
-    throw new CommandError(ExitCode.BadArgs, "--to-revision must be at least 1; omit it to restore the newest state");
+    throw badArguments("--to-revision must be at least 1; omit it to restore the newest state");
   return {
     ...(hasRevision && { revision }),
     ...(hasTime && { timeMs: timeOf(time) }),
@@ -79,7 +77,7 @@ function timeOf(given: string): number {
     return parseTime(given);
   } catch (error) {
     if (!(error instanceof TimeError)) throw error;
-    throw new CommandError(ExitCode.BadArgs, `invalid --to-time ${JSON.stringify(given)}: ${error.message}`);
+    throw badArguments(`invalid --to-time ${JSON.stringify(given)}: ${error.message}`);
   }
 }
 
@@ -208,7 +206,7 @@ function showRanges(invocation: Invocation<Flags>, histories: readonly History[]
 }
 
 function locationArgument({ args }: Invocation<Flags>, name: string): string {
-  if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, `snapshot ${name} requires exactly one argument`);
+  if (args.length !== 1) throw badArguments(`snapshot ${name} requires exactly one argument`);
   return args[0]!;
 }
 

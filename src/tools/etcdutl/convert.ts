@@ -3,7 +3,7 @@
  * and unrelated to etcd's `migrate`, which changes the storage version.
  */
 import { join } from "node:path";
-import { boolFlag, command, CommandError, ExitCode, log, stringFlag } from "../cli/index.js";
+import { badArguments, boolFlag, command, log, stringFlag } from "../cli/index.js";
 import {
   convertInPlace,
   convertInto,
@@ -35,10 +35,10 @@ export const convertCommand = command({
   run: async ({ flags, flagSet }) => {
     const format = flags.to;
     if (format !== "etcd-ts" && format !== "etcd")
-      throw new CommandError(ExitCode.BadArgs, `--to must be etcd-ts or etcd, not ${JSON.stringify(format)}`);
+      throw badArguments(`--to must be etcd-ts or etcd, not ${JSON.stringify(format)}`);
     // An unset shell variable must not turn a copy into a conversion in place.
     if (flags["output-dir"] === "" && (flagSet.isChanged("output-dir") || flags["output-wal-dir"] !== ""))
-      throw new CommandError(ExitCode.BadArgs, "--output-dir is empty: name a directory, or omit both output flags");
+      throw badArguments("--output-dir is empty: name a directory, or omit both output flags");
     const from = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
     const to = { dataDir: flags["output-dir"], walDir: flags["output-wal-dir"] };
     const logFields = { "data-dir": from.dataDir, "output-dir": to.dataDir || from.dataDir, to: format };

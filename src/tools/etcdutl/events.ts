@@ -9,7 +9,16 @@ import { decodeKeyValue, encodeKeyValue } from "../../proto/index.js";
 import { Bucket, RevisionKeyReader } from "../../storage/backend/index.js";
 import { readRevisions } from "../../storage/mvcc/index.js";
 import { hasDigest } from "../../storage/snap/index.js";
-import { boolFlag, command, CommandError, ExitCode, print, type Flags, type Invocation } from "../cli/index.js";
+import {
+  badArguments,
+  boolFlag,
+  command,
+  CommandError,
+  ExitCode,
+  print,
+  type Flags,
+  type Invocation,
+} from "../cli/index.js";
 import { buildState, isBackup, replayDeletions, targetFlags, targetOf } from "./backup.js";
 import { checkDigest, openChecked } from "./database.js";
 import { keyFlag, keysOf } from "./encryption.js";
@@ -77,10 +86,7 @@ async function printBackup(location: string, invocation: Invocation<Flags>, prin
     );
   const target = targetOf(invocation.flagSet);
   if (target.revision === undefined && target.timeMs === undefined)
-    throw new CommandError(
-      ExitCode.BadArgs,
-      "a continuous backup requires --to-revision or --to-time; --list-deletions helps to find them",
-    );
+    throw badArguments("a continuous backup requires --to-revision or --to-time; --list-deletions helps to find them");
   await withScratchDirectory(async (directory) =>
     printRecords((await buildState(location, invocation, target, directory)).path, printer),
   );
@@ -89,10 +95,7 @@ async function printBackup(location: string, invocation: Invocation<Flags>, prin
 async function printSnapshot(path: string, invocation: Invocation<Flags>, printer: EventPrinter): Promise<void> {
   const { revision, timeMs, history } = targetOf(invocation.flagSet);
   if (timeMs !== undefined || history !== undefined)
-    throw new CommandError(
-      ExitCode.BadArgs,
-      `--to-time and --history require a continuous backup, but ${path} is not a directory`,
-    );
+    throw badArguments(`--to-time and --history require a continuous backup, but ${path} is not a directory`);
   await withSnapshotInput(
     databaseFileAt(path),
     (boltPath) => printRecords(boltPath, printer, revision),
@@ -108,8 +111,7 @@ export const eventsCommand = command({
   run: (invocation) =>
     withCommandErrors(async () => {
       const [source, prefix] = invocation.args;
-      if (source === undefined || prefix === undefined)
-        throw new CommandError(ExitCode.BadArgs, "snapshot events requires two arguments");
+      if (source === undefined || prefix === undefined) throw badArguments("snapshot events requires two arguments");
       const printer = new EventPrinter(Buffer.from(prefix, "hex"), invocation.flags.deletions);
       await (isBackup(source) ? printBackup : printSnapshot)(source, invocation, printer);
       printer.flush();

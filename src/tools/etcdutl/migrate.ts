@@ -3,7 +3,7 @@
  * 3.7. The versions differ only in the `storageVersion` key, which 3.5 lacks (see etcd's storage/schema).
  */
 import { latin1Of, type EntryBatch } from "../../platform/base/index.js";
-import { command, CommandError, ExitCode, log, stringFlag, boolFlag } from "../cli/index.js";
+import { badArguments, command, CommandError, ExitCode, log, stringFlag, boolFlag } from "../cli/index.js";
 import { decodeInternalRaftRequest, RaftRequestFields, RequestField } from "../../proto/index.js";
 import { ReplayedLog, type MemberPaths } from "../../server/index.js";
 import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
@@ -25,17 +25,17 @@ const minorMax = 7;
 const versionText = ({ major, minor }: Version): string => `${major}.${minor}`;
 
 function parseTarget(given: string): Version {
-  const badTarget = (cause: string): CommandError => new CommandError(ExitCode.BadArgs, cause);
   const parts = given.split(".");
-  if (parts.length !== 2) throw badTarget(`wrong target version format, expected "X.Y", got ${JSON.stringify(given)}`);
+  if (parts.length !== 2)
+    throw badArguments(`wrong target version format, expected "X.Y", got ${JSON.stringify(given)}`);
   const wrong = parts.find((part) => !/^[+-]?\d+$/.test(part));
   if (wrong !== undefined)
-    throw badTarget(
+    throw badArguments(
       `failed to parse target version: strconv.ParseInt: parsing ${JSON.stringify(wrong)}: invalid syntax`,
     );
   const [major, minor] = parts.map(Number) as [number, number];
   if (major < 3 || (major === 3 && minor < minorMin))
-    throw badTarget(`target version ${JSON.stringify(versionText({ major, minor }))} not supported. Minimal "3.5"`);
+    throw badArguments(`target version ${JSON.stringify(versionText({ major, minor }))} not supported. Minimal "3.5"`);
   return { major, minor };
 }
 

@@ -2,7 +2,7 @@
 import type { BackupKey } from "../../backup/index.js";
 import { bytesText, quoteText } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
-import { command, CommandError, ExitCode, log, stringFlag, boolFlag, uintFlag } from "../cli/index.js";
+import { badArguments, command, log, stringFlag, boolFlag, uintFlag } from "../cli/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import { decodeKeyValue } from "../../proto/index.js";
 import { restoreMember, type SnapshotSource } from "../../server/index.js";
@@ -70,7 +70,7 @@ The items in the lists are hash, revision, total keys, total size.
     withCommandErrors(async () => {
       const [path] = invocation.args;
       if (path === undefined || invocation.args.length !== 1)
-        throw new CommandError(ExitCode.BadArgs, "snapshot status requires exactly one argument");
+        throw badArguments("snapshot status requires exactly one argument");
       const { hash, revision, totalKey, totalSize, version } = await withSnapshotInput(
         databaseFileAt(path),
         (boltPath) => {
@@ -150,11 +150,10 @@ const restoreCommand = command({
   run: async (invocation) => {
     const { args, flags } = invocation;
     const [path] = args;
-    if (path === undefined || args.length !== 1)
-      throw new CommandError(ExitCode.BadArgs, "snapshot restore requires exactly one argument");
+    if (path === undefined || args.length !== 1) throw badArguments("snapshot restore requires exactly one argument");
     const bumpRevision = flags["bump-revision"];
     if (bumpRevision > 0 !== flags["mark-compacted"])
-      throw new CommandError(ExitCode.BadArgs, "--mark-compacted required if --revision-bump > 0");
+      throw badArguments("--mark-compacted required if --revision-bump > 0");
     const dataDir = flags["data-dir"] || `${flags.name}.etcd`;
     const walDir = flags["wal-dir"];
     const logFields = { path, "wal-dir": walDir || `${dataDir}/member/wal`, "data-dir": dataDir };
@@ -163,8 +162,7 @@ const restoreCommand = command({
     if (!isContinuousBackup) {
       requireFile(databaseFileAt(path));
       if (Object.keys(target).length > 0)
-        throw new CommandError(
-          ExitCode.BadArgs,
+        throw badArguments(
           `${path} is a single snapshot: --to-revision, --to-time and --history apply only to a continuous backup`,
         );
     }

@@ -2,10 +2,9 @@
  * Observes the members and changes the membership. Health comes from the metrics port, which needs no credentials, so
  * that a rollout can turn on TLS or authentication.
  */
-import { EtcdClient, type EtcdClientOptions } from "../../client/index.js";
+import { EtcdClient, Metrics, type EtcdClientOptions } from "../../client/index.js";
 import { clusterRpc, maintenanceRpc, type Method } from "../../proto/index.js";
 import { log } from "../cli/index.js";
-import { Metrics } from "../doctor/index.js";
 import { send, timeoutMs } from "./http.js";
 import type { Member, MemberChange, Observation, Report } from "./plan.js";
 

@@ -1,5 +1,6 @@
 /** Derives a point of the charts from the members' metrics at two times. */
-import type { ClusterState, Metrics } from "../../doctor/index.js";
+import type { Metrics } from "../../../client/index.js";
+import type { ClusterState } from "../../doctor/index.js";
 import type { Sample } from "../protocol.js";
 
 const readMethods = ["Range"];

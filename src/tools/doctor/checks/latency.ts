@@ -1,5 +1,5 @@
 /** Checks of latency. Histograms cover the time since each member started. */
-import type { Metrics } from "../metrics.js";
+import type { Metrics } from "../../../client/index.js";
 import { electionMsMax, rollingRestart, type Check, type Settings, type Severity } from "./check.js";
 
 interface Histogram {

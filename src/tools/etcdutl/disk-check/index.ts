@@ -10,7 +10,16 @@
 import { resolve } from "node:path";
 import { durationText } from "../../../platform/base/index.js";
 import { memberPaths } from "../../../server/index.js";
-import { command, CommandError, durationFlag, ExitCode, print, printError, stringFlag } from "../../cli/index.js";
+import {
+  badArguments,
+  command,
+  CommandError,
+  durationFlag,
+  ExitCode,
+  print,
+  printError,
+  stringFlag,
+} from "../../cli/index.js";
 import { globalFlags } from "../show.js";
 import { checkDisk } from "./check.js";
 import { roundTripMsMax } from "./recommendation.js";
@@ -24,10 +33,7 @@ const durationMsMax = 3_600_000;
 
 function requireRange(flag: string, ms: number, msMin: number, msMax: number): number {
   if (ms >= msMin && ms <= msMax) return ms;
-  throw new CommandError(
-    ExitCode.BadArgs,
-    `--${flag} must be between ${durationText(msMin)} and ${durationText(msMax)}`,
-  );
+  throw badArguments(`--${flag} must be between ${durationText(msMin)} and ${durationText(msMax)}`);
 }
 
 export const diskCheckCommand = command({
@@ -47,8 +53,8 @@ export const diskCheckCommand = command({
     if (!["simple", "table", "json"].includes(format)) {
       throw new CommandError(ExitCode.BadFeature, "disk-check supports the output formats simple, table and json");
     }
-    if (args.length > 0) throw new CommandError(ExitCode.BadArgs, "disk-check accepts no arguments");
-    if (flags["data-dir"] === "") throw new CommandError(ExitCode.BadArgs, "--data-dir must not be empty");
+    if (args.length > 0) throw badArguments("disk-check accepts no arguments");
+    if (flags["data-dir"] === "") throw badArguments("--data-dir must not be empty");
     const { snapDir, walDir } = memberPaths(flags["data-dir"], flags["wal-dir"]);
     const report = await checkDisk({
       directories: { data: resolve(flags["data-dir"]), wal: resolve(flags["wal-dir"] || flags["data-dir"]) },

@@ -7,7 +7,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { goJsonString, type Logger } from "../../../platform/base/index.js";
-import { clientText, fetchText, Watch, type EtcdClient, type TlsOptions } from "../../../client/index.js";
+import { clientText, fetchMetricsText, Watch, type EtcdClient, type TlsOptions } from "../../../client/index.js";
 import { ErrPermissionDenied, EtcdError } from "../../../proto/errors/index.js";
 import { mergeTexts, ProcessMetrics, registry } from "../../../platform/metrics/index.js";
 import { kvRpc } from "../../../proto/index.js";
@@ -97,9 +97,7 @@ class HttpService {
 
   #clusterMetrics(): Promise<string> {
     const { tls, cluster } = this.#options;
-    const [endpoint = ""] = cluster.endpoints;
-    const scheme = tls === undefined ? "http" : "https";
-    return fetchText(`${endpoint.includes("://") ? endpoint : `${scheme}://${endpoint}`}/metrics`, tls);
+    return fetchMetricsText(cluster.endpoints[0] ?? "", tls);
   }
 }
 

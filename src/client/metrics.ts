@@ -1,4 +1,6 @@
-/** A parsed response of /metrics, in the Prometheus text format. */
+/** Fetches a member's /metrics, and parses the Prometheus text format. */
+import { fetchText } from "./fetch-text.js";
+import type { TlsOptions } from "./tls-options.js";
 
 interface Sample {
   readonly labels: Readonly<Record<string, string>>;
@@ -50,4 +52,14 @@ export class Metrics {
     const bound = Math.min(...[...cumulative.keys()].filter((each) => each >= seconds));
     return { above: total - (cumulative.get(bound) ?? 0), total };
   }
+}
+
+/** Returns the /metrics of an endpoint, which is a URL or host:port. Throws if the request fails or times out. */
+export function fetchMetricsText(endpoint: string, tls: TlsOptions | undefined): Promise<string> {
+  const scheme = endpoint.includes("://") ? "" : tls === undefined ? "http://" : "https://";
+  return fetchText(`${scheme}${endpoint}/metrics`, tls);
+}
+
+export async function fetchMetrics(endpoint: string, tls: TlsOptions | undefined): Promise<Metrics> {
+  return new Metrics(await fetchMetricsText(endpoint, tls));
 }
