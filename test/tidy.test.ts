@@ -5,11 +5,12 @@
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { packageRoot } from "../src/platform/base/index.js";
+import { temporaryDirOf } from "./support/index.js";
 import { options } from "../src/platform/config/index.js";
 import { unusedExportFindings } from "./tidy/exports.js";
 import { importTable, layerOrder } from "./tidy/import-table.js";
@@ -302,8 +303,7 @@ describe("lint and compiler", () => {
     "no-restricted-properties": "export const a = Math.random();\n",
     TS1294: "export enum A {\n  a,\n}\n",
   };
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-tidy-"));
-  after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf({ after });
 
   const bin = (name: string): string => join(packageRoot(), "node_modules", ".bin", name);
   const outputOf = (command: string, args: readonly string[]): string => {

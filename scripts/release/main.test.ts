@@ -1,15 +1,15 @@
 /** Tests that `npm run release` rejects bad input before it builds or downloads anything. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { createTemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
 import { architectures, isHost } from "./architectures.js";
 import { writeFile } from "./host.js";
 
-const directory = mkdtempSync(join(tmpdir(), "etcd-ts-release-"));
+const directory = createTemporaryDir();
 const output = join(directory, "output");
 const host = architectures.find(isHost)!;
 after(() => rmSync(directory, { recursive: true }));

@@ -1,12 +1,12 @@
 /** Installs the release packages as npm would, and checks their manifests and that the server finds its addon. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { writeNpmPackages } from "./npm-packages.js";
 import { addonFile, addonPackage, addonPlatform, addonPlatforms, packageRoot } from "../../src/platform/base/index.js";
+import { createTemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
 
 interface Manifest {
   readonly version: string;
@@ -18,7 +18,7 @@ interface Manifest {
   readonly optionalDependencies: Readonly<Record<string, string>>;
 }
 
-const directory = mkdtempSync(join(tmpdir(), "etcd-ts-release-"));
+const directory = createTemporaryDir();
 const packages = join(directory, "node_modules");
 const hostPlatform = addonPlatform();
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { EntryBatch, normalEntryTypes, silentLogger } from "../platform/base/index.js";
+import { createTemporaryDir } from "../platform/base/temporary-dir.test-support.js";
 import { Registry } from "../platform/metrics/index.js";
 import { CallKind, crc32c, Mailbox } from "../platform/native/index.js";
 import { encodeInternalRaftRequest, encodeWatchRequest } from "../proto/index.js";
@@ -24,7 +24,7 @@ async function run(
   entries: readonly Uint8Array[],
   calls: readonly Uint8Array[] = [],
 ): Promise<SentResponses[]> {
-  const dir = mkdtempSync(join(tmpdir(), "apply-thread-"));
+  const dir = createTemporaryDir();
   const fromMain = new Mailbox(1 << 20);
   let reported = 0;
   const sent: SentResponses[] = [];

@@ -1,12 +1,12 @@
 /** Tests the real worker with LMDB and the addon's mailboxes: ready, apply, progress, stop and restart. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { Worker } from "node:worker_threads";
 import { EntryBatch, EntryType, acquireThread } from "../platform/base/index.js";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { formatMember } from "../state/membership/index.js";
 import { Mailbox, mailboxPrefixBytes } from "../platform/native/index.js";
 import { encodeRaftConfChange, encodeInternalRaftRequest } from "../proto/index.js";
@@ -104,8 +104,7 @@ function put(index: number, key: string): EntryBatch {
 }
 
 test("the worker applies entries, reports progress, stops, and restarts from its files", async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   const backendPath = join(directory, "db");
   const main = new FakeMainThread(backendPath);
   const fresh: Ready = await main.message("ready");
@@ -139,8 +138,7 @@ test("the worker applies entries, reports progress, stops, and restarts from its
 });
 
 test("reports a fatal error for an entry that cannot be applied", async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   const main = new FakeMainThread(join(directory, "db"));
   await main.message("ready");
   // Appends an empty message as the unknown field 1500.
@@ -156,8 +154,7 @@ test("reports a fatal error for an entry that cannot be applied", async (t) => {
 });
 
 test("reports a fatal error if the backend cannot be opened", async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   writeFileSync(join(directory, "file"), "");
   const main = new FakeMainThread(join(directory, "file", "db"));
   const fatal = await main.message("fatal");

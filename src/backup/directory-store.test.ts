@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync, statfsSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, mkdirSync, readdirSync, readFileSync, rmdirSync, statfsSync } from "node:fs";
 import { join } from "node:path";
-import { test, type TestContext } from "node:test";
+import { test } from "node:test";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { watchTruncation } from "../platform/native/large-files.test-support.js";
 import { readWhole } from "./backup-store.js";
 import { DirectoryStore } from "./directory-store.js";
@@ -14,18 +14,12 @@ import { DirectoryStore } from "./directory-store.js";
  */
 const ext4 = 0xef53;
 
-function makeTempDir(t: TestContext): string {
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-backup-"));
-  t.after(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
-
 async function* chunksOf(...texts: readonly string[]): AsyncGenerator<Uint8Array, void> {
   for (const text of texts) yield Buffer.from(text);
 }
 
 test("writes a file atomically, and deletes a directory with its last file", async (t) => {
-  const directory = makeTempDir(t);
+  const directory = temporaryDirOf(t);
   const store = new DirectoryStore(join(directory, "made"), "writer");
   assert.deepEqual(await store.list(), []);
   await store.write("series/a", chunksOf("whole", " file"));
@@ -42,7 +36,7 @@ test("writes a file atomically, and deletes a directory with its last file", asy
 });
 
 test("members with the same ID do not mix up concurrent writes to different histories", async (t) => {
-  const directory = makeTempDir(t);
+  const directory = temporaryDirOf(t);
   const [a, b] = ["20260101T000000.000Z-a/1.log", "20260101T000000.000Z-b/1.log"] as const;
   const store = new DirectoryStore(directory, "writer");
   const interrupted = async function* (): AsyncGenerator<Uint8Array, void> {
@@ -56,7 +50,7 @@ test("members with the same ID do not mix up concurrent writes to different hist
 });
 
 test("ignores an unreadable directory that is not a history", async (t) => {
-  const directory = makeTempDir(t);
+  const directory = temporaryDirOf(t);
   const store = new DirectoryStore(directory, "writer");
   await store.write("series/a", chunksOf("a"));
   mkdirSync(join(directory, "lost+found"), { mode: 0 });
@@ -76,7 +70,7 @@ test("ignores an unreadable directory that is not a history", async (t) => {
 });
 
 test("overwrites the partial file that a killed process left", async (t) => {
-  const directory = makeTempDir(t);
+  const directory = temporaryDirOf(t);
   const module = new URL("directory-store.js", import.meta.url).href;
   const program = `
     const { DirectoryStore } = await import(${JSON.stringify(module)});
@@ -91,7 +85,7 @@ test("overwrites the partial file that a killed process left", async (t) => {
 });
 
 test("reads a large file back from the disk, and deletes it incrementally", async (t) => {
-  const directory = makeTempDir(t);
+  const directory = temporaryDirOf(t);
   const store = new DirectoryStore(directory, "writer");
   const megabytes = Array.from({ length: 40 }, (_, i) => `${i % 10}`.repeat(1 << 20));
   await store.write("series/a", chunksOf(...megabytes));

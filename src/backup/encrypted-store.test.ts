@@ -1,19 +1,18 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { after, test } from "node:test";
 import { generateIdentity, identityToRecipient } from "age-encryption";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { plaintextOf } from "./age-stream.js";
 import { readWhole, type BackupStore } from "./backup-store.js";
 import { openBackupStore } from "./open-store.js";
 import { readKeyFile, type BackupKey } from "./key-file.js";
 import { BackupKeyError } from "./store-errors.js";
 
-const directory = mkdtempSync(join(tmpdir(), "etcd-ts-backup-"));
-after(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirOf({ after });
 
 async function newKey(): Promise<BackupKey> {
   const identity = await generateIdentity();

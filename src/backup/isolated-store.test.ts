@@ -1,17 +1,17 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { closeSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { stat } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { test, type TestContext } from "node:test";
+import { createTemporaryDir } from "../platform/base/temporary-dir.test-support.js";
 import { readWhole } from "./backup-store.js";
 import { blockReader, childrenOf, exitOf, makeFifo } from "./hang.test-support.js";
 import { IsolatedStore } from "./isolated-store.js";
 
 function setUp(t: TestContext, subdirectory = ""): { directory: string; store: IsolatedStore } {
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-backup-"));
+  const directory = createTemporaryDir();
   const store = new IsolatedStore(join(directory, subdirectory), { environment: {}, writer: "writer" });
   t.after(async () => {
     await store.close();

@@ -1,12 +1,12 @@
 /** Tests the URLs of S3 requests, as a proxy on loopback sees them. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { hermeticAws } from "./bucket.test-support.js";
 import { openBackupStore } from "./open-store.js";
 import { loadAddressing } from "./s3-addressing.js";
@@ -15,8 +15,7 @@ import { s3SettingsOf } from "./s3-settings.js";
 type Variables = Readonly<Record<string, string>>;
 
 function environmentWith(t: TestContext, config: string): Variables {
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-aws-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   writeFileSync(join(directory, "config"), config);
   const keys = { AWS_ACCESS_KEY_ID: "id", AWS_SECRET_ACCESS_KEY: "secret", AWS_REGION: "r1" };
   return { ...hermeticAws, ...keys, AWS_CONFIG_FILE: join(directory, "config") };

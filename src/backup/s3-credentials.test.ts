@@ -1,12 +1,12 @@
 /** AWS's credential providers, each against a mock on loopback. They run in a store process, with its own environment. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { closeSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, test, type TestContext } from "node:test";
+import { createTemporaryDir } from "../platform/base/temporary-dir.test-support.js";
 import { Bucket, element, hermeticAws, secret } from "./bucket.test-support.js";
 import { blockReader, exitOf, makeFifo } from "./hang.test-support.js";
 import { IsolatedStore } from "./isolated-store.js";
@@ -15,7 +15,7 @@ let bucket: Bucket;
 let directory: string;
 
 beforeEach(async () => {
-  directory = mkdtempSync(join(tmpdir(), "etcd-ts-aws-"));
+  directory = createTemporaryDir();
   await (bucket = new Bucket()).open();
 });
 afterEach(() => {

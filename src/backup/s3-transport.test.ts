@@ -1,12 +1,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, request as httpRequest } from "node:http";
 import { connect, type AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { pipeline, Readable } from "node:stream";
 import { test, type TestContext } from "node:test";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { CertificateAuthority } from "../platform/tls/authority.test-support.js";
 import { readWhole } from "./backup-store.js";
 import { openBackupStore } from "./open-store.js";
@@ -35,8 +33,7 @@ async function startProxy(t: TestContext, bucket: Bucket): Promise<{ address: st
 }
 
 test("tunnels through HTTPS_PROXY unless NO_PROXY matches, and verifies the certificate with AWS_CA_BUNDLE", async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-aws-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   const ca = new CertificateAuthority(directory);
   const { key, certificate: cert } = ca.issue("s3");
   const bucket = new Bucket({ key, cert });

@@ -1,14 +1,13 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { Script } from "node:vm";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { compileBundles, runBundle } from "./run-bundle.js";
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bundle-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 
 const file = join(dir, "sum.code.js");
 writeFileSync(

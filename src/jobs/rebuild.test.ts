@@ -1,12 +1,12 @@
 /** Tests that a database rebuild loses nothing, despite concurrent writes, concurrent reads and crashes. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { copyFileSync, existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { copyFileSync, existsSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { silentLogger } from "../platform/base/index.js";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { watchTruncation } from "../platform/native/large-files.test-support.js";
 import {
   emptyRecordView,
@@ -32,9 +32,7 @@ const jobs = new JobPool({
 after(() => jobs.close());
 
 function tempDbPath(t: TestContext): string {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-rebuild-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
-  return join(dir, "db");
+  return join(temporaryDirOf(t), "db");
 }
 
 function openIn(dbPath: string, compresses = false): LmdbBackend {

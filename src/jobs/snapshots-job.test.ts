@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { once, EventEmitter } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, beforeEach, test } from "node:test";
 import { silentLogger } from "../platform/base/index.js";
+import { createTemporaryDir } from "../platform/base/temporary-dir.test-support.js";
 import { BoltFile, checkBolt } from "../storage/bolt/index.js";
 import { decodeSnapshotResponse } from "../proto/index.js";
 import { LmdbBackend, lmdbBackendDefaults, PinnedReader } from "../storage/backend/index.js";
@@ -20,7 +20,7 @@ const jobs = new JobPool({
 });
 after(() => jobs.close());
 
-const directory = mkdtempSync(join(tmpdir(), "etcd-ts-snap-"));
+const directory = createTemporaryDir();
 const records = 3000;
 const unavailable = 14;
 const storageVersion = Buffer.from("storageVersion");

@@ -2,13 +2,12 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer as createHttpServer, request, type IncomingMessage } from "node:http";
-import { mkdtempSync, rmSync } from "node:fs";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
-import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { after, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { EntryBatch, EntryType, silentLogger } from "../platform/base/index.js";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { ErrCompacted, ErrUnhealthy } from "../proto/errors/index.js";
 import type { Member } from "../state/membership/index.js";
 import { Registry } from "../platform/metrics/index.js";
@@ -297,8 +296,7 @@ describe("members on real sockets", () => {
   });
 
   test("works over Unix sockets with relative or absolute paths", async (t) => {
-    const dir = mkdtempSync(join(tmpdir(), "etcd-ts-peer-"));
-    t.after(() => rmSync(dir, { recursive: true }));
+    const dir = temporaryDirOf(t);
     const [a, b] = [await start(1n), new TestMember(2n)];
     started.push(b.network);
     for (const path of [join(dir, "b.sock"), relative(".", join(dir, "c.sock"))]) {

@@ -1,16 +1,15 @@
 /** Tests of listening on the configured peer URLs. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { silentLogger } from "../platform/base/index.js";
+import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { Registry } from "../platform/metrics/index.js";
 import { listenToPeers } from "./listen.js";
 
 test("replaces a stale file at the path of a Unix socket", async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-listen-"));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf(t);
   const path = join(dir, "peer.sock");
   writeFileSync(path, "");
   const urls = [{ scheme: "unix", hostname: path, port: 0, text: `unix://${path}` }];

@@ -5,18 +5,17 @@
  * ETCD_COMMAND.
  */
 import { test } from "node:test";
-import { apiserverTests, freePorts, ourCommand, temporaryDir } from "../support/index.js";
+import { apiserverTests, freePorts, ourCommand, temporaryDirOf } from "../support/index.js";
 import { goTestsPass } from "./go-tests.js";
 
 test("the apiserver's own storage tests pass", async (t) => {
   const program = await apiserverTests("storage");
   if (program === null) return t.skip("skipped: Go is missing");
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
+  const dir = temporaryDirOf(t);
   await goTestsPass(t, {
     command: [program, "-test.timeout=0"],
     passedMin: 500,
-    cwd: dir.path,
+    cwd: dir,
     env: { ETCD_COMMAND: ourCommand().join(" "), ETCD_PORTS: (await freePorts(200)).join() },
   });
 });

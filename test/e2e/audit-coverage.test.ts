@@ -14,11 +14,12 @@ import {
   LineStream,
   packageRoot,
   rpcTypes,
+  temporaryDirOf,
   until,
   type JsonObject,
   type Member,
 } from "../support/index.js";
-import { readLines, startAudited, testDirectory, waitForLine, type AuditLine } from "./audited-member.js";
+import { readLines, startAudited, waitForLine, type AuditLine } from "./audited-member.js";
 import { runProgram } from "./pair.js";
 
 const incomplete = { incomplete: true };
@@ -30,7 +31,7 @@ const encode = (service: string, method: string, request: JsonObject): Uint8Arra
   encodeMessage(rpcTypes(service, method).request, request);
 
 async function start(t: TestContext): Promise<{ member: Member; path: string }> {
-  const path = join(await testDirectory(t), "audit.log");
+  const path = join(temporaryDirOf(t), "audit.log");
   return { member: await startAudited(t, path, "--audit-prefixes=/config/, /secret/", "--bcrypt-cost=4"), path };
 }
 

@@ -6,8 +6,8 @@ import { open, readdir, rename, rm, stat, truncate, writeFile } from "node:fs/pr
 import { Socket } from "node:net";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { base64, callAt, metricBecomes, readMetric, until, type Member } from "../support/index.js";
-import { parseLines, readLines, startAudited, testDirectory, waitForLine, type AuditLine } from "./audited-member.js";
+import { base64, callAt, metricBecomes, readMetric, temporaryDirOf, until, type Member } from "../support/index.js";
+import { parseLines, readLines, startAudited, waitForLine, type AuditLine } from "./audited-member.js";
 
 const written = "etcd_audit_lines_total";
 const dropped = "etcd_audit_lines_dropped_total";
@@ -20,7 +20,7 @@ const initials = (lines: readonly AuditLine[]): string =>
 const long = (letter: string): string => letter.repeat(700_000);
 
 async function makeFifo(t: TestContext): Promise<string> {
-  const path = join(await testDirectory(t), "audit.fifo");
+  const path = join(temporaryDirOf(t), "audit.fifo");
   execFileSync("mkfifo", [path]);
   return path;
 }
@@ -72,7 +72,7 @@ test("a stalled reader blocks neither requests nor shutdown, and every line is a
 });
 
 test("follows logrotate's move, move and create, deletion and copytruncate", async (t) => {
-  const directory = await testDirectory(t);
+  const directory = temporaryDirOf(t);
   const path = join(directory, "audit.log");
   const member = await startAudited(t, path, rotateAtOneMegabyte);
   const expectOnly = async (key: string): Promise<void> => {

@@ -21,11 +21,12 @@ import {
   temporaryDir,
   until,
   type JsonObject,
+  type TemporaryDir,
 } from "../support/index.js";
 import { waitForLine, type AuditLine } from "./audited-member.js";
 
 describe("a member with an audit log and a trace collector", () => {
-  let dir: Awaited<ReturnType<typeof temporaryDir>>;
+  let dir: TemporaryDir;
   let server: Member;
   const spans: { name: string; traceId: string }[] = [];
   const collector = createServer();

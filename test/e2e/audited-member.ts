@@ -33,13 +33,6 @@ export async function waitForLine(path: string, matches: (line: AuditLine) => bo
   return found!;
 }
 
-/** Returns a directory that is removed after the test. */
-export async function testDirectory(t: TestContext): Promise<string> {
-  const directory = await temporaryDir();
-  t.after(() => directory.remove());
-  return directory.path;
-}
-
 /** Starts a member that is killed after the test. */
 export async function startAudited(t: TestContext, destination: string, ...flags: string[]): Promise<Member> {
   const directory = await temporaryDir();

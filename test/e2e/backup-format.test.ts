@@ -7,14 +7,14 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { packageRoot, temporaryDir } from "../support/index.js";
+import { packageRoot, temporaryDir, type TemporaryDir } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
 const fixture = join(packageRoot, "test", "fixtures", "backup-e226809");
 const history = "20261226T101527.817Z-359e470c83316e87";
 const hashes: Readonly<Record<number, number>> = { 2: 2587454935, 3: 1827592406, 4: 1562576432, 5: 878850413 };
 
-let scratch: Awaited<ReturnType<typeof temporaryDir>>;
+let scratch: TemporaryDir;
 let paths = 0;
 before(async () => void (scratch = await temporaryDir()));
 after(() => scratch.remove());

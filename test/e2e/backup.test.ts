@@ -16,6 +16,7 @@ import {
   temporaryDir,
   until,
   type JsonObject,
+  type TemporaryDir,
 } from "../support/index.js";
 import { Bucket } from "../../src/backup/bucket.test-support.js";
 import { runProgram } from "./pair.js";
@@ -26,7 +27,7 @@ const PATH = `${join(packageRoot, "dist", "bin")}:${process.env["PATH"]}`;
 const serving: Member[] = [];
 
 const bucket = new Bucket();
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 /** The commands in docs/backup.md, in order. */
 let commands: readonly string[];
 

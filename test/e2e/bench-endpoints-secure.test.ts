@@ -16,6 +16,7 @@ import {
   packageRoot,
   stableLeaderFlags,
   temporaryDir,
+  temporaryDirOf,
   until,
 } from "../support/index.js";
 import { programEnv, runProgram } from "./pair.js";
@@ -189,9 +190,8 @@ for (const [name, command] of Object.entries(servers)) {
   });
 
   test(`${name}: replaces a JWT that expires during the load, and reveals no credentials`, { skip }, async (t) => {
-    const dir = await temporaryDir();
-    t.after(dir.remove);
-    const keyFile = join(dir.path, "jwt.key");
+    const dir = temporaryDirOf(t);
+    const keyFile = join(dir, "jwt.key");
     writeFileSync(keyFile, randomBytes(32).toString("hex"));
     const endpoints = await startAuthCluster(t, command, [
       `--auth-token=jwt,priv-key=${keyFile},sign-method=HS256,ttl=8s`,

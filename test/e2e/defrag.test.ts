@@ -27,6 +27,7 @@ import {
   testWithBoth,
   until,
   type JsonObject,
+  type TemporaryDir,
 } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
@@ -34,7 +35,7 @@ const kills = Number(process.env["KILLS"] ?? 4);
 const valueBytes = 4000;
 const value = (n: number): string => Buffer.alloc(valueBytes, n).toString("base64");
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let member: Member;
 let client: GrpcClient;
 

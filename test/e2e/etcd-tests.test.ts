@@ -12,7 +12,7 @@ import {
   etcdTests,
   previousEtcdVersion,
   ourCommand,
-  temporaryDir,
+  temporaryDirOf,
 } from "../support/index.js";
 import { goTestsPass } from "./go-tests.js";
 
@@ -73,13 +73,12 @@ const prepareDirs = async (
   name: string,
   programs: Readonly<Record<string, string>>,
 ): Promise<{ readonly bin: string; readonly cwd: string }> => {
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
-  const [bin, cwd] = [join(dir.path, "bin"), join(dir.path, "tests", name)];
+  const dir = temporaryDirOf(t);
+  const [bin, cwd] = [join(dir, "bin"), join(dir, "tests", name)];
   await Promise.all([mkdir(bin), mkdir(cwd, { recursive: true })]);
   for (const [as, path] of Object.entries(programs)) await symlink(path, join(bin, as));
   // The fixtures contain keys, including those for JWT.
-  await symlink(await etcdTestFixtures(), join(dir.path, "tests", "fixtures"));
+  await symlink(await etcdTestFixtures(), join(dir, "tests", "fixtures"));
   return { bin, cwd };
 };
 

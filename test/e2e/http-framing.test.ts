@@ -6,12 +6,20 @@ import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { join } from "node:path";
-import { base64, freePorts, HttpClient, Member, ourCommand, temporaryDir } from "../support/index.js";
+import {
+  base64,
+  freePorts,
+  HttpClient,
+  Member,
+  ourCommand,
+  temporaryDir,
+  type TemporaryDir,
+} from "../support/index.js";
 
 /** Test timeout, which only guards against hangs. */
 const within = { timeout: 600_000 };
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let member: Member;
 
 before(async () => {

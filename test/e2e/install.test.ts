@@ -19,6 +19,7 @@ import {
   packageRoot,
   patience,
   temporaryDir,
+  type TemporaryDir,
 } from "../support/index.js";
 import { RunningConsole, startCluster } from "./console/harness.js";
 
@@ -33,7 +34,7 @@ const env: NodeJS.ProcessEnv = {
   npm_config_dangerously_allow_all_scripts: "true",
 };
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let tarball: string;
 
 /**

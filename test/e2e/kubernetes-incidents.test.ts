@@ -4,7 +4,15 @@ import { execFile } from "node:child_process";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
-import { Cluster, KubeApiserver, ourCommand, stableLeaderFlags, temporaryDir, until } from "../support/index.js";
+import {
+  Cluster,
+  KubeApiserver,
+  ourCommand,
+  stableLeaderFlags,
+  temporaryDir,
+  until,
+  type TemporaryDir,
+} from "../support/index.js";
 import { blocksOf } from "./cluster/operator.js";
 import { ownEtcdctl } from "./own-etcdctl.js";
 
@@ -28,7 +36,7 @@ const widgetDefinition = {
   ],
 };
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let cluster: Cluster;
 let apiserver: KubeApiserver;
 let urls: string[];

@@ -13,10 +13,11 @@ import {
   temporaryDir,
   test,
   testWithBoth,
+  type TemporaryDir,
 } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let member: Member;
 let paths: { clients: string; metrics: string };
 

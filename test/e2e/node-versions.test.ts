@@ -21,11 +21,12 @@ import {
   nodeVersions,
   ourCommand,
   temporaryDir,
+  type TemporaryDir,
 } from "../support/index.js";
 
 const keys = 200;
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let member: Member | undefined;
 
 beforeEach(async () => {

@@ -3,7 +3,16 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
-import { base64, callAt, freePorts, type JsonObject, Member, packageRoot, temporaryDir } from "../support/index.js";
+import {
+  base64,
+  callAt,
+  freePorts,
+  type JsonObject,
+  Member,
+  packageRoot,
+  temporaryDir,
+  type TemporaryDir,
+} from "../support/index.js";
 
 const { scripts } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8")) as {
   scripts: { start: string };
@@ -12,7 +21,7 @@ const { scripts } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "
 const command = ["/bin/sh", "-c", `${scripts.start} "$@"`, "start"];
 
 let member: Member | undefined;
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 
 const launch = async (...flags: readonly string[]): Promise<Member> => {
   const [clientPort = 0, peerPort = 0] = await freePorts(2);

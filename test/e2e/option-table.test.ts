@@ -25,6 +25,7 @@ import {
   readMetric,
   temporaryDir,
   until,
+  type TemporaryDir,
 } from "../support/index.js";
 
 /** Marks an option that is tested in this file. */
@@ -386,7 +387,7 @@ const mayLock = await readFile("/proc/self/limits", "utf8").then(
 );
 
 describe("a member with many options", () => {
-  let dir: Awaited<ReturnType<typeof temporaryDir>>;
+  let dir: TemporaryDir;
   let server: Member;
 
   before(async () => {

@@ -12,7 +12,14 @@ import {
   invalidFiles,
 } from "../../src/platform/config/invalid-configs.test-support.js";
 import { helpText, options, type OptionName } from "../../src/platform/config/index.js";
-import { etcdBinaries, Member, optionsWithFixedIds, ourCommand, temporaryDir } from "../support/index.js";
+import {
+  etcdBinaries,
+  Member,
+  optionsWithFixedIds,
+  ourCommand,
+  temporaryDir,
+  temporaryDirOf,
+} from "../support/index.js";
 import { runProgram, startPair } from "./pair.js";
 
 const cache = await etcdBinaries();
@@ -218,8 +225,7 @@ const asFile = (all: typeof settings): string =>
     .join("");
 
 test("environment variables and config file keys have the same effect as in etcd", { skip }, async (t) => {
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
+  const dir = temporaryDirOf(t);
   /** Returns the configuration that a member logs when it is configured by environment variables or by a file. */
   const loggedConfig = async (command: readonly string[], dataDir: string, isFile: boolean) => {
     const options = await optionsWithFixedIds(command, dataDir);
@@ -241,8 +247,8 @@ test("environment variables and config file keys have the same effect as in etcd
     return startLine(member);
   };
   for (const isFile of [false, true]) {
-    const theirs = await loggedConfig([etcd], join(dir.path, `etcd-${isFile}`), isFile);
-    const ours = await loggedConfig(ourCommand(), join(dir.path, `ours-${isFile}`), isFile);
+    const theirs = await loggedConfig([etcd], join(dir, `etcd-${isFile}`), isFile);
+    const ours = await loggedConfig(ourCommand(), join(dir, `ours-${isFile}`), isFile);
     // These two fields are formatted differently, as they are without any settings.
     const expectedDifferences = ["auto-compaction-retention", "discovery-endpoints"];
     assert.deepEqual(differingFields(theirs, ours), expectedDifferences, isFile ? "file" : "variables");

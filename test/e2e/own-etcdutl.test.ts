@@ -9,7 +9,15 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { execute } from "../../src/tools/cli/index.js";
 import { etcdutl } from "../../src/tools/etcdutl/index.js";
-import { etcdBinaries, Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../support/index.js";
+import {
+  etcdBinaries,
+  Member,
+  optionsWithFixedIds,
+  ourCommand,
+  packageRoot,
+  temporaryDir,
+  type TemporaryDir,
+} from "../support/index.js";
 import { runInProcess } from "./run-in-process.js";
 import { withoutExtensionHelp } from "./own-etcdctl.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
@@ -18,7 +26,7 @@ const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 const ownTool = (name: string): string => join(packageRoot, "dist", "bin", name);
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 const tempPath = (name: string): string => join(dir.path, name);
 
 /**

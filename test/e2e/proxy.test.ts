@@ -9,7 +9,16 @@ import { silentLogger } from "../../src/platform/base/index.js";
 import { execute } from "../../src/tools/cli/index.js";
 import { proxies } from "../../src/tools/proxy/index.js";
 import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
-import { etcdBinaries, freePorts, clientv3Program, Member, ourCommand, temporaryDir, until } from "../support/index.js";
+import {
+  etcdBinaries,
+  freePorts,
+  clientv3Program,
+  Member,
+  ourCommand,
+  temporaryDir,
+  until,
+  type TemporaryDir,
+} from "../support/index.js";
 import { runInProcess } from "./run-in-process.js";
 import { runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
 import { RunningCommand } from "./running.js";
@@ -65,7 +74,7 @@ test("help output and errors match etcd's", { skip }, async () => {
 
 describe("in front of a cluster", { skip }, () => {
   let pair: Awaited<ReturnType<typeof startPair>>;
-  let dir: Awaited<ReturnType<typeof temporaryDir>>;
+  let dir: TemporaryDir;
   const started: Member[] = [];
 
   before(async () => {

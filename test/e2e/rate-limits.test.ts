@@ -11,19 +11,18 @@ import {
   hangMs,
   Member,
   ourCommand,
-  temporaryDir,
+  temporaryDirOf,
   type JsonObject,
 } from "../support/index.js";
 
 const runMs = 1500;
 
 test("a client that writes in a loop is held to its rate, while others are served and keep their leases", async (t) => {
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
+  const dir = temporaryDirOf(t);
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
   const server = await Member.start({
     command: ourCommand(),
-    dataDir: join(dir.path, "data"),
+    dataDir: join(dir, "data"),
     clientPort,
     peerPort,
     flags: ["--prefix-rates=greedy/=100", "--user-rates=bob=1"],

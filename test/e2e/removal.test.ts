@@ -10,7 +10,7 @@ import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
 import { formatMember } from "../../src/state/membership/index.js";
 import { decodeRaftConfChange, encodeRaftConfChange, type HardState } from "../../src/proto/index.js";
 import { Wal } from "../../src/storage/wal/index.js";
-import { Member, optionsWithFixedIds, ourCommand, temporaryDir, type MemberOptions } from "../support/index.js";
+import { Member, optionsWithFixedIds, ourCommand, temporaryDirOf, type MemberOptions } from "../support/index.js";
 
 /** Another member, which is added first because a cluster never removes its last voter. */
 const successor = { id: 0x77n, name: "heir", peerURLs: ["http://127.0.0.1:8"], clientURLs: [], isLearner: false };
@@ -61,9 +61,8 @@ async function runUntilExit(options: MemberOptions): Promise<Member> {
 }
 
 test("a member that applies its own removal exits as etcd does, at every start", async (t) => {
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
-  const options = await optionsWithFixedIds(ourCommand(), join(dir.path, "data"));
+  const dir = temporaryDirOf(t);
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"));
   const before = Member.launch(options);
   await before.ready();
   await before.stop();

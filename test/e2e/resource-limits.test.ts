@@ -23,6 +23,7 @@ import {
   ourCommand,
   packageRoot,
   temporaryDir,
+  temporaryDirOf,
   test,
   until,
   withMockLimits,
@@ -192,9 +193,8 @@ async function launch(
 }
 
 test("the minimum includes the backup process", { skip }, async (t) => {
-  const backups = await temporaryDir();
-  t.after(backups.remove);
-  const member = await launch(t, { memoryBytes: 383 * mib }, [`--backup-to=${backups.path}`]);
+  const backups = temporaryDirOf(t);
+  const member = await launch(t, { memoryBytes: 383 * mib }, [`--backup-to=${backups}`]);
   assert.equal((await member.exited).code, 1);
   assert.match(member.log.at(-1)!, /a member with --backup-to needs at least 384 MiB/);
 });

@@ -23,13 +23,14 @@ import {
   test,
   until,
   type MemberOptions,
+  type TemporaryDir,
 } from "../support/index.js";
 
 /** A server that fails to exit must not block the test suite. */
 const bounded = { timeout: 600_000 * patience };
 
 let member: Member | undefined;
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 
 const start = async (overrides: Partial<MemberOptions> = {}): Promise<Member> => {
   const [clientPort = 0, peerPort = 0] = await freePorts(2);

@@ -11,7 +11,7 @@ import {
   Member,
   ourCommand,
   anonymousMemoryBytes,
-  temporaryDir,
+  temporaryDirOf,
   unframe,
   until,
   waitForStorageVersion,
@@ -81,10 +81,9 @@ const put = async (client: Client, key: string, value: Uint8Array): Promise<void
 };
 
 test("memory stays bounded with 50 clients that do not read their responses", async (t) => {
-  const dir = await temporaryDir();
-  t.after(dir.remove);
+  const dir = temporaryDirOf(t);
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const dataDir = `${dir.path}/data`;
+  const dataDir = `${dir}/data`;
   const member = await Member.start({ command: ourCommand(), dataDir, clientPort, peerPort });
   t.after(() => member.kill());
   await waitForStorageVersion(clientPort);

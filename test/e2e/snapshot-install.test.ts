@@ -25,10 +25,11 @@ import {
   temporaryDir,
   until,
   type JsonObject,
+  type TemporaryDir,
 } from "../support/index.js";
 import type { HardState, SnapshotMark } from "../../src/proto/index.js";
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 const running = new Set<Member>();
 
 /**

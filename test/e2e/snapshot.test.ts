@@ -30,6 +30,7 @@ import {
   temporaryDir,
   type EtcdBinaries,
   type JsonObject,
+  type TemporaryDir,
 } from "../support/index.js";
 import { runProgram, startPair } from "./pair.js";
 
@@ -43,7 +44,7 @@ const jobs = new JobPool({ logger: silentLogger, fatal: (message) => assert.fail
 after(() => jobs.close());
 
 let pair: Awaited<ReturnType<typeof startPair>>;
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 
 /** One connection per member. Connecting for every call would take most of the test's time. */
 const clients = new Map<number, GrpcClient>();

@@ -11,7 +11,7 @@ import {
   base64,
   Cluster,
   ourCommand,
-  temporaryDir,
+  temporaryDirOf,
   testWithBoth,
   until,
   type ClusterMember,
@@ -19,12 +19,11 @@ import {
 
 testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted peers", async (t, { etcd }) => {
   const other = [etcd];
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
-  const authority = new CertificateAuthority(dir.path);
+  const dir = temporaryDirOf(t);
+  const authority = new CertificateAuthority(dir);
   const own = authority.issue("member");
   const revoked = authority.issue("revoked", { commonName: "member" });
-  const crlFile = join(dir.path, "revoked.crl");
+  const crlFile = join(dir, "revoked.crl");
   await writeFile(crlFile, authority.revoke(revoked));
   const flags = [
     `--peer-cert-file=${own.certFile}`,
@@ -67,7 +66,7 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
     });
   const pair = ({ certificate, key }: typeof own): ConnectionOptions => ({ cert: certificate, key });
   assert.match(await getVersion(pair(own)), /^HTTP\/1\.1 200/);
-  const second = new CertificateAuthority(join(dir.path, "second"), "second");
+  const second = new CertificateAuthority(join(dir, "second"), "second");
   const stranger = second.issue("member");
   const rejections: readonly [ConnectionOptions, string][] = [
     [{}, "tls: client didn't provide a certificate"],

@@ -13,14 +13,17 @@ import { CertificateAuthority, type KeyPair } from "../../src/platform/tls/autho
 import { pem } from "../../src/platform/tls/x509.test-support.js";
 import { encodeCertificate, keyOf, type KeyType } from "../fuzz/certificates/certificate.js";
 import { draft } from "../fuzz/certificates/scenario.js";
-import { freePorts, Member, ourCommand, packageRoot, runWithOwnDns, temporaryDir, until } from "../support/index.js";
+import {
+  freePorts,
+  Member,
+  ourCommand,
+  packageRoot,
+  runWithOwnDns,
+  temporaryDir,
+  temporaryDirOf,
+  until,
+} from "../support/index.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
-
-async function directoryFor(t: TestContext): Promise<string> {
-  const directory = await temporaryDir();
-  t.after(directory.remove);
-  return directory.path;
-}
 
 async function startMember(
   t: TestContext,
@@ -48,7 +51,7 @@ const etcdctl = (args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<
   runProgram(join(packageRoot, "dist", "bin", "etcdctl"), args, { env: { ...programEnv, ...env } });
 
 test("SSL_CERT_FILE and SSL_CERT_DIR select the CAs of --client-cert-auth and of etcdctl", async (t) => {
-  const directory = await directoryFor(t);
+  const directory = temporaryDirOf(t);
   const [inFile, inDirectory, other] = ["a", "b", "c"].map(
     (name) => new CertificateAuthority(join(directory, name), name),
   );
@@ -77,7 +80,7 @@ test("SSL_CERT_FILE and SSL_CERT_DIR select the CAs of --client-cert-auth and of
 });
 
 test("all of our clients verify the server, over TCP and Unix sockets", async (t) => {
-  const directory = await directoryFor(t);
+  const directory = temporaryDirOf(t);
   const [authority, other] = [new CertificateAuthority(directory), new CertificateAuthority(directory, "other")];
   const server = authority.issue("server");
   const { url, socketUrl } = await startMember(t, server);
@@ -103,7 +106,7 @@ test("all of our clients verify the server, over TCP and Unix sockets", async (t
 });
 
 test("etcdctl and the proxy report the key of another certificate in one line", async (t) => {
-  const authority = new CertificateAuthority(await directoryFor(t));
+  const authority = new CertificateAuthority(temporaryDirOf(t));
   const mismatched = [
     `--cert=${authority.issue("a", { commonName: "" }).certFile}`,
     `--key=${authority.issue("b").keyFile}`,
@@ -122,7 +125,7 @@ test("etcdctl and the proxy report the key of another certificate in one line", 
 });
 
 test("OpenSSL and a member verify each other's signatures, with every key type and a partly usable suite list", async (t) => {
-  const directory = await directoryFor(t);
+  const directory = temporaryDirOf(t);
   const files = { certFile: join(directory, "own.crt"), keyFile: join(directory, "own.key") };
   const install = (keyType: KeyType): { cert: string; key: string } => {
     const own = { ...draft("own", 1, false), keyType };

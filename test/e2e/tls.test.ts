@@ -22,6 +22,7 @@ import {
   test,
   unframe,
   until,
+  type TemporaryDir,
 } from "../support/index.js";
 import { runOwnEtcdctl } from "./own-etcdctl.js";
 import { runProgram, type ProgramResult } from "./pair.js";
@@ -32,7 +33,7 @@ interface HttpResult {
 }
 
 describe("client TLS", () => {
-  let dir: Awaited<ReturnType<typeof temporaryDir>>;
+  let dir: TemporaryDir;
   let authority: CertificateAuthority;
   let server: KeyPair;
   let client: KeyPair;

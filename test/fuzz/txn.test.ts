@@ -4,7 +4,16 @@ import { after, before, test } from "node:test";
 import { join } from "node:path";
 import { KvValidator } from "../../src/api/grpc/index.js";
 import { encodeTxnRequest, type RequestOpInit, type TxnRequestInit } from "../../src/proto/index.js";
-import { chooseSeed, etcdBinaries, freePorts, GrpcClient, Member, Prng, temporaryDir } from "../support/index.js";
+import {
+  chooseSeed,
+  etcdBinaries,
+  freePorts,
+  GrpcClient,
+  Member,
+  Prng,
+  temporaryDir,
+  type TemporaryDir,
+} from "../support/index.js";
 import { plainSpaces } from "./oracle.js";
 
 const cache = await etcdBinaries();
@@ -13,7 +22,7 @@ const rounds = 2000;
 /** Kept small, so that txns often reach the limit. */
 const txnOpsMax = 8;
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let etcd: Member;
 let client: GrpcClient;
 

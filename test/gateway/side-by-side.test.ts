@@ -20,6 +20,7 @@ import {
   temporaryDir,
   type HttpReply,
   type HttpRequest,
+  type TemporaryDir,
 } from "../support/index.js";
 import { FakeMain } from "./fake-main.js";
 
@@ -37,7 +38,7 @@ const state: ServerState = {
   storageVersion: "3.7.0",
 };
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let etcd: Member;
 let probePort: number;
 let main: FakeMain;

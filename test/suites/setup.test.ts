@@ -1,12 +1,13 @@
 /** Tests scripts/setup.mjs: its prerequisite checks, their messages, and the commands that it writes. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { after, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { packageRoot } from "../../src/platform/base/index.js";
+import { temporaryDirOf } from "../../src/platform/base/temporary-dir.test-support.js";
 
 /** The exports of setup.mjs, which has no type declarations. */
 interface Setup {
@@ -18,8 +19,7 @@ interface Setup {
 
 const script = pathToFileURL(join(packageRoot(), "scripts", "setup.mjs")).href;
 const { isAtLeast, isInstalled, commandText, missingGlibc } = (await import(script)) as Setup;
-const directory = mkdtempSync(join(tmpdir(), "etcd-ts-setup-"));
-after(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirOf({ after });
 
 function write(path: string, content: string): string {
   const file = join(directory, path);

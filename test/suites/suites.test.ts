@@ -1,12 +1,11 @@
 /** Tests the suite runner: it must count correctly and detect every kind of failure. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { packageRoot } from "../../src/platform/base/index.js";
-import { until } from "../support/index.js";
+import { temporaryDirOf, until } from "../support/index.js";
 import { chosenSuites, closingLine, unassignedFiles, resultLine } from "./run.js";
 import { runSuite, type SuiteResult, type Write } from "./run-suite.js";
 import { runConcurrently, runFilesConcurrently } from "./scheduler.js";
@@ -16,8 +15,7 @@ import { extendedFiles, isMixed, bundledNodeFiles, runsOnBundledNode } from "./t
 
 const suites = allSuites();
 const support = new URL("../support/index.js", import.meta.url).href;
-const directory = mkdtempSync(join(tmpdir(), "etcd-ts-suites-"));
-after(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirOf({ after });
 const common = { name: "x", quick: true, tier: null, after: [] };
 const ignore = (): void => {};
 

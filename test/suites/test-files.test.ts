@@ -6,15 +6,15 @@ import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
-import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { addonName, addonPackage, addonPlatform, packageRoot } from "../../src/platform/base/index.js";
+import { createTemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
 import { testFiles } from "./suites.js";
 
-const project = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), "etcd-ts-files-")));
+const project = fs.realpathSync(createTemporaryDir());
 after(() => fs.rmSync(project, { recursive: true }));
 
 /** Saves a file by renaming, as many editors do. */

@@ -3,8 +3,9 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
+import { temporaryDir, type TemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
 import { callAt } from "./call.js";
-import { freePorts, Member, temporaryDir } from "./member.js";
+import { freePorts, Member } from "./member.js";
 import type { JsonObject } from "./proto.js";
 import { SmallDisk } from "./small-disk.js";
 import { until } from "./until.js";
@@ -145,11 +146,11 @@ export class Cluster {
   readonly #cleanups: (() => void)[] = [];
   #disk: SmallDisk | null = null;
   readonly #network: Network | undefined;
-  readonly #dir: { readonly path: string; remove(): Promise<void> };
+  readonly #dir: TemporaryDir;
   readonly #settings: SharedSettings;
 
   private constructor(
-    dir: { readonly path: string; remove(): Promise<void> },
+    dir: TemporaryDir,
     flags: readonly string[],
     { network, peerScheme: scheme = "http", peerDomain: domain }: ClusterOptions,
   ) {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { temporaryDir } from "./member.js";
+import { temporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
 
 interface SrvRecord {
   readonly host: string;

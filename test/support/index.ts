@@ -35,15 +35,7 @@ export { frame, GrpcClient, unframe, type GrpcReply, type RawCall } from "./grpc
 export { GrpcStream } from "./grpc-stream.js";
 export { HttpClient, type HttpReply, type HttpRequest } from "./http.js";
 export { LineStream } from "./line-stream.js";
-export {
-  freePorts,
-  longTimeoutFlags,
-  Member,
-  optionsWithFixedIds,
-  ourCommand,
-  temporaryDir,
-  type MemberOptions,
-} from "./member.js";
+export { freePorts, longTimeoutFlags, Member, optionsWithFixedIds, ourCommand, type MemberOptions } from "./member.js";
 export { metricBecomes, readMetric } from "./metric.js";
 export { packageRoot } from "./package-root.js";
 export {
@@ -93,3 +85,4 @@ export { Container, containerUid, unpackImage, type ContainerOptions, type Image
 export { hostArchitecture, releaseArtifact, releaseCommand, runRelease } from "./release-cache.js";
 export { Sandbox, sandboxSkip, type CommandResult } from "./sandbox.js";
 export { KubeApiserver, kubernetesVersion } from "./kube-apiserver.js";
+export { temporaryDir, temporaryDirOf, type TemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";

@@ -4,9 +4,7 @@
  */
 import { spawn, type ChildProcessByStdio } from "node:child_process";
 import { existsSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type Server } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
@@ -106,14 +104,6 @@ export const freePorts = async (count: number): Promise<number[]> => {
   }
   if (ports.length < count) throw new Error("no free ports");
   return ports;
-};
-
-/** Creates a temporary directory. Returns its path and a function that removes it. */
-export const temporaryDir = async (
-  parent = process.env["ETCD_TS_TEST_TMP"] ?? tmpdir(),
-): Promise<{ path: string; remove: () => Promise<void> }> => {
-  const path = await mkdtemp(join(parent, "etcd-ts-test-"));
-  return { path, remove: () => rm(path, { recursive: true, force: true }) };
 };
 
 /**

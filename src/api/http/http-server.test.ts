@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import type { HttpRequest, HttpResponse } from "./exchange.js";
 import { HttpServer } from "./http-server.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
@@ -42,7 +42,7 @@ class TestServer {
   }
 }
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-ts-http-"));
+const dir = createTemporaryDir();
 const uws = loadUws();
 const servers = [new TestServer("node", undefined), ...(typeof uws === "string" ? [] : [new TestServer("uws", uws)])];
 

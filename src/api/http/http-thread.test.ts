@@ -1,17 +1,16 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { get } from "node:http";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { AlarmBoard, silentLogger } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { Mailbox } from "../../platform/native/index.js";
 import type { HttpWorkerData } from "./http-messages.js";
 import { HttpThread } from "./http-thread.js";
 import { unknownState } from "./server-state.js";
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-ts-http-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 
 async function start(
   change: Partial<HttpWorkerData>,

@@ -1,15 +1,14 @@
 /** Tests the order in which the packages of uWebSockets.js are tried, with a copy of the loader next to small ones. */
 import assert from "node:assert/strict";
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import type { loadUws } from "./uws.js";
 
 /** Calls `loadUws` in a directory that has these packages, given by their code. */
 async function loadWith(t: TestContext, packages: Readonly<Record<string, string>>): Promise<unknown> {
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-uws-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   for (const [name, code] of Object.entries(packages)) {
     mkdirSync(join(directory, "node_modules", name), { recursive: true });
     writeFileSync(join(directory, "node_modules", name, "index.js"), code);

@@ -2,20 +2,11 @@
  * Tests key index checkpoints that are written while entries are applied, paired with databases from any other time.
  */
 import assert from "node:assert/strict";
-import {
-  copyFileSync,
-  existsSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { copyFileSync, existsSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng, silentLogger } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { crc32c } from "../../platform/native/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { CompactionStep, type MvccStoreOptions } from "../../storage/mvcc/index.js";
@@ -201,14 +192,8 @@ class Member {
   }
 }
 
-function temporaryDir(t: { after: (fn: () => void) => void }): string {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-checkpoint-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
-  return dir;
-}
-
 test("any checkpoint paired with a database from any other time yields the state in the records", async (t) => {
-  const dir = temporaryDir(t);
+  const dir = temporaryDirOf(t);
   const prng = new SeededPrng(seed);
   let member = await Member.start(join(dir, "member"), prng);
   const moments = 8;
@@ -245,7 +230,7 @@ test("any checkpoint paired with a database from any other time yields the state
 });
 
 test("keys deleted by an in-progress revoke stay attached when the database predates the revoke", async (t) => {
-  const dir = temporaryDir(t);
+  const dir = temporaryDirOf(t);
   const member = await Member.start(join(dir, "member"), new SeededPrng(seed));
   const { store, leases } = member.opened;
   leases.grant(9, 0, 100);
@@ -264,7 +249,7 @@ test("keys deleted by an in-progress revoke stay attached when the database pred
 });
 
 test("a key that is attached during a checkpoint, then deleted and compacted, stays detached", async (t) => {
-  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   const { store, leases } = member.opened;
   const key = Buffer.from("lock");
   const write = (change: () => void): void => {
@@ -287,7 +272,7 @@ test("a key that is attached during a checkpoint, then deleted and compacted, st
 });
 
 test("ignores the attachment of a deleted key, which earlier versions carried into later checkpoints", async (t) => {
-  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   member.onYield = () => {};
   member.opened.leases.grant(9, 0, 100);
   member.putKeys(3, 9);
@@ -300,7 +285,7 @@ test("ignores the attachment of a deleted key, which earlier versions carried in
 });
 
 test("abandons a checkpoint if a snapshot replaces the store during its final flush", async (t) => {
-  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   const other = await Member.start(`${member.dbPath}-other`, member.prng);
   member.onYield = () => {};
   member.putKeys(3);
@@ -312,7 +297,7 @@ test("abandons a checkpoint if a snapshot replaces the store during its final fl
 });
 
 test("a corrupt or truncated checkpoint is not used", async (t) => {
-  const dbPath = join(temporaryDir(t), "db");
+  const dbPath = join(temporaryDirOf(t), "db");
   const prng = new SeededPrng(seed);
   const member = await Member.start(dbPath, prng);
   member.apply(300);
@@ -334,7 +319,7 @@ test("a corrupt or truncated checkpoint is not used", async (t) => {
 });
 
 test("writes a checkpoint only after changes, and abandons it if a snapshot replaces the store", async (t) => {
-  const dbPath = join(temporaryDir(t), "db");
+  const dbPath = join(temporaryDirOf(t), "db");
   const member = await Member.start(dbPath, new SeededPrng(seed));
   const path = `${dbPath}.key-index`;
   member.onYield = () => {};
@@ -353,7 +338,7 @@ test("writes a checkpoint only after changes, and abandons it if a snapshot repl
 });
 
 test("a checkpoint of a running member sleeps between slices, and is correct despite writes during them", async (t) => {
-  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   member.opened.leases.grant(9, 0, 100);
   member.putKeys(3000, 9);
   const { currentRevision } = member.opened.store;
@@ -369,7 +354,7 @@ test("a checkpoint of a running member sleeps between slices, and is correct des
 });
 
 test("the pause after a checkpoint depends on its work, not on its sleeps", async (t) => {
-  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   member.onSleep = () => void (member.now += 10_000);
   assert.equal(await member.writeAndWait(0), true);
   assert.equal(await member.writeAndWait(0), false);
@@ -379,7 +364,7 @@ test("the pause after a checkpoint depends on its work, not on its sleeps", asyn
 });
 
 test("a checkpoint does not sleep while the shutdown or a compaction is waiting for it", async (t) => {
-  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed));
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   member.onYield = () => {};
   const onSleep = (member.onSleep = t.mock.fn());
   member.putKeys(3000);
@@ -401,7 +386,7 @@ test("a checkpoint does not sleep while the shutdown or a compaction is waiting 
 });
 
 test("an idle member writes a checkpoint before the minimum pause has passed, except after a failure", async (t) => {
-  const member = await Member.start(join(temporaryDir(t), "db"), new SeededPrng(seed), 60_000);
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed), 60_000);
   const path = `${member.dbPath}.key-index`;
   for (let i = 0; i < 10; i++) assert.equal(await member.writeAndWait(600), false);
   member.checkpointer.markActive();

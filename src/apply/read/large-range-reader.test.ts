@@ -3,12 +3,12 @@
  * the apply thread reads itself.
  */
 import assert from "node:assert/strict";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { copyOf, SeededPrng } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import {
   CallKind,
   gatewayCallBit,
@@ -135,7 +135,7 @@ interface Pair {
 }
 
 async function openPair(t: TestContext, compresses = false, options: HarnessOptions = {}): Promise<Pair> {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-lists-"));
+  const dir = createTemporaryDir();
   const dbPath = join(dir, "db");
   if (compresses) await prepareCompressed(dbPath);
   const onFatal = (error: Error): void => assert.fail(error);

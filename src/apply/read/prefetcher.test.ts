@@ -1,12 +1,12 @@
 /** Tests gets of records that are not in the page cache. */
 import assert from "node:assert/strict";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, statfsSync, writeSync } from "node:fs";
+import { closeSync, openSync, readFileSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { SeededPrng } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { ErrCompacted } from "../../proto/errors/index.js";
 import { majorPageFaults, writeThrough } from "../../platform/native/index.js";
 import { decodeRangeResponse, encodeRangeRequest, encodeTxnRequest, type RangeRequestInit } from "../../proto/index.js";
@@ -22,7 +22,7 @@ const valueIn = ({ message }: Reply): Buffer => Buffer.from(decodeRangeResponse(
 
 /** Opens a harness with `keys` keys flushed to disk. */
 async function openHarness(t: TestContext, keys: number, waits: () => number): Promise<[Harness, string]> {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-fetches-"));
+  const dir = createTemporaryDir();
   const dbPath = join(dir, "db");
   const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
   const harness = await Harness.open({ backend, majorPageFaults: waits });

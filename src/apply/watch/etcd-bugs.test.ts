@@ -1,9 +1,9 @@
 /** Regression tests for watch bugs that etcd has had, by issue number. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { eventsOf, revisionOf, WatchHarness, type Client } from "./harness.test-support.js";
 
@@ -148,7 +148,7 @@ test("etcd#17247: events sent before a snapshot is installed are not sent again"
 });
 
 test("etcd#17247: events replayed while the backend commits are delivered once", async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-watch-"));
+  const dir = createTemporaryDir();
   const onFatal = (error: Error): void => assert.fail(error);
   const backend = LmdbBackend.open({ dbPath: join(dir, "member", "lmdb"), ...lmdbBackendDefaults, onFatal });
   t.after(async () => {

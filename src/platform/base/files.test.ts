@@ -1,16 +1,15 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { chmodSync, chownSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, chownSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { keepOwner } from "./files.js";
+import { temporaryDirOf } from "./temporary-dir.test-support.js";
 
 const rootOnly = { skip: process.getuid?.() !== 0 && "only root can change a file's owner" };
 
 test("gives the replacement file the owner of the original", rootOnly, (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-owner-"));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf(t);
   const [file, replacement] = [join(dir, "file"), join(dir, "successor")];
   for (const path of [file, replacement]) writeFileSync(path, "");
   chownSync(file, 1234, 5678);
@@ -20,8 +19,7 @@ test("gives the replacement file the owner of the original", rootOnly, (t) => {
 });
 
 test("leaves the owner unchanged if the process may not change it", rootOnly, (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-owner-"));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf(t);
   const [file, replacement] = [join(dir, "file"), join(dir, "successor")];
   for (const path of [file, replacement]) writeFileSync(path, "");
   chownSync(replacement, 65534, 65534);

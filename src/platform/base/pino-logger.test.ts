@@ -1,14 +1,13 @@
 /** Tests of the log line format, which scripts and process managers parse. */
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
+import { temporaryDirOf } from "./temporary-dir.test-support.js";
 import { createLogger, isLogLevel, LogOutputError, type LoggerOptions, type RootLogger } from "./pino-logger.js";
 
 const write: LoggerOptions["write"] = (file, bytes) => writeSync(file, bytes);
-const dir = mkdtempSync(join(tmpdir(), "etcd-ts-logger-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 
 /** Runs `log` with a new file logger and returns the lines that were written. */
 function logged(options: Partial<LoggerOptions>, log: (logger: RootLogger) => void): string[] {

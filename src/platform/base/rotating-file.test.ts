@@ -1,19 +1,10 @@
 /** Tests of log rotation and of the cleanup of rotated files. */
 import assert from "node:assert/strict";
-import {
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  utimesSync,
-  writeFileSync,
-  writeSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { gunzipSync } from "node:zlib";
+import { createTemporaryDir } from "./temporary-dir.test-support.js";
 import { RotatingFile, type Rotation } from "./rotating-file.js";
 
 const dirs: string[] = [];
@@ -22,7 +13,7 @@ after(() => {
 });
 
 const newDir = (): string => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-rotation-"));
+  const dir = createTemporaryDir();
   dirs.push(dir);
   return dir;
 };

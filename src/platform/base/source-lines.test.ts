@@ -1,14 +1,13 @@
 /** Tests of the mapping from bundle lines to source lines. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { temporaryDirOf } from "./temporary-dir.test-support.js";
 import { findLine, lineTable, sourceStack, type SourceLocation } from "./source-lines.js";
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-ts-lines-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 
 const at = (file: string, line: number): SourceLocation => ({ file, line });
 const locations = [null, at("a.ts", 7), at("a.ts", 8), null, at("a.ts", 10), at("b.ts", 11), at("a.ts", 12)];

@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { temporaryDirOf } from "./temporary-dir.test-support.js";
 import { writeChunks } from "./index.js";
 
-const dir = mkdtempSync(join(tmpdir(), "write-chunks-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 
 const chunks = Array.from({ length: 300 }, (_, i) => Buffer.alloc(i * 41, i));
 

@@ -1,14 +1,13 @@
 /** Tests of the backup options, set by flags, environment variables and the configuration file. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import { failure, load, type Env } from "./load.test-support.js";
 
 const hour = 3_600_000;
-const directory = mkdtempSync(join(tmpdir(), "backup-options-"));
-after(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirOf({ after });
 
 type Source = readonly [args: readonly string[], env: Env];
 

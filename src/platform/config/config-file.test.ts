@@ -1,16 +1,15 @@
 /** Tests of configuration files. The expectations are the observed behavior of etcd 3.7.4. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
+import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import type { Config } from "./config.js";
 import { config, failure, load } from "./load.test-support.js";
 import { invalidFiles } from "./invalid-configs.test-support.js";
 
 describe("configuration file", () => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-config-"));
-  after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf({ after });
   const file = (text: string | Uint8Array): string => {
     const path = join(dir, "etcd.yaml");
     writeFileSync(path, text);

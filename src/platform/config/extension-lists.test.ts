@@ -1,16 +1,15 @@
 /** The list flags of etcd-ts extensions, from the command line, variables and the configuration file. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import type { Config } from "./config.js";
 import { config, load } from "./load.test-support.js";
 import { options } from "./options.js";
 import { requestRates } from "./request-rates.js";
 
-const directory = mkdtempSync(join(tmpdir(), "etcd-ts-lists-"));
-after(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirOf({ after });
 
 function fromFile(text: string): Config {
   const path = join(directory, "etcd.yaml");

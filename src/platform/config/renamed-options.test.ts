@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import { config, failure, load } from "./load.test-support.js";
 
 const current = config("--feature-gates=InitialCorruptCheck=true", "--snapshot-catchup-entries=7");
@@ -20,8 +20,7 @@ test("an experimental flag sets its replacement, which the warning names", () =>
 test("experimental variables and keys of the configuration file work too", (t) => {
   const env = { ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK: "true", ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES: "7" };
   assert.deepEqual(load([], env).config, current);
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-config-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   const file = join(directory, "etcd.yml");
   writeFileSync(file, "experimental-initial-corrupt-check: true\nexperimental-snapshot-catch-up-entries: 7\n");
   assert.deepEqual(config("--config-file", file), current);

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import http from "node:http";
 import net from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { createTemporaryDir } from "../base/temporary-dir.test-support.js";
 import { CallKind } from "./call-batch.js";
 import { echo, EdgeHarness, framed, putPath } from "./edge-harness.test-support.js";
 
@@ -12,7 +12,7 @@ const message = Buffer.from("hello");
 const put = framed(message);
 
 describe("HTTP/1.1 on the same port", () => {
-  const dir = mkdtempSync(join(tmpdir(), "EDGE-"));
+  const dir = createTemporaryDir();
   const httpSocketPath = join(dir, "http");
   const server = http.createServer((request, response) => {
     const chunks: Buffer[] = [];

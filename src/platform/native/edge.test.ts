@@ -1,10 +1,9 @@
 import assert from "node:assert/strict";
-import { mkdtempSync } from "node:fs";
 import net from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
+import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import { CallFlag, CallKind, MetadataTag } from "./call-batch.js";
 import {
   bulkReplyBatch,
@@ -307,8 +306,8 @@ describe("listeners", () => {
     await harness.close();
   });
 
-  test("several listeners, a Unix socket among them", async () => {
-    const path = join(mkdtempSync(join(tmpdir(), "EDGE-")), "s");
+  test("several listeners, a Unix socket among them", async (t) => {
+    const path = join(temporaryDirOf(t), "s");
     const harness = new EdgeHarness(echo, {
       listeners: [{ host: "127.0.0.1", port: 0 }, { host: "localhost", port: 0 }, { path }].map((address) => ({
         address,

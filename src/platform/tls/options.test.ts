@@ -1,11 +1,9 @@
 /** Tests of the TLS options that no end-to-end test sets. */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { after, test } from "node:test";
 import { silentLogger as logger } from "../base/index.js";
+import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import { loadConfig, type Config } from "../config/index.js";
 import { Registry } from "../metrics/index.js";
 import { CertificateAuthority } from "./authority.test-support.js";
@@ -19,8 +17,7 @@ import {
   type TlsFiles,
 } from "./index.js";
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-tls-options-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 const authority = new CertificateAuthority(dir);
 const own = authority.issue("own");
 const presented = authority.issue("shown", { hosts: ["shown.test"] });

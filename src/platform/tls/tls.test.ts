@@ -1,18 +1,17 @@
 import assert from "node:assert/strict";
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { silentLogger as logger } from "../base/index.js";
+import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import { makeConfig, parseUrls, type OptionName } from "../config/index.js";
 import { Registry } from "../metrics/index.js";
 import { CertificateAuthority } from "./authority.test-support.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "./index.js";
 import { pem } from "./x509.js";
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-tls-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 const config = (values: Partial<Record<OptionName, unknown>>) =>
   makeConfig(new Map(Object.entries({ "data-dir": join(dir, "data"), ...values }) as [OptionName, unknown][]));
 const dependencies = () => ({ logger, expiry: new CertificateExpiry(new Registry()) });

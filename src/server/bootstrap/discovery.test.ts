@@ -1,14 +1,13 @@
 /** Tests the TLS options for dialing the discovery service. test/e2e/discovery.test.ts covers the rest of discovery. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
 import { discoveryTls } from "./discovery.js";
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-ts-discovery-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 
 const tls = (...flags: string[]): ReturnType<typeof discoveryTls> => {
   const base = ["--discovery-token=t", "--discovery-endpoints=a:1"];

@@ -1,11 +1,12 @@
 /** Tests sending one member's store to another, with real databases, threads and files, but no network. */
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { open as openHandle, type FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { formatConfState, formatMember } from "../../state/membership/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { encodeLease } from "../../proto/index.js";
@@ -82,7 +83,7 @@ const kinds = ["bbolt", "lmdb"] as const;
 
 /** Creates a source store, a target store, and the `SnapshotFiles` that transfers between them. */
 async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbolt") {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-peer-snap-"));
+  const dir = createTemporaryDir();
   const source = open(join(dir, "source"));
   fill(source, 1, entries, 700);
   const target = open(join(dir, "target"));

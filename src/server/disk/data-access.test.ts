@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
-import { accessSync, chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { accessSync, chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { DataDirError, filesIn, checkPathsUsable, type Access } from "./data-access.js";
 
 let root = "";
 beforeEach(() => {
-  root = mkdtempSync(join(tmpdir(), "data-access-"));
+  root = createTemporaryDir();
 });
 afterEach(() => rmSync(root, { recursive: true }));
 

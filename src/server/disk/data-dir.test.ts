@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, existsSync, mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { fileFormatOf } from "../../storage/snap/index.js";
 import { DataDirError, LogLossError } from "./data-access.js";
 import {
@@ -26,7 +26,7 @@ import { memberPaths } from "./member-paths.js";
 
 let root = "";
 beforeEach(() => {
-  root = mkdtempSync(join(tmpdir(), "data-dir-"));
+  root = createTemporaryDir();
 });
 afterEach(() => rmSync(root, { recursive: true }));
 

@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { createDataDir, RestoreError } from "./new-data-dir.js";
 
 test("--wal-dir may be member/wal or another directory", async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-new-"));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf(t);
   const make = async (dataDir: string, walDir: string): Promise<void> =>
     createDataDir({ dataDir, walDir }, (staging) => {
       const stagedWalDir = staging.walDir;

@@ -1,15 +1,14 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { Lineage } from "../../backup/index.js";
 import { EntryBatch, EntryType, silentLogger } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { emptyConfState } from "../../proto/index.js";
 import { HistoryFile } from "./history-file.js";
 
-const directory = mkdtempSync(join(tmpdir(), "lineage-"));
-after(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirOf({ after });
 const path = join(directory, "backup-lineage");
 
 const entry = (index: number, term = 2, type: EntryType = EntryType.Normal): EntryBatch =>

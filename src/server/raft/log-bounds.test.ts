@@ -3,11 +3,11 @@
  * up, with one that lags, and with one that is permanently down.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { EntryBatch, EntryType } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { message, MessageType, Role } from "../../raft/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
@@ -31,7 +31,7 @@ class Leader extends MemberHarness {
   #failure: Error | null = null;
 
   static async start(t: TestContext): Promise<Leader> {
-    const tempDir = mkdtempSync(join(tmpdir(), "etcd-ts-log-bounds-"));
+    const tempDir = createTemporaryDir();
     let leader: Leader | null = null;
     const dir = join(tempDir, "wal");
     const onDurable = (token: number): void => leader?.durable(token);

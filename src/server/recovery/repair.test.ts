@@ -1,10 +1,10 @@
 /** Tests fetching a peer's snapshot and reconciling the WAL with it. */
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { EntryBatch, silentLogger } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { makeConfig } from "../../platform/config/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { NoNetwork, type PeerNetwork } from "../../peer/index.js";
@@ -49,8 +49,7 @@ test("resets a WAL that lacks the snapshot's last entry, and keeps the vote unle
 });
 
 test("tries responsive peers first, because an unresponsive one may be waiting for this member's snapshot", async (t) => {
-  const snapDir = mkdtempSync(join(tmpdir(), "etcd-ts-repair-"));
-  t.after(() => rmSync(snapDir, { recursive: true }));
+  const snapDir = temporaryDirOf(t);
   const members = [1n, 2n, 3n].map((id): Member => {
     const [peerURLs, clientURLs] = [[`http://127.0.0.1:${id}`], ["http://127.0.0.1:9"]];
     return { id, name: `m${id}`, peerURLs, clientURLs, isLearner: false };

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { appliedBefore } from "../../apply/index.js";
 import { AlarmBoard, EntryBatch, normalEntryTypes, silentLogger } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { AlarmAction, AlarmType, encodeInternalRaftRequest } from "../../proto/index.js";
 import { ApplyClient } from "./apply-client.js";
 
@@ -21,7 +21,7 @@ const grant = (id: number): Uint8Array =>
   encodeInternalRaftRequest({ header, leaseGrant: { ID: BigInt(id), TTL: 60 } });
 
 test("lease events are not held back while the main thread is busy", async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "apply-client-"));
+  const dir = createTemporaryDir();
   const alarms = new AlarmBoard();
   let sentThrough = 0;
   const { client } = await ApplyClient.start(

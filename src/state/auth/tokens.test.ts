@@ -1,17 +1,16 @@
 import assert from "node:assert/strict";
 import { generateKeyPairSync } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { ErrInvalidAuthOptions, ErrVerifyOnlyKey } from "../../proto/errors/index.js";
 import { JwtKeyError, JwtTokens } from "./jwt-tokens.js";
 import { openTokens } from "./open-tokens.js";
 import { SimpleTokens } from "./simple-tokens.js";
 
-const dir = mkdtempSync(join(tmpdir(), "etcd-ts-tokens-"));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryDirOf({ after });
 
 const file = (name: string, content: string): string => {
   const path = join(dir, name);

@@ -1,11 +1,11 @@
 /** Tests the LMDB backend, mainly against `MemoryBackend`: both receive the same random calls and must always agree. */
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import {
   Bucket,
   emptyRecordView,
@@ -20,12 +20,6 @@ import {
 } from "./index.js";
 
 const seed = Number(process.env["SEED"] ?? 4711);
-
-function temporaryDir(t: { after: (fn: () => void) => void }): string {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-backend-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
-  return dir;
-}
 
 function openIn(dir: string, options: Partial<LmdbBackendOptions> = {}): LmdbBackend {
   const onFatal = (error: Error): void => assert.fail(error);
@@ -109,7 +103,7 @@ function randomEntry(backends: readonly Backend[], prng: SeededPrng, lastMain: n
 
 for (const transactionChangesMax of [1, 40, 1000]) {
   test(`LMDB agrees with the in-memory backend, with ${transactionChangesMax} changes per transaction (seed ${seed})`, async (t) => {
-    const dir = temporaryDir(t);
+    const dir = temporaryDirOf(t);
     const prng = new SeededPrng(seed + transactionChangesMax);
     let lmdb = openIn(dir, { transactionChangesMax, batchIntervalMs: 5 });
     const memory = new MemoryBackend();
@@ -140,7 +134,7 @@ for (const transactionChangesMax of [1, 40, 1000]) {
 }
 
 test("an entry is not committed before it is ended", async (t) => {
-  const dir = temporaryDir(t);
+  const dir = temporaryDirOf(t);
   const backend = openIn(dir);
   backend.put(Bucket.Lease, Uint8Array.of(1), Uint8Array.of(1));
   backend.endEntry(1, 1);
@@ -159,7 +153,7 @@ test("an entry is not committed before it is ended", async (t) => {
 });
 
 test("values larger than lmdb's buffer are read from memory, from the file and by a scan", async (t) => {
-  const backend = openIn(temporaryDir(t));
+  const backend = openIn(temporaryDirOf(t));
   const large = new Uint8Array(20 << 20).map((_, i) => i >> 12);
   writeRecord(backend, 2, 0, false, large);
   writeRecord(backend, 3, 0, false, Uint8Array.of(3));
@@ -176,7 +170,7 @@ test("values larger than lmdb's buffer are read from memory, from the file and b
 });
 
 test("rejects a foreign, wrong-version or truncated file and names it in the error", async (t) => {
-  const dir = temporaryDir(t);
+  const dir = temporaryDirOf(t);
   const path = join(dir, "member", "lmdb");
   const backend = openIn(dir);
   for (let n = 1; n < 100; n++) {
@@ -207,7 +201,7 @@ test("rejects a foreign, wrong-version or truncated file and names it in the err
 });
 
 test("recreates an environment whose creation was interrupted", async (t) => {
-  const dir = temporaryDir(t);
+  const dir = temporaryDirOf(t);
   mkdirSync(join(dir, "member"));
   writeFileSync(join(dir, "member", "lmdb.making"), "half");
   const backend = openIn(dir);
@@ -219,7 +213,7 @@ test("recreates an environment whose creation was interrupted", async (t) => {
 test("commits after the batch interval and calls onCommit", async (t) => {
   let onCommit: LmdbBackendOptions["onCommit"];
   const reported = new Promise<number>((resolve) => (onCommit = (report) => resolve(report.flushedIndex)));
-  const backend = openIn(temporaryDir(t), { batchIntervalMs: 10, onCommit: onCommit! });
+  const backend = openIn(temporaryDirOf(t), { batchIntervalMs: 10, onCommit: onCommit! });
   const interval = setInterval(() => {}, 1000); // the backend's timer does not keep the process alive
   backend.endEntry(5, 2);
   assert.equal(backend.flushedIndex, 0);
@@ -230,7 +224,7 @@ test("commits after the batch interval and calls onCommit", async (t) => {
 });
 
 test("the overlay is bounded, and a commit frees capacity", async (t) => {
-  const backend = openIn(temporaryDir(t), { overlayBytesMax: 4 << 20, batchIntervalMs: 60_000 });
+  const backend = openIn(temporaryDirOf(t), { overlayBytesMax: 4 << 20, batchIntervalMs: 60_000 });
   let index = 0;
   while (!backend.isFull) {
     writeRecord(backend, index + 2, 0, false, new Uint8Array(100_000));
@@ -243,7 +237,7 @@ test("the overlay is bounded, and a commit frees capacity", async (t) => {
 });
 
 test("both the backend and LMDB reject a record below the last revision", async (t) => {
-  const dir = temporaryDir(t);
+  const dir = temporaryDirOf(t);
   const fatal: Error[] = [];
   const backend = openIn(dir, { onFatal: (error) => fatal.push(error) });
   writeRecord(backend, 5, 0, false, Uint8Array.of(1));
@@ -267,7 +261,7 @@ test("both the backend and LMDB reject a record below the last revision", async 
 });
 
 test("sizes grow with what is stored and count used pages", async (t) => {
-  const backend = openIn(temporaryDir(t), { sizesAgeMsMax: 0 });
+  const backend = openIn(temporaryDirOf(t), { sizesAgeMsMax: 0 });
   const before = backend.sizes();
   for (let i = 0; i < 100; i++) writeRecord(backend, 2 + i, 0, false, new Uint8Array(10_000));
   for (let i = 0; i < 1000; i++) backend.put(Bucket.Lease, Uint8Array.of(i >> 8, i & 255), new Uint8Array(1000));
@@ -306,7 +300,7 @@ test("the in-memory backend restarts from its last flush", async () => {
 });
 
 test("entries after the commit limit can be read, but reach the disk only once it is raised", async (t) => {
-  for (const backend of [openIn(temporaryDir(t)), new MemoryBackend()]) {
+  for (const backend of [openIn(temporaryDirOf(t)), new MemoryBackend()]) {
     backend.setCommitLimit(0);
     const flushes = [1, 2, 3].map((index) => {
       writeRecord(backend, index + 1, 0, false, Uint8Array.of(index));

@@ -1,10 +1,10 @@
 /** Tests how much is read from disk when the database is not in the page cache. */
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, statfsSync } from "node:fs";
+import { readFileSync, statfsSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { writeThrough } from "../../platform/native/index.js";
 import { emptyRecordView, LmdbBackend, lmdbBackendDefaults } from "./index.js";
 
@@ -20,8 +20,7 @@ function ioCounters(): { readonly bytes: number; readonly waits: number } {
 }
 
 test("a get reads only its own pages, and a scan causes few major page faults", async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-cold-"));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf(t);
   if (statfsSync(dir).type !== ext4) return t.skip("other file systems have no disk or use their own cache");
   const dbPath = join(dir, "db");
   const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });

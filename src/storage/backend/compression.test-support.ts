@@ -1,9 +1,9 @@
 /** Test helpers for environments that compress from the first record on. The dictionary is trained once per process. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { SeededPrng } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { Bucket, EnvironmentWriter, LmdbBackend, lmdbBackendDefaults, metaKey, PinnedReader } from "./index.js";
 
 type Dictionary = NonNullable<PinnedReader["dictionary"]>;
@@ -38,7 +38,7 @@ export function dictionaryOf(dbPath: string): Dictionary | null {
 }
 
 async function makeDictionary(): Promise<Dictionary> {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-dictionary-"));
+  const dir = createTemporaryDir();
   const dbPath = join(dir, "db");
   const onFatal = (error: Error): void => assert.fail(error);
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses: true, onFatal });

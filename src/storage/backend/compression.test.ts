@@ -1,11 +1,10 @@
 /** Tests that compression is transparent to readers, whichever setting the records were written with. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open, type Database } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { findLmdbError } from "../../platform/native/index.js";
 import { dictionaryOf, prepareCompressed, wordsOf, writeUntilCompressed } from "./compression.test-support.js";
 import {
@@ -19,9 +18,7 @@ import {
 } from "./index.js";
 
 function dbPathOf(t: TestContext): string {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-compression-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
-  return join(dir, "db");
+  return join(temporaryDirOf(t), "db");
 }
 
 function openIn(dbPath: string, compresses: boolean): LmdbBackend {

@@ -1,21 +1,11 @@
 /** Tests bit rot in the database file: each flipped bit is either detected or has no effect on what is read. */
 import assert from "node:assert/strict";
-import {
-  closeSync,
-  copyFileSync,
-  mkdtempSync,
-  openSync,
-  readFileSync,
-  readSync,
-  rmSync,
-  statSync,
-  writeSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { closeSync, copyFileSync, openSync, readFileSync, readSync, rmSync, statSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { findLmdbError } from "../../platform/native/index.js";
 import { prepareCompressed } from "./compression.test-support.js";
 import {
@@ -31,12 +21,6 @@ import {
 } from "./index.js";
 
 const seed = Number(process.env["SEED"] ?? 20_261);
-
-function temporaryDir(t: { after: (fn: () => void) => void }): string {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-damage-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
-  return dir;
-}
 
 function openIn(dbPath: string, compresses = false): LmdbBackend {
   return LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses, onFatal: (error) => assert.fail(error) });
@@ -111,7 +95,7 @@ test("a file with flipped bits is either rejected or reads back as written", asy
 const rounds = 120;
 
 async function flipBits(t: TestContext, prng: SeededPrng, compresses: boolean): Promise<void> {
-  const dir = temporaryDir(t);
+  const dir = temporaryDirOf(t);
   const intact = join(dir, "sound");
   if (compresses) await prepareCompressed(intact);
   const backend = openIn(intact, compresses);
@@ -142,7 +126,7 @@ async function flipBits(t: TestContext, prng: SeededPrng, compresses: boolean): 
 }
 
 test("reading a record that was corrupted while the store is open throws instead of returning it", async (t) => {
-  const dbPath = join(temporaryDir(t), "db");
+  const dbPath = join(temporaryDirOf(t), "db");
   const backend = openIn(dbPath);
   for (let index = 1; index <= 50; index++) {
     writeRecord(backend, index, 0, Buffer.from(`value ${index} of a record`));
@@ -171,7 +155,7 @@ test("reading a record that was corrupted while the store is open throws instead
 });
 
 test("rejects an environment with an unknown layout", async (t) => {
-  const dbPath = join(temporaryDir(t), "db");
+  const dbPath = join(temporaryDirOf(t), "db");
   await openIn(dbPath).close();
   const root = open({ path: dbPath, noSubdir: true, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
   const checks = root.openDB<Uint8Array, Uint8Array>({ name: "checks", encoding: "binary", keyEncoding: "binary" });
@@ -181,7 +165,7 @@ test("rejects an environment with an unknown layout", async (t) => {
 });
 
 test("detects entries that are missing entirely", async (t) => {
-  const dbPath = join(temporaryDir(t), "db");
+  const dbPath = join(temporaryDirOf(t), "db");
   const backend = openIn(dbPath);
   backend.put(Bucket.Alarm, Buffer.from("one"), Buffer.from("1"));
   backend.put(Bucket.Alarm, Buffer.from("two"), Buffer.from("2"));

@@ -4,18 +4,17 @@
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { platform, tmpdir } from "node:os";
+import { platform } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 
 const program = fileURLToPath(new URL("crash-handler.test-support.js", import.meta.url));
 const skip = platform() === "linux" ? false : "the crash handler is only available on Linux";
 
 function run(t: TestContext, ...args: string[]): { code: number | null; signal: string | null; stderr: string } {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-fault-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  const dir = temporaryDirOf(t);
   const { status, signal, stdout, stderr } = spawnSync(process.execPath, [program, join(dir, "db"), ...args], {
     encoding: "utf8",
     timeout: 600_000,

@@ -6,12 +6,12 @@
 import assert from "node:assert/strict";
 import { spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { extendedTest, test } from "../../platform/base/test-tier.test-support.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { Bucket, emptyRecordView, LmdbBackend, lmdbBackendDefaults, type LmdbBackendOptions } from "./index.js";
 
 const thisFile = fileURLToPath(import.meta.url);
@@ -149,7 +149,7 @@ async function failedCallIsFatal(dir: string, inject: string, expected: RegExp):
 
 function withTemporaryDir(run: (dir: string) => Promise<void>): () => Promise<void> {
   return async () => {
-    const dir = mkdtempSync(join(tmpdir(), "etcd-ts-durability-"));
+    const dir = createTemporaryDir();
     try {
       await run(dir);
     } finally {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, readFileSync, renameSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { EntryBatch } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { emptyConfState } from "../../proto/index.js";
 import { entriesAfter, readEtcdLog, writeEtcdLog, type EtcdLogContent } from "./index.js";
 
@@ -24,8 +24,7 @@ const content: EtcdLogContent = {
 
 /** Writes a WAL to a temporary directory. Returns the directory and the path of its only segment. */
 const writeTemporaryWal = (t: TestContext, walContent = content): { dir: string; segment: string } => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-log-"));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirOf(t);
   writeEtcdLog(dir, walContent);
   return { dir, segment: join(dir, readdirSync(dir)[0]!) };
 };

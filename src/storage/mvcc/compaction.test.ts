@@ -1,10 +1,10 @@
 /** Tests compaction against the reference store: remaining records, reads, hashes, and crashes at any point. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import {
   Bucket,
   emptyRecordView,
@@ -154,7 +154,7 @@ const openLmdb = (dbPath: string): Backend =>
 
 for (const kind of ["memory", "LMDB"]) {
   test(`compaction at any revision, with writes between its steps: ${kind} (seed ${seed})`, async () => {
-    const dir = mkdtempSync(join(tmpdir(), "compaction-"));
+    const dir = createTemporaryDir();
     const open = (): Backend => (kind === "memory" ? new MemoryBackend() : openLmdb(join(dir, "db")));
     const pair = await Pair.open(open(), new SeededPrng(seed));
     for (let round = 0; round < 40; round++) {

@@ -1,10 +1,9 @@
 /** Tests the store against the reference store: random histories, old revisions, sliced reads, restarts and hashes. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import {
   Bucket,
   emptyRecordView,
@@ -222,8 +221,7 @@ test(`a random history in memory, with restarts (seed ${seed})`, async () => {
 });
 
 test(`a random history on LMDB, with commits at any moment, restarts, and records compressed or not (seed ${seed})`, async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-store-"));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirOf(t);
   await prepareCompressed(join(directory, "lmdb"));
   const onFatal = (error: Error): void => assert.fail(error);
   const options = {

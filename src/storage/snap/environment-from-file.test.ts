@@ -1,10 +1,10 @@
 /** Tests that LMDB can keep modifying the pages into which native code loaded records directly. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { BoltFile, runToCompletion } from "../bolt/index.js";
 import { checkEnvironment, LmdbBackend, lmdbBackendDefaults, PinnedReader, type Backend } from "../backend/index.js";
 import { copyFile, SnapshotFileWriter } from "./index.js";
@@ -44,8 +44,7 @@ function put(backend: Backend, main: number, length: number): void {
 }
 
 test("LMDB can keep writing to a copied environment, with records of any length", async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-copy-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  const dir = temporaryDirOf(t);
   const prng = new SeededPrng(seed);
   const source = open(join(dir, "source"));
   for (let main = 2; main < records; main++) put(source, main, lengthOf(prng));

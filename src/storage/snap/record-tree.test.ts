@@ -1,10 +1,9 @@
 /** Tests that reading a store's records directly from LMDB's pages results in the same bbolt file as a cursor does. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { test, type TestContext } from "node:test";
+import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { runToCompletion, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../bolt/index.js";
 import { writeUntilCompressed, wordsOf } from "../backend/compression.test-support.js";
 import {
@@ -37,12 +36,6 @@ async function assertSameFile(dbPath: string): Promise<void> {
   await reader.close();
 }
 
-function temporaryDir(t: TestContext): string {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-tree-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
-  return dir;
-}
-
 /** Returns a record of random length that starts like a marshaled KeyValue. */
 function recordOf(prng: SeededPrng): Buffer {
   const kind = prng.below(20);
@@ -52,7 +45,7 @@ function recordOf(prng: SeededPrng): Buffer {
 
 test(`records of any number and length (seed ${seed})`, async (t) => {
   for (const count of [0, 3, 30, 9000]) {
-    const dbPath = join(temporaryDir(t), "db");
+    const dbPath = join(temporaryDirOf(t), "db");
     const prng = new SeededPrng(seed);
     const writer = new EnvironmentWriter({ dbPath, quotaBytes: 0 });
     for (let main = 2; main < count + 2; main++) {
@@ -67,7 +60,7 @@ test(`records of any number and length (seed ${seed})`, async (t) => {
 });
 
 test("compressed records", async (t) => {
-  const dbPath = join(temporaryDir(t), "db");
+  const dbPath = join(temporaryDirOf(t), "db");
   const onFatal = (error: Error): void => assert.fail(error);
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses: true, onFatal });
   const index = await writeUntilCompressed(backend, dbPath);
@@ -81,7 +74,7 @@ test("compressed records", async (t) => {
 });
 
 test("native code can still read the pinned records after a later commit", async (t) => {
-  const dbPath = join(temporaryDir(t), "db");
+  const dbPath = join(temporaryDirOf(t), "db");
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
   const commit = (main: number): Promise<void> => {
     backend.endRecord(backend.beginRecord(main, 0, false, 10) + 10);

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { EntryBatch, SeededPrng } from "../../platform/base/index.js";
+import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { crc32c } from "../../platform/native/index.js";
 import {
   Wal,
@@ -30,7 +30,7 @@ const confState: ConfState = {
 let dir = "";
 
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), "etcd-ts-wal-"));
+  dir = createTemporaryDir();
 });
 afterEach(() => {
   rmSync(dir, { recursive: true, force: true });

@@ -19,7 +19,7 @@ import {
   putWithLease,
   readMetric,
   FreezableDisk,
-  temporaryDir,
+  temporaryDirOf,
   until,
   type ClusterMember,
   type JsonObject,
@@ -258,11 +258,10 @@ describe("a cluster", () => {
     if (cache.kind !== "ready") return t.skip("needs Go to build etcd");
     const { etcd, etcdctl, etcdutl } = cache.binaries;
     const cluster = await startThree(t);
-    const dir = await temporaryDir();
-    t.after(() => dir.remove());
+    const dir = temporaryDirOf(t);
     const checker = new ConsistencyChecker(cluster, load);
     await checker.load.progress(50, "before");
-    const file = join(dir.path, "backup.db");
+    const file = join(dir, "backup.db");
     const from = await follower(cluster);
     await run(etcdctl, ["--endpoints", `http://127.0.0.1:${from.clientPort}`, "snapshot", "save", file]);
     await checker.load.progress(20, "after");

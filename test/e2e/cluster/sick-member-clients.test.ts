@@ -10,7 +10,7 @@ import {
   metricBecomes,
   ourCommand,
   readMetric,
-  temporaryDir,
+  temporaryDirOf,
   until,
   type ClusterMember,
 } from "../../support/index.js";
@@ -35,9 +35,8 @@ const readiness = async ({ clientPort }: ClusterMember): Promise<string> =>
 
 extendedTest("a kube-apiserver with three endpoints and mutual TLS works around a sick member", async (t) => {
   if (skip) return t.skip(skip);
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
-  const authority = new CertificateAuthority(dir.path);
+  const dir = temporaryDirOf(t);
+  const authority = new CertificateAuthority(dir);
   const { certFile, keyFile } = authority.issue("etcd");
   const urls = (await freePorts(3)).map((port) => `https://127.0.0.1:${port}`);
   const tls = [
@@ -50,7 +49,7 @@ extendedTest("a kube-apiserver with three endpoints and mutual TLS works around 
     founderFlags: ({ clientPort }, i) => [`--listen-client-urls=http://127.0.0.1:${clientPort},${urls[i]}`],
   });
   t.after(() => machines.stop());
-  const apiserver = await KubeApiserver.start(dir.path, urls, [
+  const apiserver = await KubeApiserver.start(dir, urls, [
     `--etcd-cafile=${authority.certFile}`,
     `--etcd-certfile=${certFile}`,
     `--etcd-keyfile=${keyFile}`,

@@ -2,14 +2,13 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { request, type IncomingMessage } from "node:http";
 import { request as secureRequest, type RequestOptions } from "node:https";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { packageRoot } from "../../support/index.js";
+import { packageRoot, temporaryDirOf } from "../../support/index.js";
 import { etcdctl, RunningConsole, startCluster } from "./harness.js";
 
 /** Unlike `fetch`, this can set any header. */
@@ -140,8 +139,7 @@ test("invalid flags are rejected, including a public address without TLS", async
 
 test("--link-file keeps the token out of the output", async (t) => {
   const { env } = await startCluster(t);
-  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-console-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirOf(t);
   const file = join(directory, "link");
   const args = ["console", "--listen=127.0.0.1:0", `--link-file=${file}`];
   const options = { env: { PATH: process.env["PATH"], ...env } };

@@ -10,7 +10,7 @@ import { test } from "../../../src/platform/base/test-tier.test-support.js";
 import { BoltFile } from "../../../src/storage/bolt/index.js";
 import { convertInPlace, locateDatabase, prepareDataDir, restoreMember } from "../../../src/server/index.js";
 import { databaseBytes } from "../../../src/storage/snap/index.js";
-import { etcdTest, temporaryDir } from "../../support/index.js";
+import { etcdTest, temporaryDirOf } from "../../support/index.js";
 import { crashStates } from "./crash-states.js";
 import {
   asMember,
@@ -100,9 +100,8 @@ const scenarios: readonly Scenario[] = [
 ];
 
 async function statesOf(t: TestContext, site: Site, operation: () => Promise<unknown>): Promise<(() => void)[]> {
-  const store = await temporaryDir();
-  t.after(store.remove);
-  const states = await crashStates(site.root, store.path, operation);
+  const store = temporaryDirOf(t);
+  const states = await crashStates(site.root, store, operation);
   assert.ok(states.length >= 6, `only ${states.length} steps were seen`);
   t.diagnostic(`${states.length} states`);
   return states;

@@ -2,7 +2,15 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { releaseArtifact, Sandbox, sandboxSkip, temporaryDir, unpackImage, until } from "../../support/index.js";
+import {
+  releaseArtifact,
+  Sandbox,
+  sandboxSkip,
+  temporaryDir,
+  unpackImage,
+  until,
+  type TemporaryDir,
+} from "../../support/index.js";
 import { ControlPlane } from "./control-plane.js";
 import type { Helm } from "./programs.js";
 import { SimulatedNode } from "./simulated-node.js";
@@ -20,7 +28,7 @@ export class Site {
 
   /** Registers the hooks that start and stop the site in the current suite. */
   constructor(helm: Helm) {
-    let dir: Awaited<ReturnType<typeof temporaryDir>>;
+    let dir: TemporaryDir;
     before(async () => {
       dir = await temporaryDir();
       const image = await unpackImage(await releaseArtifact("image"), join(dir.path, "image"));

@@ -7,7 +7,14 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
 import { loadConfig } from "../../../src/platform/config/index.js";
-import { Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
+import {
+  Member,
+  optionsWithFixedIds,
+  ourCommand,
+  packageRoot,
+  temporaryDir,
+  temporaryDirOf,
+} from "../../support/index.js";
 import { runProgram, type ProgramResult } from "../pair.js";
 import { ControlPlane } from "./control-plane.js";
 import { chart, kubernetesPrograms } from "./programs.js";
@@ -77,13 +84,12 @@ test("only a cluster of several members has a disruption budget", { skip }, asyn
 });
 
 test("the release's chart has the project's dashboard, and its alerts for this cluster", { skip }, async (t) => {
-  const dir = await temporaryDir();
-  t.after(dir.remove);
+  const dir = temporaryDirOf(t);
   await helm("lint", "--strict", chart, "--set=image.repository=example.com/etcd");
   const release = join(packageRoot, "dist", "scripts", "release", "main.js");
-  await promisify(execFile)(process.execPath, [release, "--only=chart", "--output", dir.path]);
+  await promisify(execFile)(process.execPath, [release, "--only=chart", "--output", dir]);
   const { version } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8")) as { version: string };
-  const find = await render(monitoring, join(dir.path, `etcd-ts-chart-${version}.tgz`));
+  const find = await render(monitoring, join(dir, `etcd-ts-chart-${version}.tgz`));
   const source = (name: string): string => readFileSync(join(packageRoot, "scripts", "monitoring", name), "utf8");
   assert.equal(find("ConfigMap", "etcd-dashboard")!.data["etcd-ts.json"], source("dashboard.json"));
   const scoped = source("alerts.yml").replaceAll('job=~".*etcd.*"', 'job="etcd/default/etcd"');
@@ -93,12 +99,11 @@ test("the release's chart has the project's dashboard, and its alerts for this c
 });
 
 test("a copy works as a subchart under two aliases, with global values, in Helm 3 and 4", { skip }, async (t) => {
-  const dir = await temporaryDir();
-  t.after(dir.remove);
-  cpSync(chart, join(dir.path, "charts", "etcd-ts"), { recursive: true, verbatimSymlinks: true });
+  const dir = temporaryDirOf(t);
+  cpSync(chart, join(dir, "charts", "etcd-ts"), { recursive: true, verbatimSymlinks: true });
   const dependencies = ["locks", "Config"].map((alias) => ({ name: "etcd-ts", version: "*", alias }));
   writeFileSync(
-    join(dir.path, "Chart.yaml"),
+    join(dir, "Chart.yaml"),
     JSON.stringify({ apiVersion: "v2", name: "app", version: "1.0.0", dependencies }),
   );
   const values = {
@@ -106,11 +111,11 @@ test("a copy works as a subchart under two aliases, with global values, in Helm 
     locks: { image: { repository: "example.com:5000/team/etcd" }, monitoring: { dashboard: { enabled: true } } },
     Config: { image: { repository: "team/etcd" }, persistence: { storageClass: "own" } },
   };
-  writeFileSync(join(dir.path, "values.yaml"), JSON.stringify(values));
-  mkdirSync(join(dir.path, "templates"));
-  writeFileSync(join(dir.path, "templates", "_helpers.tpl"), '{{ define "etcd.name" }}parent{{ end }}');
+  writeFileSync(join(dir, "values.yaml"), JSON.stringify(values));
+  mkdirSync(join(dir, "templates"));
+  writeFileSync(join(dir, "templates", "_helpers.tpl"), '{{ define "etcd.name" }}parent{{ end }}');
   for (const programs of [bin, await kubernetesPrograms("helm3")]) {
-    const args = ["template", "app", dir.path];
+    const args = ["template", "app", dir];
     assert.match(
       (await runProgram(join(programs!, "helm"), args)).stderr,
       /both name their cluster app-etcd: set full/,
@@ -211,23 +216,22 @@ test("a name that YAML would read as a boolean is quoted", { skip }, async () =>
 });
 
 test("the init container skips only the restore that it has completed", { skip }, async (t) => {
-  const dir = await temporaryDir();
-  t.after(dir.remove);
+  const dir = temporaryDirOf(t);
   const tools = join(packageRoot, "dist", "bin");
-  const member = await Member.start(await optionsWithFixedIds(ourCommand(), join(dir.path, "source"), []));
-  const save = [`--endpoints=127.0.0.1:${member.port}`, "snapshot", "save", join(dir.path, "a.db")];
+  const member = await Member.start(await optionsWithFixedIds(ourCommand(), join(dir, "source"), []));
+  const save = [`--endpoints=127.0.0.1:${member.port}`, "snapshot", "save", join(dir, "a.db")];
   await runProgram(join(tools, "etcdctl"), save);
   await member.kill();
   const restore = async (file: string): Promise<ProgramResult> => {
     const find = await render(`recovery.enabled=true,recovery.restoreFrom=/var/lib/etcd/${file}`);
     const [{ command, args }] = find("StatefulSet")!.spec.template.spec.initContainers;
     const [program, ...rest] = [...command, ...args].map((word) =>
-      word.replaceAll("$(POD_NAME)", "etcd-0").replaceAll("/var/lib/etcd", dir.path).replace("/usr/local/bin", tools),
+      word.replaceAll("$(POD_NAME)", "etcd-0").replaceAll("/var/lib/etcd", dir).replace("/usr/local/bin", tools),
     );
     return runProgram(program!, rest);
   };
   assert.notEqual((await restore("b.db")).code, 0);
-  copyFileSync(join(dir.path, "a.db"), join(dir.path, "b.db"));
+  copyFileSync(join(dir, "a.db"), join(dir, "b.db"));
   assert.match((await restore("b.db")).stderr, /restored snapshot/);
   const repeated = await restore("b.db");
   assert.deepEqual([repeated.code, repeated.stdout.split(":")[0]], [0, "already restored"]);

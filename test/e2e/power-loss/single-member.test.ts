@@ -18,6 +18,7 @@ import {
   until,
   type JsonObject,
   type MemberOptions,
+  type TemporaryDir,
 } from "../../support/index.js";
 import {
   nothingSurvives,
@@ -32,7 +33,7 @@ const seed = chooseSeed();
 const prng = new Prng(seed);
 const isLong = process.env["LONG"] === "1";
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let disk: VolatileDisk;
 let options: MemberOptions;
 let member: Member;

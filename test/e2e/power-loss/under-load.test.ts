@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { chooseSeed, ourCommand, releaseCommand, temporaryDir } from "../../support/index.js";
+import { chooseSeed, ourCommand, releaseCommand, temporaryDirOf } from "../../support/index.js";
 import { moments, runPowerLosses, type Moment } from "./power-losses.js";
 import { nothingSurvives, volatileDiskSkip } from "./volatile-disk.js";
 
@@ -13,9 +13,8 @@ const seed = chooseSeed();
 
 test("three members of a release serve clientv3 through power losses on slow disks", { skip }, async (t) => {
   t.diagnostic(`SEED=${seed}`);
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
-  const command = await releaseCommand(dir.path);
+  const dir = temporaryDirOf(t);
+  const command = await releaseCommand(dir);
   const rounds = Array.from({ length: process.env["LONG"] === "1" ? 6 : 1 }, () => moments).flat();
   const stats = await runPowerLosses({
     seed,

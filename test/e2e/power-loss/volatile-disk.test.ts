@@ -4,11 +4,11 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { syncPath } from "../../../src/platform/base/index.js";
-import { temporaryDir, until } from "../../support/index.js";
+import { temporaryDir, until, type TemporaryDir } from "../../support/index.js";
 import { nothingSurvives, VolatileDisk, volatileDiskSkip } from "./volatile-disk.js";
 
 describe("a volatile disk", { skip: await volatileDiskSkip() }, () => {
-  let dir: Awaited<ReturnType<typeof temporaryDir>>;
+  let dir: TemporaryDir;
   let disk: VolatileDisk;
   const path = (name: string): string => join(dir.path, name);
   const original = "o".repeat(64 * 512);

@@ -16,12 +16,13 @@ import {
   sandboxSkip,
   temporaryDir,
   until,
+  type TemporaryDir,
 } from "../../support/index.js";
 import { commandsOf } from "./harness.js";
 
 const sysroot = process.arch === "x64" ? "sysroot_linux-64" : "sysroot_linux-aarch64";
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let sandbox: Sandbox;
 let installOutput: string;
 /** The unpacked archive, as the test process sees it. */

@@ -14,9 +14,10 @@ import {
   until,
   type ContainerOptions,
   type Image,
+  type TemporaryDir,
 } from "../../support/index.js";
 
-let dir: Awaited<ReturnType<typeof temporaryDir>>;
+let dir: TemporaryDir;
 let sandbox: Sandbox;
 let file: string;
 let image: Image;

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { hostArchitecture, npmEnvironment, packageRoot, runRelease, temporaryDir } from "../../support/index.js";
+import { hostArchitecture, npmEnvironment, packageRoot, runRelease, temporaryDirOf } from "../../support/index.js";
 import { longSkip } from "./harness.js";
 
 const run = promisify(execFile);
@@ -14,16 +14,13 @@ const buildInClone = 'umask 077; git clone --quiet "$1" clone; cd clone; shift; 
 test("two builds of one commit are identical", { skip: longSkip() }, async (t) => {
   const { stdout: changes } = await run("git", ["status", "--porcelain"], { cwd: packageRoot });
   if (changes !== "") return t.skip("the checkout has uncommitted changes");
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
-  const argsFor = (output: string): string[] => ["--arch", hostArchitecture, "--output", join(dir.path, output)];
+  const dir = temporaryDirOf(t);
+  const argsFor = (output: string): string[] => ["--arch", hostArchitecture, "--output", join(dir, output)];
   await Promise.all([
     runRelease(argsFor("first")),
-    run("sh", ["-ec", buildInClone, "sh", packageRoot, ...argsFor("second")], { cwd: dir.path, env: npmEnvironment() }),
+    run("sh", ["-ec", buildInClone, "sh", packageRoot, ...argsFor("second")], { cwd: dir, env: npmEnvironment() }),
   ]);
-  const [first = "", second] = ["first", "second"].map((name) =>
-    readFileSync(join(dir.path, name, "SHA256SUMS"), "utf8"),
-  );
+  const [first = "", second] = ["first", "second"].map((name) => readFileSync(join(dir, name, "SHA256SUMS"), "utf8"));
   for (const suffix of [".tar.gz", ".oci.tar", ".deb", ".tgz", ".cdx.json"])
     assert.ok(first.includes(`${suffix}\n`), suffix);
   assert.equal(second, first);

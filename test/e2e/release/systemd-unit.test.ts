@@ -18,6 +18,7 @@ import {
   readMetric,
   releaseArtifact,
   temporaryDir,
+  temporaryDirOf,
   TracedMember,
   until,
 } from "../../support/index.js";
@@ -44,9 +45,8 @@ async function expandGroups(names: readonly string[]): Promise<string[]> {
 }
 
 test("systemd knows every setting of the unit, and rates its exposure as low", { skip }, async (t) => {
-  const dir = await temporaryDir();
-  t.after(() => dir.remove());
-  const path = join(dir.path, "etcd.service");
+  const dir = temporaryDirOf(t);
+  const path = join(dir, "etcd.service");
   writeFileSync(path, unit.replace("/usr/bin/etcd", process.execPath));
   const { stdout, stderr } = await analyze("security", "--offline=true", "--threshold=25", path);
   assert.match(stdout, /Overall exposure level for etcd.service: \S+ OK/);

@@ -13,7 +13,7 @@ import {
   ourCommand,
   previousEtcdVersion,
   stableLeaderFlags,
-  temporaryDir,
+  temporaryDirOf,
   test,
   testWithBoth,
   type ClusterMember,
@@ -118,8 +118,7 @@ test("the first endpoint selects the cluster, and an endpoint that leads nowhere
 
 /** Restores two members from separate snapshots, in which one key has had these values. Returns the first member. */
 async function restoreApart(t: TestContext, ...histories: [string[], string[]]): Promise<ClusterMember> {
-  const directory = await temporaryDir();
-  t.after(() => directory.remove());
+  const directory = temporaryDirOf(t);
   // Like etcd members, these must not notice the difference themselves.
   const cluster = await startCluster(t, [ourCommand(), ourCommand()], ["--divergence-check=false"]);
   const initialCluster = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
@@ -127,7 +126,7 @@ async function restoreApart(t: TestContext, ...histories: [string[], string[]]):
   for (const [i, { name, dataDir, peerUrl }] of cluster.members.entries()) {
     const [source] = (await startCluster(t, [ourCommand()])).members as Three;
     for (const value of histories[i]!) await source.call("KV/Put", { key: base64("a"), value: base64(value) });
-    const file = join(directory.path, name);
+    const file = join(directory, name);
     assert.equal((await runOwnEtcdctl([endpointsOf(source), "snapshot", "save", file])).code, 0);
     await rm(dataDir, { recursive: true });
     const flags = [

@@ -7,12 +7,11 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { CertificateAuthority } from "../../../src/platform/tls/authority.test-support.js";
-import { base64, callAt, Member, optionsWithFixedIds, ourCommand, temporaryDir, until } from "../../support/index.js";
+import { base64, callAt, Member, optionsWithFixedIds, ourCommand, temporaryDirOf, until } from "../../support/index.js";
 
 test("spans reach a dns:/// collector over mutual TLS, with the configured header", async (t) => {
-  const directory = await temporaryDir();
-  t.after(directory.remove);
-  const authority = new CertificateAuthority(directory.path);
+  const directory = temporaryDirOf(t);
+  const authority = new CertificateAuthority(directory);
   const { certFile, keyFile } = authority.issue("leaf", { hosts: ["127.0.0.1"] });
   const pem = { ca: authority.certificate, cert: readFileSync(certFile), key: readFileSync(keyFile) };
 
@@ -25,7 +24,7 @@ test("spans reach a dns:/// collector over mutual TLS, with the configured heade
   await once(collector.listen(0, "127.0.0.1"), "listening");
   t.after(() => collector.close());
 
-  const options = await optionsWithFixedIds(ourCommand(), join(directory.path, "data"), [
+  const options = await optionsWithFixedIds(ourCommand(), join(directory, "data"), [
     "--enable-distributed-tracing",
     "--distributed-tracing-sampling-rate=1000000",
     `--distributed-tracing-address=dns:///127.0.0.1:${(collector.address() as AddressInfo).port}`,

@@ -1,11 +1,10 @@
 /** Tests the proxy's HTTP endpoints through the same Unix socket path that the edge would use. */
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, rmSync } from "node:fs";
 import { get, type Server } from "node:http";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { silentLogger } from "../../../platform/base/index.js";
+import { createTemporaryDir } from "../../../platform/base/temporary-dir.test-support.js";
 import type { EtcdClient } from "../../../client/index.js";
 import { ErrPermissionDenied, ErrUserEmpty, type EtcdError } from "../../../proto/errors/index.js";
 import { httpServer, listenForEdge } from "./http.js";
@@ -53,7 +52,7 @@ test("/proxy/health accepts a rejected watch, but no read error other than permi
 });
 
 test("the socket leaves no file behind", { skip: !existsSync("/proc/self/fd") }, async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-proxy-http-"));
+  const dir = createTemporaryDir();
   const { TMPDIR: before } = process.env;
   process.env["TMPDIR"] = dir;
   t.after(() => {
