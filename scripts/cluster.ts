@@ -9,6 +9,7 @@ import { createServer } from "node:net";
 import { join, relative } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { packageRoot } from "../src/platform/base/index.js";
+import { initialClusterOf, memberFlags } from "../src/testing/member-flags.js";
 
 const usage = `npm run cluster -- [options] [etcd flags, passed to every member]
   --folder PATH    directory for data and log files (default: etcd-cluster)
@@ -71,20 +72,12 @@ async function checkPorts(configs: readonly MemberConfig[]): Promise<void> {
 
 function start(config: MemberConfig, initialCluster: string, flags: readonly string[]): MemberProcess {
   const { name, client, peer, data, log } = config;
-  const memberFlags = {
-    name,
-    "data-dir": data,
-    "listen-client-urls": client,
-    "advertise-client-urls": client,
-    "listen-peer-urls": peer,
-    "initial-advertise-peer-urls": peer,
-    "initial-cluster": initialCluster,
-  };
   const file = openSync(log, "a");
   const logOffset = fstatSync(file).size;
-  const args = Object.entries(memberFlags).map(([flag, value]) => `--${flag}=${value}`);
+  const addresses = memberFlags({ name, dataDir: data, listenClientUrl: client, listenPeerUrl: peer });
+  const args = [...addresses, `--initial-cluster=${initialCluster}`, ...flags];
   // Start the member in its own process group, so that Ctrl-C reaches only this script, which then stops the members.
-  const child = spawn(command, [...args, ...flags], { stdio: ["ignore", file, file], detached: true });
+  const child = spawn(command, args, { stdio: ["ignore", file, file], detached: true });
   closeSync(file);
   const exited = new Promise<number | string>((resolve) => {
     child.on("error", (error) => resolve(error.message));
@@ -124,7 +117,7 @@ async function main(args: string[]): Promise<number> {
   const configs = memberConfigs(dir, extractOption(args, "--ports", "2379,22379,32379"));
   await checkPorts(configs);
   mkdirSync(dir, { recursive: true });
-  const initialCluster = configs.map(({ name, peer }) => `${name}=${peer}`).join();
+  const initialCluster = initialClusterOf(configs.map(({ name, peer }) => ({ name, peerUrl: peer })));
   const members = configs.map((config) => start(config, initialCluster, args));
   const stopped = new Promise<null>((resolve) => {
     for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, () => resolve(null));

@@ -13,6 +13,7 @@ import type { StartOptions, TestCluster, TestMember } from "./api.js";
 import type { Certificates } from "./certificates.js";
 import { clear, populate, rootUser } from "./contents.js";
 import type { GuardedDirectory } from "./guarded-process.js";
+import { initialClusterOf } from "./member-flags.js";
 import type { MemberProcess } from "./member-process.js";
 import type { PeerNetwork } from "./peer-network.js";
 
@@ -190,7 +191,7 @@ export class LocalCluster implements TestCluster {
   async #launch(members: readonly MemberProcess[]): Promise<void> {
     const { program, certificates, options } = this.#parts;
     const flags = [
-      `--initial-cluster=${this.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join()}`,
+      `--initial-cluster=${initialClusterOf(this.members)}`,
       // The page cache survives the death of a process, so this loses nothing in a test.
       "--unsafe-no-fsync",
       "--bcrypt-cost=4",

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { TestMember } from "./api.js";
 import { GuardedProcess } from "./guarded-process.js";
+import { memberFlags } from "./member-flags.js";
 import type { PortBlock } from "./port-block.js";
 
 /** A member listens well before it is ready, so polling more often would only take CPU time from it. */
@@ -47,14 +48,13 @@ export class MemberProcess implements TestMember {
 
   /** `flags` come last, so they take precedence. */
   launch(program: string, flags: readonly string[]): void {
-    const own = [
-      `--name=${this.name}`,
-      `--data-dir=${this.dataDir}`,
-      `--listen-client-urls=${this.endpoint}`,
-      `--advertise-client-urls=${this.endpoint}`,
-      `--listen-peer-urls=http://127.0.0.1:${this.ports.peer}`,
-      `--initial-advertise-peer-urls=${this.peerUrl}`,
-    ];
+    const own = memberFlags({
+      name: this.name,
+      dataDir: this.dataDir,
+      listenClientUrl: this.endpoint,
+      listenPeerUrl: `http://127.0.0.1:${this.ports.peer}`,
+      advertisePeerUrl: this.peerUrl,
+    });
     this.#process = new GuardedProcess([program, ...own, ...flags], this.#logFile);
   }
 

@@ -3,38 +3,25 @@
  * leader.
  */
 import assert from "node:assert/strict";
-import { after, describe } from "node:test";
+import { describe } from "node:test";
 import {
-  base64,
-  Cluster,
+  clusterStarter,
   etcdTest,
   testWithBoth,
   ourCommand,
   stableLeaderFlags,
   test,
+  type Cluster,
   type ClusterMember,
   type JsonObject,
 } from "../support/index.js";
 
 const ours = ourCommand();
-const started: Cluster[] = [];
+const startCluster = clusterStarter();
 
-after(async () => {
-  await Promise.all(started.map((cluster) => cluster.stop()));
-});
-
-const start = async (kinds: readonly (readonly string[])[], flags: readonly string[] = []): Promise<Cluster> => {
-  const cluster = await Cluster.start(kinds, [...stableLeaderFlags, ...flags]);
-  started.push(cluster);
-  return cluster;
-};
+const start = (kinds: readonly (readonly string[])[], flags: readonly string[] = []): Promise<Cluster> =>
+  startCluster(kinds, [...stableLeaderFlags, ...flags]);
 const revisionOf = (response: JsonObject): string => String((response["header"] as JsonObject)["revision"]);
-const put = async (at: ClusterMember, key: string, value: string, lease = "0"): Promise<string> =>
-  revisionOf(await at.call("KV/Put", { key: base64(key), value: base64(value), lease }));
-const get = async (at: ClusterMember, key: string): Promise<string> => {
-  const { kvs } = await at.call("KV/Range", { key: base64(key) });
-  return Buffer.from(String((kvs as JsonObject[])[0]?.["value"] ?? ""), "base64").toString();
-};
 
 /**
  * Writes through each member, reads and queries leases through every member, and then checks that all members have the
@@ -44,12 +31,12 @@ async function exercise(cluster: Cluster, round: string): Promise<void> {
   const { members } = cluster;
   let revision = "";
   for (const [i, member] of members.entries()) {
-    revision = await put(member, `${round}/${i}`, `by ${member.name}`);
-    for (const other of members) assert.equal(await get(other, `${round}/${i}`), `by ${member.name}`);
+    revision = await member.put(`${round}/${i}`, `by ${member.name}`);
+    for (const other of members) assert.equal(await other.get(`${round}/${i}`), `by ${member.name}`);
   }
   for (const member of members) {
     const { ID } = await member.call("Lease/LeaseGrant", { TTL: "600" });
-    revision = await put(member, `${round}/leased/${member.name}`, "x", String(ID));
+    revision = await member.put(`${round}/leased/${member.name}`, "x", String(ID));
     for (const other of members) {
       const { grantedTTL, keys } = await other.call("Lease/LeaseTimeToLive", { ID: String(ID), keys: true });
       assert.deepEqual([grantedTTL, (keys as string[]).length], ["600", 1], `LeaseTimeToLive on ${other.name}`);
@@ -75,10 +62,10 @@ describe("a cluster", () => {
     leader.member = null;
     const survivor = cluster.members.find((each) => each !== leader)!;
     await cluster.leader();
-    await put(survivor, "after", "the leader's end");
+    await survivor.put("after", "the leader's end");
     leader.launch(ours, "");
     await leader.member!.ready();
-    assert.equal(await get(leader, "after"), "the leader's end");
+    assert.equal(await leader.get("after"), "the leader's end");
   });
 
   etcdTest("of etcd and etcd-ts members works with either kind as the leader", async (_, { etcd }) => {
@@ -94,11 +81,11 @@ describe("a cluster", () => {
     async (_, { etcd }) => {
       const cluster = await start([ours], ["--snapshot-count=20", "--snapshot-catchup-entries=5"]);
       const [first] = cluster.members as [ClusterMember];
-      for (let i = 0; i < 100; i++) await put(first, `key ${i}`, "x".repeat(1000));
+      for (let i = 0; i < 100; i++) await first.put(`key ${i}`, "x".repeat(1000));
       const etcdMember = await cluster.add([etcd]);
       await exercise(cluster, "joined by etcd");
       await cluster.moveLeader(etcdMember);
-      for (let i = 0; i < 100; i++) await put(etcdMember, `key ${i}`, "y".repeat(1000));
+      for (let i = 0; i < 100; i++) await etcdMember.put(`key ${i}`, "y".repeat(1000));
       await cluster.add(ours);
       await exercise(cluster, "joined by ours");
     },

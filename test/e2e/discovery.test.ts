@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after } from "node:test";
 import {
+  addressFlags,
   base64,
   callAt,
   etcdTest,
@@ -25,17 +26,8 @@ after(async () => {
 async function launch(command: readonly string[], name: string, flags: readonly string[]): Promise<Member> {
   const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
   const dataDir = join(dir.path, `${name}-${clientPort}`);
-  const client = `http://127.0.0.1:${clientPort}`;
-  const peer = `http://127.0.0.1:${peerPort}`;
-  const args = [
-    `--name=${name}`,
-    `--data-dir=${dataDir}`,
-    `--listen-client-urls=${client}`,
-    `--advertise-client-urls=${client}`,
-    `--listen-peer-urls=${peer}`,
-    `--initial-advertise-peer-urls=${peer}`,
-  ];
-  const member = Member.launchBare({ command, dataDir, clientPort, peerPort }, [...args, ...flags]);
+  const options = { command, dataDir, clientPort, peerPort };
+  const member = Member.launchBare(options, [`--name=${name}`, ...addressFlags(options), ...flags]);
   started.push(member);
   return member;
 }

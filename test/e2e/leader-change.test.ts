@@ -1,9 +1,9 @@
 /** Tests that leases, locks, elections and streams behave correctly across leader changes. */
 import assert from "node:assert/strict";
-import { after, describe, test } from "node:test";
+import { describe, test } from "node:test";
 import {
   base64,
-  Cluster,
+  clusterStarter,
   decodeMessage,
   encodeMessage,
   GrpcClient,
@@ -13,20 +13,14 @@ import {
   rpcTypes,
   stableLeaderFlags,
   until,
+  type Cluster,
   type ClusterMember,
   type JsonObject,
 } from "../support/index.js";
 
 const ours = ourCommand();
-const started: Cluster[] = [];
-after(async () => {
-  await Promise.all(started.map((cluster) => cluster.stop()));
-});
-const startThreeMembers = async (flags = stableLeaderFlags): Promise<Cluster> => {
-  const cluster = await Cluster.start([ours, ours, ours], flags);
-  started.push(cluster);
-  return cluster;
-};
+const startCluster = clusterStarter();
+const startThreeMembers = (flags = stableLeaderFlags): Promise<Cluster> => startCluster([ours, ours, ours], flags);
 
 /** Returns the leader and the two followers. */
 async function roles(cluster: Cluster): Promise<readonly [ClusterMember, ClusterMember, ClusterMember]> {

@@ -2,11 +2,10 @@
 import assert from "node:assert/strict";
 import { readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, describe } from "node:test";
+import { describe } from "node:test";
 import {
-  base64,
   callAt,
-  Cluster,
+  clusterStarter,
   ourCommand,
   stableLeaderFlags,
   test,
@@ -17,15 +16,7 @@ import {
 } from "../support/index.js";
 
 const ours = ourCommand();
-const started: Cluster[] = [];
-after(async () => {
-  await Promise.all(started.map((cluster) => cluster.stop()));
-});
-
-const put = async (at: ClusterMember, key: string, value: string): Promise<string> => {
-  const { header } = await at.call("KV/Put", { key: base64(key), value: base64(value) });
-  return String((header as JsonObject)["revision"]);
-};
+const startCluster = clusterStarter();
 
 /** Flips one bit in each occurrence of `value` in a file. */
 async function corrupt(path: string, value: string): Promise<void> {
@@ -58,20 +49,19 @@ const databaseOf = (member: ClusterMember): string => join(member.member!.option
 describe("a corrupt database", () => {
   testWithBoth("is repaired from a peer's snapshot, and the member keeps its ID", async (_, { etcd }) => {
     const other = [etcd];
-    const cluster = await Cluster.start([ours, ours, other], stableLeaderFlags);
-    started.push(cluster);
+    const cluster = await startCluster([ours, ours, other], stableLeaderFlags);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];
-    await put(member, "a", "value to corrupt");
+    await member.put("a", "value to corrupt");
     const id = await member.id();
     await member.member!.stopCleanly();
-    await put(second, "b", "written while down");
+    await second.put("b", "written while down");
     await corrupt(databaseOf(member), "value to corrupt");
     const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
     const repaired = member.launch(ours, all);
     await repaired.ready();
     assert.ok(repaired.log.some((line) => line.includes("fetched a snapshot from a peer")));
     assert.equal(await member.id(), id);
-    const revision = await put(member, "c", "written afterwards");
+    const revision = await member.put("c", "written afterwards");
     const hashes = await cluster.hashes(revision);
     assert.equal(new Set(hashes).size, 1);
     // The next start must need no repair.
@@ -89,10 +79,9 @@ describe("a corrupt database", () => {
   });
 
   test("on a single member fails the start and is left unchanged", async () => {
-    const cluster = await Cluster.start([ours]);
-    started.push(cluster);
+    const cluster = await startCluster([ours]);
     const [member] = cluster.members as [ClusterMember];
-    await put(member, "a", "value to corrupt");
+    await member.put("a", "value to corrupt");
     await member.member!.stopCleanly();
     const path = databaseOf(member);
     await corrupt(path, "value to corrupt");
@@ -106,10 +95,9 @@ describe("a corrupt database", () => {
 
 describe("a member that has lost its WAL", () => {
   test("never votes under its old ID: it fails to start, or rejoins as a new member with --rejoin-after-loss", async () => {
-    const cluster = await Cluster.start([ours, ours, ours], stableLeaderFlags);
-    started.push(cluster);
+    const cluster = await startCluster([ours, ours, ours], stableLeaderFlags);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];
-    await put(member, "a", "what the log lost");
+    await member.put("a", "what the log lost");
     const id = await member.id();
     const walDir = join(member.member!.options.dataDir, "member", "wal");
     await member.member!.kill();
@@ -119,7 +107,7 @@ describe("a member that has lost its WAL", () => {
       const path = join(walDir, name);
       if ((await readFile(path)).includes("what the log lost")) await corrupt(path, "what the log lost");
     }
-    await put(second, "b", "written while down");
+    await second.put("b", "written while down");
     const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
     const rejected = member.launch(ours, all);
     assert.equal((await rejected.exited).code, 1);
@@ -129,17 +117,16 @@ describe("a member that has lost its WAL", () => {
     await rejoined.ready();
     await disableAuth();
     assert.notEqual(await member.id(), id);
-    const isVoter = (): Promise<boolean> => put(member, "c", "written afterwards").then(Boolean, () => false);
+    const isVoter = (): Promise<boolean> => member.put("c", "written afterwards").then(Boolean, () => false);
     await until(isVoter, "the new member is a voter");
     const { members } = await second.call("Cluster/MemberList");
     assert.equal((members as JsonObject[]).length, 3);
-    const hashes = await cluster.hashes(await put(member, "d", "and after that"));
+    const hashes = await cluster.hashes(await member.put("d", "and after that"));
     assert.equal(new Set(hashes).size, 1);
   });
 
   test("rejoins with --rejoin-after-loss if its WAL directory is gone, and keeps the database aside", async () => {
-    const cluster = await Cluster.start([ours, ours, ours], stableLeaderFlags);
-    started.push(cluster);
+    const cluster = await startCluster([ours, ours, ours], stableLeaderFlags);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];
     const id = await member.id();
     const { dataDir } = member.member!.options;
@@ -157,8 +144,8 @@ describe("a member that has lost its WAL", () => {
     await member.launch(ours, all, "new", ["--rejoin-after-loss"]).ready();
     assert.notEqual(await member.id(), id);
     assert.ok((await readdir(join(dataDir, "member.lost", "snap"))).includes("db"));
-    const isVoter = (): Promise<boolean> => put(member, "a", "written afterwards").then(Boolean, () => false);
+    const isVoter = (): Promise<boolean> => member.put("a", "written afterwards").then(Boolean, () => false);
     await until(isVoter, "the new member is a voter");
-    assert.equal(new Set(await cluster.hashes(await put(second, "b", "and after that"))).size, 1);
+    assert.equal(new Set(await cluster.hashes(await second.put("b", "and after that"))).size, 1);
   });
 });

@@ -3,36 +3,23 @@
  * themselves behave.
  */
 import assert from "node:assert/strict";
-import { after, describe, test } from "node:test";
+import { describe, test } from "node:test";
 import {
-  base64,
-  Cluster,
+  clusterStarter,
   freePorts,
   Member,
   ourCommand,
   stableLeaderFlags,
   temporaryDir,
+  type Cluster,
   type ClusterMember,
   type JsonObject,
 } from "../support/index.js";
 
 const ours = ourCommand();
-const started: Cluster[] = [];
-after(async () => {
-  await Promise.all(started.map((cluster) => cluster.stop()));
-});
+const startCluster = clusterStarter();
 
-const start = async (kinds: readonly (readonly string[])[]): Promise<Cluster> => {
-  const cluster = await Cluster.start(kinds, stableLeaderFlags);
-  started.push(cluster);
-  return cluster;
-};
-const put = (at: ClusterMember, key: string, value: string): Promise<JsonObject> =>
-  at.call("KV/Put", { key: base64(key), value: base64(value) });
-const get = async (at: ClusterMember, key: string): Promise<string> => {
-  const { kvs } = await at.call("KV/Range", { key: base64(key) });
-  return Buffer.from(String((kvs as JsonObject[])[0]?.["value"] ?? ""), "base64").toString();
-};
+const start = (kinds: readonly (readonly string[])[]): Promise<Cluster> => startCluster(kinds, stableLeaderFlags);
 const names = async (at: ClusterMember): Promise<readonly string[]> => {
   const { members } = await at.call("Cluster/MemberList");
   return (members as JsonObject[]).map(({ name }) => String(name)).toSorted();
@@ -45,7 +32,7 @@ describe("a member", () => {
     const ID = await learner.id();
     const leader = await cluster.leader();
     const follower = cluster.members.find((each) => each !== leader && each !== learner)!;
-    await assert.rejects(put(learner, "a", "1"), /rpc not supported for learner/);
+    await assert.rejects(learner.put("a", "1"), /rpc not supported for learner/);
     assert.equal((await fetch(`http://127.0.0.1:${learner.clientPort}/health`)).status, 200);
     await assert.rejects(
       follower.call("Cluster/MemberAdd", { peerURLs: ["http://127.0.0.1:1"], isLearner: true }),
@@ -54,7 +41,7 @@ describe("a member", () => {
     await cluster.promote(learner, follower);
     // The follower must pass on the leader's error unchanged.
     await assert.rejects(follower.call("Cluster/MemberPromote", { ID }), /can only promote a learner member(?! which)/);
-    await put(learner, "a", "1");
+    await learner.put("a", "1");
 
     const { member } = learner;
     await cluster.removeWithoutKilling(learner);
@@ -94,8 +81,8 @@ describe("a member", () => {
   test("continues alone with --force-new-cluster, keeps all committed data, and can add members again", async () => {
     const cluster = await start([ours, ours, ours]);
     const [first, survivor, third] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
-    await put(first, "a", "1");
-    assert.equal(await get(survivor, "a"), "1");
+    await first.put("a", "1");
+    assert.equal(await survivor.get("a"), "1");
     // Shut the survivor down gracefully, so that everything it has served is on its disk. The write's quorum may have
     // been the other two members.
     await survivor.member!.stopCleanly();
@@ -103,17 +90,17 @@ describe("a member", () => {
     const alone = survivor.launch(ours, "", "new", ["--force-new-cluster"]);
     await alone.ready();
     assert.deepEqual(await names(survivor), [survivor.name]);
-    assert.equal(await get(survivor, "a"), "1");
-    await put(survivor, "b", "2");
+    assert.equal(await survivor.get("a"), "1");
+    await survivor.put("b", "2");
     // The flag is needed for one start only; its effect is permanent.
     await alone.kill();
     await survivor.launch(ours, "").ready();
-    assert.deepEqual([await names(survivor), await get(survivor, "b")], [[survivor.name], "2"]);
+    assert.deepEqual([await names(survivor), await survivor.get("b")], [[survivor.name], "2"]);
     // A member of the previous cluster learns that it has been removed, and exits.
     assert.deepEqual(await third.launch(ours, "").exited, { code: 0, signal: null });
 
     cluster.members.splice(0, 3, survivor);
     const added = await cluster.add(ours);
-    assert.equal(await get(added, "b"), "2");
+    assert.equal(await added.get("b"), "2");
   });
 });

@@ -5,7 +5,16 @@
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { callAt, freePorts, Member, ourCommand, serveDns, temporaryDir, type JsonObject } from "../support/index.js";
+import {
+  addressFlags,
+  callAt,
+  freePorts,
+  Member,
+  ourCommand,
+  serveDns,
+  temporaryDir,
+  type JsonObject,
+} from "../support/index.js";
 
 const domain = "cluster.test";
 const [, , etcd] = process.argv;
@@ -18,17 +27,9 @@ const dir = await temporaryDir();
 const launch = (command: readonly string[], name: string, { domain: where = domain, peerPort = 0 }): Member => {
   const clientPort = ports[names.length + Math.max(0, names.indexOf(name))]!;
   const dataDir = join(dir.path, `${name}-${where}-${command.join("-").replaceAll("/", "-")}`);
-  const client = `http://127.0.0.1:${clientPort}`;
-  const flags = [
-    `--name=${name}`,
-    `--data-dir=${dataDir}`,
-    `--listen-client-urls=${client}`,
-    `--advertise-client-urls=${client}`,
-    `--listen-peer-urls=http://127.0.0.1:${peerPort}`,
-    `--initial-advertise-peer-urls=http://${names.includes(name) ? name : "a"}.${domain}:${peerPort}`,
-    `--discovery-srv=${where}`,
-  ];
-  return Member.launchBare({ command, dataDir, clientPort, peerPort }, flags);
+  const advertisePeerUrl = `http://${names.includes(name) ? name : "a"}.${domain}:${peerPort}`;
+  const options = { command, dataDir, clientPort, peerPort, advertisePeerUrl };
+  return Member.launchBare(options, [`--name=${name}`, ...addressFlags(options), `--discovery-srv=${where}`]);
 };
 
 const records = names.map((name, i) => ({ host: `${name}.${domain}`, port: peerPorts[i]! }));

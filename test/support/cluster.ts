@@ -3,10 +3,12 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
+import { after } from "node:test";
 import { temporaryDir, type TemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
+import { initialClusterOf, memberFlags } from "../../src/testing/member-flags.js";
 import { callAt } from "./call.js";
 import { freePorts, Member } from "./member.js";
-import type { JsonObject } from "./proto.js";
+import { base64, type JsonObject } from "./proto.js";
 import { SmallDisk } from "./small-disk.js";
 import { until } from "./until.js";
 
@@ -69,19 +71,15 @@ export class ClusterMember {
     flags: readonly string[] = [],
   ): Member {
     this.#launched = [command, initialCluster, state];
-    const client = `http://127.0.0.1:${this.clientPort}`;
-    const args = {
+    const addresses = memberFlags({
       name: this.name,
-      "data-dir": this.dataDir,
-      "listen-client-urls": client,
-      "advertise-client-urls": client,
-      "listen-peer-urls": this.#listenUrl,
-      "initial-advertise-peer-urls": this.peerUrl,
-      "initial-cluster": initialCluster,
-      "initial-cluster-state": state,
-    };
+      dataDir: this.dataDir,
+      listenClientUrl: `http://127.0.0.1:${this.clientPort}`,
+      listenPeerUrl: this.#listenUrl,
+      advertisePeerUrl: this.peerUrl,
+    });
     const options = { command, dataDir: this.dataDir, clientPort: this.clientPort, peerPort: 0 };
-    const base = Object.entries(args).map(([name, value]) => `--${name}=${value}`);
+    const base = [...addresses, `--initial-cluster=${initialCluster}`, `--initial-cluster-state=${state}`];
     this.member = Member.launchBare(options, [...base, ...this.#flags, ...flags]);
     return this.member;
   }
@@ -108,6 +106,18 @@ export class ClusterMember {
       );
     await until(tryCall, `${this.name} responds to ${path} ${JSON.stringify(request)}`);
     return response;
+  }
+
+  /** Puts a key and returns the revision. */
+  async put(key: string, value: string, lease = "0"): Promise<string> {
+    const { header } = await this.call("KV/Put", { key: base64(key), value: base64(value), lease });
+    return String((header as JsonObject)["revision"]);
+  }
+
+  /** Returns the value of a key, or "" if it does not exist. */
+  async get(key: string): Promise<string> {
+    const { kvs } = await this.call("KV/Range", { key: base64(key) });
+    return Buffer.from(String((kvs as JsonObject[])[0]?.["value"] ?? ""), "base64").toString();
   }
 
   /** Returns the Maintenance/Status response. IDs and other 64-bit numbers are decimal strings. */
@@ -171,7 +181,7 @@ export class Cluster {
       if (options.hasSmallDisk === true && cluster.members.length === 1) await cluster.#mountSmallDisk(founder);
       await options.prepare?.(founder);
     }
-    const all = cluster.#initialCluster();
+    const all = initialClusterOf(cluster.members);
     const started = cluster.members.map((each, i) =>
       each.launch(commands[i]!, all, "new", options.founderFlags?.(each, i)),
     );
@@ -202,7 +212,7 @@ export class Cluster {
     const isThere = (peers: readonly JsonObject[]): boolean =>
       peers.some(({ peerURLs }) => (peerURLs as string[]).includes(added.peerUrl));
     await this.#changeMembership(first, "MemberAdd", { peerURLs: [added.peerUrl], isLearner }, isThere);
-    await added.launch(command, this.#initialCluster(), "existing").ready();
+    await added.launch(command, initialClusterOf(this.members), "existing").ready();
     return added;
   }
 
@@ -324,8 +334,15 @@ export class Cluster {
     const disk = SmallDisk.mount(founder.dataDir, diskMegabytes);
     if (typeof disk !== "string") this.#disk = founder.disk = disk;
   }
+}
 
-  #initialCluster(): string {
-    return this.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
-  }
+/** Returns a function like `Cluster.start`, whose clusters are stopped after the last test of the calling file. */
+export function clusterStarter(): typeof Cluster.start {
+  const started: Cluster[] = [];
+  after(() => Promise.all(started.map((cluster) => cluster.stop())));
+  return async (...args) => {
+    const cluster = await Cluster.start(...args);
+    started.push(cluster);
+    return cluster;
+  };
 }

@@ -27,7 +27,7 @@ export { extendedTest, test } from "../../src/platform/base/test-tier.test-suppo
 export { etcdTest, ourBinaries, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { canMockLimits, MemoryCgroup, withMockLimits } from "./cgroup.js";
-export { Cluster, ClusterMember, stableLeaderFlags } from "./cluster.js";
+export { Cluster, ClusterMember, clusterStarter, stableLeaderFlags } from "./cluster.js";
 export { condaPackage } from "./conda-cache.js";
 export { runWithOwnDns, serveDns } from "./dns-server.js";
 export { FaultyNetwork } from "./faulty-network.js";
@@ -35,7 +35,15 @@ export { frame, GrpcClient, unframe, type GrpcReply, type RawCall } from "./grpc
 export { GrpcStream } from "./grpc-stream.js";
 export { HttpClient, type HttpReply, type HttpRequest } from "./http.js";
 export { LineStream } from "./line-stream.js";
-export { freePorts, longTimeoutFlags, Member, optionsWithFixedIds, ourCommand, type MemberOptions } from "./member.js";
+export {
+  addressFlags,
+  freePorts,
+  longTimeoutFlags,
+  Member,
+  optionsWithFixedIds,
+  ourCommand,
+  type MemberOptions,
+} from "./member.js";
 export { metricBecomes, readMetric } from "./metric.js";
 export { packageRoot } from "./package-root.js";
 export {

@@ -8,6 +8,7 @@ import { createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
+import { memberFlags } from "../../src/testing/member-flags.js";
 import { packageRoot } from "./package-root.js";
 import { hangMs } from "./until.js";
 
@@ -132,18 +133,21 @@ export const optionsWithFixedIds = async (
   return { command, dataDir, clientPort, peerPort, flags, ...advertised };
 };
 
-const baseFlags = (options: MemberOptions): string[] => {
-  const peer = options.advertisePeerUrl ?? `http://127.0.0.1:${options.peerPort}`;
-  return [
-    `--data-dir=${options.dataDir}`,
-    `--listen-client-urls=http://127.0.0.1:${options.clientPort}`,
-    `--advertise-client-urls=${options.advertiseClientUrl ?? `http://127.0.0.1:${options.clientPort}`}`,
-    `--listen-peer-urls=http://127.0.0.1:${options.peerPort}`,
-    `--initial-advertise-peer-urls=${peer}`,
-    `--initial-cluster=default=${peer}`,
-    ...(options.flags ?? []),
-  ];
-};
+/** Returns the flags for the data directory and the URLs, as part of the arguments of `launchBare`. */
+export const addressFlags = (options: MemberOptions, scheme = "http"): string[] =>
+  memberFlags({
+    dataDir: options.dataDir,
+    listenClientUrl: `${scheme}://127.0.0.1:${options.clientPort}`,
+    advertiseClientUrl: options.advertiseClientUrl,
+    listenPeerUrl: `${scheme}://127.0.0.1:${options.peerPort}`,
+    advertisePeerUrl: options.advertisePeerUrl,
+  });
+
+const baseFlags = (options: MemberOptions): string[] => [
+  ...addressFlags(options),
+  `--initial-cluster=default=${options.advertisePeerUrl ?? `http://127.0.0.1:${options.peerPort}`}`,
+  ...(options.flags ?? []),
+];
 
 interface Waiter {
   readonly matches: (line: string) => boolean;
