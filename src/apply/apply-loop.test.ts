@@ -22,7 +22,8 @@ import {
   readProgress,
   type ApplyProgress,
 } from "./messages/messages.js";
-import { callRecord, parseReplies, raftTerm, Harness, type Reply } from "./harness.test-support.js";
+import { callRecord, parseReplies, type Reply } from "../platform/native/batches.test-support.js";
+import { raftTerm, Harness } from "./harness.test-support.js";
 
 /** The receiving end of a mailbox. Frames messages as the addon does. */
 class FakeMailbox {

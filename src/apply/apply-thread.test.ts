@@ -8,7 +8,8 @@ import { Registry } from "../platform/metrics/index.js";
 import { CallKind, crc32c, Mailbox } from "../platform/native/index.js";
 import { encodeInternalRaftRequest, encodeWatchRequest } from "../proto/index.js";
 import { ApplyThread } from "./apply-thread.js";
-import { callRecord, methods, parseReplies } from "./harness.test-support.js";
+import { callRecord, parseReplies } from "../platform/native/batches.test-support.js";
+import { methods } from "./harness.test-support.js";
 import { ApplyMessageKind, ApplyMessageWriter } from "./messages/messages.js";
 
 /** The responses that were sent together, and the number of lease events that had been sent before them. */

@@ -17,15 +17,14 @@ import {
   type RangeResponse,
 } from "../proto/index.js";
 import { InternalCallWriter, InternalOp } from "./leases/internal-calls.js";
+import { callRecord, type Reply } from "../platform/native/batches.test-support.js";
 import {
-  callRecord,
   clusterId,
   concat,
   memberId,
   methods,
   Harness,
   raftTerm,
-  type Reply,
   type HarnessOptions,
 } from "./harness.test-support.js";
 

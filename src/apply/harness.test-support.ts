@@ -12,11 +12,12 @@ import {
   silentLogger,
   type Logger,
 } from "../platform/base/index.js";
+import { callRecord, parseReplies, type Reply } from "../platform/native/batches.test-support.js";
 import { AuthStore } from "../state/auth/index.js";
 import { LeaseTable } from "../state/lease/index.js";
 import { MembershipStore } from "../state/membership/index.js";
 import { Registry } from "../platform/metrics/index.js";
-import { callHeaderBytes, CallKind, crc32c, ReplyBatchWriter } from "../platform/native/index.js";
+import { crc32c, ReplyBatchWriter } from "../platform/native/index.js";
 import {
   encodeInternalRaftRequest,
   encodeRangeRequest,
@@ -60,51 +61,6 @@ export const methods = [
   "/etcdserverpb.Maintenance/Hash",
   "/tenantspb.Tenants/List",
 ];
-
-/** One decoded response, as the network front end would send it to the client. */
-export interface Reply {
-  readonly callId: number;
-  readonly kind: number;
-  readonly code: number;
-  readonly text: string;
-  readonly message: Uint8Array;
-}
-
-/** Decodes all records of a reply batch. */
-export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const replies: Reply[] = [];
-  for (let at = 0; at < length; at += view.getUint32(at, true)) {
-    const messageEnd = at + 16 + view.getUint32(at + 12, true);
-    const textEnd = messageEnd + view.getUint16(at + 10, true);
-    replies.push({
-      callId: view.getUint32(at + 4, true),
-      kind: view.getUint8(at + 8),
-      code: view.getUint8(at + 9),
-      text: Buffer.from(bytes.subarray(messageEnd, textEnd)).toString(),
-      message: copyOf(bytes, at + 16, messageEnd),
-    });
-  }
-  return replies;
-}
-
-/** Encodes one call in the binary record format in which the network front end delivers calls. */
-export function callRecord(
-  callId: number,
-  method: number,
-  message: Uint8Array,
-  kind: number = CallKind.Call,
-): Uint8Array {
-  const record = new Uint8Array(Math.ceil((callHeaderBytes + message.length) / 8) * 8);
-  const view = new DataView(record.buffer);
-  view.setUint32(0, record.length, true);
-  view.setUint32(4, callId, true);
-  view.setUint8(8, kind);
-  view.setUint16(10, method, true);
-  view.setUint32(12, message.length, true);
-  record.set(message, callHeaderBytes);
-  return record;
-}
 
 export function concat(parts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(Buffer.concat(parts));

@@ -20,7 +20,8 @@ import {
   type TxnRequestInit,
   type TxnResponse,
 } from "../../src/proto/index.js";
-import { isNoLeader, isNotCapable, isOverQuota, type Reply } from "./calls.js";
+import type { Reply } from "../../src/platform/native/batches.test-support.js";
+import { isNoLeader, isNotCapable, isOverQuota } from "./calls.js";
 import type { KeyValue, KvCall } from "./kv-model.js";
 import type { Call } from "./linearizability.js";
 import type { SimulatedMember } from "./member.js";

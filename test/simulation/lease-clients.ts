@@ -13,7 +13,8 @@ import {
   encodeLeaseTimeToLiveRequest,
   encodePutRequest,
 } from "../../src/proto/index.js";
-import { isNotCapable, isOverQuota, type Reply } from "./calls.js";
+import type { Reply } from "../../src/platform/native/batches.test-support.js";
+import { isNotCapable, isOverQuota } from "./calls.js";
 import type { SimulatedMember } from "./member.js";
 import { rejectedText } from "./oracle.js";
 import { leader, type CompactionCall, type LeaseSpec } from "./scenario.js";

@@ -7,7 +7,7 @@ import type { EntryBatch } from "../../src/platform/base/index.js";
 import type { EtcdError } from "../../src/proto/errors/index.js";
 import { CallKind, ReplyKind } from "../../src/platform/native/index.js";
 import { anonymousCaller, type MemberCore } from "../../src/server/index.js";
-import { callRecord, type Reply } from "./calls.js";
+import { callRecord, type Reply } from "../../src/platform/native/batches.test-support.js";
 import { RequireLeaderChecker } from "./require-leader.js";
 import type { SimulatedMember } from "./member.js";
 import type { Thread } from "./timeline.js";

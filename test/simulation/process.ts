@@ -31,7 +31,7 @@ import { Bucket, metaKey, smallBuckets, type Backend } from "../../src/storage/b
 import { snapshotPath } from "../../src/storage/snap/index.js";
 import { Wal, type WalAppend } from "../../src/storage/wal/index.js";
 import { BackendCommitter } from "./backend-committer.js";
-import { parseReplies } from "./calls.js";
+import { parseReplies } from "../../src/platform/native/batches.test-support.js";
 import { LeaseEventOrder } from "./lease-event-order.js";
 import { simulatedWalFactory } from "./simulated-wal.js";
 import { observeInstall } from "./install-steps.js";

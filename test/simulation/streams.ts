@@ -3,7 +3,7 @@
  * member may exit at any time.
  */
 import { CallKind } from "../../src/platform/native/index.js";
-import type { Reply } from "./calls.js";
+import type { Reply } from "../../src/platform/native/batches.test-support.js";
 import type { SimulatedMember } from "./member.js";
 import type { ServerCall, ServerStream } from "./member-calls.js";
 import type { MemberProcess } from "./process.js";

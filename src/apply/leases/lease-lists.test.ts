@@ -13,7 +13,8 @@ import {
   type InternalRaftRequestInit,
 } from "../../proto/index.js";
 import { InternalCallWriter, InternalOp } from "./internal-calls.js";
-import { callRecord, Harness, type Reply } from "../harness.test-support.js";
+import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
+import { Harness } from "../harness.test-support.js";
 
 /** Builds a copy of the lease clock in which higher IDs expire earlier. */
 function clockCopyOf(count: number): Uint8Array {

@@ -17,7 +17,8 @@ import {
   SortTarget,
 } from "../../proto/index.js";
 import { MemoryBackend } from "../../storage/backend/index.js";
-import { callRecord, methods, Harness, type Reply, type HarnessOptions } from "../harness.test-support.js";
+import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
+import { methods, Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const compacted = "etcdserver: mvcc: required revision has been compacted";

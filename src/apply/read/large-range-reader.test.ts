@@ -28,15 +28,8 @@ import {
 } from "../../proto/index.js";
 import { LmdbBackend, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
 import { prepareCompressed } from "../../storage/backend/compression.test-support.js";
-import {
-  callRecord,
-  concat,
-  methods,
-  parseReplies,
-  Harness,
-  type Reply,
-  type HarnessOptions,
-} from "../harness.test-support.js";
+import { callRecord, parseReplies, type Reply } from "../../platform/native/batches.test-support.js";
+import { concat, methods, Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const seed = Number(process.env["SEED"] ?? 90_210);
 const rangeMethod = methods.indexOf("/etcdserverpb.KV/Range");

@@ -11,7 +11,8 @@ import { ErrCompacted } from "../../proto/errors/index.js";
 import { majorPageFaults, writeThrough } from "../../platform/native/index.js";
 import { decodeRangeResponse, encodeRangeRequest, encodeTxnRequest, type RangeRequestInit } from "../../proto/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
-import { callRecord, concat, methods, Harness, type Reply } from "../harness.test-support.js";
+import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
+import { concat, methods, Harness } from "../harness.test-support.js";
 
 const ext4 = 0xef53;
 const [rangeMethod, txnMethod] = ["Range", "Txn"].map((name) => methods.indexOf(`/etcdserverpb.KV/${name}`));

@@ -8,7 +8,8 @@ import {
   encodeRangeRequest,
   type RangeRequestInit,
 } from "../../proto/index.js";
-import { callRecord, methods, Harness, type Reply } from "../harness.test-support.js";
+import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
+import { methods, Harness } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const rangeStream = methods.indexOf("/etcdserverpb.KV/RangeStream");
@@ -24,7 +25,7 @@ async function filled(keys: number): Promise<Harness> {
 function openStream(harness: Harness, callId: number, request: RangeRequestInit): void {
   harness.accept(callRecord(callId, rangeStream, encodeRangeRequest(request)));
 }
-function sendControl(harness: Harness, callId: number, kind: number): void {
+function sendControl(harness: Harness, callId: number, kind: CallKind): void {
   harness.accept(callRecord(callId, 0, new Uint8Array(0), kind));
 }
 const textOf = (replies: readonly Reply[], callId: number): string | undefined =>

@@ -9,7 +9,8 @@ import {
   type RequestOpInit,
   type TxnRequestInit,
 } from "../../proto/index.js";
-import { callRecord, methods, Harness } from "../harness.test-support.js";
+import { callRecord } from "../../platform/native/batches.test-support.js";
+import { methods, Harness } from "../harness.test-support.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const denied = "etcdserver: permission denied";

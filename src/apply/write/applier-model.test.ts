@@ -25,7 +25,8 @@ import {
   type TxnRequestInit,
 } from "../../proto/index.js";
 import { Model, ModelError } from "../model.test-support.js";
-import { clusterId, memberId, raftTerm, Harness, type Reply } from "../harness.test-support.js";
+import type { Reply } from "../../platform/native/batches.test-support.js";
+import { clusterId, memberId, raftTerm, Harness } from "../harness.test-support.js";
 
 const seed = Number(process.env["SEED"] ?? 20_261);
 const lease = 0x7123_4567_89ab_cdefn;

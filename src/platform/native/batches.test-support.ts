@@ -1,0 +1,49 @@
+/** Encodes calls and decodes replies in the edge's batch formats, for tests that take the place of the edge. */
+import { copyOf } from "../base/index.js";
+import { callRecord as newCallRecord, CallKind } from "./call-batch.js";
+import type { ReplyKind } from "./reply-batch.js";
+
+const kindOffset = 8;
+
+/** A decoded record of a reply batch. */
+export interface Reply {
+  readonly callId: number;
+  readonly kind: ReplyKind;
+  /**
+   * The gRPC status. On a stream message, 1 means that the sender wants to be notified when the client has consumed it.
+   */
+  readonly code: number;
+  readonly text: string;
+  readonly message: Uint8Array;
+}
+
+/** Reads all records of a reply batch. */
+export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const replies: Reply[] = [];
+  for (let at = 0; at < length; at += view.getUint32(at, true)) {
+    const messageEnd = at + 16 + view.getUint32(at + 12, true);
+    const textEnd = messageEnd + view.getUint16(at + 10, true);
+    replies.push({
+      callId: view.getUint32(at + 4, true),
+      // The batch writer only stores valid `ReplyKind` values.
+      kind: view.getUint8(at + 8) as ReplyKind,
+      code: view.getUint8(at + 9),
+      text: Buffer.from(bytes.subarray(messageEnd, textEnd)).toString(),
+      message: copyOf(bytes, at + 16, messageEnd),
+    });
+  }
+  return replies;
+}
+
+/** Encodes one record of a call batch: a new call, or a later event of the given `kind`. */
+export function callRecord(
+  callId: number,
+  method: number,
+  message: Uint8Array,
+  kind: CallKind = CallKind.Call,
+): Uint8Array {
+  const record = newCallRecord(callId, method, message);
+  record[kindOffset] = kind;
+  return record;
+}
