@@ -9,7 +9,7 @@
  * No event may be lost. Events are sent before any response that reflects their entries, so that a client with such a
  * response finds the main thread up to date.
  */
-import { assert } from "../../platform/base/index.js";
+import { assert, fail } from "../../platform/base/index.js";
 import type { LeaseObserver } from "../../state/lease/index.js";
 import { ApplyMessageKind } from "../messages/messages.js";
 
@@ -35,6 +35,7 @@ export class LeaseEvents implements LeaseObserver {
 
   /** Notes that future events come from entries after `appliedIndex`. All earlier events must have been sent. */
   setAppliedBefore(appliedIndex: number): void {
+    if (this.#length > 0) fail("apply: earlier lease events were not sent", { appliedIndex, bytes: this.#length });
     this.#header.setFloat64(8, appliedIndex, true);
   }
 

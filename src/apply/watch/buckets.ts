@@ -2,6 +2,7 @@
  * A hash table of watchers. Each bucket is an intrusive list through the watchers themselves. The table grows by one
  * bucket at a time (linear hashing), so it needs 4 bytes per watcher and never pauses for a full rehash.
  */
+import { fail } from "../../platform/base/index.js";
 import { Column } from "./column.js";
 import { none, type Watcher } from "./watcher.js";
 
@@ -52,6 +53,8 @@ export class Buckets {
 
   /** Replaces `watcher` with `other`, which must have the same hash. */
   replace(watcher: Watcher, other: Watcher): void {
+    if (this.#links.hash(other) !== this.#links.hash(watcher))
+      fail("watch: replacement has a different hash", { watcher, other });
     this.#links.setNext(other, this.#links.next(watcher));
     this.#relink(watcher, other);
   }
@@ -78,7 +81,8 @@ export class Buckets {
     const at = this.#bucketOf(links.hash(watcher));
     let before = this.#heads.get(at);
     if (before === watcher) return this.#heads.set(at, to);
-    while (links.next(before) !== watcher) before = links.next(before);
+    while (before !== none && links.next(before) !== watcher) before = links.next(before);
+    if (before === none) fail("watch: watcher is not in the hash table", { watcher });
     links.setNext(before, to);
   }
 

@@ -128,3 +128,13 @@ test("the watcher table reuses handles, supports int64 IDs, and keeps each watch
   assert.ok(table.isSingle(again) && table.wants(again, true) && !table.wants(second, true));
   assert.equal(table.count, ids.length);
 });
+
+test("rejects the removal of a watcher that is in another index, or in none", () => {
+  const harness = new Harness(new SeededPrng(seed));
+  const [index, other] = [harness.indices.open(), harness.indices.open()];
+  const watcher = harness.watcher({ start: "a", end: "b" });
+  index.add(watcher);
+  assert.throws(() => other.delete(watcher), /watcher is not in this index/);
+  index.delete(watcher);
+  assert.throws(() => index.delete(watcher), /watcher is not in this index/);
+});

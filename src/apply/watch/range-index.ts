@@ -8,7 +8,7 @@
  *
  * Invariants: a watcher is in at most one index. Nothing is added or removed while `match` runs.
  */
-import { latin1Of, type Prng } from "../../platform/base/index.js";
+import { fail, latin1Of, type Prng } from "../../platform/base/index.js";
 import { Buckets } from "./buckets.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
@@ -169,6 +169,8 @@ export class RangeIndex {
   /** Removes a watcher, which must be in this index. */
   delete(watcher: Watcher): void {
     const table = this.#table;
+    const group = table.group(watcher);
+    if (group !== this.number) fail("watch: watcher is not in this index", { watcher, group, index: this.number });
     this.#size--;
     table.setGroup(watcher, none);
     const [before, after] = [table.previous(watcher), table.next(watcher)];
