@@ -316,3 +316,25 @@ test("entries after the commit limit can be read, but reach the disk only once i
     await backend.close();
   }
 });
+
+test("a record cannot be longer than its reservation", async (t) => {
+  const lmdb = openIn(temporaryDirOf(t));
+  for (const backend of [lmdb, new MemoryBackend()]) {
+    const start = backend.beginRecord(1, 0, false, 10);
+    assert.throws(() => backend.endRecord(start + 11), /record exceeds its reservation/);
+    backend.endRecord(start + 10);
+    backend.endEntry(1, 1);
+  }
+  await lmdb.close();
+});
+
+test("a pin cannot be released twice", async (t) => {
+  const backend = openIn(temporaryDirOf(t));
+  writeRecord(backend, 1, 0, false, Uint8Array.of(0x0a));
+  backend.endEntry(1, 1);
+  await backend.flush();
+  const pin = backend.pinRecords()!;
+  pin.release();
+  assert.throws(() => pin.release(), /pin released more often than it was acquired/);
+  await backend.close();
+});

@@ -83,6 +83,7 @@ export class LmdbBackend implements Backend {
   // The record started by the last `beginRecord`.
   #recordMain = 0;
   #recordSub = 0;
+  #recordEndMax = 0;
   #recordTombstone = false;
   #lastMain = 0;
   #lastSub = 0;
@@ -212,7 +213,9 @@ export class LmdbBackend implements Backend {
     this.#recordMain = main;
     this.#recordSub = sub;
     this.#recordTombstone = tombstone;
-    return this.#queue.current().reserveValue(valueBytesMax);
+    const start = this.#queue.current().reserveValue(valueBytesMax);
+    this.#recordEndMax = start + valueBytesMax;
+    return start;
   }
 
   get recordBlock(): Uint8Array {
@@ -227,6 +230,7 @@ export class LmdbBackend implements Backend {
     if (main < lastMain || (main === lastMain && sub <= lastSub)) {
       fail("backend: record revision is not greater than the previous one", { main, sub, lastMain, lastSub });
     }
+    if (end > this.#recordEndMax) fail("backend: record exceeds its reservation", { end, endMax: this.#recordEndMax });
     this.#lastMain = main;
     this.#lastSub = sub;
     this.#entryOpen = true;

@@ -245,6 +245,7 @@ export class MemoryBackend implements Backend {
         lastSub: last.sub,
       });
     }
+    if (end > this.#block.length) fail("backend: record exceeds its reservation", { end, endMax: this.#block.length });
     const bytes = copyOf(this.#block, 0, end);
     this.#entryOpen = true;
     this.#records.push({ main, sub, tombstone: this.#recordTombstone, bytes, removal: 0, isCorrupt: false });

@@ -7,6 +7,7 @@
  *
  * Thread: the apply thread.
  */
+import { fail } from "../../platform/base/index.js";
 import type { RecordSnapshot } from "../../platform/native/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import type { LmdbStores } from "./lmdb-stores.js";
@@ -28,6 +29,7 @@ class Pin implements RecordPin {
   }
 
   release(): void {
+    if (this.users <= 0) fail("backend: pin released more often than it was acquired", { users: this.users });
     this.users--;
     if (this.users === 0) this.#onUnused(this);
   }

@@ -17,3 +17,13 @@ test("the checksum sum of an entry with very many records stays exact", () => {
   assert.ok(sum > checksumsModulus, "the unreduced sum must exceed the modulus");
   assert.equal(whole.stamp(), sum % checksumsModulus);
 });
+
+test("only segments that are ended can be linked", () => {
+  const pool = new BlockPool(0, () => 8);
+  const [first, second] = [new WriteSegment(pool), new WriteSegment(pool)];
+  assert.throws(() => first.linkTo(second), /segment linked before it was ended/);
+  first.end();
+  assert.throws(() => first.linkTo(second), /segment linked to one that is not ended/);
+  second.end();
+  first.linkTo(second);
+});

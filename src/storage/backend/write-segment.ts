@@ -7,7 +7,7 @@
  * Invariants: records are in ascending revision order. A segment's main revisions are consecutive, and each has the sub
  * revisions 0, 1, and so on. A main revision never spans two segments.
  */
-import { fail } from "../../platform/base/index.js";
+import { assert, fail } from "../../platform/base/index.js";
 import type { RecordView } from "./backend.js";
 import { stampEntries } from "../../platform/native/index.js";
 import type { Block, BlockPool } from "./blocks.js";
@@ -63,6 +63,7 @@ export class WriteSegment {
   readonly #values: Block[] = [];
   #valueBlock: Block;
   #valueAt = 0;
+  #isEnded = false;
   #memory = 0;
 
   /** Main revision of the first record, 0 when there is none. */
@@ -344,6 +345,7 @@ export class WriteSegment {
       fail("backend: segment ended with a put that has no checksum", { stamped: this.#stampedPuts, puts: this.#puts });
     }
     this.#instructionBlock.words[this.#word] = Instruction.End;
+    this.#isEnded = true;
   }
 
   /** Address of the first instruction. */
@@ -353,6 +355,8 @@ export class WriteSegment {
 
   /** Chains `next` to this segment, so that LMDB writes both in one transaction. Both must be ended. */
   linkTo(next: WriteSegment): void {
+    assert(this.#isEnded, "backend: segment linked before it was ended");
+    assert(next.#isEnded, "backend: segment linked to one that is not ended");
     writePointer(this.#instructionBlock, this.#word, next.address);
   }
 
