@@ -86,6 +86,7 @@ export class KeyArena {
    * first. Together they must fit in one arena chunk.
    */
   storeBlocks(blocks: Uint8Array): number {
+    if (blocks.length > chunkBytes) fail("mvcc: keys do not fit in an arena chunk", { bytes: blocks.length });
     this.#usedBytes += blocks.length;
     const ref = this.#bumpAllocate(blocks.length >>> 2);
     this.chunks[ref >>> arenaChunkShift]!.set(blocks, (ref & arenaUnitMask) << 2);

@@ -9,6 +9,7 @@
  * - the length of the key's current value, if any, which only matters if the key has not changed since;
  * - the revisions, newest first: main in two words, then sub, whose top bit marks a tombstone.
  */
+import { fail } from "../../platform/base/index.js";
 import { arenaChunkShift, arenaUnitMask, blockWords, chunkBytes } from "./key-index-arena.js";
 import { KeyIndexCursor } from "./key-index-cursor.js";
 import { closedBit, subMask } from "./key-index-generations.js";
@@ -91,6 +92,7 @@ export class KeyIndexLoader {
 
   /** The index must be empty, and must not be used until loading is complete. */
   constructor(index: KeyIndexParts) {
+    if (index.tree.size > 0) fail("mvcc: key index to load is not empty", { keys: index.tree.size });
     this.#index = index;
   }
 

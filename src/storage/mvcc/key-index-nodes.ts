@@ -8,6 +8,7 @@
  * All keys of a node share their first `prefix` bytes, and each slot stores the next four bytes as its "head". A search
  * therefore runs over adjacent words, and reads the arena only for the prefix and when heads are equal.
  */
+import { fail } from "../../platform/base/index.js";
 import { headOf, type KeyArena } from "./key-index-arena.js";
 import type { GenerationTable } from "./key-index-generations.js";
 import { slabChunkMask, slabChunkShift, WordSlab } from "./key-index-slab.js";
@@ -215,6 +216,7 @@ export class KeyNodes {
     const words = this.#words(node);
     const at = node & slabChunkMask;
     const count = words[at + countAt]!;
+    if (count >= slotsMax) fail("mvcc: insertion into a full node", { node, count });
     if (count <= kind) words[at + prefixAt] = keyLength;
     else if (slot === kind || slot === count) this.#shortenPrefix(node, kind, keyRef, keyLength);
     const lanes = kind === leafKind ? 2 : 4;

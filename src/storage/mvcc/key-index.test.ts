@@ -10,8 +10,10 @@ import {
   RevisionSet,
   type KeyIndexScan,
 } from "./key-index.js";
+import { chunkBytes } from "./key-index-arena.js";
 import { imageOf, KeyIndexLoader } from "./key-index-image.js";
 import { ModelIndex, type ModelItem } from "./key-index-model.test-support.js";
+import { leafKind, slotsMax } from "./key-index-nodes.js";
 
 const seed = Number(process.env["SEED"] ?? 20261);
 function prng(from: number): (below: number) => number {
@@ -592,4 +594,18 @@ test("the used bytes follow puts and compaction", () => {
   put(index, "last", ++revision);
   for (const compaction = index.compaction(revision); compaction.step(Infinity););
   assert.ok(index.usedBytes > 0 && index.usedBytes < usedBytes / 100, `${index.usedBytes} after ${usedBytes}`);
+});
+
+test("rejects loading into an index that has keys", () => {
+  const index = new KeyIndex();
+  index.put(Buffer.from("a"), 0, 1, 1, 0);
+  assert.throws(() => new KeyIndexLoader(index), /key index to load is not empty \(keys 1\)/);
+});
+
+test("rejects writes beyond the end of a node or of an arena chunk", () => {
+  const index = new KeyIndex();
+  for (let i = 0; i < slotsMax; i++) index.put(Uint8Array.of(i), 0, 1, i + 1, 0);
+  const leaf = index.tree.descend(Uint8Array.of(0), 0, 1);
+  assert.throws(() => index.tree.nodes.insert(leaf, leafKind, 1, 0, 0, 0), /insertion into a full node/);
+  assert.throws(() => index.arena.storeBlocks(new Uint8Array(chunkBytes + 4)), /do not fit in an arena chunk/);
 });
