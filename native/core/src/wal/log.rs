@@ -8,7 +8,8 @@ use super::codec::{BLOCK_BYTES, Chain, HardState, SnapshotMark, padded, seal};
 use super::disk::{Access, Disk};
 use super::error::WalError;
 use super::preallocate::{
-    self, OpenSegment, SegmentPlan, Spares, create_segment, open_for_writing, write_zeros,
+    self, OpenSegment, SegmentPlan, Spares, create_segment, open_for_writing, unthrottled,
+    write_zeros,
 };
 use super::replay::Replay;
 use super::scan::{Scan, TornTail, scan};
@@ -266,7 +267,7 @@ fn first_segment(
             direct: options.direct,
             fills_new: !options.no_fsync,
             recycled: None,
-            before_write: &|_, _| Ok(true),
+            before_write: &unthrottled,
             finish: &|open| {
                 let path = open.segment.path(&options.dir);
                 let mut head = head.borrow_mut();
@@ -293,7 +294,7 @@ fn zero_torn_tail(disk: &dyn Disk, options: &Options, cut: &TornTail) -> Result<
     let file = disk
         .open(&path, Access::Buffered)
         .map_err(WalError::io("open", &path))?;
-    write_zeros(file.as_ref(), cut.from, cut.to, &|_, _| Ok(true))
+    write_zeros(file.as_ref(), cut.from, cut.to, &unthrottled)
         .map_err(WalError::io("write", &path))?;
     file.sync_data().map_err(WalError::io("sync", &path))
 }

@@ -19,7 +19,7 @@
 //!
 //! - An append is acknowledged only after the fdatasync that covers it.
 //! - At most one batch is unsynced at any time.
-//! - Segments are filled with zeros before use.
+//! - A segment durably reads as zeros before it is used.
 //! - After any error, nothing more is acknowledged and nothing is retried.
 
 mod aligned;

@@ -3,6 +3,9 @@
 //!
 //! Zero-filling at full speed would occupy the disk and delay the writer's syncs, so it is throttled for as long as the
 //! writer is active and far behind it.
+//!
+//! Writing the zeros spares each later sync an update of the file system's metadata, but doubles the bytes written. So
+//! while batches are large, the file system is only asked to mark the blocks as zero.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,6 +25,8 @@ use super::shared::{FLAG_SPACE_LOW, Shared, lock, wait};
 const ZERO_BYTES: usize = 128 << 10;
 /// The spare is ready by the time the writer has used this share of its segment.
 const READY_AT_SHARE: f64 = 0.5;
+/// Number of recent batches over which their size is averaged.
+const AVERAGED_BATCHES: f64 = 64.0;
 /// Maximum number of released segments kept for recycling. They are zeroed when a spare is needed.
 const POOL_MAX: usize = 1;
 
@@ -51,6 +56,8 @@ pub(crate) struct Spares {
     no_space: Option<WalError>,
     /// Share of its segment that the writer has used.
     used_share: f64,
+    /// Moving average of the size of the writer's batches.
+    batch_bytes_mean: f64,
     /// When the writer started or completed its last write. `None` during a write.
     idle_since: Option<Instant>,
     closing: bool,
@@ -72,9 +79,17 @@ impl Spares {
 }
 
 impl Shared {
-    /// Records that the writer is not idle, however long its write takes.
-    pub fn set_writer_busy(&self) {
-        lock(&self.spares).idle_since = None;
+    /// Records that the writer is writing a batch of `bytes`. It is not idle, however long that takes.
+    pub fn set_writer_busy(&self, bytes: usize) {
+        let mut spares = lock(&self.spares);
+        spares.idle_since = None;
+        spares.batch_bytes_mean += (bytes as f64 - spares.batch_bytes_mean) / AVERAGED_BATCHES;
+    }
+
+    fn is_writing_large_batches(&self) -> bool {
+        let spares = lock(&self.spares);
+        spares.batch_bytes_mean >= self.options.large_batch_bytes as f64
+            && !spares.has_been_idle_for(self.options.idle_after)
     }
 
     /// Records that the writer is idle at `offset` in its segment of `size` bytes.
@@ -189,9 +204,13 @@ fn retire(shared: &Shared, released: &Released) -> Result<(), WalError> {
 }
 
 /// Runs before each write to a spare. Pauses if there is time, and retires released segments, so that the pauses do not
-/// delay freeing their space. Returns false if the WAL is closing or has failed.
-fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Result<bool> {
-    let filled_share = filled as f64 / shared.options.segment_bytes as f64;
+/// delay freeing their space. Cancels the fill if the WAL is closing or has failed.
+fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Result<Fill> {
+    let size = shared.options.segment_bytes;
+    if shared.is_writing_large_batches() && file.zero_range(filled, size)? {
+        return Ok(Fill::Complete);
+    }
+    let filled_share = filled as f64 / size as f64;
     // A sync flushes the disk's whole write cache, so the writer's next one would otherwise wait for these zeros.
     let has_time = lock(&shared.spares).may_pause(filled_share);
     if has_time && !shared.options.no_fsync {
@@ -207,11 +226,15 @@ fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Resul
         drop(spares);
         if let Err(error) = retire(shared, &released) {
             shared.fail(error);
-            return Ok(false);
+            return Ok(Fill::Cancel);
         }
         spares = lock(&shared.spares);
     }
-    Ok(!spares.closing)
+    Ok(if spares.closing {
+        Fill::Cancel
+    } else {
+        Fill::Continue
+    })
 }
 
 fn prepare_spare(
@@ -255,8 +278,21 @@ fn temporary_path(dir: &Path, segment: SegmentId) -> PathBuf {
     dir.join(segment.file_name() + TEMPORARY_SUFFIX)
 }
 
-/// Called with the file and the offset of each write of zeros. Returning false cancels the remaining writes.
-type BeforeWrite<'a> = &'a dyn Fn(&dyn DiskFile, u64) -> io::Result<bool>;
+/// How zero-filling goes on.
+pub(crate) enum Fill {
+    Continue,
+    /// The rest of the file has been zeroed by other means.
+    Complete,
+    Cancel,
+}
+
+/// Called with the file and the offset of each write of zeros.
+type BeforeWrite<'a> = &'a dyn Fn(&dyn DiskFile, u64) -> io::Result<Fill>;
+
+/// The `BeforeWrite` of a fill at full speed.
+pub(crate) fn unthrottled(_file: &dyn DiskFile, _offset: u64) -> io::Result<Fill> {
+    Ok(Fill::Continue)
+}
 
 /// Parameters for creating a segment.
 pub(crate) struct SegmentPlan<'a> {
@@ -364,12 +400,12 @@ fn open_direct(disk: &dyn Disk, path: &Path, zero_at: u64) -> io::Result<Box<dyn
         file.as_ref(),
         zero_at,
         zero_at + BLOCK_BYTES as u64,
-        &|_, _| Ok(true),
+        &unthrottled,
     )?;
     Ok(file)
 }
 
-/// Writes zeros to `[from, to)`, both multiples of 4096. Stops and returns false if `before_write` does.
+/// Writes zeros to `[from, to)`, both multiples of 4096. Returns false if `before_write` cancels that.
 pub(crate) fn write_zeros(
     file: &dyn DiskFile,
     from: u64,
@@ -380,8 +416,10 @@ pub(crate) fn write_zeros(
     zeros.set_len(zeros.capacity());
     let mut at = from;
     while at < to {
-        if !before_write(file, at)? {
-            return Ok(false);
+        match before_write(file, at)? {
+            Fill::Continue => {}
+            Fill::Complete => break,
+            Fill::Cancel => return Ok(false),
         }
         let length = (zeros.len() as u64).min(to - at) as usize;
         file.write_at(&zeros.as_ref()[..length], at)?;
@@ -407,7 +445,7 @@ mod tests {
             |seconds| lock(&shared.spares).has_been_idle_for(Duration::from_secs(seconds));
         shared.set_writer_idle(0, 1);
         assert!(is_idle_for(0) && !is_idle_for(3600));
-        shared.set_writer_busy();
+        shared.set_writer_busy(BLOCK_BYTES);
         assert!(!is_idle_for(0));
     }
 

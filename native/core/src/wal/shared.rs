@@ -42,6 +42,9 @@ pub struct Options {
     pub fill_pause: Duration,
     /// Time without writes after which zero-filling no longer pauses.
     pub idle_after: Duration,
+    /// Average batch size from which zeros are not written. Writing this many takes about as long as the metadata update
+    /// that they save.
+    pub large_batch_bytes: usize,
 }
 
 impl Options {
@@ -56,6 +59,7 @@ impl Options {
             space_retry: Duration::from_secs(1),
             fill_pause: Duration::from_millis(20),
             idle_after: Duration::from_millis(100),
+            large_batch_bytes: 64 << 10,
         }
     }
 

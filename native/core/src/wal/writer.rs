@@ -12,7 +12,7 @@ use super::codec::{
     BATCH_HEAD_BYTES, Chain, Kind, Malformed, RECORD_BYTES_MAX, for_each_record, padded, seal,
 };
 use super::error::WalError;
-use super::preallocate::{OpenSegment, Released, write_zeros};
+use super::preallocate::{OpenSegment, Released, unthrottled, write_zeros};
 use super::scan::UsedSegment;
 use super::shared::{Chunk, Shared, Work};
 use super::state::LogState;
@@ -96,7 +96,7 @@ impl Writer {
         buffer.set_len(padded(used));
         let location = self.current.segment.location(self.offset);
         let chain = seal(buffer.as_mut(), used, location, self.chain);
-        self.shared.set_writer_busy();
+        self.shared.set_writer_busy(buffer.len());
         let stats = &self.shared.stats;
         let start = Instant::now();
         self.current
@@ -152,7 +152,7 @@ impl Writer {
             .file
             .allocate(size)
             .map_err(WalError::io("allocate", &path))?;
-        write_zeros(spare.file.as_ref(), spare.size, size, &|_, _| Ok(true))
+        write_zeros(spare.file.as_ref(), spare.size, size, &unthrottled)
             .map_err(WalError::io("write", &path))?;
         spare
             .file

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::mem_disk::{Faults, MemDisk};
-use super::model::{Model, TestWal, create, model_of, normalized, open, options};
+use super::model::{
+    Model, TestWal, create, model_of, normalized, open, options, with_large_batches,
+};
 use super::random::{Random, seed};
 use crate::wal::error::WalError;
 
@@ -67,6 +69,12 @@ fn loses_no_acknowledged_data_across_many_power_failures() {
     println!("SEED={seed}");
     let mut random = Random::new(seed);
     for round in 0..60 {
+        // Every other round zeroes its spares without writing them.
+        let options = if round % 2 == 0 {
+            options
+        } else {
+            with_large_batches
+        };
         let mut disk = MemDisk::default();
         let mut log = create(&disk, options()).unwrap();
         let mut model = Model::default();

@@ -5,7 +5,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::mem_disk::{Faults, MemDisk};
-use super::model::{Model, TestWal, create, model_of, normalized, open, options, read_log};
+use super::model::{
+    Model, TestWal, create, create_on, model_of, normalized, open, options, read_log,
+    with_large_batches,
+};
 use super::random::Random;
 use crate::wal::codec::{HardState, SnapshotMark, put_entries, put_hard_state, put_snapshot_mark};
 use crate::wal::disk::{Disk, OsDisk};
@@ -280,12 +283,10 @@ fn recycles_or_removes_released_segments_but_keeps_those_after_the_mark() {
     assert!(disk.names().iter().all(|name| !name.ends_with(".tmp")));
 }
 
-#[test]
-fn a_recycled_segment_is_zero_before_it_is_used() {
-    let disk = MemDisk::default();
-    let log = create(&disk, options()).unwrap();
+/// Writes 300 entries and releases them in steps, so that segments are recycled.
+fn write_and_release(log: &TestWal) {
     for round in 0..30u64 {
-        append_each(&log, round * 10 + 1, round * 10 + 10);
+        append_each(log, round * 10 + 1, round * 10 + 10);
         let mut records = Vec::new();
         mark(&mut records, round * 10 + 10);
         // Reusing a token is fine: it only means that everything before it is durable.
@@ -293,9 +294,63 @@ fn a_recycled_segment_is_zero_before_it_is_used() {
         log.wal.release(round * 10 + 10);
     }
     log.wal.close();
-    assert!(segments(&disk).len() <= 4, "{:?}", disk.names());
-    let model = read_log(&disk).unwrap();
-    assert_eq!((model.entries.len(), model.mark.unwrap().index), (0, 300));
+}
+
+#[test]
+fn a_recycled_segment_is_zero_before_it_is_used() {
+    for (options, no_zero_range) in [
+        (options(), false),
+        (with_large_batches(), false),
+        (with_large_batches(), true),
+    ] {
+        let disk = MemDisk::default();
+        disk.set_faults(Faults {
+            no_zero_range,
+            ..Faults::default()
+        });
+        write_and_release(&create(&disk, options).unwrap());
+        assert!(segments(&disk).len() <= 4, "{:?}", disk.names());
+        let model = read_log(&disk).unwrap();
+        assert_eq!((model.entries.len(), model.mark.unwrap().index), (0, 300));
+    }
+}
+
+#[test]
+fn a_recycled_segment_is_zero_on_the_real_file_system() {
+    let dir = std::env::temp_dir().join(format!("etcd-ts-zero-range-{}", std::process::id()));
+    let options = Options {
+        dir: dir.clone(),
+        ..with_large_batches()
+    };
+    write_and_release(&create_on(Arc::new(OsDisk), options.clone()).unwrap());
+    let (_, recovered, _) = Wal::open(Arc::new(OsDisk), options, Box::new(|| {})).unwrap();
+    assert_eq!((recovered.last_index, recovered.torn_tail), (300, None));
+    std::fs::remove_dir_all(dir).unwrap();
+}
+
+#[test]
+fn zeros_are_written_only_while_batches_are_small() {
+    let disk = MemDisk::default();
+    let options = Options {
+        segment_bytes: 2 << 20,
+        large_batch_bytes: 6 << 10,
+        fill_pause: Duration::ZERO,
+        ..with_large_batches()
+    };
+    let log = create(&disk, options).unwrap();
+    let spare_written_bytes = |count| {
+        wait_for_segments(&disk, count);
+        disk.written_bytes(&segments(&disk)[count - 1])
+    };
+    assert_eq!(spare_written_bytes(2), 2 << 20);
+    // A segment holds 255 of these batches of 8 KiB.
+    append_each(&log, 1, 260);
+    assert_eq!(spare_written_bytes(3), 0);
+    for index in 261..=800 {
+        log.wal.append(&entry(index, b"small"), index);
+        log.tracker.wait_durable(index);
+    }
+    assert_eq!(spare_written_bytes(4), 2 << 20);
 }
 
 /// With space that is only allocated, each sync of a fresh block also has to write file system metadata.

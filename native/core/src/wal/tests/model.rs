@@ -223,6 +223,15 @@ pub fn options() -> Options {
     }
 }
 
+/// Options with which every batch counts as large, and the writer never counts as idle.
+pub fn with_large_batches() -> Options {
+    Options {
+        large_batch_bytes: 0,
+        idle_after: std::time::Duration::MAX,
+        ..options()
+    }
+}
+
 /// Reads a WAL without opening it for writing.
 pub fn read_log(disk: &MemDisk) -> Result<Model, WalError> {
     let mut scan = scan(disk, Path::new("/wal"))?;
@@ -311,8 +320,11 @@ impl Drop for TestWal {
 }
 
 pub fn create(disk: &MemDisk, options: Options) -> Result<TestWal, WalError> {
+    create_on(Arc::new(disk.clone()), options)
+}
+
+pub fn create_on(disk: Arc<dyn Disk>, options: Options) -> Result<TestWal, WalError> {
     let tracker = Arc::new(ProgressTracker::default());
-    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let wal = Arc::new(Wal::create(disk, options, b"member 1", tracker.notify())?.0);
     tracker.attach(&wal);
     Ok(TestWal { wal, tracker })
