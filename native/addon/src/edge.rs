@@ -1,7 +1,6 @@
 //! N-API bindings for the edge, the client-facing network front end (`etcd_core::edge`).
 
 use crate::audit::{EdgeAudit, open_audit};
-use crate::direct::DirectFunctions;
 use crate::mailbox::encode_receive_result;
 use crate::wake::wake_function;
 use etcd_core::edge::{
@@ -9,7 +8,7 @@ use etcd_core::edge::{
 };
 use etcd_core::queue::mailbox::Mailbox;
 use napi::bindgen_prelude::{
-    AsyncTask, Error, Float64ArraySlice, Function, Object, Result, Uint8Array, Unknown,
+    AsyncTask, Error, Float64ArraySlice, Function, Result, Uint8Array, Uint8ArraySlice, Unknown,
 };
 use napi::{Env, Task};
 use napi_derive::napi;
@@ -133,15 +132,12 @@ impl EdgeHandle {
         self.edge.addresses().to_vec()
     }
 
-    /// Returns `drain`, which copies complete call records into a buffer. Its result is the number of bytes copied, 0 if
-    /// the queue is empty, or the negated size of the first record if it does not fit.
+    /// Copies complete call records into a buffer. Returns the number of bytes copied, 0 if the queue is empty, or the
+    /// negated size of the first record if it does not fit.
     #[napi]
-    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
-        DirectFunctions::new(env, self.edge.clone())?
-            .add("drain", |edge, args| {
-                Ok(encode_receive_result(edge.drain(args.buffer()?)))
-            })?
-            .finish()
+    pub fn drain(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
+        encode_receive_result(self.edge.drain(unsafe { into.as_mut() }))
     }
 
     /// Copies the metric counters into `into`, in the layout of `etcd_core::edge::Counters::read`.
@@ -215,17 +211,11 @@ impl Task for Close {
     }
 }
 
-/// Returns `replyBatch(bytes, length, isBulk)`, which submits reply records from any JavaScript thread. Bulk replies have
-/// lower priority than other replies.
+/// Submits the reply records in `bytes[0, length)` from any JavaScript thread. Bulk replies have lower priority than
+/// other replies.
 #[napi]
-pub fn edge_functions(env: &Env) -> Result<Object<'_>> {
-    DirectFunctions::new(env, ())?
-        .add("replyBatch", |(), args| {
-            let is_bulk = args.get(2)?;
-            args.bytes()
-                .map(|records| edge::reply_batch(records, is_bulk))
-        })?
-        .finish()
+pub fn reply_batch(bytes: &[u8], length: u32, is_bulk: bool) {
+    edge::reply_batch(&bytes[..length as usize], is_bulk);
 }
 
 /// Returns the number of reply bytes that have not yet been sent to clients.

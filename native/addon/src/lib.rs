@@ -7,7 +7,6 @@ mod bounded_write;
 mod crash_handler;
 mod datagram;
 mod dir_lock;
-mod direct;
 mod dns;
 mod edge;
 mod exit;

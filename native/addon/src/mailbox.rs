@@ -1,11 +1,10 @@
 //! N-API bindings for mailboxes, the bounded message queues between threads (`etcd_core::queue::mailbox`).
 
-use crate::direct::DirectFunctions;
 use crate::wake::wake_function;
 use etcd_core::queue::byte_queue::BufferTooSmall;
 use etcd_core::queue::mailbox::Mailbox;
 use napi::Env;
-use napi::bindgen_prelude::{Error, Function, Object, Result, Unknown};
+use napi::bindgen_prelude::{Error, Function, Result, Uint8ArraySlice, Unknown};
 use napi_derive::napi;
 use std::sync::Arc;
 
@@ -41,18 +40,20 @@ impl MailboxHandle {
         self.mailbox.handle()
     }
 
-    /// Returns the methods that run for every request. `src/platform/native/mailbox.ts` documents them.
     #[napi]
-    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
-        DirectFunctions::new(env, self.mailbox.clone())?
-            .add("send", |mailbox, args| Ok(mailbox.send(args.bytes()?)))?
-            .add("sendQuietly", |mailbox, args| {
-                Ok(mailbox.send_quietly(args.bytes()?))
-            })?
-            .add("receive", |mailbox, args| {
-                Ok(encode_receive_result(mailbox.receive(args.buffer()?)))
-            })?
-            .finish()
+    pub fn send(&self, bytes: &[u8], length: u32) -> bool {
+        self.mailbox.send(&bytes[..length as usize])
+    }
+
+    #[napi]
+    pub fn send_quietly(&self, bytes: &[u8], length: u32) -> bool {
+        self.mailbox.send_quietly(&bytes[..length as usize])
+    }
+
+    #[napi]
+    pub fn receive(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
+        encode_receive_result(self.mailbox.receive(unsafe { into.as_mut() }))
     }
 
     /// Wakes the receiver if it is waiting and messages are queued.

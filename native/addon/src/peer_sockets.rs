@@ -1,12 +1,11 @@
 //! N-API bindings for the sockets that carry Raft messages (`etcd_core::peer`). `src/platform/native/peer-sockets.ts`
 //! documents them.
 
-use crate::direct::DirectFunctions;
 use crate::loop_handle::{HandleKind, LoopHandle};
 use crate::wal::{WalHandle, core_token};
 use etcd_core::peer::{PeerSocket, PeerSockets};
 use napi::Env;
-use napi::bindgen_prelude::{Error, Function, Object, Result, Unknown};
+use napi::bindgen_prelude::{Error, Function, Result, Uint8ArraySlice, Unknown};
 use napi_derive::napi;
 use std::ffi::{c_int, c_void};
 use std::os::fd::BorrowedFd;
@@ -59,12 +58,9 @@ impl PeerSocketsHandle {
     }
 
     #[napi]
-    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
-        DirectFunctions::new(env, self.poller.state.clone())?
-            .add("receive", |sockets, args| {
-                Ok(sockets.receive(args.buffer()?) as u32)
-            })?
-            .finish()
+    pub fn receive(&self, mut into: Uint8ArraySlice<'_>) -> u32 {
+        // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
+        self.poller.state.receive(unsafe { into.as_mut() }) as u32
     }
 
     #[napi]
@@ -115,17 +111,15 @@ impl PeerSocketHandle {
     }
 
     #[napi]
-    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
-        DirectFunctions::new(env, (self.sockets.clone(), self.socket.clone()))?
-            .add("write", |(_, socket), args| {
-                Ok(socket.write(args.bytes()?) as u32)
-            })?
-            .add("writeWhenDurable", |(sockets, socket), args| {
-                let token = core_token(args.get(2)?);
-                sockets.write_when_durable(socket, args.bytes()?, token);
-                Ok(socket.unsent_bytes() as u32)
-            })?
-            .finish()
+    pub fn write(&self, bytes: &[u8], length: u32) -> f64 {
+        self.socket.write(&bytes[..length as usize]) as f64
+    }
+
+    #[napi]
+    pub fn write_when_durable(&self, bytes: &[u8], length: u32, token: f64) -> f64 {
+        let bytes = &bytes[..length as usize];
+        (self.sockets).write_when_durable(&self.socket, bytes, core_token(token));
+        self.unsent_bytes()
     }
 
     #[napi]

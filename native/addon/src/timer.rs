@@ -1,9 +1,8 @@
 //! A one-shot libuv timer. `src/platform/native/timer.ts` explains why Node's timers are not used.
 
-use crate::direct::DirectFunctions;
 use crate::loop_handle::{HandleKind, LoopHandle};
 use napi::Env;
-use napi::bindgen_prelude::{Function, Object, Result, Unknown};
+use napi::bindgen_prelude::{Function, Result, Unknown};
 use napi_derive::napi;
 use std::ffi::{c_int, c_void};
 use std::sync::Arc;
@@ -35,21 +34,20 @@ impl LoopTimer {
         Ok(LoopTimer { handle })
     }
 
-    /// Returns `start` and `stop`.
     #[napi]
-    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
-        DirectFunctions::new(env, self.handle.clone())?
-            .add("start", |timer, args| {
-                let delay_ms = args.get::<u32>(0)?.into();
-                // SAFETY: the handle is an open timer, and this is its thread.
-                Ok(!timer.is_closing()
-                    && unsafe { uv_timer_start(timer.raw(), on_timer, delay_ms, 0) } == 0)
-            })?
-            .add("stop", |timer, _| {
-                // SAFETY: as above.
-                Ok(!timer.is_closing() && unsafe { uv_timer_stop(timer.raw()) } == 0)
-            })?
-            .finish()
+    pub fn start(&self, delay_ms: u32) {
+        if !self.handle.is_closing() {
+            // SAFETY: the handle is an open timer, and this is its thread.
+            unsafe { uv_timer_start(self.handle.raw(), on_timer, delay_ms.into(), 0) };
+        }
+    }
+
+    #[napi]
+    pub fn stop(&self) {
+        if !self.handle.is_closing() {
+            // SAFETY: the handle is an open timer, and this is its thread.
+            unsafe { uv_timer_stop(self.handle.raw()) };
+        }
     }
 
     #[napi]

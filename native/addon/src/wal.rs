@@ -1,11 +1,9 @@
 //! N-API bindings for the WAL (`etcd_core::wal`) and for CRC-32C. `src/platform/native/wal.ts` declares the same names.
 
-use crate::direct::DirectFunctions;
 use crate::wake::{Wake, wake_function};
 use etcd_core::wal::{Observer, Options, OsDisk, Recovered, Replay, Wal, WalError};
 use napi::bindgen_prelude::{
-    AsyncTask, BigInt, Env, Error, Float64ArraySlice, Function, Object, Result, Task, Uint8Array,
-    Unknown,
+    AsyncTask, BigInt, Env, Error, Float64ArraySlice, Function, Result, Task, Uint8Array, Unknown,
 };
 use napi_derive::napi;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -282,22 +280,23 @@ impl WalHandle {
         })
     }
 
-    /// Returns the methods that run for every append.
+    /// Queues the records in `bytes[0, length)`, and returns the number of queued bytes.
     #[napi]
-    pub fn direct_methods<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
-        DirectFunctions::new(env, self.wal.clone())?
-            .add("append", |wal, args| {
-                let token = core_token(args.get(2)?);
-                Ok(wal.append(args.bytes()?, token) as f64)
-            })?
-            .add("setQuiet", |wal, args| {
-                args.get(0).map(|is_quiet| wal.set_quiet(is_quiet))
-            })?
-            .add("poll", |wal, _| {
-                let progress = wal.poll();
-                Ok((progress.durable << FLAG_BITS | u64::from(progress.flags)) as f64)
-            })?
-            .finish()
+    pub fn append(&self, bytes: &[u8], length: u32, token: f64) -> f64 {
+        self.wal
+            .append(&bytes[..length as usize], core_token(token)) as f64
+    }
+
+    #[napi]
+    pub fn set_quiet(&self, is_quiet: bool) {
+        self.wal.set_quiet(is_quiet);
+    }
+
+    /// Returns the newest durable token, followed by `FLAG_BITS` status flags.
+    #[napi]
+    pub fn poll(&self) -> f64 {
+        let progress = self.wal.poll();
+        (progress.durable << FLAG_BITS | u64::from(progress.flags)) as f64
     }
 
     #[napi]

@@ -10,7 +10,6 @@
  */
 import { systemReason } from "../base/index.js";
 import { addon } from "./addon.js";
-import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 import type { EdgeAudit } from "./audit.js";
 
 /** The streaming type of an RPC method. */
@@ -177,8 +176,8 @@ interface EdgeSettings {
   clockOffset: number;
 }
 interface Native {
-  EdgeHandle: { start(settings: EdgeSettings, onWake: () => void): Incomplete<EdgeHandle> };
-  edgeFunctions(): { replyBatch(bytes: Uint8Array, length: number, isBulk: boolean): void };
+  EdgeHandle: { start(settings: EdgeSettings, onWake: () => void): EdgeHandle };
+  replyBatch(bytes: Uint8Array, length: number, isBulk: boolean): void;
   pendingReplyBytes(): number;
   gatewaySubmit(bytes: Uint8Array, length: number): boolean;
   setGatewayMailbox(handle: number | null): void;
@@ -187,7 +186,6 @@ interface Native {
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as Native;
-const direct = native.edgeFunctions();
 const [perMethod, totals] = native.edgeCounterCounts();
 
 /**
@@ -280,7 +278,7 @@ export class Edge {
 export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
   try {
     const handle = native.EdgeHandle.start(toNativeSettings(options), onWake);
-    return new Edge(withDirectMethods(handle), options.methods.length);
+    return new Edge(handle, options.methods.length);
   } catch (error) {
     throw listenError(error);
   }
@@ -290,7 +288,7 @@ export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
  * Sends the reply batch `bytes[0, length)` to the edge. Replies to the JSON gateway's calls go to its mailbox instead.
  */
 export function replyBatch(bytes: Uint8Array, length: number): void {
-  direct.replyBatch(bytes, length, false);
+  native.replyBatch(bytes, length, false);
 }
 
 /**
@@ -298,7 +296,7 @@ export function replyBatch(bytes: Uint8Array, length: number): void {
  * must send all its replies to one call through the same function, or they could be reordered.
  */
 export function bulkReplyBatch(bytes: Uint8Array, length: number): void {
-  direct.replyBatch(bytes, length, true);
+  native.replyBatch(bytes, length, true);
 }
 
 /** Returns the total size of the replies that clients have not read yet. Thread: any. */

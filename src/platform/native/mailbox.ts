@@ -9,7 +9,6 @@
  * Thread: any thread may send, and one thread receives.
  */
 import { addon } from "./addon.js";
-import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 
 /** As declared in native/addon/src/mailbox.rs. */
 interface MailboxHandle {
@@ -23,8 +22,8 @@ interface MailboxHandle {
   close(): void;
 }
 interface MailboxHandleClass {
-  new (capacityBytes: number): Incomplete<MailboxHandle>;
-  attach(handle: number): Incomplete<MailboxHandle>;
+  new (capacityBytes: number): MailboxHandle;
+  attach(handle: number): MailboxHandle;
 }
 
 // The cast is safe because the addon is built from this tree or published with this version.
@@ -38,11 +37,10 @@ export class Mailbox {
 
   /** Creates a mailbox with the given capacity in bytes, or attaches to an existing one. */
   constructor(capacityBytes: number | { attachTo: number }) {
-    this.#native = withDirectMethods(
+    this.#native =
       typeof capacityBytes === "number"
         ? new NativeMailboxClass(capacityBytes)
-        : NativeMailboxClass.attach(capacityBytes.attachTo),
-    );
+        : NativeMailboxClass.attach(capacityBytes.attachTo);
   }
 
   /** Attaches to a mailbox that another thread created. Throws if it has been closed. */

@@ -6,7 +6,6 @@
  */
 import type { Socket } from "node:net";
 import { addon } from "./addon.js";
-import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 import { socketErrorOf } from "./socket-error.js";
 import type { WalHandle } from "./wal.js";
 
@@ -22,14 +21,14 @@ export interface PeerSocketHandle {
   close(): void;
 }
 interface PeerSocketsHandle {
-  open(): Incomplete<PeerSocketHandle>;
+  open(): PeerSocketHandle;
   receive(into: Uint8Array): number;
   followWal(wal: WalHandle): void;
   close(): void;
 }
 
 // The cast is safe because the addon is built from this tree or published with this version.
-const native = addon as { PeerSocketsHandle: new (onReady: () => void) => Incomplete<PeerSocketsHandle> };
+const native = addon as { PeerSocketsHandle: new (onReady: () => void) => PeerSocketsHandle };
 
 const receiveBytes = 256 << 10;
 /** Size of the header of each received record: the socket's ID and the length of the data. */
@@ -107,7 +106,7 @@ export class PeerSocket {
 }
 
 export class PeerSockets {
-  readonly #native = withDirectMethods(new native.PeerSocketsHandle(() => this.#receive()));
+  readonly #native = new native.PeerSocketsHandle(() => this.#receive());
   readonly #open = new Map<number, PeerSocket>();
   readonly #bytes = new Uint8Array(receiveBytes);
   readonly #words = new Uint32Array(this.#bytes.buffer);
@@ -120,7 +119,7 @@ export class PeerSockets {
 
   /** Returns a socket that is not connected yet. */
   open(listener: PeerSocketListener): PeerSocket {
-    return new PeerSocket(withDirectMethods(this.#native.open()), listener, this.#open);
+    return new PeerSocket(this.#native.open(), listener, this.#open);
   }
 
   /** Lets this WAL's thread perform the writes of `PeerSocket.writeWhenDurable`. */

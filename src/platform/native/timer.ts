@@ -5,7 +5,6 @@
  * Thread: the one that created it. It does not keep the thread alive.
  */
 import { addon } from "./addon.js";
-import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 
 /** As declared in native/addon/src/timer.rs. */
 export interface LoopTimer {
@@ -17,8 +16,8 @@ export interface LoopTimer {
 }
 
 // The cast is safe because the addon is built from this tree or published with this version.
-const native = addon as { LoopTimer: new (callback: () => void) => Incomplete<LoopTimer> };
+const native = addon as { LoopTimer: new (callback: () => void) => LoopTimer };
 
 export function createLoopTimer(callback: () => void): LoopTimer {
-  return withDirectMethods(new native.LoopTimer(callback));
+  return new native.LoopTimer(callback);
 }

@@ -8,7 +8,6 @@
  * Thread: the one that opened the WAL.
  */
 import { addon } from "./addon.js";
-import { withDirectMethods, type Incomplete } from "./direct-methods.js";
 import { walErrorOf } from "./wal-errors.js";
 
 export interface WalHandleOptions {
@@ -73,8 +72,8 @@ export const walBuckets: readonly number[] = Array.from({ length: 14 }, (_, i) =
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
-  walCreate(options: WalHandleOptions, metadata: Uint8Array, onWake: () => void): Promise<Incomplete<WalHandle>>;
-  walOpen(options: WalHandleOptions, onWake: () => void): Promise<Incomplete<WalHandle>>;
+  walCreate(options: WalHandleOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle>;
+  walOpen(options: WalHandleOptions, onWake: () => void): Promise<WalHandle>;
 };
 
 /**
@@ -86,12 +85,12 @@ export function createWalHandle(
   metadata: Uint8Array,
   onWake: () => void,
 ): Promise<WalHandle> {
-  return withWalErrors(native.walCreate(options, metadata, onWake).then(withDirectMethods));
+  return withWalErrors(native.walCreate(options, metadata, onWake));
 }
 
 /** Opens an existing WAL, verifies all of it, and truncates a torn write at its end. Throws WalError. */
 export function openWalHandle(options: WalHandleOptions, onWake: () => void): Promise<WalHandle> {
-  return withWalErrors(native.walOpen(options, onWake).then(withDirectMethods));
+  return withWalErrors(native.walOpen(options, onWake));
 }
 
 /** Converts a rejection from the addon to the matching WalError. */
