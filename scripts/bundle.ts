@@ -17,7 +17,6 @@ import { build, type BuildOptions, type Plugin } from "esbuild";
 import { lineTable, packageRoot, type SourceLocation } from "../src/platform/base/index.js";
 import { bundlePage } from "./console/bundle.js";
 import { buildLibrary } from "./library/build.js";
-import { withPlainFields } from "./plain-fields.js";
 
 /** Packages that are inlined into the bundles. The others are rarely needed and stay external. */
 const inlined = ["lmdb", "pino", "prom-client"];
@@ -103,15 +102,10 @@ const importsPlugin: Plugin = {
   },
 };
 
-/** The directories with code that runs for every request. */
-const requestPath =
-  /\/dist\/src\/(api\/grpc|apply|peer|platform\/(base|metrics|native)|proto|raft|server|storage\/(backend|mvcc|wal))\//;
-
 /** Plugin that makes the bundles of the main and apply threads easier for V8 to optimize. */
 const requestPathPlugin: Plugin = {
   name: "request-path",
   setup: (build) => {
-    build.onLoad({ filter: requestPath }, ({ path }) => ({ contents: withPlainFields(readFileSync(path, "utf8")) }));
     // esbuild initializes everything that a dynamic import reaches lazily, which turns its constants into variables.
     // The client's dynamic imports only shorten etcdctl's startup.
     build.onLoad({ filter: /\/dist\/src\/client\// }, ({ path }) => {

@@ -1,6 +1,6 @@
 /**
- * Loads the compiled Raft code with its private fields turned into ordinary properties, as in the server's bundle. The
- * search can then compare the complete state of two nodes, including fields that are added later.
+ * Loads the compiled Raft code with its private fields turned into ordinary properties. The search can then
+ * compare the complete state of two nodes, including fields that are added later.
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -8,9 +8,11 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { build, type PluginBuild } from "esbuild";
-import { withPlainFields } from "../../scripts/plain-fields.js";
 import type { RawNode } from "../../src/raft/index.js";
 import { applyEdit, compiledUrl, type Mutation } from "../simulation/mutation.js";
+
+/** Renames each private member `#name` to `$name`. */
+const withPlainFields = (text: string): string => text.replaceAll(/#(?=[a-z])/gi, "$$");
 
 export async function loadTransparentRaft(edits: Mutation["edits"] = []): Promise<typeof RawNode> {
   const setup = (plugin: PluginBuild): void => {

@@ -220,12 +220,10 @@ export const layerOrder: Readonly<Record<string, readonly string[]>> = {
 /**
  * Individual imports that may bypass an index.ts. The protobuf generator cannot load the index.ts that re-exports its
  * own output. The list of served RPCs is needed only to generate the docs, so it is not exported. The console
- * converts keys as the client library does, without making that a public API. The exhaustive search exposes
- * Raft's private fields with the bundler's transformation.
+ * converts keys as the client library does, without making that a public API.
  * The index.ts of src/testing is a public API, so it does not export the flags of local members.
  */
 export const allowedDeepImports: ReadonlySet<string> = new Set([
-  "test/exhaustive/transparent-raft.ts → scripts/plain-fields.ts",
   "scripts/cluster.ts → src/testing/member-flags.ts",
   "test/support/cluster.ts → src/testing/member-flags.ts",
   "test/support/member.ts → src/testing/member-flags.ts",
