@@ -85,10 +85,10 @@ function traceOf(stats: RequestStats): Trace | undefined {
   }
 }
 
-/** Returns the request's fields by name, with bytes fields decoded as UTF-8. */
+/** Returns the request's fields by name, with bytes fields decoded as UTF-8. A put's value is omitted. */
 function textsOf(descriptor: MessageDescriptor, stats: RequestStats): Record<string, string> {
   const { request, requestBytes } = stats;
-  const sent = setFields(descriptor, request, 0, requestBytes);
+  const sent = setFields(descriptor, request, 0, requestBytes).filter(({ field }) => field.name !== "value");
   const text = (start: number, end: number): string => Buffer.from(request.subarray(start, end)).toString();
   return Object.fromEntries(
     sent.map(({ field, start, end, number }) => [
