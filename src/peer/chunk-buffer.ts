@@ -1,18 +1,21 @@
 /** Accumulates bytes and frames them as a single HTTP/1.1 chunk, so that they can be sent with one write. */
+import { GrowableBuffer } from "../platform/base/index.js";
 
 /** Size of the chunk header: the length as eight zero-padded hex digits, followed by CRLF. */
 export const chunkHeadBytes = 8 + 2;
 const chunkTailBytes = 2;
 const bytesMin = 4 << 10;
-/** Maximum size of a buffer that is kept for reuse. */
-const reusedBytesMax = 2 << 20;
 const [carriageReturn, lineFeed] = [0x0d, 0x0a];
 const hexDigits = Uint8Array.from(Buffer.from("0123456789abcdef"));
 
 export class ChunkBuffer {
-  /** The chunk. Callers `reserve` space, write at `end`, and then advance it. */
-  bytes = new Uint8Array(bytesMin);
+  readonly #buffer = new GrowableBuffer(bytesMin);
   end = chunkHeadBytes;
+
+  /** The chunk. Callers `reserve` space, write at `end`, and then advance it. */
+  get bytes(): Uint8Array {
+    return this.#buffer.bytes;
+  }
 
   /** Number of data bytes in the chunk. */
   get length(): number {
@@ -21,13 +24,7 @@ export class ChunkBuffer {
 
   /** Makes space for `count` more bytes, and returns the buffer. */
   reserve(count: number): Uint8Array {
-    const size = this.end + count + chunkTailBytes;
-    if (size > this.bytes.length) {
-      const larger = new Uint8Array(Math.max(size, 2 * this.bytes.length));
-      larger.set(this.bytes.subarray(0, this.end));
-      this.bytes = larger;
-    }
-    return this.bytes;
+    return this.#buffer.reserve(this.end + count + chunkTailBytes, this.end);
   }
 
   /** Writes the framing around the data, and returns the size of the whole chunk. */
@@ -41,6 +38,6 @@ export class ChunkBuffer {
 
   clear(): void {
     this.end = chunkHeadBytes;
-    if (this.bytes.length > reusedBytesMax) this.bytes = new Uint8Array(bytesMin);
+    this.#buffer.trim();
   }
 }

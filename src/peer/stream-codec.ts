@@ -9,6 +9,7 @@
  * Both ends of a msgapp stream remember the last term and index, so that consecutive appends need to carry only their
  * entries. Numbers are big-endian. The decoder throws StreamError for malformed input.
  */
+import { GrowableBuffer } from "../platform/base/index.js";
 import { ProtoError } from "../proto/index.js";
 import { blankMessage, lastIndexOf, MessageType, none, type Message } from "../raft/index.js";
 import { ChunkBuffer } from "./chunk-buffer.js";
@@ -33,8 +34,6 @@ const frameBytesMax = 512 << 20;
 const numberBytes = 8;
 /** Returned in place of an end offset when the rest of a frame has not arrived yet. */
 const incomplete = -1;
-/** Maximum size of the reassembly buffer that is kept after a large frame has been decoded. */
-const reusedBytesMax = 2 << 20;
 const Frame = { LinkHeartbeat: 0, AppEntries: 1, MsgApp: 2 } as const;
 /** The link heartbeat of each stream. On a message stream it is a MsgHeartbeat without sender or recipient. */
 const linkHeartbeats: Readonly<Record<StreamKind, Uint8Array>> = {
@@ -135,7 +134,7 @@ export class StreamDecoder {
   #term = 0;
   #index = 0;
   /** The start of a frame whose rest has not arrived yet. */
-  #partial = new Uint8Array(0);
+  readonly #partial = new GrowableBuffer(0);
   #partialLength = 0;
   /**
    * Progress of scanning a partly received frame of entries: the number of entries scanned, and their end offset
@@ -158,20 +157,15 @@ export class StreamDecoder {
       return;
     }
     this.#keep(bytes.subarray(start, end));
-    const rest = this.#readFrames(this.#partial, 0, this.#partialLength);
-    if (rest > 0) this.#partial.copyWithin(0, rest, this.#partialLength);
+    const rest = this.#readFrames(this.#partial.bytes, 0, this.#partialLength);
+    if (rest > 0) this.#partial.bytes.copyWithin(0, rest, this.#partialLength);
     this.#partialLength -= rest;
-    if (this.#partialLength === 0 && this.#partial.length > reusedBytesMax) this.#partial = new Uint8Array(0);
+    if (this.#partialLength === 0) this.#partial.trim();
   }
 
   #keep(bytes: Uint8Array): void {
     const length = this.#partialLength + bytes.length;
-    if (length > this.#partial.length) {
-      const larger = new Uint8Array(Math.max(length, 2 * this.#partial.length));
-      larger.set(this.#partial.subarray(0, this.#partialLength));
-      this.#partial = larger;
-    }
-    this.#partial.set(bytes, this.#partialLength);
+    this.#partial.reserve(length, this.#partialLength).set(bytes, this.#partialLength);
     this.#partialLength = length;
   }
 

@@ -21,7 +21,7 @@
  *
  * Thread: encoders run on the sending thread. Each reuses its own buffer and allocates no object per record.
  */
-import { fail, type EntryBatch } from "../../platform/base/index.js";
+import { fail, GrowableBuffer, type EntryBatch } from "../../platform/base/index.js";
 
 export const ApplyMessageKind = {
   Entries: 1,
@@ -44,8 +44,6 @@ const limitBytes = 16;
 const callerHeaderBytes = 24;
 export const progressMessageBytes = 72;
 const bufferBytesMin = 1 << 16;
-/** A writer's buffer that has grown beyond this size is released once its message is sent. */
-const bufferBytesKept = 1 << 20;
 
 /** The main thread's Raft state at the time it forwards calls. */
 export interface CallsHeader {
@@ -71,10 +69,12 @@ function paddedTo8(length: number): number {
  * `mailbox.send(writer.bytes, writer.length)`.
  */
 export class ApplyMessageWriter {
-  bytes = new Uint8Array(bufferBytesMin);
-  #view = new DataView(this.bytes.buffer);
+  readonly #buffer = new GrowableBuffer(bufferBytesMin);
   #length = 0;
 
+  get bytes(): Uint8Array {
+    return this.#buffer.bytes;
+  }
   get length(): number {
     return this.#length;
   }
@@ -93,8 +93,8 @@ export class ApplyMessageWriter {
     const { count, ends, types } = batch;
     if (from + count > callIds.length)
       fail("apply entries: fewer call IDs than entries", { from, count, callIds: callIds.length });
-    this.#reserve(ApplyMessageWriter.entriesBytes(batch));
-    const view = this.#view;
+    this.#buffer.reserve(ApplyMessageWriter.entriesBytes(batch), 0);
+    const view = this.#buffer.view;
     view.setUint32(0, ApplyMessageKind.Entries, true);
     view.setUint32(4, count, true);
     view.setFloat64(8, batch.firstIndex, true);
@@ -113,20 +113,20 @@ export class ApplyMessageWriter {
 
   /** Builds a LIMIT message. */
   commitLimit(index: number): void {
-    this.#reserve(limitBytes);
-    this.#view.setUint32(0, ApplyMessageKind.Limit, true);
-    this.#view.setUint32(4, 0, true);
-    this.#view.setFloat64(8, index, true);
+    this.#buffer.reserve(limitBytes, 0);
+    this.#buffer.view.setUint32(0, ApplyMessageKind.Limit, true);
+    this.#buffer.view.setUint32(4, 0, true);
+    this.#buffer.view.setFloat64(8, index, true);
     this.#length = limitBytes;
   }
 
   /** Builds an INSTALL message for the snapshot at `index` and `term`. */
   install(index: number, term: number): void {
-    this.#reserve(installBytes);
-    this.#view.setUint32(0, ApplyMessageKind.Install, true);
-    this.#view.setUint32(4, 0, true);
-    this.#view.setFloat64(8, index, true);
-    this.#view.setFloat64(16, term, true);
+    this.#buffer.reserve(installBytes, 0);
+    this.#buffer.view.setUint32(0, ApplyMessageKind.Install, true);
+    this.#buffer.view.setUint32(4, 0, true);
+    this.#buffer.view.setFloat64(8, index, true);
+    this.#buffer.view.setFloat64(16, term, true);
     this.#length = installBytes;
   }
 
@@ -135,19 +135,19 @@ export class ApplyMessageWriter {
    * `revision` is the auth revision of the user's auth token, or 0 if the token is valid at any revision.
    */
   caller(number: number, user: Uint8Array, revision: number): void {
-    this.#reserve(paddedTo8(callerHeaderBytes + user.length));
-    this.#view.setUint32(0, ApplyMessageKind.Caller, true);
-    this.#view.setUint32(4, number, true);
-    this.#view.setFloat64(8, revision, true);
-    this.#view.setUint32(16, user.length, true);
+    this.#buffer.reserve(paddedTo8(callerHeaderBytes + user.length), 0);
+    this.#buffer.view.setUint32(0, ApplyMessageKind.Caller, true);
+    this.#buffer.view.setUint32(4, number, true);
+    this.#buffer.view.setFloat64(8, revision, true);
+    this.#buffer.view.setUint32(16, user.length, true);
     this.bytes.set(user, callerHeaderBytes);
     this.#length = paddedTo8(callerHeaderBytes + user.length);
   }
 
   /** Starts a CALLS message. */
   beginCalls(header: CallsHeader): void {
-    this.#reserve(callsHeaderBytes);
-    const view = this.#view;
+    this.#buffer.reserve(callsHeaderBytes, 0);
+    const view = this.#buffer.view;
     view.setUint32(0, ApplyMessageKind.Calls, true);
     view.setFloat64(8, header.raftTerm, true);
     view.setFloat64(16, header.minAppliedIndex, true);
@@ -162,7 +162,7 @@ export class ApplyMessageWriter {
    */
   appendCall(source: Uint8Array, start: number, end: number): void {
     const count = end - start;
-    this.#reserve(this.#length + count);
+    this.#buffer.reserve(this.#length + count, this.#length);
     if (count > 256) this.bytes.set(source.subarray(start, end), this.#length);
     else for (let i = 0, to = this.#length; i < count; i++) this.bytes[to + i] = source[start + i]!;
     this.#length += count;
@@ -170,24 +170,13 @@ export class ApplyMessageWriter {
 
   /** Ends the CALLS message and returns its length. */
   finishCalls(): number {
-    this.#view.setUint32(4, this.#length - callsHeaderBytes, true);
+    this.#buffer.view.setUint32(4, this.#length - callsHeaderBytes, true);
     return this.#length;
   }
 
   /** Releases the buffer if it has grown large. Call after the message has been copied. */
   trim(): void {
-    if (this.bytes.length > bufferBytesKept) this.#resize(bufferBytesMin, 0);
-  }
-
-  #reserve(size: number): void {
-    if (size > this.bytes.length) this.#resize(Math.max(size, 2 * this.bytes.length), this.#length);
-  }
-
-  #resize(size: number, kept: number): void {
-    const bytes = new Uint8Array(size);
-    bytes.set(this.bytes.subarray(0, kept));
-    this.bytes = bytes;
-    this.#view = new DataView(bytes.buffer);
+    this.#buffer.trim();
   }
 }
 

@@ -31,6 +31,7 @@ export { bufferBytes, memoryBudget, memoryLimitBytesMin, setMemoryLimit } from "
 export { compareBytes, copyOf, isOpenEnd, latin1Of } from "./bytes.js";
 export { EntryBatch, EntryType, normalEntryTypes } from "./entry-batch.js";
 export { clampToSafeInteger, parseGoDuration, parseGoInteger } from "./go-numbers.js";
+export { GrowableBuffer } from "./growable-buffer.js";
 export { parseTime, TimeError } from "./parse-time.js";
 export { goJsonString, quoteByte, quoteBytes, quoteText, runeLength } from "./go-text.js";
 export type { Environment } from "./environment.js";

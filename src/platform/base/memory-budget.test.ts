@@ -14,6 +14,7 @@ test("without a limit, every size has its full value", () => {
     largeResponsesMax: Infinity,
     heapBytesMax: Infinity,
     garbageBytesMax: Infinity,
+    reusedBytesMax: 4 * mib,
     allowsReadAhead: true,
   });
   assert.equal(bufferBytes(64 * mib), 64 * mib);

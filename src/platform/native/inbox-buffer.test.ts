@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { memoryBudget } from "../base/index.js";
 import { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
 
 /** Returns a receive function with one pending record of `length` bytes. */
@@ -28,9 +29,12 @@ test("stays small under light load, and grows to the usual size when it fills up
   assert.equal(inbox.bytes.length, inboxBytesUsual);
 });
 
-test("grows for an oversized record, and shrinks afterward", () => {
+test("grows for an oversized record, and shrinks afterward only if it is too large to keep", () => {
   const inbox = new InboxBuffer();
-  const length = 3 * inboxBytesUsual;
+  const { reusedBytesMax } = memoryBudget();
+  receiveRecord(inbox, reusedBytesMax);
+  assert.deepEqual(receiveRecord(inbox, 0), [reusedBytesMax, reusedBytesMax]);
+  const length = reusedBytesMax + 1;
   const [size, after] = receiveRecord(inbox, length);
   assert.ok(size >= length);
   assert.equal(after, size, "the buffer is kept in case more large records follow");

@@ -1,12 +1,13 @@
 /**
  * A self-sizing buffer into which a thread receives batches. It starts small, grows to `inboxBytesUsual` under load,
- * and grows beyond that only while oversized records arrive.
+ * and grows beyond that for oversized records. Like a `GrowableBuffer`, it shrinks only if it is too large to keep.
  *
  *   const length = inbox.receive((into) => mailbox.receive(into));   // then read `inbox.bytes[0, length)`
  *   inbox.done(length);                                              // the contents are no longer needed
  *
  * Thread: the receiving thread.
  */
+import { memoryBudget } from "../base/index.js";
 
 const bytesMin = 1 << 15;
 /** Buffer size under load. It holds a few thousand requests and still fits in the CPU cache. */
@@ -19,6 +20,7 @@ export const inboxBytesUsual = 1 << 18;
 type Receive = (into: Uint8Array) => number;
 
 export class InboxBuffer {
+  readonly #bytesKept = memoryBudget().reusedBytesMax;
   #bytes = new Uint8Array(bytesMin);
   #view = new DataView(this.#bytes.buffer);
 
@@ -40,7 +42,7 @@ export class InboxBuffer {
   /** Called after a batch of `length` bytes has been processed. Grows or shrinks the buffer to suit the load. */
   done(length: number): void {
     const size = this.#bytes.length;
-    if (size > inboxBytesUsual && length <= inboxBytesUsual) this.#replace(inboxBytesUsual);
+    if (size > this.#bytesKept && length <= inboxBytesUsual) this.#replace(inboxBytesUsual);
     else if (size < inboxBytesUsual && 2 * length > size) this.#replace(2 * size);
   }
 

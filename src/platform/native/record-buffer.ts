@@ -1,12 +1,11 @@
 /** Accumulates call batch records in a growable buffer. Thread: the one that created it. */
+import { GrowableBuffer } from "../base/index.js";
 
 const bytesMin = 1 << 14;
-/** `clear` releases a buffer that has grown beyond this size. */
-const bytesKept = 1 << 20;
 const noBytes = new Uint8Array(0);
 
 export class RecordBuffer {
-  #bytes = new Uint8Array(bytesMin);
+  readonly #buffer = new GrowableBuffer(bytesMin);
   #copied = 0;
   // The pending range `source[start, end)`. Copying is deferred, so that records that are adjacent in their source are
   // copied at once.
@@ -20,7 +19,7 @@ export class RecordBuffer {
   /** The buffer, which holds the records in `bytes[0, length)`. */
   get bytes(): Uint8Array {
     this.copy();
-    return this.#bytes;
+    return this.#buffer.bytes;
   }
 
   /** Appends the record `source[start, end)`, which must not be modified until `copy` has been called. */
@@ -37,12 +36,7 @@ export class RecordBuffer {
   copy(): void {
     const { length } = this;
     if (length === this.#copied) return;
-    if (length > this.#bytes.length) {
-      const grown = new Uint8Array(Math.max(length, this.#bytes.length * 2));
-      grown.set(this.#bytes.subarray(0, this.#copied));
-      this.#bytes = grown;
-    }
-    this.#bytes.set(this.#source.subarray(this.#start, this.#end), this.#copied);
+    this.#buffer.reserve(length, this.#copied).set(this.#source.subarray(this.#start, this.#end), this.#copied);
     this.#forgetSource();
     this.#copied = length;
   }
@@ -50,7 +44,7 @@ export class RecordBuffer {
   clear(): void {
     this.#forgetSource();
     this.#copied = 0;
-    if (this.#bytes.length > bytesKept) this.#bytes = new Uint8Array(bytesMin);
+    this.#buffer.trim();
   }
 
   #forgetSource(): void {

@@ -5,7 +5,7 @@
  *
  * Thread: main. The buffer is reused; `takeBatch` copies the batch out of it once.
  */
-import { ByteSlab, EntryBatch, fail, normalEntryTypes } from "../../platform/base/index.js";
+import { ByteSlab, EntryBatch, fail, GrowableBuffer, normalEntryTypes } from "../../platform/base/index.js";
 import { RequestField, RequestHeaderTag, sizeVarint, writeVarint } from "../../proto/index.js";
 import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";
@@ -18,7 +18,6 @@ const overheadBytesMax = 3 + 5 + 2 + 5 + 1 + requestIdVarintBytesMax + 2;
 /** Maximum additional overhead of an authenticated request, not counting the user name. */
 const identityBytesMax = 1 + 5 + 1 + 10;
 const bytesMin = 1 << 14;
-const bytesKept = 1 << 20;
 const countMin = 64;
 
 /** A batch of proposals, as returned by `takeBatch`. */
@@ -39,7 +38,7 @@ export class ProposalBuilder {
    * Backing memory for batches. The Raft log keeps thousands of them, and at moderate load each is one short request.
    */
   readonly #slab = new ByteSlab();
-  #bytes = new Uint8Array(bytesMin);
+  readonly #buffer = new GrowableBuffer(bytesMin);
   #ends = new Uint32Array(countMin);
   #callIds = new Uint32Array(countMin);
   #length = 0;
@@ -96,14 +95,14 @@ export class ProposalBuilder {
         firstIndex: 0,
         types: normalEntryTypes(this.#count),
         ends: this.#ends.slice(0, this.#count),
-        bytes: this.#slab.copy(this.#bytes, this.#length),
+        bytes: this.#slab.copy(this.#buffer.bytes, this.#length),
       }),
       firstSequence: this.#firstSequence,
       callIds: this.#callIds.slice(0, this.#count),
     };
     this.#length = 0;
     this.#count = 0;
-    if (this.#bytes.length > bytesKept * 4) this.#bytes = new Uint8Array(bytesKept);
+    this.#buffer.trim();
     return proposals;
   }
 
@@ -115,11 +114,7 @@ export class ProposalBuilder {
   }
 
   #reserve(count: number): void {
-    if (this.#length + count > this.#bytes.length) {
-      const grown = new Uint8Array(Math.max(this.#length + count, this.#bytes.length * 2));
-      grown.set(this.#bytes.subarray(0, this.#length));
-      this.#bytes = grown;
-    }
+    this.#buffer.reserve(this.#length + count, this.#length);
     if (this.#count < this.#ends.length) return;
     const ends = new Uint32Array(this.#count * 2);
     ends.set(this.#ends);
@@ -131,7 +126,7 @@ export class ProposalBuilder {
 
   #copy(bytes: Uint8Array, start: number, end: number): void {
     // A loop beats `set(subarray)` for short requests: no view is made.
-    const into = this.#bytes;
+    const into = this.#buffer.bytes;
     let at = this.#length;
     if (end - start <= 64) for (let i = start; i < end; i++) into[at++] = bytes[i]!;
     else into.set(bytes.subarray(start, end), at);
@@ -149,19 +144,19 @@ export class ProposalBuilder {
   #writeHeader(sequence: number, { user, authRevision }: Identity): void {
     this.#writeTag(RequestField.Header);
     const lengthAt = this.#length++;
-    this.#bytes[this.#length++] = RequestHeaderTag.Id;
-    this.#length = this.#ids.writeVarint(sequence, this.#bytes, this.#length);
+    this.#buffer.bytes[this.#length++] = RequestHeaderTag.Id;
+    this.#length = this.#ids.writeVarint(sequence, this.#buffer.bytes, this.#length);
     if (user.length > 0) this.#writeUser(user, authRevision);
     const length = this.#length - lengthAt - 1;
     if (length >= 0x80) this.#widenHeaderLength(lengthAt + 1, length);
-    else this.#bytes[lengthAt] = length;
+    else this.#buffer.bytes[lengthAt] = length;
   }
 
   #writeUser(user: Uint8Array, authRevision: number): void {
-    this.#bytes[this.#length++] = RequestHeaderTag.Username;
+    this.#buffer.bytes[this.#length++] = RequestHeaderTag.Username;
     this.#writeVarint(user.length);
     this.#copy(user, 0, user.length);
-    this.#bytes[this.#length++] = RequestHeaderTag.AuthRevision;
+    this.#buffer.bytes[this.#length++] = RequestHeaderTag.AuthRevision;
     this.#writeVarint(authRevision || this.#callers.authRevision);
   }
 
@@ -169,7 +164,7 @@ export class ProposalBuilder {
   #widenHeaderLength(at: number, length: number): void {
     const end = this.#length;
     const shift = sizeVarint(length) - 1;
-    this.#bytes.copyWithin(at + shift, at, end);
+    this.#buffer.bytes.copyWithin(at + shift, at, end);
     this.#length = at - 1;
     this.#writeVarint(length);
     this.#length = end + shift;
@@ -181,6 +176,6 @@ export class ProposalBuilder {
   }
 
   #writeVarint(value: number): void {
-    this.#length = writeVarint(value, this.#bytes, this.#length);
+    this.#length = writeVarint(value, this.#buffer.bytes, this.#length);
   }
 }

@@ -22,27 +22,51 @@ export class Block {
   }
 }
 
-/** Size of all pooled blocks. */
+/** Size of the smallest block. */
 const blockBytes = 128 << 10;
+/** A block for a larger value has this many sizes per doubling, so that it can be reused and wastes little. */
+const sizesPerDoubling = 8;
 
 export class BlockPool {
-  readonly #free: Block[] = [];
-  readonly #freeMax: number;
+  /** Unused blocks by size. */
+  readonly #free = new Map<number, Block[]>();
+  #freeBytes = 0;
+  readonly #freeBytesMax: number;
   readonly #address: (buffer: ArrayBuffer) => number;
 
   /** Keeps at most `bytesMax` bytes of unused blocks. `address` can be replaced when the blocks never reach LMDB. */
   constructor(bytesMax: number, address: (buffer: ArrayBuffer) => number = addressOf) {
-    this.#freeMax = Math.ceil(bytesMax / blockBytes);
+    this.#freeBytesMax = bytesMax;
     this.#address = address;
   }
 
-  /** Returns a pooled block of `blockBytes`, or a dedicated one if more is needed. The block is not zeroed. */
+  /** Returns a block of at least `bytesNeeded`. The block is not zeroed. */
   acquire(bytesNeeded: number): Block {
-    if (bytesNeeded > blockBytes) return new Block((bytesNeeded + 7) & ~7, this.#address);
-    return this.#free.pop() ?? new Block(blockBytes, this.#address);
+    const size = blockSizeFor(bytesNeeded);
+    const block = this.#free.get(size)?.pop();
+    if (block === undefined) return new Block(size, this.#address);
+    this.#freeBytes -= size;
+    return block;
   }
 
   release(block: Block): void {
-    if (block.bytes.length === blockBytes && this.#free.length < this.#freeMax) this.#free.push(block);
+    const size = block.bytes.length;
+    if (size > this.#freeBytesMax) return;
+    // Blocks of other sizes make room, so that the pool follows a change in the size of values.
+    for (const [otherSize, blocks] of this.#free) {
+      if (otherSize === size) continue;
+      while (this.#freeBytes + size > this.#freeBytesMax && blocks.pop() !== undefined) this.#freeBytes -= otherSize;
+    }
+    if (this.#freeBytes + size > this.#freeBytesMax) return;
+    this.#freeBytes += size;
+    const blocks = this.#free.get(size);
+    if (blocks === undefined) this.#free.set(size, [block]);
+    else blocks.push(block);
   }
+}
+
+function blockSizeFor(bytesNeeded: number): number {
+  if (bytesNeeded <= blockBytes) return blockBytes;
+  const step = 2 ** Math.floor(Math.log2(bytesNeeded)) / sizesPerDoubling;
+  return Math.ceil(bytesNeeded / step) * step;
 }

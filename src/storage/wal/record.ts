@@ -4,7 +4,7 @@
  *
  * Thread: the one that owns the WAL. Once its buffer has grown, a writer allocates nothing per record.
  */
-import { EntryBatch, fail } from "../../platform/base/index.js";
+import { EntryBatch, fail, GrowableBuffer } from "../../platform/base/index.js";
 import type { HardState } from "../../proto/index.js";
 
 /** The record kinds that this module encodes or decodes. */
@@ -18,16 +18,17 @@ const flagInstall = 1;
 const appendBytesMax = 2 ** 30 - 4096;
 const two32 = 2 ** 32;
 const bufferBytesMin = 16 << 10;
-/** A buffer larger than this is released after use. */
-const bufferBytesKept = 4 << 20;
 /** For a batch of up to this many entries, their end offsets are copied one by one, which avoids allocating a view. */
 const endsCopiedSingly = 16;
 
 /** Encodes the records of one WAL append into a reusable buffer. */
 export class RecordWriter {
-  bytes = new Uint8Array(bufferBytesMin);
-  #view = new DataView(this.bytes.buffer);
+  readonly #buffer = new GrowableBuffer(bufferBytesMin);
   #length = 0;
+
+  get bytes(): Uint8Array {
+    return this.#buffer.bytes;
+  }
 
   /** Total size of the records so far. */
   get length(): number {
@@ -36,7 +37,7 @@ export class RecordWriter {
 
   clear(): void {
     this.#length = 0;
-    if (this.bytes.length > bufferBytesKept) this.#resize(bufferBytesMin);
+    this.#buffer.trim();
   }
 
   entries(batch: EntryBatch): void {
@@ -44,8 +45,8 @@ export class RecordWriter {
     if (firstIndex <= 0) fail("wal: entries have no log index", { firstIndex, term: batch.term });
     const at = this.#begin(entriesHeadBytes + ends.length * 5 + bytes.length, Kind.Entries, 0, firstIndex);
     this.#u64(at, batch.term);
-    this.#view.setUint32(at + 8, ends.length, true);
-    this.#view.setUint32(at + 12, bytes.length, true);
+    this.#buffer.view.setUint32(at + 8, ends.length, true);
+    this.#buffer.view.setUint32(at + 12, bytes.length, true);
     const endsAt = at + entriesHeadBytes;
     this.#ends(endsAt, ends);
     this.bytes.set(types, endsAt + ends.length * 4);
@@ -55,7 +56,7 @@ export class RecordWriter {
   hardState(state: HardState): void {
     const at = this.#begin(24, Kind.HardState, 0, 0);
     this.#u64(at, state.term);
-    this.#view.setBigUint64(at + 8, state.vote, true);
+    this.#buffer.view.setBigUint64(at + 8, state.vote, true);
     this.#u64(at + 16, state.commit);
   }
 
@@ -73,11 +74,11 @@ export class RecordWriter {
     const start = this.#length;
     const end = start + length;
     if (end > appendBytesMax) fail("wal: append too long", { start, dataBytes });
-    if (end > this.bytes.length) this.#resize(Math.max(end, this.bytes.length * 2));
-    this.#view.setUint32(start, 0, true);
-    this.#view.setUint32(start + 4, length, true);
-    this.#view.setUint32(start + 8, kind | (padding << 8) | (flags << 16), true);
-    this.#view.setUint32(start + 12, 0, true);
+    this.#buffer.reserve(end, start);
+    this.#buffer.view.setUint32(start, 0, true);
+    this.#buffer.view.setUint32(start + 4, length, true);
+    this.#buffer.view.setUint32(start + 8, kind | (padding << 8) | (flags << 16), true);
+    this.#buffer.view.setUint32(start + 12, 0, true);
     this.#u64(start + 16, index);
     for (let at = end - padding; at < end; at++) this.bytes[at] = 0;
     this.#length = end;
@@ -86,8 +87,8 @@ export class RecordWriter {
 
   #u64(at: number, value: number): void {
     if (!Number.isSafeInteger(value) || value < 0) fail("wal: number out of range", { value });
-    this.#view.setUint32(at, value >>> 0, true);
-    this.#view.setUint32(at + 4, Math.floor(value / two32), true);
+    this.#buffer.view.setUint32(at, value >>> 0, true);
+    this.#buffer.view.setUint32(at + 4, Math.floor(value / two32), true);
   }
 
   #ends(at: number, ends: Uint32Array): void {
@@ -95,14 +96,7 @@ export class RecordWriter {
       this.bytes.set(new Uint8Array(ends.buffer, ends.byteOffset, ends.byteLength), at);
       return;
     }
-    for (let i = 0; i < ends.length; i++) this.#view.setUint32(at + i * 4, ends[i]!, true);
-  }
-
-  #resize(size: number): void {
-    const bytes = new Uint8Array(size);
-    bytes.set(this.bytes.subarray(0, this.#length));
-    this.bytes = bytes;
-    this.#view = new DataView(bytes.buffer);
+    for (let i = 0; i < ends.length; i++) this.#buffer.view.setUint32(at + i * 4, ends[i]!, true);
   }
 }
 
