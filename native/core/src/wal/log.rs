@@ -14,10 +14,11 @@ use super::preallocate::{
 use super::replay::Replay;
 use super::scan::{Scan, TornTail, scan};
 use super::segment::TEMPORARY_SUFFIX;
-use super::shared::{Notify, Observer, Options, Progress, Shared, lock};
+use super::shared::{Notify, Observer, Options, Progress, Shared};
 use super::state::LogState;
 use super::stats::Stats;
 use super::writer::{self, Writer, head_buffer};
+use crate::sync::lock;
 
 /// Maximum size of a new WAL's first segment. It is kept small because `create` waits until it is zero-filled (0.1 s
 /// for 64 MiB). A full-size segment is preallocated in the background while the first is in use.

@@ -19,7 +19,8 @@ use super::codec::BLOCK_BYTES;
 use super::disk::{Access, Disk, DiskFile};
 use super::error::WalError;
 use super::segment::{SegmentId, TEMPORARY_SUFFIX};
-use super::shared::{FLAG_SPACE_LOW, Shared, lock, wait};
+use super::shared::{FLAG_SPACE_LOW, Shared};
+use crate::sync::{lock, wait};
 
 /// Size of each write of zeros. It is small so that a WAL fsync waits for at most one such write.
 const ZERO_BYTES: usize = 128 << 10;

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::aligned::AlignedBuffer;
@@ -16,6 +16,7 @@ use super::disk::Disk;
 use super::error::WalError;
 use super::preallocate::Spares;
 use super::stats::Stats;
+use crate::sync::{lock, wait};
 
 /// Initial size of a batch buffer. It doubles as needed, up to `batch_bytes_max`.
 const BUFFER_BYTES_MIN: usize = 64 << 10;
@@ -139,15 +140,6 @@ pub(crate) struct Shared {
     wake_pending: AtomicBool,
     notify: Notify,
     failure: Mutex<Option<WalError>>,
-}
-
-/// Locks a mutex. Poisoning is ignored, because a panic aborts the process.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-pub(crate) fn wait<'a, T>(condvar: &Condvar, guard: MutexGuard<'a, T>) -> MutexGuard<'a, T> {
-    condvar.wait(guard).unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {

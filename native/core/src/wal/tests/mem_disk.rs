@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use super::random::Random;
+use crate::sync::lock;
 use crate::wal::codec::SECTOR_BYTES;
 use crate::wal::disk::{Access, Disk, DiskFile};
-use crate::wal::shared::lock;
 
 #[derive(Clone, Default)]
 struct Inode {

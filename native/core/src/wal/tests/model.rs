@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock, Weak};
 
 use super::mem_disk::MemDisk;
 use super::random::Random;
+use crate::sync::{lock, wait};
 use crate::wal::codec::{
     Entries, HardState, SnapshotMark, for_each_record, put_entries, put_hard_state,
 };
@@ -16,7 +17,7 @@ use crate::wal::error::WalError;
 use crate::wal::log::{Recovered, Wal, replay};
 use crate::wal::replay::Replay;
 use crate::wal::scan::scan;
-use crate::wal::shared::{FLAG_FAILED, Notify, Options, Progress, lock};
+use crate::wal::shared::{FLAG_FAILED, Notify, Options, Progress};
 
 /// The logical contents of a WAL: the entries after the snapshot mark, and the remaining state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -292,7 +293,7 @@ impl ProgressTracker {
     pub fn wait(&self, wanted: impl Fn(u64, u32) -> bool) {
         let mut progress = lock(&self.progress);
         while !wanted(progress.0, progress.1) {
-            progress = crate::wal::shared::wait(&self.changed, progress);
+            progress = wait(&self.changed, progress);
         }
     }
 
