@@ -41,7 +41,7 @@ export class MemoryBudget {
   readonly heapBytesMax: number;
   /** Growth of the process after which all heaps are collected. Infinity leaves it to V8. */
   readonly garbageBytesMax: number;
-  /** Maximum size of a scratch buffer that is kept for reuse. The full size holds a batch of the largest requests. */
+  /** Maximum size of a scratch buffer that is kept for reuse. It exceeds the default limit on a request. */
   readonly reusedBytesMax: number;
   /** Whether ranges may use the kernel's read-ahead. In a small page cache, it evicts more than it loads usefully. */
   readonly allowsReadAhead: boolean;
@@ -58,7 +58,7 @@ export class MemoryBudget {
     this.largeResponsesMax = isSmall ? 1 : Math.floor(spareBytes / 2 / this.responseBytesMax);
     this.heapBytesMax = this.bufferShare < 1 ? usableBytes / 2 : Infinity;
     this.garbageBytesMax = isSmall ? usableBytes / 16 : Infinity;
-    this.reusedBytesMax = isSmall ? mib : 4 * mib;
+    this.reusedBytesMax = (isSmall ? 2 : 4) * mib;
     this.allowsReadAhead = !isSmall;
   }
 }

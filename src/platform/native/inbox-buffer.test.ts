@@ -41,6 +41,15 @@ test("grows for an oversized record, and shrinks afterward only if it is too lar
   assert.deepEqual(receiveRecord(inbox, 0), [size, inboxBytesUsual]);
 });
 
+test("a buffer that has grown offers no more space for a batch of small records", () => {
+  const inbox = new InboxBuffer();
+  receiveRecord(inbox, 3 * inboxBytesUsual);
+  assert.equal(
+    inbox.receive((into) => into.length),
+    inboxBytesUsual,
+  );
+});
+
 test("renew replaces a buffer that is still being read", () => {
   const inbox = new InboxBuffer();
   inbox.receive(record(3 * inboxBytesUsual));

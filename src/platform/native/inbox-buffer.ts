@@ -2,6 +2,8 @@
  * A self-sizing buffer into which a thread receives batches. It starts small, grows to `inboxBytesUsual` under load,
  * and grows beyond that for oversized records. Like a `GrowableBuffer`, it shrinks only if it is too large to keep.
  *
+ * A batch is at most `inboxBytesUsual` or one record long, which bounds the work that its thread does in one turn.
+ *
  *   const length = inbox.receive((into) => mailbox.receive(into));   // then read `inbox.bytes[0, length)`
  *   inbox.done(length);                                              // the contents are no longer needed
  *
@@ -23,6 +25,8 @@ export class InboxBuffer {
   readonly #bytesKept = memoryBudget().reusedBytesMax;
   #bytes = new Uint8Array(bytesMin);
   #view = new DataView(this.#bytes.buffer);
+  /** The part of the buffer that a batch of ordinary records may fill. */
+  #usual = this.#bytes;
 
   get bytes(): Uint8Array {
     return this.#bytes;
@@ -33,10 +37,10 @@ export class InboxBuffer {
 
   /** Receives into the buffer, which grows when the first record does not fit. */
   receive(receive: Receive): number {
-    const length = receive(this.#bytes);
+    const length = receive(this.#usual);
     if (length >= 0) return length;
-    this.#replace(2 ** Math.ceil(Math.log2(-length)));
-    return receive(this.#bytes);
+    if (-length > this.#bytes.length) this.#replace(2 ** Math.ceil(Math.log2(-length)));
+    return receive(this.#bytes.subarray(0, Math.max(-length, inboxBytesUsual)));
   }
 
   /** Called after a batch of `length` bytes has been processed. Grows or shrinks the buffer to suit the load. */
@@ -54,5 +58,6 @@ export class InboxBuffer {
   #replace(size: number): void {
     this.#bytes = new Uint8Array(size);
     this.#view = new DataView(this.#bytes.buffer);
+    this.#usual = this.#bytes.subarray(0, inboxBytesUsual);
   }
 }
