@@ -136,6 +136,24 @@ describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, (
     });
   });
 
+  test("keeps large values through a power loss after it has zeroed a recycled WAL segment", async () => {
+    await launch().ready();
+    const value = Buffer.alloc(1 << 20, "large").toString("base64");
+    let count = 0;
+    const putUpTo = async (end: number): Promise<void> => {
+      for (; count < end; count++) await call("KV/Put", { key: base64(String(count)), value });
+    };
+    // The first full-size segment is released after 72 MiB, and is recycled as the next spare.
+    await putUpTo(100);
+    // Some operations later, the spare has its final name.
+    const trigger = { at: /^zero .*\.seg\.tmp$/, counted: /\/wal\//, skip: 20, survival: nothingSurvives };
+    assert.ok(await interrupt(trigger, () => putUpTo(300)), "no segment was zeroed");
+    const acknowledged = count;
+    await launch().ready();
+    // The put that was in flight may have survived too.
+    assert.ok([0, 1].includes((await keyCount()) - acknowledged));
+  });
+
   test("keeps its keys through power losses in compactions and key index checkpoints", async () => {
     // The member then compares a key index from a checkpoint with the database.
     options = { ...options, env: { PATH: process.env["PATH"], ETCD_VERIFY: "all" } };
