@@ -133,6 +133,18 @@ for (const transactionChangesMax of [1, 40, 1000]) {
   });
 }
 
+test("reopens after a value of several pages was replaced with a short one in the same transaction", async (t) => {
+  const dir = temporaryDirOf(t);
+  const backend = openIn(dir);
+  backend.put(Bucket.Lease, Uint8Array.of(1), new Uint8Array(100_000));
+  backend.put(Bucket.Lease, Uint8Array.of(1), Uint8Array.of(2));
+  backend.endEntry(1, 1);
+  await backend.close();
+  const reopened = openIn(dir);
+  assert.deepEqual(entriesOf(reopened, Bucket.Lease), ["01=02"]);
+  await reopened.close();
+});
+
 test("an entry is not committed before it is ended", async (t) => {
   const dir = temporaryDirOf(t);
   const backend = openIn(dir);

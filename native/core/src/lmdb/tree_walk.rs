@@ -386,15 +386,16 @@ impl<'f> TreeWalker<'f> {
         buffer.resize(pages * self.page_bytes, 0);
         self.read(&mut buffer, number)?;
         let header = Page::parse(&buffer, number)?;
-        let fits = header.kind == Kind::Overflow && header.overflow_page_count() == pages as u64;
-        self.overflow = buffer;
-        if fits {
-            Ok(pages as u64)
-        } else {
-            corrupt(format!(
+        let allocated = header.overflow_page_count();
+        if header.kind != Kind::Overflow || allocated < pages as u64 {
+            return corrupt(format!(
                 "page {number} is not an overflow page for a value of {bytes} bytes"
-            ))
+            ));
         }
+        self.overflow = buffer;
+        // A value that replaces a longer one of the same transaction keeps all of its pages.
+        self.mark_reached(number + pages as u64, allocated - pages as u64)?;
+        Ok(allocated)
     }
 
     /// Returns a page's bytes. If the page directly follows the buffered ones, the next pages are read along with it.
