@@ -40,6 +40,7 @@ const tls = "test/e2e/tls.test.ts";
 const tlsCluster = "test/e2e/tls-cluster.test.ts";
 const tlsOptions = "src/platform/tls/options.test.ts";
 const member = "test/support/member.ts";
+const memberFlags = "src/testing/member-flags.ts";
 const rejectedConfigs = "src/platform/config/invalid-configs.test-support.ts";
 const core = "src/server/member/member-core.test.ts";
 const audit = "test/e2e/audit.test.ts";
@@ -48,7 +49,7 @@ const conformance = "test/conformance/conformance.test.ts";
 
 const rows: Readonly<Record<OptionName, Row>> = {
   name: ["names the member in --initial-cluster and member lists", "test/e2e/discovery.test.ts", "--name="],
-  "data-dir": ["keeps its data there", member, "--data-dir="],
+  "data-dir": ["keeps its data there", memberFlags, "--data-dir="],
   "wal-dir": ["stores the WAL there", "test/e2e/durability.test.ts", "--wal-dir"],
   "snapshot-count": [
     "compacts the Raft log after this many entries",
@@ -63,7 +64,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "heartbeat-interval": ["sets the length of a tick", core, "--heartbeat-interval"],
   "election-timeout": ["campaigns after this time without a leader", core, "--election-timeout"],
   "initial-election-tick-advance": ["shortens the first election timeout", core, "--initial-election-tick-advance"],
-  "listen-peer-urls": ["listens there for peers", member, "--listen-peer-urls="],
+  "listen-peer-urls": ["listens there for peers", memberFlags, "--listen-peer-urls="],
   "listen-client-urls": ["listens there for clients", listeners, "--listen-client-urls"],
   "listen-client-http-urls": [
     "listens there for HTTP requests only",
@@ -124,7 +125,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "an unresponsive peer is detected by",
   ],
   "feature-gates": ["enables or disables features", here],
-  "initial-advertise-peer-urls": ["advertises these URLs to peers", member, "--initial-advertise-peer-urls="],
+  "initial-advertise-peer-urls": ["advertises these URLs to peers", memberFlags, "--initial-advertise-peer-urls="],
   "initial-cluster": ["bootstraps this cluster", member, "--initial-cluster="],
   "initial-cluster-state": ["joins an existing cluster", "test/e2e/membership.test.ts", "--initial-cluster-state"],
   "initial-cluster-token": [
@@ -132,7 +133,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "test/e2e/process.test.ts",
     "--initial-cluster-token",
   ],
-  "advertise-client-urls": ["advertises these URLs to peers and clients", member, "--advertise-client-urls="],
+  "advertise-client-urls": ["advertises these URLs to peers and clients", memberFlags, "--advertise-client-urls="],
   "discovery-token": ["discovers members by this token", "test/e2e/discovery.test.ts", "--discovery-token"],
   "discovery-endpoints": [
     "uses the discovery service at these endpoints",

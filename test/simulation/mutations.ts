@@ -306,7 +306,7 @@ const raftMutations: readonly Mutation[] = [
   {
     name: "a peer's entry completes a local request",
     rule: "a response belongs to the proposed entry",
-    edits: [edit("server/requests/request-header", "if (Math.floor(high / highOfSequence) !== prefix)", "if (false)")],
+    edits: [edit("server/requests/request-header", "if (fields.high >>> 16 !== ids.prefix)", "if (false)")],
   },
   {
     name: "a duplicated entry gets two responses",

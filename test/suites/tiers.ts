@@ -87,6 +87,9 @@ export const extendedFiles: readonly string[] = [
   ]),
   ...inDirectory("test/e2e/power-loss", ["single-member", "under-load", "volatile-disk"]),
   "test/fuzz/tls",
+  // Files that start many processes.
+  "test/e2e/tools/errors",
+  "test/e2e/data-dir/database-file",
 ];
 
 /** The cluster and lifecycle tests, as directories or as paths without `.test.ts`. */
