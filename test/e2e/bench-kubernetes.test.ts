@@ -11,7 +11,9 @@ import { runProgram } from "./pair.js";
 test("both servers handle the kube-apiserver workload", async (t) => {
   if ((await etcdBinaries()).kind === "skipped") return t.skip("skipped: Go is missing");
   const bench = join(packageRoot, "dist", "bench", "load", "main.js");
-  const { code, stdout, stderr } = await runProgram(process.execPath, [bench, "--kubernetes", "--scale=0.01"]);
+  const { code, stdout, stderr } = await runProgram(process.execPath, [bench, "--kubernetes", "--scale=0.01"], {
+    env: process.env,
+  });
   assert.equal(code, 0, stderr);
   assert.match(stderr, /ours, 10 nodes: .*etcd, 10 nodes: /s);
   assert.doesNotMatch(stderr, /calls failed|calls timed out/);
