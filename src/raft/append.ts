@@ -63,6 +63,7 @@ export function handleHeartbeat(raft: Raft, m: Message): StepResult {
   // must not vote or respond again.
   if (m.commit > raft.log.lastIndex) return "commitBeyondLog";
   raft.log.commitTo(m.commit);
+  raft.replicatedIndex = Math.min(m.index, m.commit);
   const response = blankMessage(MessageType.HeartbeatResp, raft.id, m.from, raft.term);
   response.context = m.context;
   raft.messages.push(response);

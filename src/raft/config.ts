@@ -86,6 +86,11 @@ export interface RawNodeConfig {
    * An etcd leader ignores it.
    */
   readonly countReadRequester?: boolean;
+  /**
+   * A leader states `RawNode.replicatedIndex` in the `index` field of its heartbeats. An etcd follower ignores that
+   * field, and an etcd leader leaves it 0.
+   */
+  readonly announceReplicatedIndex?: boolean;
   /** Make a leader step down as soon as it is removed or demoted to learner. etcd leaves this off. */
   readonly stepDownOnRemoval?: boolean;
   readonly prng: Prng;

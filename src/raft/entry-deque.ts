@@ -115,17 +115,17 @@ export class EntryDeque {
 
   /**
    * Returns the index up to which to compact so that at most `bytes` of the log remain, including per-batch overhead.
-   * Batches are not split.
+   * Batches are not split, except that the result is at most `indexMax`.
    */
-  indexBeforeNewest(bytes: number): number {
+  indexBeforeNewest(bytes: number, indexMax = Infinity): number {
     let index = this.#prevIndex;
     let excess = this.#bytes - bytes;
-    for (let position = this.#head; excess > 0 && position < this.#batches.length; position++) {
+    for (let position = this.#head; excess > 0 && index < indexMax && position < this.#batches.length; position++) {
       const batch = this.#batches[position]!;
       excess -= heldBytes(batch);
       index = batch.lastIndex;
     }
-    return index;
+    return Math.min(index, indexMax);
   }
 
   /**

@@ -135,9 +135,9 @@ export class RaftLog {
     return this.#entries.slice(first, this.lastIndex, bytesMax);
   }
 
-  /** Returns the index up to which to compact so that at most `bytes` of the log remain. */
-  indexBeforeNewest(bytes: number): number {
-    return this.#entries.indexBeforeNewest(bytes);
+  /** Returns the index up to which to compact so that at most `bytes` of the log remain, but at most `indexMax`. */
+  indexBeforeNewest(bytes: number, indexMax?: number): number {
+    return this.#entries.indexBeforeNewest(bytes, indexMax);
   }
 
   /** Advances the commit index. A lower index is ignored. */

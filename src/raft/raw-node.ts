@@ -439,6 +439,14 @@ export class RawNode {
     return this.#raft.log.stable;
   }
 
+  /**
+   * Index of the last committed entry that every member, including learners, had on disk at the last heartbeat, or 0 if
+   * that is unknown. It is only a hint for log compaction: a member that joins later lacks these entries.
+   */
+  get replicatedIndex(): number {
+    return this.#raft.replicatedIndex;
+  }
+
   /** Whether this member is a leader that is transferring its leadership. */
   get isTransferring(): boolean {
     return this.#raft.leadTransferee !== none;
@@ -457,9 +465,9 @@ export class RawNode {
     return this.#raft.log.termOrZero(index);
   }
 
-  /** Returns the index up to which to compact so that at most `bytes` of the log remain. */
-  indexBeforeNewest(bytes: number): number {
-    return this.#raft.log.indexBeforeNewest(bytes);
+  /** Returns the index up to which to compact so that at most `bytes` of the log remain, but at most `indexMax`. */
+  indexBeforeNewest(bytes: number, indexMax?: number): number {
+    return this.#raft.log.indexBeforeNewest(bytes, indexMax);
   }
 
   status(): Status {

@@ -67,11 +67,18 @@ export function broadcastAppend(raft: Raft): void {
 /** Sends every peer a heartbeat that carries the position of the newest waiting read (thesis §6.4). */
 export function broadcastHeartbeat(raft: Raft): void {
   const context = raft.readOnly.heartbeatContext();
+  if (raft.config.announceReplicatedIndex === true) {
+    raft.replicatedIndex = raft.tracker.members.reduce(
+      (index, { match }) => Math.min(index, match),
+      raft.log.committed,
+    );
+  }
   for (const member of raft.tracker.members) {
     if (member.id === raft.id) continue;
     // Cap the commit index at what the follower is known to have, because its log may differ beyond that (paper §5.3).
     const commit = Math.min(member.match, raft.log.committed);
     const heartbeat = blankMessage(MessageType.Heartbeat, raft.id, member.id, raft.term);
+    heartbeat.index = raft.replicatedIndex;
     heartbeat.commit = commit;
     heartbeat.context = context;
     raft.messages.push(heartbeat);

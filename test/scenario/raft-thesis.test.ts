@@ -493,3 +493,22 @@ test("a follower forwards proposals unless forwarding is disabled", () => {
   const leaderless = new Cluster({ voters: [1n, 2n, 3n] });
   assert.equal(leaderless.propose(1n, "a"), "noLeader");
 });
+
+test("heartbeats announce the entries that all members have, which none will need again (§5)", () => {
+  const cluster = new Cluster({ voters: [1n, 2n, 3n], learners: [4n], config: { announceReplicatedIndex: true } });
+  const announced = (): number[] => [1n, 2n, 3n].map((id) => cluster.node(id).replicatedIndex);
+  cluster.elect(1n);
+  tick(cluster, 2);
+  const { lastIndex: shared } = cluster.node(4n);
+  isolate(cluster, 4n);
+  cluster.propose(1n, "a");
+  tick(cluster, 2);
+  assert.equal(cluster.node(1n).commitIndex, shared + 1);
+  assert.deepEqual(announced(), [shared, shared, shared]);
+  cluster.node(1n).transferLeader(2n);
+  tick(cluster, 2);
+  assert.deepEqual(announced(), [0, 0, 0], "the new leader has not heard from the learner");
+  cluster.shouldDrop = () => false;
+  tick(cluster, 2);
+  assert.deepEqual(announced(), [shared + 2, shared + 2, shared + 2]);
+});

@@ -11,10 +11,12 @@ const confState = (...voters: bigint[]): ConfState => ({
   autoLeave: false,
 });
 /** A fake log up to `lastIndex`, with ten bytes per entry. */
-const node = (firstIndex = 1, lastIndex = 0) => ({
+const node = (firstIndex = 1, lastIndex = 0, replicatedIndex = 0) => ({
+  replicatedIndex,
   termOf: (index: number) => Math.floor(index / 100),
   firstIndex,
-  indexBeforeNewest: (bytes: number) => Math.max(firstIndex - 1, lastIndex - Math.floor(bytes / 10)),
+  indexBeforeNewest: (bytes: number, indexMax = Infinity) =>
+    Math.min(indexMax, Math.max(firstIndex - 1, lastIndex - Math.floor(bytes / 10))),
 });
 const noPeers: Followers = { areNone: true, neededIndex: Infinity };
 const withPeers: Followers = { areNone: false, neededIndex: Infinity };
@@ -42,6 +44,16 @@ test("truncates a large log early, and keeps only the catch-up entries that fit 
   log.appended(1001);
   assert.equal(log.next(100, node(1, 100), withPeers)?.compactIndex, 75);
   assert.equal(log.next(101, node(76, 101), withPeers), null);
+});
+
+test("between marks, drops the flushed entries that every member has, except for the newest", () => {
+  const log = truncation();
+  assert.deepEqual(log.next(90, node(1, 90, 90), withPeers), { mark: null, compactIndex: 84 });
+  assert.equal(log.next(90, node(85, 90, 90), withPeers), null);
+  assert.equal(log.next(90, node(1, 90, 40), withPeers)?.compactIndex, 40, "a member lags");
+  assert.equal(log.next(50, node(1, 90, 90), withPeers)?.compactIndex, 50, "the database lags");
+  assert.equal(log.next(90, node(1, 90, 90), receiverAt(60))?.compactIndex, 60, "a new member receives a snapshot");
+  assert.equal(log.next(90, node(1, 90, 0), withPeers), null, "the leader runs etcd");
 });
 
 test("a forced truncation removes entries as soon as the store has flushed them", () => {

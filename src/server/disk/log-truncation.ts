@@ -1,7 +1,8 @@
 /**
  * Decides when to truncate the Raft log. The state that LMDB has flushed replaces the log up to that index. So a
  * snapshot mark is written to the WAL, older segments are released, and the in-memory log keeps only the entries that
- * slow followers may still need (--snapshot-count, --snapshot-catchup-entries).
+ * slow followers may still need (--snapshot-count, --snapshot-catchup-entries). Entries that every member has may leave
+ * memory before the next mark.
  *
  * Thread: main. Invariant: a mark is never above the index that LMDB has flushed, nor above the index that Raft knows
  * to be applied.
@@ -18,6 +19,11 @@ const noData = new Uint8Array(0);
  */
 const singleMemberEntriesMax = 1000;
 const singleMemberBytesMax = 2 << 20;
+/**
+ * Share of `logBytesMax` that stays in memory even if every member has the entries. It lets a member that joins a young
+ * cluster receive the whole log.
+ */
+const replicatedShare = 1 / 16;
 
 /** A truncation to perform. */
 interface Truncation {
@@ -45,7 +51,7 @@ interface LogTruncationOptions {
   readonly receiversBytesMax: number;
 }
 
-type LogInMemory = Pick<RawNode, "termOf" | "firstIndex" | "indexBeforeNewest">;
+type LogInMemory = Pick<RawNode, "termOf" | "firstIndex" | "replicatedIndex" | "indexBeforeNewest">;
 
 export class LogTruncation {
   readonly #options: LogTruncationOptions;
@@ -148,8 +154,18 @@ export class LogTruncation {
     if (followers.areNone) return this.#nextForSingleMember(flushedIndex, node);
     // Drop the entries kept for snapshot receivers once they have caught up. Without such entries, the log stays below
     // this size.
-    const compactIndex = this.#unneededIndex(node, followers, 2 * this.#options.logBytesMax);
+    const unneededIndex = this.#unneededIndex(node, followers, 2 * this.#options.logBytesMax);
+    const compactIndex = Math.max(unneededIndex, this.#replicatedIndex(flushedIndex, node, followers));
     return compactIndex < node.firstIndex ? null : { mark: null, compactIndex };
+  }
+
+  /**
+   * Returns the last index that may be dropped from memory because no member lacks it. With large values, new entries
+   * then reuse that memory, instead of faulting in hundreds of megabytes.
+   */
+  #replicatedIndex(flushedIndex: number, node: LogInMemory, { neededIndex }: Followers): number {
+    const indexMax = Math.min(node.replicatedIndex, flushedIndex, neededIndex);
+    return node.indexBeforeNewest(replicatedShare * this.#options.logBytesMax, indexMax);
   }
 
   /**

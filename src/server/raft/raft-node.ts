@@ -88,6 +88,7 @@ export function raftProtocolOptions(preVote: boolean) {
     omitRepeatedAcknowledgments: true,
     countReadRequester: true,
     pipelineToPredecessor: true,
+    announceReplicatedIndex: true,
     asyncStorageWrites: true,
   } as const;
 }

@@ -135,3 +135,26 @@ describe("etcd and etcd-ts members have the same state after random requests", {
     });
   }
 });
+
+test(
+  "large entries stay in memory only while a member lacks them, also across a leader change",
+  { skip },
+  async (t) => {
+    const cluster = await Cluster.start([ours, ours, etcd], stableLeaderFlags);
+    t.after(() => cluster.stop());
+    const [first, second, absent] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
+    const hasSentSnapshot = (): boolean =>
+      second.member!.log.some((line) => line.includes("sending database snapshot"));
+    await cluster.moveLeader(first);
+    await compareMembers(cluster, "before the failure");
+    await absent.member!.kill();
+    for (let i = 0; i < 32; i++) await first.put(`key-${i}`, "v".repeat(1 << 20));
+    await first.call("Maintenance/MoveLeader", { targetID: await second.id() });
+    await absent.relaunch().ready();
+    await compareMembers(cluster, "after the restart");
+    assert.equal(hasSentSnapshot(), false);
+    await cluster.add(ours);
+    await compareMembers(cluster, "after the join");
+    assert.equal(hasSentSnapshot(), true);
+  },
+);
