@@ -1,5 +1,6 @@
-/** The parts of docs/benchmarks.md. Each is one table of selected results, and all together take under half an hour. */
+/** The parts of docs/benchmarks.md. Each is one table of selected results, and all together take under an hour. */
 import { compare, type Report } from "../compare.js";
+import { moveBytes, type MovedBytes } from "../move-bytes.js";
 import type { BenchOptions } from "../options.js";
 import { formatNumber, formatRatios } from "../report.js";
 import { median, ratiosOf } from "../statistics.js";
@@ -13,6 +14,8 @@ interface Settings {
   readonly members: number;
   readonly runsMax: number;
   readonly conditions?: Partial<BenchOptions>;
+  /** Adds a column for members that only move the bytes. */
+  readonly hasBytesOnly?: boolean;
 }
 
 /** Formats a value with three significant digits, or as a whole number if it has more. */
@@ -26,11 +29,22 @@ function rowOf({ readings }: Report, [label, name, result]: Figure): string[] {
   return [label, ...medians, formatRatios(ratiosOf(ours, etcd))];
 }
 
-function overview(name: string, { title, members, runsMax, conditions }: Settings, figures: readonly Figure[]): Part {
+async function bytesOnlyColumn(figures: readonly Figure[], options: BenchOptions): Promise<string[]> {
+  const runs = new Map<string, MovedBytes[]>();
+  for (const [, name] of figures) if (!runs.has(name)) runs.set(name, await moveBytes(name, options));
+  const cells = figures.map(([, name, result]) =>
+    formatValue(median(runs.get(name)!.map((run) => run[result] ?? Number.NaN))),
+  );
+  return ["bytes only", ...cells];
+}
+
+function overview(name: string, settings: Settings, figures: readonly Figure[]): Part {
+  const { title, members, runsMax, conditions, hasBytesOnly = false } = settings;
   const selection = { members, only: figures.map(([, each]) => each), omitsLowerBounds: true };
   const measure: Part["measure"] = async (options) => {
     const report = await compare({ ...options, ...conditions }, [selection]);
     const rows = [[title, "etcd-ts", "etcd", "ratio"], ...figures.map((figure) => rowOf(report, figure))];
+    if (hasBytesOnly) (await bytesOnlyColumn(figures, options)).forEach((cell, i) => rows[i]!.push(cell));
     return { tables: [rows], noiseWarning: report.noiseWarning };
   };
   return { name, runsMax, measure };
@@ -62,7 +76,7 @@ const roundTrip = (peerRttMs: number): Part =>
   );
 
 export const overviewParts: readonly Part[] = [
-  overview("small-values", { title: "3 members, values of 256 bytes", members: 3, runsMax: 3 }, [
+  overview("small-values", { title: "3 members, values of 256 bytes", members: 3, runsMax: 3, hasBytesOnly: true }, [
     ...ordinaryPuts,
     ["2,000 puts/s: p50, ms", "put-2k", "p50"],
     ["2,000 puts/s: CPU per put, µs", "put-2k", "cpu"],
@@ -71,14 +85,15 @@ export const overviewParts: readonly Part[] = [
     saturatedPuts,
     saturatedGets,
   ]),
-  overview("value-sizes", { title: "3 members, clientv3, 32 in flight", members: 3, runsMax: 3 }, [
+  overview("value-sizes", { title: "3 members, clientv3, 32 in flight", members: 3, runsMax: 3, hasBytesOnly: true }, [
     ...valueSizeFigures("10 KB", "value-10kb"),
     ...valueSizeFigures("100 KB", "value-100kb"),
+    ["100 KB: anonymous memory of a member, MiB", "value-100kb", "memory"],
     ...valueSizeFigures("1 MB", "value-1mb"),
   ]),
   overview(
     "apiserver",
-    { title: "3 members, kube-apiserver, 100 updates/s of 6 KB", members: 3, runsMax: 3 },
+    { title: "3 members, kube-apiserver, 100 updates/s of 6 KB", members: 3, runsMax: 3, hasBytesOnly: true },
     apiserverFigures,
   ),
   overview(
@@ -88,7 +103,7 @@ export const overviewParts: readonly Part[] = [
   ),
   overview(
     "small-kubernetes",
-    { title: "1 member, replayed Kubernetes load", members: 1, runsMax: 1 },
+    { title: "1 member, replayed Kubernetes load", members: 1, runsMax: 3 },
     ["1,000", "2,000", "3,000"].map((nodes) => [
       `${nodes} nodes: write p99, ms`,
       "kubernetes-small",

@@ -12,7 +12,7 @@ export const joinWorkload: Workload<ServerCluster> = {
   },
   run: async (context) => {
     const { server } = context;
-    // 4 KiB values keep the fill short. Each new key takes roughly one page.
+    // 4 KiB values keep the fill short.
     const count = context.scaled(230_000);
     await fill(context, count, count * 1000, 4096);
     const calmP99 = await context.putsP99(context.scaled(8000));
@@ -26,7 +26,7 @@ export const joinWorkload: Workload<ServerCluster> = {
     return { ms, calmP99, putP99 };
   },
   goals: (ours, etcd) => [
-    { goal: "time relative to etcd (at most)", value: ratioToEtcd("ms", ours, etcd), max: 0.7 },
+    { goal: "time relative to etcd (at most)", value: ratioToEtcd("ms", ours, etcd), max: 0.6 },
     putGoal(ours, etcd),
   ],
 };

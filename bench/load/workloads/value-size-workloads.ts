@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { goProgram, packageRoot } from "../../../test/support/index.js";
-import { cpuSecondsOf, diskBytesWrittenBy } from "../machine.js";
+import { cpuSecondsOf, diskBytesWrittenBy, residentMiB } from "../machine.js";
 import { runForOutput } from "../programs.js";
 import type { ServerCluster } from "../server-cluster.js";
 import { ratioToEtcd, type Readings, type Workload, type WorkloadContext } from "./workload.js";
@@ -21,7 +21,8 @@ interface PutsOutput {
 }
 
 const inFlight = 32;
-const warmUp: Phase = { ms: 3000, bytes: 300e6 };
+/** Long enough for V8 to optimize the code, and for the members' buffers to reach their working size. */
+const warmUp: Phase = { ms: 10_000, bytes: 1000e6 };
 const measurement: Phase = { ms: 4000, bytes: 1200e6 };
 const graceMs = 60_000;
 /** Longer than the interval between two backend commits of either server. */
@@ -64,8 +65,9 @@ async function run(context: WorkloadContext<ServerCluster>, valueBytes: number):
   const { completed, failed, seconds, p99Ms } = await runPhase(context, valueBytes, measurement);
   const cpu = ((cpuSecondsOf(pids) - cpuBefore) * 1e6) / completed;
   const written = (diskBytesWrittenBy(pids) - writtenBefore) / (pids.length * completed * valueBytes);
+  const memory = Math.max(...pids.map((pid) => residentMiB(pid).anonymous));
   await context.server.check();
-  return { rate: completed / seconds, p99: p99Ms, cpu, written, failed };
+  return { rate: completed / seconds, p99: p99Ms, cpu, written, memory, failed };
 }
 
 const valueSize = (size: string, valueBytes: number, rateMin: number): Workload<ServerCluster> => ({
@@ -78,6 +80,7 @@ const valueSize = (size: string, valueBytes: number, rateMin: number): Workload<
     p99: ["put p99, ms", 1],
     cpu: ["members' CPU per put, µs", 0],
     written: ["bytes that a member writes to disk per byte of value", 2],
+    memory: ["anonymous memory of the largest member, MiB", 0],
     failed: ["failed puts", 0],
   },
   run: (context) => run(context, valueBytes),

@@ -5,7 +5,6 @@ use crate::run::{GOLDEN, splitmix};
 const NANOSECONDS: u128 = 1_000_000_000;
 
 /// An endless, deterministic sequence of due times, in nanoseconds since the start of the run. The first is 0.
-#[derive(Clone)]
 pub struct Arrivals {
     rate: u64,
     /// State of the random sequence for Poisson arrivals. `None` if requests are evenly spaced.

@@ -6,18 +6,19 @@ use crate::connection::{Completion, Connection};
 use crate::cpu_time::{self, Sample, TICKS_PER_SECOND, ThreadCpu};
 use crate::request::{Call, Requests};
 use crate::token;
-use mio::{Events, Interest, Poll, Token, Waker};
+use crate::wait::wait;
+use mio::{Events, Interest, Poll, Token};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long to wait for requests in flight after the measurement window.
 const DRAIN: Duration = Duration::from_secs(10);
 /// Maximum time between two checks of the clock.
 const POLL: Duration = Duration::from_millis(5);
+/// Keeps the open loop from spinning while a request is overdue because no connection has capacity.
+const PAUSE_MIN: Duration = Duration::from_micros(20);
 /// Maximum number of requests in flight per connection in the open loop. Further requests wait, and the wait counts
 /// toward their latency.
 const OPEN_STREAMS_MAX: usize = 500;
@@ -127,29 +128,15 @@ pub fn run(settings: &Settings) -> Outcome {
             .register(&mut connection.wire.stream, Token(at), interest)
             .expect("register");
     }
-    let pacer_token = Token(run.connections.len());
-    let pacer = (settings.rate > 0).then(|| {
-        let waker = Waker::new(poll.registry(), pacer_token).expect("waker");
-        Pacer::start(waker, run.origin, run.arrivals.clone())
-    });
     let mut events = Events::with_capacity(1024);
     run.start();
     while !run.is_done() {
-        if let Err(error) = poll.poll(&mut events, Some(POLL)) {
-            assert!(
-                error.kind() == std::io::ErrorKind::Interrupted,
-                "poll: {error}"
-            );
-            continue;
-        }
+        wait(&mut poll, &mut events, run.timeout());
         for event in &events {
-            if event.token() != pacer_token {
-                run.ready(event.token().0, event.is_readable());
-            }
+            run.ready(event.token().0, event.is_readable());
         }
         run.tick();
     }
-    drop(pacer);
     run.outcome()
 }
 
@@ -317,6 +304,14 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Returns how long the loop may wait for responses before the next request is due.
+    fn timeout(&self) -> Duration {
+        if self.settings.rate == 0 || self.stopped {
+            return POLL;
+        }
+        Duration::from_nanos(self.arrivals.due().saturating_sub(self.now())).clamp(PAUSE_MIN, POLL)
+    }
+
     /// Returns whether `while_file` has been removed, checking at most once per interval.
     fn is_while_file_gone(&mut self, now: u64) -> bool {
         let Some(path) = &self.settings.while_file else {
@@ -395,41 +390,4 @@ pub fn splitmix(state: u64) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
-}
-
-/// Wakes the loop whenever a request is due, because the poll timeout has only millisecond resolution.
-struct Pacer {
-    stop: Arc<AtomicBool>,
-    thread: Option<std::thread::JoinHandle<()>>,
-}
-
-impl Pacer {
-    fn start(waker: Waker, origin: Instant, mut arrivals: Arrivals) -> Pacer {
-        let stop = Arc::new(AtomicBool::new(false));
-        let stopped = stop.clone();
-        let thread = std::thread::spawn(move || {
-            while !stopped.load(Ordering::Relaxed) {
-                // When running late, use one wake-up for all requests that are due by now.
-                let now = origin.elapsed().as_nanos() as u64;
-                while arrivals.due() <= now {
-                    arrivals.advance();
-                }
-                std::thread::sleep(Duration::from_nanos(arrivals.due() - now));
-                waker.wake().expect("wake");
-            }
-        });
-        Pacer {
-            stop,
-            thread: Some(thread),
-        }
-    }
-}
-
-impl Drop for Pacer {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.join().expect("the pacer");
-        }
-    }
 }

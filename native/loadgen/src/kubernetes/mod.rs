@@ -14,6 +14,7 @@ use crate::connection::{Completion, Connection};
 use crate::cpu_time;
 use crate::protobuf::watch_response;
 use crate::streams::{Streams, WINDOW_MAX};
+use crate::wait::wait;
 use apiserver::Apiserver;
 use cluster::{Cluster, SECOND, Task};
 use mio::{Events, Interest, Poll, Token};
@@ -318,16 +319,7 @@ impl Run {
     fn poll_once(&mut self, latest: u64) {
         let pause = latest.saturating_sub(self.now()).min(POLL);
         let mut events = Events::with_capacity(64);
-        if let Err(error) = self
-            .poll
-            .poll(&mut events, Some(Duration::from_nanos(pause)))
-        {
-            assert!(
-                error.kind() == std::io::ErrorKind::Interrupted,
-                "poll: {error}"
-            );
-            return;
-        }
+        wait(&mut self.poll, &mut events, Duration::from_nanos(pause));
         let mut ended = Vec::new();
         for event in &events {
             let at = event.token().0;
