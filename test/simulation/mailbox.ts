@@ -1,5 +1,4 @@
 /** Simulates the addon's mailbox, which delivers complete messages in order from one thread to another. */
-import { copyOf } from "../../src/platform/base/index.js";
 import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
 import type { Random } from "./random.js";
 import type { Thread } from "./timeline.js";
@@ -24,16 +23,18 @@ export class SimulatedMailbox {
   }
 
   send(bytes: Uint8Array, length: number): boolean {
-    const isSent = this.sendQuietly(bytes, length);
-    this.wake();
-    return isSent;
+    return this.sendParts(bytes, length, new Uint8Array(0), false);
   }
 
-  sendQuietly(bytes: Uint8Array, length: number): boolean {
-    if (this.#bytes > 0 && this.#bytes + length > this.#capacityBytes) return false;
-    this.#messages.push(copyOf(bytes, 0, length));
-    this.#bytes += length;
-    return true;
+  sendParts(head: Uint8Array, length: number, body: Uint8Array, isQuiet: boolean): boolean {
+    const message = Buffer.concat([head.subarray(0, length), body]);
+    const fits = this.#bytes === 0 || this.#bytes + message.length <= this.#capacityBytes;
+    if (fits) {
+      this.#messages.push(message);
+      this.#bytes += message.length;
+    }
+    if (!isQuiet) this.wake();
+    return fits;
   }
 
   wake(): void {

@@ -102,6 +102,11 @@ class SimulatedWal implements WalHandle {
     return this.#waitingBytes;
   }
 
+  appendParts(parts: readonly Uint8Array[], token: number): number {
+    const records = Buffer.concat(parts);
+    return this.append(records, records.length, token);
+  }
+
   setQuiet(isQuiet: boolean): void {
     this.#isQuiet = isQuiet;
     if (!isQuiet && this.#durableToken > this.#polledToken) this.#wake();

@@ -45,9 +45,14 @@ impl MailboxHandle {
         self.mailbox.send(&bytes[..length as usize])
     }
 
+    /// Sends `head[0, length)` followed by `body` as one message. Unless `is_quiet`, it wakes the receiver.
     #[napi]
-    pub fn send_quietly(&self, bytes: &[u8], length: u32) -> bool {
-        self.mailbox.send_quietly(&bytes[..length as usize])
+    pub fn send_parts(&self, head: &[u8], length: u32, body: &[u8], is_quiet: bool) -> bool {
+        let is_sent = self.mailbox.send_quietly(&head[..length as usize], body);
+        if !is_quiet {
+            self.mailbox.wake_if_due();
+        }
+        is_sent
     }
 
     #[napi]

@@ -287,6 +287,12 @@ impl WalHandle {
             .append(&bytes[..length as usize], core_token(token)) as f64
     }
 
+    /// Like `append`, with the concatenation of `parts` as the records.
+    #[napi]
+    pub fn append_parts(&self, parts: Vec<&[u8]>, token: f64) -> f64 {
+        self.wal.append_parts(&parts, core_token(token)) as f64
+    }
+
     #[napi]
     pub fn set_quiet(&self, is_quiet: bool) {
         self.wal.set_quiet(is_quiet);

@@ -1,6 +1,6 @@
 /**
  * Binary messages between the main thread and the apply thread, sent through the addon's mailboxes. They are
- * little-endian. Every message is 8-byte aligned, starts with `u32 kind`, and is padded to 8 bytes.
+ * little-endian. Every message starts with `u32 kind`. The mailbox aligns and pads it to 8 bytes.
  *
  *   ENTRIES  main → apply: one committed EntryBatch, and the call that waits for each entry
  *     u32 kind = 1, u32 count, f64 firstIndex, f64 term, f64 raftTerm, f64 startMs,
@@ -62,8 +62,8 @@ function paddedTo8(length: number): number {
 }
 
 /**
- * Builds messages for the apply thread. `bytes[0, length)` holds the last message, and is valid until the next one is
- * built.
+ * Builds messages for the apply thread. `bytes[0, length)` holds the last message or message head, and is valid until
+ * the next one is built.
  *
  * Usage: call `entries(...)`, or call `beginCalls`, `appendCall` for each record, and `finishCalls`. Then call
  * `mailbox.send(writer.bytes, writer.length)`.
@@ -79,21 +79,25 @@ export class ApplyMessageWriter {
     return this.#length;
   }
 
-  /** Returns the number of bytes that `entries` will write for `batch`. */
-  static entriesBytes(batch: EntryBatch): number {
-    return paddedTo8(entriesHeaderBytes + 9 * batch.count) + paddedTo8(batch.bytes.length);
-  }
-
   /**
    * Builds an ENTRIES message and returns its length. `callIds[from + i]` is the call that waits for entry i: 0 if a
    * peer proposed the entry, or `noWaiterCallId` if this member did but no call waits. `raftTerm` is the current term,
    * for response headers. `startMs` is when this member's entries were proposed, on the main thread's clock.
    */
   entries(batch: EntryBatch, callIds: Uint32Array, from: number, raftTerm: number, startMs = 0): number {
+    const at = this.entriesHead(batch, callIds, from, raftTerm, startMs);
+    this.#length = paddedTo8(at + batch.bytes.length);
+    this.#buffer.reserve(this.#length, at).set(batch.bytes, at);
+    return this.#length;
+  }
+
+  /** Like `entries`, but builds only the part before `batch.bytes`, which the caller can then send without a copy. */
+  entriesHead(batch: EntryBatch, callIds: Uint32Array, from: number, raftTerm: number, startMs: number): number {
     const { count, ends, types } = batch;
     if (from + count > callIds.length)
       fail("apply entries: fewer call IDs than entries", { from, count, callIds: callIds.length });
-    this.#buffer.reserve(ApplyMessageWriter.entriesBytes(batch), 0);
+    this.#length = paddedTo8(entriesHeaderBytes + 9 * count);
+    this.#buffer.reserve(this.#length, 0);
     const view = this.#buffer.view;
     view.setUint32(0, ApplyMessageKind.Entries, true);
     view.setUint32(4, count, true);
@@ -105,9 +109,6 @@ export class ApplyMessageWriter {
     for (let i = 0; i < count; i++, at += 4) view.setUint32(at, callIds[from + i]!, true);
     for (let i = 0; i < count; i++, at += 4) view.setUint32(at, ends[i]!, true);
     this.bytes.set(types, at);
-    at = paddedTo8(at + count);
-    this.bytes.set(batch.bytes, at);
-    this.#length = paddedTo8(at + batch.bytes.length);
     return this.#length;
   }
 

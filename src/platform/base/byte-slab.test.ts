@@ -25,3 +25,7 @@ test("short copies share a block, and long ones get an allocation of their exact
   assert.equal(a.buffer, b.buffer);
   assert.equal(slab.copy(new Uint8Array(5000), 5000).buffer.byteLength, 5000);
 });
+
+test("rejects a copy that would leave bytes uninitialized", () => {
+  assert.throws(() => new ByteSlab().copy(new Uint8Array(5000), 5001), /source is shorter/);
+});

@@ -3,6 +3,7 @@
  * the overhead (a buffer object, its external memory record and the allocator's header) would cost the garbage
  * collector more than the data.
  */
+import { assert } from "./assert.js";
 
 /**
  * Size of a block. A block lives as long as any string in it, so little is wasted if strings are released in allocation
@@ -18,14 +19,15 @@ export class ByteSlab {
 
   /** Returns a copy of `bytes[0, length)` that is never overwritten. */
   copy(bytes: Uint8Array, length: number): Uint8Array {
+    assert(length <= bytes.length, "slab: the source is shorter than the copy");
     const copy = this.allocate(length);
     copy.set(bytes.subarray(0, length));
     return copy;
   }
 
-  /** Returns `length` bytes for the caller to fill. They are never reused. */
+  /** Returns `length` uninitialized bytes, which the caller must fill completely. They are never reused. */
   allocate(length: number): Uint8Array {
-    if (length > shortBytesMax) return new Uint8Array(length);
+    if (length > shortBytesMax) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
     if (this.#length + length > this.#block.length) {
       this.#block = new Uint8Array(blockBytes);
       this.#length = 0;

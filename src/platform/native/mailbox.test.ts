@@ -32,6 +32,15 @@ function messages(bytes: Uint8Array, length: number): string[] {
 }
 
 describe("a mailbox", () => {
+  test("joins the parts of a message, and counts both toward its capacity", () => {
+    const mailbox = new Mailbox(48);
+    const send = (body: string): boolean => mailbox.sendParts(Buffer.from("head, unused"), 5, Buffer.from(body), true);
+    assert.deepEqual(["body", "a body that is too long", ""].map(send), [true, false, true]);
+    const into = new Uint8Array(64);
+    assert.deepEqual(messages(into, mailbox.receive(into)), ["head,body", "head,"]);
+    mailbox.close();
+  });
+
   test("delivers messages between threads, and coalesces wake-ups", async () => {
     const mailbox = new Mailbox(1 << 20);
     const into = new Uint8Array(1 << 16);

@@ -14,7 +14,7 @@ import { addon } from "./addon.js";
 interface MailboxHandle {
   readonly handle: number;
   send(bytes: Uint8Array, length: number): boolean;
-  sendQuietly(bytes: Uint8Array, length: number): boolean;
+  sendParts(head: Uint8Array, length: number, body: Uint8Array, isQuiet: boolean): boolean;
   wake(): void;
   receive(into: Uint8Array): number;
   onWake(callback: () => void): void;
@@ -61,9 +61,12 @@ export class Mailbox {
     return this.#native.send(bytes, length);
   }
 
-  /** Like `send`, but the receiver is not woken until the next `send` or `wake`. */
-  sendQuietly(bytes: Uint8Array, length: number): boolean {
-    return this.#native.sendQuietly(bytes, length);
+  /**
+   * Like `send`, for a message that is `head[0, length)` followed by `body`. With `isQuiet`, the receiver is not woken
+   * until the next `send` or `wake`.
+   */
+  sendParts(head: Uint8Array, length: number, body: Uint8Array, isQuiet: boolean): boolean {
+    return this.#native.sendParts(head, length, body, isQuiet);
   }
 
   /** Wakes the receiver if it is waiting and messages are queued. */

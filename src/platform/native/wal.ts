@@ -42,6 +42,8 @@ export interface WalHandle {
   nextChunk(): Promise<Uint8Array>;
   /** Queues whole records, and returns the number of bytes waiting to be written. */
   append(records: Uint8Array, length: number, token: number): number;
+  /** Like `append`, with the concatenation of `parts` as the records. */
+  appendParts(parts: readonly Uint8Array[], token: number): number;
   /**
    * Turns the wake-ups for completed writes off or on. Turning them on causes one if a write has completed since the
    * last `poll`.

@@ -19,7 +19,7 @@ import { copyOf, type EntryBatch } from "../../platform/base/index.js";
 import { InboxBuffer, mailboxPrefixBytes, type Mailbox } from "../../platform/native/index.js";
 
 interface Mailboxes {
-  readonly toApply: Pick<Mailbox, "send" | "sendQuietly" | "wake">;
+  readonly toApply: Pick<Mailbox, "send" | "sendParts" | "wake">;
   readonly toMain: Pick<Mailbox, "receive" | "onWake">;
 }
 
@@ -60,9 +60,10 @@ export class ApplyChannel {
   /** Sends a batch of committed entries. See `Applier.entries`. */
   entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number, canWait: boolean): void {
     this.onEntries?.(callIds, batch);
+    const length = this.#writer.entriesHead(batch, callIds, 0, raftTerm, startMs);
+    if (!this.blocked && this.#toApply.sendParts(this.#writer.bytes, length, batch.bytes, canWait)) return;
     this.#writer.entries(batch, callIds, 0, raftTerm, startMs);
-    const { bytes, length } = this.#writer;
-    if (!canWait || this.blocked || !this.#toApply.sendQuietly(bytes, length)) this.#send();
+    this.#send();
   }
 
   /** Wakes the apply thread, and sends the held messages that fit into its mailbox now. */

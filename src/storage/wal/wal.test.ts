@@ -16,6 +16,7 @@ import {
   WalLockedError,
   type WalOptions,
 } from "./index.js";
+import { copiedBytesMax } from "./record.js";
 import type { ConfState, HardState, SnapshotMark } from "../../proto/index.js";
 
 const metadata = Buffer.from("cluster 1, member 2");
@@ -409,4 +410,31 @@ test("crc32c gives the standard check value and can be computed incrementally", 
   const bytes = Buffer.from("123456789");
   assert.equal(crc32c(0, bytes), 0xe3069283);
   assert.equal(crc32c(crc32c(0, bytes.subarray(0, 4)), bytes.subarray(4)), 0xe3069283);
+});
+
+test("appends that mix copied and referenced entry data are replayed, whatever their padding", async () => {
+  const session = await Session.create();
+  const prng = new SeededPrng(1);
+  const expected = new ReplayedLog();
+  let index = 1;
+  for (let extra = 0; extra <= 8; extra++) {
+    const batches = [copiedBytesMax, copiedBytesMax, 1, 20 * copiedBytesMax].map((size) =>
+      batchOf(1, index++, [Uint8Array.from({ length: size + extra }, () => prng.below(256))]),
+    );
+    const hardState = extra % 2 === 0 ? { term: 1, vote: 1n, commit: extra } : null;
+    session.wal.append({ batches, hardState, token: extra });
+    for (const batch of batches) {
+      expected.entriesRecord(batch);
+      // The WAL must have its own copy by now.
+      batch.bytes.fill(0);
+    }
+  }
+  await session.until(8);
+  await session.wal.close();
+
+  const { wal } = await Session.open();
+  const replayed = await ReplayedLog.of(wal);
+  await wal.close();
+  assert.deepEqual(replayed.entries, expected.entries);
+  assert.deepEqual(replayed.hardState, { term: 1, vote: 1n, commit: 8 });
 });

@@ -212,10 +212,7 @@ export class Wal {
     assert(this.#ready, "wal: append before the WAL was replayed");
     if (token < this.#lastToken) fail("wal: token decreased", { token, lastToken: this.#lastToken });
     this.#lastToken = token;
-    const encoder = this.#encoder;
-    const waiting = this.#opened().append(encoder.bytes, encoder.length, token);
-    encoder.clear();
-    return waiting;
+    return this.#encoder.flush(this.#opened(), token);
   }
 
   /** Allows entries up to `index` to be removed. Entries after the newest snapshot record are always kept. */

@@ -142,14 +142,14 @@ impl ByteQueue {
 
     /// Sends one record, consisting of `parts` followed by `padding` zero bytes. Returns false if it does not fit.
     pub fn send(&self, parts: [&[u8]; 2], padding: usize) -> bool {
-        let is_sent = self.send_quietly(parts, padding);
+        let is_sent = self.send_quietly(&parts, padding);
         self.wake_if_due();
         is_sent
     }
 
     /// Like `send`, but does not wake the receiver.
-    pub fn send_quietly(&self, parts: [&[u8]; 2], padding: usize) -> bool {
-        let length = parts[0].len() + parts[1].len() + padding;
+    pub fn send_quietly(&self, parts: &[&[u8]], padding: usize) -> bool {
+        let length = parts.iter().map(|part| part.len()).sum::<usize>() + padding;
         let mut inbound = lock(&self.inbound);
         if !self.fits(length) {
             return false;
@@ -164,8 +164,8 @@ impl ByteQueue {
             inbound.blocks.push_back(fresh);
         }
         let block = inbound.blocks.back_mut().expect("a block was pushed");
-        block.extend_from_slice(parts[0]);
-        block.extend_from_slice(parts[1]);
+        block.reserve(length);
+        parts.iter().for_each(|part| block.extend_from_slice(part));
         block.resize(block.len() + padding, 0);
         true
     }

@@ -52,7 +52,7 @@ impl Mailbox {
 
     /// Sends one message. Returns false if the mailbox is full or closed.
     pub fn send(&self, message: &[u8]) -> bool {
-        let is_sent = self.send_quietly(message);
+        let is_sent = self.send_quietly(message, &[]);
         self.wake_if_due();
         is_sent
     }
@@ -62,13 +62,14 @@ impl Mailbox {
         self.queue.wake_if_due();
     }
 
-    /// Like `send`, but does not wake the receiver.
-    pub fn send_quietly(&self, message: &[u8]) -> bool {
-        if self.closed.load(Ordering::Acquire) || message.len() > MESSAGE_BYTES_MAX {
+    /// Like `send`, but does not wake the receiver. The message is `head` followed by `body`.
+    pub fn send_quietly(&self, head: &[u8], body: &[u8]) -> bool {
+        let length = head.len() + body.len();
+        if self.closed.load(Ordering::Acquire) || length > MESSAGE_BYTES_MAX {
             return false;
         }
-        let (prefix, padding) = frame(message);
-        self.queue.send_quietly([&prefix, message], padding)
+        let (prefix, padding) = frame(length);
+        self.queue.send_quietly(&[&prefix, head, body], padding)
     }
 
     /// Sends one message regardless of the capacity, for traffic that is bounded elsewhere. A closed mailbox drops it.
@@ -76,7 +77,7 @@ impl Mailbox {
         if self.closed.load(Ordering::Acquire) {
             return;
         }
-        let (prefix, padding) = frame(message);
+        let (prefix, padding) = frame(message.len());
         let mut record = Vec::with_capacity(prefix.len() + message.len() + padding);
         record.extend_from_slice(&prefix);
         record.extend_from_slice(message);
@@ -117,12 +118,12 @@ impl Mailbox {
 }
 
 /// Returns a message's prefix and the number of padding bytes after it.
-fn frame(message: &[u8]) -> ([u8; PREFIX_BYTES], usize) {
-    let padding = message.len().wrapping_neg() & 7;
-    let record = (PREFIX_BYTES + message.len() + padding) as u32;
+fn frame(length: usize) -> ([u8; PREFIX_BYTES], usize) {
+    let padding = length.wrapping_neg() & 7;
+    let record = (PREFIX_BYTES + length + padding) as u32;
     let mut prefix = [0; PREFIX_BYTES];
     prefix[..4].copy_from_slice(&record.to_le_bytes());
-    prefix[4..].copy_from_slice(&(message.len() as u32).to_le_bytes());
+    prefix[4..].copy_from_slice(&(length as u32).to_le_bytes());
     (prefix, padding)
 }
 

@@ -47,9 +47,17 @@ impl AlignedBuffer {
     }
 
     pub fn extend(&mut self, bytes: &[u8]) {
-        let from = self.length;
-        self.set_len(from + bytes.len());
-        self.as_mut()[from..].copy_from_slice(bytes);
+        self.extend_parts(&[bytes]);
+    }
+
+    /// Appends all `parts`, and grows at most once.
+    pub fn extend_parts(&mut self, parts: &[&[u8]]) {
+        let mut at = self.length;
+        self.set_len(at + parts.iter().map(|part| part.len()).sum::<usize>());
+        for part in parts {
+            self.as_mut()[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
+        }
     }
 
     #[cold]
@@ -76,6 +84,15 @@ impl AsMut<[u8]> for AlignedBuffer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn grows_once_for_several_parts() {
+        let mut buffer = AlignedBuffer::new(1);
+        let parts: [&[u8]; 3] = [&[1; 4 * BLOCK_BYTES], &[], &[2; 8]];
+        buffer.extend_parts(&parts);
+        assert_eq!(buffer.as_ref(), parts.concat());
+        assert_eq!(buffer.capacity(), 5 * BLOCK_BYTES);
+    }
 
     #[test]
     fn stays_aligned_while_it_grows() {

@@ -173,7 +173,12 @@ impl Wal {
     /// Queues complete records (see `codec`), which are written in a single batch. Their CRCs are filled in later.
     /// `token` must increase with each append. Returns the number of queued bytes. Never blocks on the disk.
     pub fn append(&self, records: &[u8], token: u64) -> usize {
-        self.shared.append(records, token)
+        self.append_parts(&[records], token)
+    }
+
+    /// Like `append`, with the concatenation of `parts` as the records.
+    pub fn append_parts(&self, parts: &[&[u8]], token: u64) -> usize {
+        self.shared.append(parts, token)
     }
 
     /// Turns the wake-ups for completed writes off or on. Failures and low space always cause one. Turning them on

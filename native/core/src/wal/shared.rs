@@ -164,13 +164,13 @@ impl Shared {
         }
     }
 
-    /// Queues records and returns the number of queued bytes. After a failure or close, the records are dropped.
-    pub fn append(&self, records: &[u8], token: u64) -> usize {
+    /// See `Wal::append_parts`. After a failure or close, the records are dropped.
+    pub fn append(&self, parts: &[&[u8]], token: u64) -> usize {
         let mut queue = lock(&self.queue);
         if self.failed() || queue.closing {
             return queue.queued_bytes;
         }
-        queue.push(records, token, self.options.batch_bytes_max);
+        queue.push(parts, token, self.options.batch_bytes_max);
         let queued = queue.queued_bytes;
         self.wake_writer(queue);
         queued
@@ -302,26 +302,27 @@ impl Shared {
 }
 
 impl Queue {
-    fn push(&mut self, records: &[u8], token: u64, batch_bytes_max: usize) {
-        let space = batch_bytes_max.saturating_sub(records.len());
+    fn push(&mut self, parts: &[&[u8]], token: u64, batch_bytes_max: usize) {
+        let length: usize = parts.iter().map(|part| part.len()).sum();
+        let space = batch_bytes_max.saturating_sub(length);
         if let Some(chunk) = self
             .chunks
             .back_mut()
             .filter(|chunk| chunk.buffer.len() <= space)
         {
-            chunk.buffer.extend(records);
+            chunk.buffer.extend_parts(parts);
             chunk.token = token;
         } else {
-            let space = BATCH_HEAD_BYTES + records.len();
+            let space = BATCH_HEAD_BYTES + length;
             let mut buffer = self
                 .free
                 .pop()
                 .unwrap_or_else(|| AlignedBuffer::new(space.max(BUFFER_BYTES_MIN)));
             buffer.set_len(BATCH_HEAD_BYTES);
-            buffer.extend(records);
+            buffer.extend_parts(parts);
             self.chunks.push_back(Chunk { buffer, token });
         }
-        self.queued_bytes += records.len();
+        self.queued_bytes += length;
     }
 
     fn recycle_buffer(&mut self, buffer: AlignedBuffer, bytes_max: usize) {
