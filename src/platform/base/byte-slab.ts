@@ -3,7 +3,7 @@
  * the overhead (a buffer object, its external memory record and the allocator's header) would cost the garbage
  * collector more than the data.
  */
-import { assert } from "./assert.js";
+import { fail } from "./assert.js";
 
 /**
  * Size of a block. A block lives as long as any string in it, so little is wasted if strings are released in allocation
@@ -19,7 +19,7 @@ export class ByteSlab {
 
   /** Returns a copy of `bytes[0, length)` that is never overwritten. */
   copy(bytes: Uint8Array, length: number): Uint8Array {
-    assert(length <= bytes.length, "slab: the source is shorter than the copy");
+    if (length > bytes.length) fail("slab: the source is shorter than the copy", { length, sourceBytes: bytes.length });
     const copy = this.allocate(length);
     copy.set(bytes.subarray(0, length));
     return copy;
