@@ -174,6 +174,14 @@ test("responds to the entries and reads of one wake-up in one batch, and reports
   assert.equal(progress.revision, 4);
 });
 
+test("an entry of the size of a Kubernetes object takes a single turn", async () => {
+  const { inbox, loop, replies, settle } = await openLoop();
+  inbox.messages.push(entriesMessage(1, 1, 10_000));
+  loop.wake();
+  assert.equal(settle(), 1);
+  assert.equal(replies.length, 1);
+});
+
 test("reports a new leader's first entry immediately, and defers progress for other entries", async () => {
   const { inbox, loop, progress, settle } = await openLoop();
   const applied = (message: Uint8Array): number => {

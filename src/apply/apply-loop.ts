@@ -29,8 +29,8 @@ import type { Calls } from "./calls.js";
 import type { SnapshotInstaller } from "./maintenance/snapshot-installer.js";
 import type { Watches } from "./watch/index.js";
 
-/** A mailbox read of up to this many bytes holds only a few small requests, so it has probably emptied the mailbox. */
-const smallReceiveBytes = 4096;
+/** A mailbox read of up to this many bytes holds only a few requests, so it has probably emptied the mailbox. */
+const smallReceiveBytes = 16 << 10;
 
 /**
  * Progress is reported to the main thread after this many entries, and whenever the backend has flushed or postponed a

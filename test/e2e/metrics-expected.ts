@@ -34,7 +34,7 @@ const slow = "increases only when the machine is briefly slow";
 
 /** Series that may be nonzero on etcd in this test and zero on etcd-ts, with the reason. */
 export const mayStayZero: Readonly<Record<string, string>> = {
-  etcd_mvcc_db_open_read_transactions: "bbolt always holds one; LMDB has one open only during a read",
+  etcd_mvcc_db_open_read_transactions: "bbolt always holds one; LMDB has one open only around reads",
   etcd_server_heartbeat_send_failures_total: slow,
   etcd_server_proposals_failed_total: slow,
   etcd_server_proposals_pending: slow,

@@ -39,6 +39,8 @@ const plainComparisonsMax = 4096;
 
 /** Returns true if the ops of a branch conflict. */
 export function hasConflict(ops: readonly RequestOp[]): boolean {
+  // The common case, which includes all writes of a kube-apiserver.
+  if (ops.length <= 1 && ops[0]?.request?.case !== "requestTxn") return false;
   return writeSetOf(ops) === conflict || followOpenDeletes(ops, aboveAllKeys) === conflict;
 }
 

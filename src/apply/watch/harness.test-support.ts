@@ -77,6 +77,8 @@ export class WatchHarness {
   /** Timers that were set through `after`. */
   readonly timers: { at: number; run: () => void }[] = [];
   now = 0;
+  /** Number of times that another iteration of the apply loop was requested. */
+  wakes = 0;
   /** Size of the largest single record sent: a whole response, or one part of a response that is sent in parts. */
   longestRecord = 0;
   #entry: number;
@@ -99,7 +101,7 @@ export class WatchHarness {
       authorizer: new Authorizer(new AuthStore(backend, silentLogger), new LeaseTable(backend, 1, 1)),
       header: new HeaderWriter(1n, 2n),
       send: (bytes, length) => this.#receive(bytes, length),
-      wake: () => {},
+      wake: () => void this.wakes++,
       clock: { now: () => this.now },
       prng: new SeededPrng(3),
       registry: this.registry,

@@ -154,8 +154,9 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     return this.#turn.deliveries >= limits.deliveries || this.#turn.bytes >= limits.bytes;
   }
 
+  /** Runs within an iteration of the apply loop, which then sends the responses and checks for catch-up work. */
   #notify(revision: number): void {
-    const { responses, times, catchUps, flushIfLarge, wake } = this.#dependencies;
+    const { responses, times, catchUps, flushIfLarge } = this.#dependencies;
     const watchers = this.#watchers;
     times.begin();
     const { pending } = this.#batch;
@@ -177,7 +178,6 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     }
     if (late !== null) catchUps.startGroup(late, revision, true);
     times.eventsSent();
-    wake();
   }
 
   /** Makes all synced watchers catch up from `revision`, in constant time. */

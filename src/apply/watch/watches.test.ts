@@ -27,6 +27,17 @@ test("a create response has the watch ID and the store's revision, and events fo
   assert.deepEqual(eventsOf(client.drainResponses()), ["a@3", "-a@5"]);
 });
 
+test("an event for a synced watcher needs no further iteration of the apply loop", async () => {
+  const { harness, client } = await open();
+  harness.create(1, { key: "a" });
+  harness.settle();
+  harness.wakes = 0;
+  harness.put("a");
+  harness.watches.flush();
+  assert.deepEqual(eventsOf(client.drainResponses()), ["a@2"]);
+  assert.equal(harness.wakes, 0);
+});
+
 test("history is sent with the current revision in the header, 1,000 revisions per response", async () => {
   const { harness, client } = await open();
   for (let i = 0; i < 2500; i++) harness.put("a", String(i));

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
 import { open } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
@@ -348,5 +349,21 @@ test("a pin cannot be released twice", async (t) => {
   const pin = backend.pinRecords()!;
   pin.release();
   assert.throws(() => pin.release(), /pin released more often than it was acquired/);
+  await backend.close();
+});
+
+test("reads during writes share one transaction, which ends at the next flush", async (t) => {
+  const backend = openIn(temporaryDirOf(t), { batchIntervalMs: 60_000 });
+  // lmdb ends an ordinary read transaction with a timer of 0 ms, which runs before this one.
+  const openReadsAfterTimers = (): Promise<number> => delay(0).then(() => backend.openReads);
+  for (let main = 1; main <= 3; main++) {
+    writeRecord(backend, main, 0, false, Uint8Array.of(main));
+    backend.endEntry(main, 1);
+    assert.equal(recordOf(backend, main - 1, 0, false), main === 1 ? undefined : `0${main - 1}`);
+    assert.equal(await openReadsAfterTimers(), 1);
+    await backend.flush();
+    assert.equal(recordOf(backend, main, 0, false), `0${main}`);
+    assert.equal(await openReadsAfterTimers(), 0);
+  }
   await backend.close();
 });

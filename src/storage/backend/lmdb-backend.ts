@@ -239,10 +239,10 @@ export class LmdbBackend implements Backend {
 
   readRecord(main: number, sub: number, tombstone: boolean, into: RecordView): boolean {
     if (this.#queue.readRecord(main, sub, tombstone, into)) return true;
-    const { key, reader } = this.#stores;
-    const stored = key.getBinaryFast(this.#revisionOf(main, sub, tombstone));
-    if (stored === undefined) return false;
-    reader.read(main, sub, tombstone, stored, key.lastSize);
+    // The flush of the pending changes ends the transaction, so it never keeps a later commit from reusing pages.
+    if (this.#queue.isFilling) this.#stores.holdReadTransaction();
+    if (!this.#stores.readRecord(this.#revisionOf(main, sub, tombstone))) return false;
+    const { reader } = this.#stores;
     into.bytes = reader.bytes;
     into.start = 0;
     into.end = reader.end;
@@ -346,7 +346,7 @@ export class LmdbBackend implements Backend {
   #onFlushed(flushed: FlushedTransaction): void {
     this.#flushedIndex = this.#queue.at(flushed.segments - 1).consistentIndex;
     // Reads must see the new transaction before its records are dropped from memory.
-    this.#stores.root.resetReadTxn();
+    this.#stores.refresh();
     this.#flushedNumber = this.#queue.release(flushed.segments);
     this.#overlay.drop(this.#flushedNumber);
     this.#pins.flushed(this.#firstUnflushedMain);
@@ -377,11 +377,10 @@ export class LmdbBackend implements Backend {
   }
 
   sizes(ageMsMax = this.#options.sizesAgeMsMax): BackendSizes {
-    const now = performance.now();
-    if (this.#sizes === undefined || (this.#sizesStale && now - this.#sizesMs >= ageMsMax)) {
+    if (this.#sizes === undefined || (this.#sizesStale && performance.now() - this.#sizesMs >= ageMsMax)) {
       this.#sizes = this.#stores.sizes();
       this.#sizesStale = false;
-      this.#sizesMs = now;
+      this.#sizesMs = performance.now();
     }
     return this.#sizes;
   }

@@ -11,7 +11,7 @@
  *   ones. Scans request readahead explicitly (`RecordSnapshot.readAhead`).
  */
 import { resolve } from "node:path";
-import type { Database, RootDatabase } from "lmdb";
+import type { Database, RootDatabase, Transaction } from "lmdb";
 import { assert, memoryBudget } from "../../platform/base/index.js";
 import { entryChecksum, openRecordFile, type RecordFile } from "../../platform/native/index.js";
 import { checkAddressSpace } from "./address-space.js";
@@ -59,6 +59,7 @@ interface DatabaseInternals {
   readonly db: { readonly dbi: number; stat(): TreeStat };
   /** Length of the last value read. */
   readonly lastSize: number;
+  getBinaryFast(key: Uint8Array, options: { readonly transaction: Transaction } | undefined): Uint8Array | undefined;
 }
 
 type SmallDatabase = Database<Uint8Array, Uint8Array> & DatabaseInternals;
@@ -201,6 +202,8 @@ export class LmdbStores {
   readonly dictionary: Dictionary | null;
   readonly #checks: SmallDatabase;
   readonly #small = new Map<Bucket, SmallDatabase>();
+  /** lmdb's options for reading in the transaction that `holdReadTransaction` has opened. */
+  #held: { readonly transaction: Transaction } | undefined;
 
   /** Opens the environment, creating it if it does not exist. */
   static open(options: { dbPath: string; quotaBytes: number }): LmdbStores {
@@ -252,6 +255,29 @@ export class LmdbStores {
     return Digests.decode(stored.subarray(0, stored.length - checksumBytes));
   }
 
+  /**
+   * Makes `readRecord` use one read transaction until `refresh`. lmdb otherwise ends each transaction with a timer,
+   * which wakes the thread once more for every request.
+   */
+  holdReadTransaction(): void {
+    this.#held ??= { transaction: this.root.useReadTransaction() };
+  }
+
+  /** Makes later reads see the newest commit. */
+  refresh(): void {
+    this.#held?.transaction.done();
+    this.#held = undefined;
+    this.root.resetReadTxn();
+  }
+
+  /** Reads a record into `reader`. Returns false if it does not exist. */
+  readRecord(revision: RevisionKey & Uint8Array): boolean {
+    const stored = this.key.getBinaryFast(revision, this.#held);
+    if (stored === undefined) return false;
+    this.reader.read(revision.main, revision.sub, revision.tombstone, stored, this.key.lastSize);
+    return true;
+  }
+
   /** Returns a copy of a value in a small bucket. */
   readSmall(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined {
     const stored = this.small(bucket).getBinary(key);
@@ -287,6 +313,7 @@ export class LmdbStores {
    * lmdb has no pending writes of its own.
    */
   close(): void {
+    this.refresh();
     this.records.close();
     void this.root.close();
   }
@@ -325,12 +352,10 @@ export class LmdbStores {
    * it.
    */
   recordChecksum(revision: RevisionKey & Uint8Array): number {
-    const { main, sub, tombstone } = revision;
-    const { decoder, key, reader } = this;
-    if (decoder.main === main && decoder.sub === sub) return decoder.checksum;
-    const stored = key.getBinaryFast(revision);
-    assert(stored !== undefined, "backend: record to delete does not exist");
-    reader.read(main, sub, tombstone, stored, key.lastSize);
+    const { decoder, reader } = this;
+    if (decoder.main === revision.main && decoder.sub === revision.sub) return decoder.checksum;
+    const exists = this.readRecord(revision);
+    assert(exists, "backend: record to delete does not exist");
     return reader.checksum;
   }
 

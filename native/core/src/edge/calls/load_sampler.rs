@@ -3,6 +3,7 @@
 //! A response is sampled with a probability proportional to its size, and carries the inverse of that probability as
 //! its weight, so that weighted sums are unbiased. Each method has its own budget, so a flood of one hides no other.
 
+use crate::edge::batch::CallRecord;
 use crate::xorshift::xorshift;
 
 /// Length of a sampling period in microseconds. Samples wait this long, so that they rarely wake the main thread.
@@ -11,15 +12,16 @@ const PERIOD: u64 = 1_000_000;
 const SAMPLES_PER_PERIOD: u64 = 64;
 /// Cost of a response in addition to its size and that of its request.
 const BASE_COST: u64 = 1024;
-/// Size at which samples are sent before the period ends, so that a batch takes little time to process.
-const BATCH_BYTES: usize = 8 << 10;
+/// Number of samples that are sent before the period ends, so that a batch takes little time to process.
+const BATCH_SAMPLES: usize = 16;
 
 pub struct LoadSampler {
     /// Total cost of each method in the previous and the current period.
     costs: Vec<[u64; 2]>,
     period_end: u64,
     /// Samples that wait for the end of the period.
-    pub records: Vec<u8>,
+    records: Vec<u8>,
+    record_count: usize,
 }
 
 impl LoadSampler {
@@ -28,6 +30,7 @@ impl LoadSampler {
             costs: vec![[0; 2]; methods],
             period_end: 0,
             records: Vec::new(),
+            record_count: 0,
         }
     }
 
@@ -41,6 +44,12 @@ impl LoadSampler {
         (draw < u128::from(cost)).then(|| threshold as f64 / cost as f64)
     }
 
+    /// Queues a sample.
+    pub fn add(&mut self, record: &CallRecord<'_>) {
+        record.put(&mut self.records);
+        self.record_count += 1;
+    }
+
     /// Moves the samples to `out` if they are due.
     pub fn flush(&mut self, now: u64, out: &mut Vec<u8>) {
         if now >= self.period_end {
@@ -49,14 +58,35 @@ impl LoadSampler {
                 *costs = [if is_adjacent { costs[1] } else { 0 }, 0];
             }
             self.period_end = now + PERIOD;
-        } else if self.records.len() < BATCH_BYTES {
+        } else if self.record_count < BATCH_SAMPLES {
             return;
         }
         out.append(&mut self.records);
+        self.record_count = 0;
     }
 
     /// Returns the time at which the waiting samples are due, if there are any.
     pub fn due_at(&self) -> Option<u64> {
         (!self.records.is_empty()).then_some(self.period_end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_of_large_requests_wait_for_a_full_batch() {
+        let (mut sampler, mut out) = (LoadSampler::new(1), Vec::new());
+        sampler.flush(0, &mut out);
+        for count in 1..=2 * BATCH_SAMPLES {
+            sampler.add(&CallRecord {
+                message: &[0; 4096],
+                ..CallRecord::default()
+            });
+            out.clear();
+            sampler.flush(1, &mut out);
+            assert_eq!(out.is_empty(), count % BATCH_SAMPLES != 0);
+        }
     }
 }

@@ -64,7 +64,7 @@ impl Connection {
             message: &message,
             ..CallRecord::default()
         };
-        record.put(&mut sampler.records);
+        sampler.add(&record);
     }
 }
 
