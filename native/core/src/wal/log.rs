@@ -324,6 +324,7 @@ fn open_spares(disk: &dyn Disk, options: &Options, scan: &mut Scan) -> Result<Sp
             file,
             size,
             direct,
+            filled: size,
         });
     }
     let newest = spares
@@ -346,6 +347,7 @@ fn open_newest(disk: &dyn Disk, options: &Options, scan: &Scan) -> Result<OpenSe
         file,
         size: newest.size,
         direct: direct || !has_space,
+        filled: newest.size,
     })
 }
 

@@ -5,7 +5,8 @@
 //! writer is active and far behind it.
 //!
 //! Writing the zeros spares each later sync an update of the file system's metadata, but doubles the bytes written. So
-//! while batches are large, the file system is only asked to mark the blocks as zero.
+//! while batches are large, the file system is only asked to mark the blocks as zero. If small batches
+//! follow, the writer fills the rest of such a segment itself.
 
 use std::collections::VecDeque;
 use std::io;
@@ -37,6 +38,9 @@ pub(crate) struct OpenSegment {
     pub file: Box<dyn DiskFile>,
     pub size: u64,
     pub direct: bool,
+    /// Offset up to which zeros were written. Later blocks are only marked as zero. A segment from an earlier run counts
+    /// as filled.
+    pub filled: u64,
 }
 
 /// A segment that the WAL no longer needs.
@@ -91,6 +95,10 @@ impl Shared {
         let spares = lock(&self.spares);
         spares.batch_bytes_mean >= self.options.large_batch_bytes as f64
             && !spares.has_been_idle_for(self.options.idle_after)
+    }
+
+    pub fn is_writing_small_batches(&self) -> bool {
+        lock(&self.spares).batch_bytes_mean < self.options.small_batch_bytes as f64
     }
 
     /// Records that the writer is idle at `offset` in its segment of `size` bytes.
@@ -360,15 +368,17 @@ fn fill_temporary(
     } else {
         plan.size - BLOCK_BYTES as u64
     };
-    if !write_zeros(file.as_ref(), from, plan.size, plan.before_write).map_err(step("zero-fill"))? {
+    let filled = write_zeros(file.as_ref(), from, plan.size, plan.before_write);
+    let Some(filled) = filled.map_err(step("zero-fill"))? else {
         return Ok(None);
-    }
+    };
     file.sync_data().map_err(step("sync"))?;
     Ok(Some(OpenSegment {
         segment,
         file,
         size: plan.size,
         direct,
+        filled,
     }))
 }
 
@@ -406,13 +416,14 @@ fn open_direct(disk: &dyn Disk, path: &Path, zero_at: u64) -> io::Result<Box<dyn
     Ok(file)
 }
 
-/// Writes zeros to `[from, to)`, both multiples of 4096. Returns false if `before_write` cancels that.
+/// Writes zeros to `[from, to)`, both multiples of 4096. Returns the offset at which the writes ended, or `None` if
+/// `before_write` canceled them.
 pub(crate) fn write_zeros(
     file: &dyn DiskFile,
     from: u64,
     to: u64,
     before_write: BeforeWrite<'_>,
-) -> io::Result<bool> {
+) -> io::Result<Option<u64>> {
     let mut zeros = AlignedBuffer::new(ZERO_BYTES.min((to - from) as usize));
     zeros.set_len(zeros.capacity());
     let mut at = from;
@@ -420,13 +431,13 @@ pub(crate) fn write_zeros(
         match before_write(file, at)? {
             Fill::Continue => {}
             Fill::Complete => break,
-            Fill::Cancel => return Ok(false),
+            Fill::Cancel => return Ok(None),
         }
         let length = (zeros.len() as u64).min(to - at) as usize;
         file.write_at(&zeros.as_ref()[..length], at)?;
         at += length as u64;
     }
-    Ok(true)
+    Ok(Some(at))
 }
 
 #[cfg(test)]

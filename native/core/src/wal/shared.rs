@@ -46,6 +46,9 @@ pub struct Options {
     /// Average batch size from which zeros are not written. Writing this many takes about as long as the metadata update
     /// that they save.
     pub large_batch_bytes: usize,
+    /// Average batch size below which the writer writes the zeros that were skipped. It is lower than `large_batch_bytes`,
+    /// because appends wait for these writes.
+    pub small_batch_bytes: usize,
 }
 
 impl Options {
@@ -61,6 +64,7 @@ impl Options {
             fill_pause: Duration::from_millis(20),
             idle_after: Duration::from_millis(100),
             large_batch_bytes: 64 << 10,
+            small_batch_bytes: 16 << 10,
         }
     }
 

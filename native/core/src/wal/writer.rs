@@ -19,6 +19,8 @@ use super::state::LogState;
 
 /// The size of a segment that is enlarged for a big batch is a multiple of this.
 const LARGE_SEGMENT_STEP: u64 = 1 << 20;
+/// Number of zeros that the writer writes at a time. The next append may have to wait for them.
+const FILL_AHEAD_BYTES: u64 = 256 << 10;
 
 pub(crate) struct Writer {
     pub shared: Arc<Shared>,
@@ -39,29 +41,24 @@ pub(crate) fn run(mut writer: Writer) {
     loop {
         let done = match shared.next_work() {
             // Chunks that were queued before a failure are dropped.
-            Work::Write(_) if shared.failed() => Ok(None),
+            Work::Write(_) if shared.failed() => Ok(()),
             Work::Write(chunk) => writer.write_chunk(chunk),
             Work::Release(index) => {
                 writer.release(index);
-                Ok(None)
+                Ok(())
             }
             Work::Close => return,
         };
-        match done {
-            Ok(Some(chunk)) => shared.report_durable(chunk),
-            Ok(None) => {}
-            Err(error) => {
-                shared.fail(error);
-                return;
-            }
+        if let Err(error) = done {
+            shared.fail(error);
+            return;
         }
     }
 }
 
 impl Writer {
-    /// Writes a chunk and returns it once it is durable. Returns `None` if the preallocation thread failed in the
-    /// meantime.
-    fn write_chunk(&mut self, mut chunk: Chunk) -> Result<Option<Chunk>, WalError> {
+    /// Writes a chunk and reports it as durable, unless the preallocation thread failed in the meantime.
+    fn write_chunk(&mut self, mut chunk: Chunk) -> Result<(), WalError> {
         if chunk.buffer.len() > RECORD_BYTES_MAX {
             // The reader would reject such a batch.
             return Err(WalError::Invalid {
@@ -74,7 +71,29 @@ impl Writer {
         }
         self.apply(&chunk.buffer.as_ref()[BATCH_HEAD_BYTES..])?;
         self.write_batch(&mut chunk.buffer)?;
-        Ok((!self.shared.failed()).then_some(chunk))
+        if self.shared.failed() {
+            return Ok(());
+        }
+        self.shared.report_durable(chunk);
+        self.fill_ahead()
+    }
+
+    /// Writes zeros to the next blocks if they are only marked as zero and batches are small. The file system then
+    /// updates its metadata once, instead of at every sync. Only this thread can do so without overwriting a batch.
+    fn fill_ahead(&mut self) -> Result<(), WalError> {
+        let options = &self.shared.options;
+        let from = self.current.filled.max(self.offset);
+        let to = (from + FILL_AHEAD_BYTES).min(self.current.size);
+        let is_due = from < to && from - self.offset < options.small_batch_bytes as u64;
+        if !is_due || options.no_fsync || !self.shared.is_writing_small_batches() {
+            return Ok(());
+        }
+        let start = Instant::now();
+        write_zeros(self.current.file.as_ref(), from, to, &unthrottled)
+            .map_err(WalError::io("zero-fill", &self.path()))?;
+        self.shared.stats.write.observe(start.elapsed());
+        self.current.filled = to;
+        self.sync()
     }
 
     /// Validates the records and applies them to the WAL's state, before they are written.
@@ -103,21 +122,26 @@ impl Writer {
             .file
             .write_at(buffer.as_ref(), self.offset)
             .map_err(|e| WalError::io("write", &self.path())(e))?;
-        let written = Instant::now();
-        stats.write.observe(written - start);
+        stats.write.observe(start.elapsed());
         stats
             .bytes
             .fetch_add(buffer.len() as u64, Ordering::Relaxed);
         if !self.shared.options.no_fsync {
-            self.current
-                .file
-                .sync_data()
-                .map_err(|e| WalError::io("sync", &self.path())(e))?;
-            stats.fsync.observe(written.elapsed());
+            self.sync()?;
         }
         self.chain = chain;
         self.offset += buffer.len() as u64;
         self.shared.set_writer_idle(self.offset, self.current.size);
+        Ok(())
+    }
+
+    fn sync(&self) -> Result<(), WalError> {
+        let start = Instant::now();
+        self.current
+            .file
+            .sync_data()
+            .map_err(|e| WalError::io("sync", &self.path())(e))?;
+        self.shared.stats.fsync.observe(start.elapsed());
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::mem_disk::{Faults, MemDisk};
 use super::model::{
     Model, TestWal, create, model_of, normalized, open, options, with_large_batches,
+    with_writer_filling,
 };
 use super::random::{Random, seed};
 use crate::wal::error::WalError;
@@ -68,13 +69,8 @@ fn loses_no_acknowledged_data_across_many_power_failures() {
     let seed = seed(20_261_121);
     println!("SEED={seed}");
     let mut random = Random::new(seed);
-    for round in 0..60 {
-        // Every other round zeroes its spares without writing them.
-        let options = if round % 2 == 0 {
-            options
-        } else {
-            with_large_batches
-        };
+    for round in 0..90 {
+        let options = [options, with_large_batches, with_writer_filling][round % 3];
         let mut disk = MemDisk::default();
         let mut log = create(&disk, options()).unwrap();
         let mut model = Model::default();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::mem_disk::{Faults, MemDisk};
 use super::model::{
     Model, TestWal, create, create_on, model_of, normalized, open, options, read_log,
-    with_large_batches,
+    with_large_batches, with_writer_filling,
 };
 use super::random::Random;
 use crate::wal::codec::{HardState, SnapshotMark, put_entries, put_hard_state, put_snapshot_mark};
@@ -15,7 +15,7 @@ use crate::wal::disk::{Disk, OsDisk};
 use crate::wal::error::WalError;
 use crate::wal::log::Wal;
 use crate::wal::shared::{FLAG_FAILED, FLAG_SPACE_LOW, Options};
-use crate::wal::stats::STATS_NUMBERS;
+use crate::wal::stats::{BUCKETS, STATS_NUMBERS};
 
 fn entry(index: u64, data: &[u8]) -> Vec<u8> {
     let mut records = Vec::new();
@@ -351,6 +351,89 @@ fn zeros_are_written_only_while_batches_are_small() {
         log.tracker.wait_durable(index);
     }
     assert_eq!(spare_written_bytes(4), 2 << 20);
+}
+
+/// Returns a WAL whose next batch rolls over to a segment of 1 MiB that is only marked as zero. It has entries 1 to 127.
+fn before_unfilled_segment(disk: &MemDisk, options: Options) -> TestWal {
+    let options = Options {
+        segment_bytes: 1 << 20,
+        ..options
+    };
+    let log = create(disk, options).unwrap();
+    append_each(&log, 1, 127);
+    wait_for_segments(disk, 2);
+    log
+}
+
+#[test]
+fn the_writer_fills_a_segment_in_steps_ahead_of_small_batches() {
+    let larger_batches = Options {
+        small_batch_bytes: 4 << 10,
+        ..with_writer_filling()
+    };
+    let unsynced = Options {
+        no_fsync: true,
+        ..with_writer_filling()
+    };
+    for (options, batches, written_kib) in [
+        (larger_batches, 1, 12),
+        (unsynced, 1, 12),
+        (with_writer_filling(), 1, 12 + 256),
+        (with_writer_filling(), 31, 12 + 256),
+        (with_writer_filling(), 32, 12 + 512),
+        (with_writer_filling(), 100, 1024),
+    ] {
+        let disk = MemDisk::default();
+        let log = before_unfilled_segment(&disk, options);
+        append_each(&log, 128, 127 + batches);
+        log.wal.close();
+        assert_eq!(disk.written_bytes(&segments(&disk)[1]), written_kib << 10);
+        assert_eq!(read_log(&disk).unwrap().entries.len() as u64, 127 + batches);
+    }
+}
+
+#[test]
+fn filling_resumes_after_a_batch_that_ends_beyond_the_zeros() {
+    let disk = MemDisk::default();
+    let log = before_unfilled_segment(&disk, with_writer_filling());
+    append_each(&log, 128, 128);
+    log.wal.append(&entry(129, &vec![7; 299 << 10]), 129);
+    log.wal.close();
+    assert_eq!(
+        disk.written_bytes(&segments(&disk)[1]),
+        (12 + 300 + 256) << 10
+    );
+    assert_eq!(read_log(&disk).unwrap().entries.len(), 129);
+}
+
+#[test]
+fn filling_is_synced_and_appears_in_the_latency_histograms() {
+    let log = before_unfilled_segment(&MemDisk::default(), with_writer_filling());
+    append_each(&log, 128, 128);
+    log.wal.close();
+    let mut numbers = [0.0; STATS_NUMBERS];
+    log.wal.stats().read(&mut numbers);
+    for histogram in numbers.chunks_exact(BUCKETS + 1) {
+        // The entries, the segment's head and the zeros.
+        assert_eq!(histogram[..BUCKETS].iter().sum::<f64>(), 130.0);
+    }
+}
+
+#[test]
+fn a_failure_to_fill_stops_the_wal_and_keeps_the_preceding_batch() {
+    let disk = MemDisk::default();
+    let log = before_unfilled_segment(&disk, with_writer_filling());
+    append_each(&log, 128, 158);
+    wait_for_segments(&disk, 3);
+    disk.set_faults(Faults {
+        write: Some((disk.counts().0 + 1, libc::EIO)),
+        ..Faults::default()
+    });
+    log.wal.append(&entry(159, &[7; 5000]), 159);
+    log.wal.close();
+    assert!(log.wal.failure().unwrap().to_string().contains("zero-fill"));
+    assert_eq!(log.wal.poll().durable, 159);
+    assert_eq!(read_log(&disk).unwrap().entries.len(), 159);
 }
 
 /// With space that is only allocated, each sync of a fresh block also has to write file system metadata.

@@ -228,8 +228,17 @@ pub fn options() -> Options {
 pub fn with_large_batches() -> Options {
     Options {
         large_batch_bytes: 0,
+        small_batch_bytes: 0,
         idle_after: std::time::Duration::MAX,
         ..options()
+    }
+}
+
+/// Options with which spares are only marked as zero, and the writer then fills them, as after a burst of large batches.
+pub fn with_writer_filling() -> Options {
+    Options {
+        small_batch_bytes: options().small_batch_bytes,
+        ..with_large_batches()
     }
 }
 
