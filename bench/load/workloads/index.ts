@@ -91,12 +91,13 @@ export function workloadRows({ workload, ours, etcd, runs }: WorkloadSummary): R
   return [[workload.title, "etcd-ts", "etcd", "ratio"], ...rows];
 }
 
-export function evaluateWorkloadGoals({ workload, ours, etcd }: WorkloadSummary): GoalResult[] {
-  return workload.goals(ours, etcd).map(({ goal, value, min, max }) => ({
-    goal: `${workload.title}: ${goal}`,
-    value,
-    limit: min ?? max!,
-    aim: null,
-    met: min === undefined ? value <= max! : value >= min,
-  }));
+/** Evaluates each goal run by run and takes the median, as the tables do for their ratios. */
+export function evaluateWorkloadGoals({ workload, ours, etcd, runs }: WorkloadSummary): GoalResult[] {
+  const ofRuns = runs.ours.flatMap((readings, run) => workload.goals(readings, runs.etcd[run] ?? {}));
+  return workload.goals(ours, etcd).map(({ goal, min, max }) => {
+    const values = ofRuns.filter((each) => each.goal === goal).map((each) => each.value);
+    const value = median(values.filter((each) => Number.isFinite(each)));
+    const met = min === undefined ? value <= max! : value >= min;
+    return { goal: `${workload.title}: ${goal}`, value, limit: min ?? max!, aim: null, met };
+  });
 }

@@ -18,7 +18,7 @@ import type { SystemUnderTest, Target } from "../system-under-test.js";
 /** Results by name. NaN means that a result was not measured for this server. */
 export type Readings = Readonly<Record<string, number>>;
 
-/** A performance goal of the project, computed from the medians. */
+/** A performance goal of the project, and the value that a run has reached. */
 interface WorkloadGoal {
   readonly goal: string;
   readonly value: number;
