@@ -80,7 +80,7 @@ function writablePaths(paths: MemberPaths): PathsToCheck {
       paths.bootstrapMark,
       paths.repairMark,
       join(walDir, "lock"),
-      ...filesIn(walDir, /\.(seg|tmp)$/),
+      ...filesIn(walDir, /\.(seg|stale|tmp)$/),
       locateDatabase(paths).dbPath,
       environmentLockPath(dbPath),
       paths.pairFile,

@@ -20,7 +20,7 @@ export interface VolumeSpace {
 }
 
 export interface VolumeShares {
-  /** Size of a WAL segment. Two or three segments exist in addition to what the entries need. */
+  /** Size of a WAL segment. Up to three exist in addition to what the entries need, or six during heavy writes. */
   readonly segmentBytes: number;
   /** Maximum size of the Raft log entries since the last snapshot. */
   readonly logBytesMax: number;

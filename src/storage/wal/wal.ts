@@ -93,7 +93,7 @@ export interface WalTruncation {
   readonly bytes: number;
 }
 
-const segmentFile = /^[0-9a-f]{16}-[0-9a-f]{8}\.seg(\.tmp)?$/;
+const segmentFile = /^[0-9a-f]{16}-[0-9a-f]{8}\.seg(\.tmp|\.stale)?$/;
 
 export class Wal {
   readonly #options: WalOptions;

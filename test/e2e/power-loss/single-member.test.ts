@@ -136,18 +136,19 @@ describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, (
     });
   });
 
-  test("keeps large values through a power loss after it has zeroed a recycled WAL segment", async () => {
+  test("keeps large values through a torn write to a WAL segment that was recycled without zeroing", async () => {
     await launch().ready();
-    const value = Buffer.alloc(1 << 20, "large").toString("base64");
+    // Every sector of this value equals the stale data that it replaces.
+    const value = Buffer.alloc(100_000, "x").toString("base64");
     let count = 0;
     const putUpTo = async (end: number): Promise<void> => {
       for (; count < end; count++) await call("KV/Put", { key: base64(String(count)), value });
     };
-    // The first full-size segment is released after 72 MiB, and is recycled as the next spare.
-    await putUpTo(100);
-    // Some operations later, the spare has its final name.
-    const trigger = { at: /^zero .*\.seg\.tmp$/, counted: /\/wal\//, skip: 20, survival: nothingSurvives };
-    assert.ok(await interrupt(trigger, () => putUpTo(300)), "no segment was zeroed");
+    const counted = /^write .*\.seg$/;
+    const survival = { sectors: 0.5, directoryChanges: 0 };
+    // A segment holds about ten values, so the write goes to the one that the list was created for.
+    const trigger = { at: /^create .*\.stale$/, counted, skip: 17, survival };
+    assert.ok(await interrupt(trigger, () => putUpTo(1000)), "no segment was recycled");
     const acknowledged = count;
     await launch().ready();
     // The put that was in flight may have survived too.

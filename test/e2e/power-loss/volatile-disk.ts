@@ -40,7 +40,7 @@ export const randomSurvival = (prng: Prng): Survival => ({
 export interface Trigger {
   /**
    * Matches an operation and its path on the disk, as in "write member/snap/db". The operations are create, write,
-   * resize, zero, rename (with the new path), unlink, sync (which has begun) and synced (which has not returned yet).
+   * resize, rename (with the new path), unlink, sync (which has begun) and synced (which has not returned yet).
    */
   readonly at: RegExp;
   /** Number of further matching operations after the first. */

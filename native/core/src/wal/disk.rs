@@ -48,9 +48,6 @@ pub trait DiskFile: Send {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Preallocates space up to `size`. Does nothing where that is not supported.
     fn allocate(&self, size: u64) -> io::Result<()>;
-    /// Durably makes `[from, to)` read as zeros and allocates it, without writing the blocks. Returns false where
-    /// that is not supported.
-    fn zero_range(&self, from: u64, to: u64) -> io::Result<bool>;
     /// Calls fdatasync.
     fn sync_data(&self) -> io::Result<()>;
 }
@@ -139,17 +136,22 @@ impl DiskFile for File {
         self.write_all_at(bytes, offset)
     }
 
+    #[cfg(target_os = "linux")]
     fn allocate(&self, size: u64) -> io::Result<()> {
-        fallocate(self, Allocation::KeepData, 0, size).map(drop)
+        // SAFETY: the descriptor belongs to `self`, which outlives the call.
+        if unsafe { libc::fallocate(self.as_raw_fd(), 0, 0, size as libc::off_t) } == 0 {
+            return Ok(());
+        }
+        let error = io::Error::last_os_error();
+        match error.raw_os_error() {
+            Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL | libc::EINTR) => Ok(()),
+            _ => Err(error),
+        }
     }
 
-    fn zero_range(&self, from: u64, to: u64) -> io::Result<bool> {
-        let is_supported = fallocate(self, Allocation::Zero, from, to)?;
-        // Only metadata has changed, and fdatasync need not cover all of it.
-        if is_supported {
-            self.sync_all()?;
-        }
-        Ok(is_supported)
+    #[cfg(not(target_os = "linux"))]
+    fn allocate(&self, _size: u64) -> io::Result<()> {
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -157,36 +159,15 @@ impl DiskFile for File {
     }
 }
 
-enum Allocation {
-    KeepData,
-    Zero,
-}
-
-/// Allocates `[from, to)`. Returns false if the file system cannot.
-#[cfg(target_os = "linux")]
-fn fallocate(file: &File, allocation: Allocation, from: u64, to: u64) -> io::Result<bool> {
-    let mode = match allocation {
-        Allocation::KeepData => 0,
-        Allocation::Zero => libc::FALLOC_FL_ZERO_RANGE,
-    };
-    let (offset, length) = (from as libc::off_t, (to - from) as libc::off_t);
-    // SAFETY: the descriptor belongs to `file`, which outlives the call.
-    if unsafe { libc::fallocate(file.as_raw_fd(), mode, offset, length) } == 0 {
-        return Ok(true);
-    }
-    let error = io::Error::last_os_error();
-    match error.raw_os_error() {
-        Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL | libc::EINTR) => Ok(false),
-        _ => Err(error),
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn fallocate(_file: &File, _allocation: Allocation, _from: u64, _to: u64) -> io::Result<bool> {
-    Ok(false)
-}
-
 /// Returns whether the error means that the disk is full or the quota is exceeded.
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
+}
+
+/// Replaces the error for a missing file with the default value.
+pub fn default_if_absent<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        other => other,
+    }
 }

@@ -1,20 +1,22 @@
 //! Creates and opens a WAL, and defines `Wal`, the handle for using it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use super::codec::{BLOCK_BYTES, Chain, HardState, SnapshotMark, padded, seal};
 use super::disk::{Access, Disk};
 use super::error::WalError;
-use super::preallocate::{
-    self, OpenSegment, SegmentPlan, Spares, create_segment, open_for_writing, unthrottled,
-    write_zeros,
+use super::new_segment::{
+    OpenSegment, SegmentPlan, create_segment, open_for_writing, unthrottled, write_zeros,
 };
+use super::preallocate::{self, Spares};
 use super::replay::Replay;
-use super::scan::{Scan, TornTail, scan};
-use super::segment::TEMPORARY_SUFFIX;
+use super::scan::{Scan, scan};
+use super::segment::{SegmentId, TEMPORARY_SUFFIX};
 use super::shared::{Notify, Observer, Options, Progress, Shared};
+use super::stale::StaleList;
 use super::state::LogState;
 use super::stats::Stats;
 use super::writer::{self, Writer, head_buffer};
@@ -46,7 +48,7 @@ pub struct Wal {
 }
 
 struct Threads {
-    writer: JoinHandle<()>,
+    writer: JoinHandle<Writer>,
     preallocator: JoinHandle<()>,
     /// The directory lock, which excludes other processes.
     _lock: Box<dyn Send + Sync>,
@@ -123,8 +125,20 @@ impl Wal {
         let mut scan = scan(disk.as_ref(), &options.dir)?;
         remove_files(disk.as_ref(), &options, &scan.temporary)?;
         if let Some(cut) = &scan.torn_tail {
-            zero_torn_tail(disk.as_ref(), &options, cut)?;
+            // This must be durable before anything new is written there.
+            zero_segment(
+                disk.as_ref(),
+                &cut.segment.path(&options.dir),
+                cut.from,
+                Some(cut.to),
+            )?;
         }
+        // An earlier process may have removed a stale list or its segment without syncing the directory.
+        disk.sync_dir(&options.dir)
+            .map_err(WalError::io("sync", &options.dir))?;
+        let used = scan.segments.iter().map(|used| (used.segment, used.end));
+        let unused = scan.spares.iter().map(|&(segment, _)| (segment, 0));
+        erase_stale(disk.as_ref(), &options.dir, &used.chain(unused).collect())?;
         let spares = open_spares(disk.as_ref(), &options, &mut scan)?;
         let newest = scan.segments.last().expect("a scan has a segment").clone();
         let current = open_newest(disk.as_ref(), &options, &scan)?;
@@ -147,7 +161,7 @@ impl Wal {
 
     fn start(
         shared: Arc<Shared>,
-        writer: Writer,
+        mut writer: Writer,
         guard: Box<dyn Send + Sync>,
     ) -> Result<Self, WalError> {
         shared.set_writer_idle(writer.offset, writer.current.size);
@@ -158,7 +172,10 @@ impl Wal {
             .spawn(move || preallocate::run(&for_preallocator))
             .map_err(WalError::io("start thread for", &dir))?;
         let writer = spawn("wal")
-            .spawn(move || writer::run(writer))
+            .spawn(move || {
+                writer::run(&mut writer);
+                writer
+            })
             .map_err(WalError::io("start thread for", &dir))?;
         Ok(Self {
             shared,
@@ -219,9 +236,18 @@ impl Wal {
         };
         self.shared.close_queue();
         // A panic aborts the process, so `join` cannot fail.
-        let _ = threads.writer.join();
+        let writer = threads.writer.join();
         self.shared.close_spares();
         let _ = threads.preallocator.join();
+        if let Ok(writer) = writer
+            && !self.shared.failed()
+        {
+            let spares = std::mem::take(&mut lock(&self.shared.spares).ready);
+            let unused = spares.iter().map(|spare| (spare.segment, 0));
+            let ends = writer.segment_ends().chain(unused).collect();
+            // A failure leaves the WAL as valid as a crash would. The next `open` tries again, and reports it.
+            let _ = erase_stale(self.shared.disk.as_ref(), &self.shared.options.dir, &ends);
+        }
     }
 }
 
@@ -273,6 +299,7 @@ fn first_segment(
             direct: options.direct,
             fills_new: !options.no_fsync,
             recycled: None,
+            keeps_stale: false,
             before_write: &unthrottled,
             finish: &|open| {
                 let path = open.segment.path(&options.dir);
@@ -282,6 +309,7 @@ fn first_segment(
                     used,
                     open.segment.location(0),
                     Chain::default(),
+                    |_| true,
                 ));
                 open.file
                     .write_at((*head).as_ref(), 0)
@@ -290,19 +318,35 @@ fn first_segment(
             },
         },
     )?;
-    let current = created.expect("creation of the first segment is never canceled");
+    let mut current = created.expect("creation of the first segment is never canceled");
+    // They lack the head, and this segment is normally too small to be recycled.
+    current.checksums = None;
     Ok((current, padded(used) as u64, chain.get()))
 }
 
-/// Durably zeroes a torn batch. This must happen before anything new is written there.
-fn zero_torn_tail(disk: &dyn Disk, options: &Options, cut: &TornTail) -> Result<(), WalError> {
-    let path = cut.segment.path(&options.dir);
-    let file = disk
-        .open(&path, Access::Buffered)
-        .map_err(WalError::io("open", &path))?;
-    write_zeros(file.as_ref(), cut.from, cut.to, &unthrottled)
-        .map_err(WalError::io("write", &path))?;
-    file.sync_data().map_err(WalError::io("sync", &path))
+/// Durably zeroes a segment from `from` up to `to`, or to its end.
+fn zero_segment(disk: &dyn Disk, path: &Path, from: u64, to: Option<u64>) -> Result<(), WalError> {
+    let step = |operation| WalError::io(operation, path);
+    let file = disk.open(path, Access::Buffered).map_err(step("open"))?;
+    let size = file.size().map_err(step("stat"))?;
+    write_zeros(file.as_ref(), from, to.unwrap_or(size), &unthrottled).map_err(step("write"))?;
+    file.sync_data().map_err(step("sync"))
+}
+
+/// Zeroes all stale data, and removes its lists. `ends` maps every segment to the offset at which its batches end.
+fn erase_stale(
+    disk: &dyn Disk,
+    dir: &Path,
+    ends: &BTreeMap<SegmentId, u64>,
+) -> Result<(), WalError> {
+    let names = disk.list(dir).map_err(WalError::io("list", dir))?;
+    for segment in names.iter().filter_map(|name| StaleList::segment_of(name)) {
+        if let Some(&end) = ends.get(&segment) {
+            zero_segment(disk, &segment.path(dir), end, None)?;
+        }
+        StaleList { disk, dir, segment }.remove()?;
+    }
+    Ok(())
 }
 
 /// Opens the spare segments left by the previous run. Removes them instead if the segment size has changed.
@@ -325,6 +369,7 @@ fn open_spares(disk: &dyn Disk, options: &Options, scan: &mut Scan) -> Result<Sp
             size,
             direct,
             filled: size,
+            checksums: None,
         });
     }
     let newest = spares
@@ -348,6 +393,7 @@ fn open_newest(disk: &dyn Disk, options: &Options, scan: &Scan) -> Result<OpenSe
         size: newest.size,
         direct: direct || !has_space,
         filled: newest.size,
+        checksums: None,
     })
 }
 

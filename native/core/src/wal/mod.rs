@@ -13,13 +13,15 @@
 //! - `log`: creates, opens and closes the WAL.
 //! - `shared`: the queue between the caller and the writer thread.
 //! - `writer`: the thread that writes and syncs.
-//! - `preallocate`: the thread that keeps a zero-filled segment ready.
+//! - `preallocate`: the thread that keeps the next segment ready.
+//! - `new_segment`: creates an empty segment.
+//! - `stale`: recycles a segment without zeroing it.
 //!
 //! Invariants:
 //!
 //! - An append is acknowledged only after the fdatasync that covers it.
 //! - At most one batch is unsynced at any time.
-//! - A segment durably reads as zeros before it is used.
+//! - Before a segment is used, each of its sectors is durably zero or listed as stale.
 //! - After any error, nothing more is acknowledged and nothing is retried.
 
 mod aligned;
@@ -27,11 +29,13 @@ mod codec;
 mod disk;
 mod error;
 mod log;
+mod new_segment;
 mod preallocate;
 mod replay;
 mod scan;
 mod segment;
 mod shared;
+mod stale;
 mod state;
 mod stats;
 #[cfg(test)]

@@ -1,61 +1,44 @@
-//! The thread that preallocates segments. It keeps one zero-filled spare ready, so that the writer can roll over
+//! The thread that preallocates segments. It keeps one spare ready, so that the writer can roll over
 //! without any file operation. It also recycles or removes released segments.
 //!
 //! Zero-filling at full speed would occupy the disk and delay the writer's syncs, so it is throttled for as long as the
 //! writer is active and far behind it.
 //!
 //! Writing the zeros spares each later sync an update of the file system's metadata, but doubles the bytes written. So
-//! while batches are large, the file system is only asked to mark the blocks as zero. If small batches
-//! follow, the writer fills the rest of such a segment itself.
+//! while batches are large, a new file is only allocated. If small batches follow, the writer fills the rest of such a
+//! segment itself. Unless batches are small, a recycled file is not zeroed at all (see `stale.rs`).
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-use super::aligned::AlignedBuffer;
-use super::codec::BLOCK_BYTES;
-use super::disk::{Access, Disk, DiskFile};
+use super::disk::{DiskFile, default_if_absent};
 use super::error::WalError;
-use super::segment::{SegmentId, TEMPORARY_SUFFIX};
+use super::new_segment::{
+    Fill, OpenSegment, Recycled, SegmentPlan, create_segment, temporary_path,
+};
+use super::scan::UsedSegment;
 use super::shared::{FLAG_SPACE_LOW, Shared};
+use super::stale::StaleList;
 use crate::sync::{lock, wait};
 
-/// Size of each write of zeros. It is small so that a WAL fsync waits for at most one such write.
-const ZERO_BYTES: usize = 128 << 10;
 /// The spare is ready by the time the writer has used this share of its segment.
 const READY_AT_SHARE: f64 = 0.5;
 /// Number of recent batches over which their size is averaged.
 const AVERAGED_BATCHES: f64 = 64.0;
-/// Maximum number of released segments kept for recycling. They are zeroed when a spare is needed.
-const POOL_MAX: usize = 1;
-
-/// A segment open for writing.
-pub(crate) struct OpenSegment {
-    pub segment: SegmentId,
-    pub file: Box<dyn DiskFile>,
-    pub size: u64,
-    pub direct: bool,
-    /// Offset up to which zeros were written. Later blocks are only marked as zero. A segment from an earlier run counts
-    /// as filled.
-    pub filled: u64,
-}
-
-/// A segment that the WAL no longer needs.
-pub(crate) struct Released {
-    pub segment: SegmentId,
-    pub size: u64,
-}
+/// Maximum number of released segments kept for recycling. With large values, a truncation releases about this many.
+const POOL_MAX: usize = 4;
+/// Replaces `POOL_MAX` while batches are small, after `pool_expiry` and on close, because the space may be needed.
+const LIGHT_LOAD_POOL_MAX: usize = 1;
 
 /// State shared by the writer and the preallocation thread.
 #[derive(Default)]
 pub(crate) struct Spares {
     pub ready: VecDeque<OpenSegment>,
-    pub released: VecDeque<Released>,
-    /// Full-size temporary files that are waiting to be recycled. They are not zeroed yet.
-    pool: Vec<PathBuf>,
+    pub released: VecDeque<UsedSegment>,
+    pool: Vec<Recycled>,
     pub next_sequence: u64,
     /// The error of the last attempt, if it failed because the disk is full.
     no_space: Option<WalError>,
@@ -126,7 +109,7 @@ impl Shared {
         }
     }
 
-    pub fn queue_released(&self, released: Released) {
+    pub fn queue_released(&self, released: UsedSegment) {
         lock(&self.spares).released.push_back(released);
         self.spares_changed.notify_all();
     }
@@ -139,10 +122,11 @@ impl Shared {
 }
 
 enum Task {
-    Release(Released),
+    Release(UsedSegment),
+    Remove(Vec<Recycled>),
     Prepare {
         sequence: u64,
-        recycled: Option<PathBuf>,
+        recycled: Option<Recycled>,
     },
 }
 
@@ -150,7 +134,11 @@ enum Task {
 pub(crate) fn run(shared: &Arc<Shared>) {
     while let Some(task) = next_task(shared) {
         let done = match task {
-            Task::Release(released) => retire(shared, &released),
+            Task::Release(released) => retire(shared, released),
+            Task::Remove(surplus) => surplus.iter().try_for_each(|Recycled { path, .. }| {
+                let removed = shared.disk.remove(path);
+                default_if_absent(removed).map_err(WalError::io("remove", path))
+            }),
             Task::Prepare { sequence, recycled } => prepare_spare(shared, sequence, recycled),
         };
         if let Err(error) = done {
@@ -163,7 +151,7 @@ pub(crate) fn run(shared: &Arc<Shared>) {
 /// Waits for the next task. Returns `None` on close or failure. While the disk is full, it retries every `space_retry`.
 fn next_task(shared: &Shared) -> Option<Task> {
     let mut spares = lock(&shared.spares);
-    let mut retry_due = spares.no_space.is_none();
+    let mut has_timed_out = false;
     loop {
         if shared.failed() {
             return None;
@@ -171,10 +159,14 @@ fn next_task(shared: &Shared) -> Option<Task> {
         if let Some(released) = spares.released.pop_front() {
             return Some(Task::Release(released));
         }
+        let has_surplus = spares.pool.len() > LIGHT_LOAD_POOL_MAX;
+        if has_surplus && (has_timed_out || spares.closing) {
+            return Some(Task::Remove(spares.pool.split_off(LIGHT_LOAD_POOL_MAX)));
+        }
         if spares.closing {
             return None;
         }
-        let can_try = retry_due || !spares.pool.is_empty();
+        let can_try = spares.no_space.is_none() || has_timed_out || !spares.pool.is_empty();
         if spares.ready.is_empty() && can_try {
             let sequence = spares.next_sequence;
             return Some(Task::Prepare {
@@ -182,41 +174,58 @@ fn next_task(shared: &Shared) -> Option<Task> {
                 recycled: spares.pool.pop(),
             });
         }
-        if retry_due {
-            spares = wait(&shared.spares_changed, spares);
+        let period = if spares.no_space.is_some() {
+            shared.options.space_retry
+        } else if has_surplus {
+            shared.options.pool_expiry
         } else {
-            let waited = shared
-                .spares_changed
-                .wait_timeout(spares, shared.options.space_retry);
-            let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
-            spares = guard;
-            retry_due = timeout.timed_out();
-        }
+            spares = wait(&shared.spares_changed, spares);
+            continue;
+        };
+        let waited = shared.spares_changed.wait_timeout(spares, period);
+        let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
+        (spares, has_timed_out) = (guard, timeout.timed_out());
     }
 }
 
 /// Renames a released segment for recycling, or removes it.
-fn retire(shared: &Shared, released: &Released) -> Result<(), WalError> {
+fn retire(shared: &Shared, released: UsedSegment) -> Result<(), WalError> {
     let (disk, dir) = (shared.disk.as_ref(), &shared.options.dir);
     let path = released.segment.path(dir);
+    let pool_max = if shared.is_writing_small_batches() {
+        LIGHT_LOAD_POOL_MAX
+    } else {
+        POOL_MAX
+    };
     let keep =
-        released.size == shared.options.segment_bytes && lock(&shared.spares).pool.len() < POOL_MAX;
+        released.size == shared.options.segment_bytes && lock(&shared.spares).pool.len() < pool_max;
     if keep {
         let temporary = temporary_path(dir, released.segment);
         disk.rename(&path, &temporary)
             .map_err(WalError::io("rename", &path))?;
-        lock(&shared.spares).pool.push(temporary);
+        lock(&shared.spares).pool.push(Recycled {
+            path: temporary,
+            checksums: released.checksums,
+        });
     } else {
         disk.remove(&path).map_err(WalError::io("remove", &path))?;
     }
-    disk.sync_dir(dir).map_err(WalError::io("sync", dir))
+    disk.sync_dir(dir).map_err(WalError::io("sync", dir))?;
+    let segment = released.segment;
+    StaleList { disk, dir, segment }.remove()
 }
 
 /// Runs before each write to a spare. Pauses if there is time, and retires released segments, so that the pauses do not
 /// delay freeing their space. Cancels the fill if the WAL is closing or has failed.
-fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Result<Fill> {
+fn throttle_fill(
+    shared: &Shared,
+    file: &dyn DiskFile,
+    filled: u64,
+    is_new: bool,
+) -> io::Result<Fill> {
     let size = shared.options.segment_bytes;
-    if shared.is_writing_large_batches() && file.zero_range(filled, size)? {
+    // A new file is shorter if the file system cannot allocate. Only writing reserves its space then.
+    if is_new && shared.is_writing_large_batches() && file.size()? == size {
         return Ok(Fill::Complete);
     }
     let filled_share = filled as f64 / size as f64;
@@ -233,7 +242,7 @@ fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Resul
         .unwrap_or_else(PoisonError::into_inner);
     while let Some(released) = spares.released.pop_front() {
         drop(spares);
-        if let Err(error) = retire(shared, &released) {
+        if let Err(error) = retire(shared, released) {
             shared.fail(error);
             return Ok(Fill::Cancel);
         }
@@ -249,8 +258,9 @@ fn throttle_fill(shared: &Shared, file: &dyn DiskFile, filled: u64) -> io::Resul
 fn prepare_spare(
     shared: &Shared,
     sequence: u64,
-    recycled: Option<PathBuf>,
+    recycled: Option<Recycled>,
 ) -> Result<(), WalError> {
+    let is_new = recycled.is_none();
     let created = create_segment(
         shared.disk.as_ref(),
         &SegmentPlan {
@@ -260,7 +270,8 @@ fn prepare_spare(
             direct: shared.options.direct,
             fills_new: !shared.options.no_fsync,
             recycled,
-            before_write: &|file, filled| throttle_fill(shared, file, filled),
+            keeps_stale: !shared.is_writing_small_batches(),
+            before_write: &|file, filled| throttle_fill(shared, file, filled, is_new),
             finish: &|_| Ok(()),
         },
     );
@@ -283,166 +294,10 @@ fn prepare_spare(
     Ok(())
 }
 
-fn temporary_path(dir: &Path, segment: SegmentId) -> PathBuf {
-    dir.join(segment.file_name() + TEMPORARY_SUFFIX)
-}
-
-/// How zero-filling goes on.
-pub(crate) enum Fill {
-    Continue,
-    /// The rest of the file has been zeroed by other means.
-    Complete,
-    Cancel,
-}
-
-/// Called with the file and the offset of each write of zeros.
-type BeforeWrite<'a> = &'a dyn Fn(&dyn DiskFile, u64) -> io::Result<Fill>;
-
-/// The `BeforeWrite` of a fill at full speed.
-pub(crate) fn unthrottled(_file: &dyn DiskFile, _offset: u64) -> io::Result<Fill> {
-    Ok(Fill::Continue)
-}
-
-/// Parameters for creating a segment.
-pub(crate) struct SegmentPlan<'a> {
-    pub dir: &'a Path,
-    pub sequence: u64,
-    pub size: u64,
-    pub direct: bool,
-    /// Whether a new file is written with zeros, which it reads as anyway. Syncs then need no metadata update.
-    pub fills_new: bool,
-    /// A temporary file of the right size to reuse.
-    pub recycled: Option<PathBuf>,
-    pub before_write: BeforeWrite<'a>,
-    /// Runs just before the segment is renamed to its final name.
-    pub finish: &'a dyn Fn(&OpenSegment) -> Result<(), WalError>,
-}
-
-/// Creates a segment, which is zero-filled and durable before it gets its final name. Returns `None` if canceled. If
-/// filling it fails, the file is removed to free its space.
-pub(crate) fn create_segment(
-    disk: &dyn Disk,
-    plan: &SegmentPlan<'_>,
-) -> Result<Option<OpenSegment>, WalError> {
-    let id = disk.random().map_err(WalError::io("random", plan.dir))?;
-    let segment = SegmentId {
-        sequence: plan.sequence,
-        id,
-    };
-    let temporary = temporary_path(plan.dir, segment);
-    let filled = fill_temporary(disk, plan, segment, &temporary);
-    if !matches!(filled, Ok(Some(_))) {
-        // Ignore a failure here and report the original error.
-        let _ = disk.remove(&temporary);
-    }
-    let Some(open) = filled? else {
-        return Ok(None);
-    };
-    (plan.finish)(&open)?;
-    disk.rename(&temporary, &segment.path(plan.dir))
-        .map_err(WalError::io("rename", &temporary))?;
-    disk.sync_dir(plan.dir)
-        .map_err(WalError::io("sync", plan.dir))?;
-    Ok(Some(open))
-}
-
-fn fill_temporary(
-    disk: &dyn Disk,
-    plan: &SegmentPlan<'_>,
-    segment: SegmentId,
-    temporary: &Path,
-) -> Result<Option<OpenSegment>, WalError> {
-    let step = |operation| WalError::io(operation, temporary);
-    if let Some(recycled) = &plan.recycled {
-        disk.rename(recycled, temporary).map_err(step("rename"))?;
-    } else {
-        let file = disk
-            .create(temporary, Access::Buffered)
-            .map_err(step("create"))?;
-        file.allocate(plan.size).map_err(step("allocate"))?;
-    }
-    let (file, direct) = open_for_writing(disk, temporary, plan.direct, 0)?;
-    // The last block is always written. It sets the length on file systems that cannot allocate.
-    let from = if plan.fills_new || plan.recycled.is_some() {
-        0
-    } else {
-        plan.size - BLOCK_BYTES as u64
-    };
-    let filled = write_zeros(file.as_ref(), from, plan.size, plan.before_write);
-    let Some(filled) = filled.map_err(step("zero-fill"))? else {
-        return Ok(None);
-    };
-    file.sync_data().map_err(step("sync"))?;
-    Ok(Some(OpenSegment {
-        segment,
-        file,
-        size: plan.size,
-        direct,
-        filled,
-    }))
-}
-
-/// Opens a file with direct I/O if that is requested and works, otherwise buffered. Only a write shows whether it
-/// works, so a block of zeros is written at `zero_at`, which must hold zeros anyway. Also returns whether direct I/O is
-/// used.
-pub(crate) fn open_for_writing(
-    disk: &dyn Disk,
-    path: &Path,
-    direct: bool,
-    zero_at: u64,
-) -> Result<(Box<dyn DiskFile>, bool), WalError> {
-    if direct {
-        match open_direct(disk, path, zero_at) {
-            Ok(file) => return Ok((file, true)),
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
-            Err(error) => return Err(WalError::io("open", path)(error)),
-        }
-    }
-    Ok((
-        disk.open(path, Access::Buffered)
-            .map_err(WalError::io("open", path))?,
-        false,
-    ))
-}
-
-fn open_direct(disk: &dyn Disk, path: &Path, zero_at: u64) -> io::Result<Box<dyn DiskFile>> {
-    let file = disk.open(path, Access::Direct)?;
-    write_zeros(
-        file.as_ref(),
-        zero_at,
-        zero_at + BLOCK_BYTES as u64,
-        &unthrottled,
-    )?;
-    Ok(file)
-}
-
-/// Writes zeros to `[from, to)`, both multiples of 4096. Returns the offset at which the writes ended, or `None` if
-/// `before_write` canceled them.
-pub(crate) fn write_zeros(
-    file: &dyn DiskFile,
-    from: u64,
-    to: u64,
-    before_write: BeforeWrite<'_>,
-) -> io::Result<Option<u64>> {
-    let mut zeros = AlignedBuffer::new(ZERO_BYTES.min((to - from) as usize));
-    zeros.set_len(zeros.capacity());
-    let mut at = from;
-    while at < to {
-        match before_write(file, at)? {
-            Fill::Continue => {}
-            Fill::Complete => break,
-            Fill::Cancel => return Ok(None),
-        }
-        let length = (zeros.len() as u64).min(to - at) as usize;
-        file.write_at(&zeros.as_ref()[..length], at)?;
-        at += length as u64;
-    }
-    Ok(Some(at))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wal::codec::BLOCK_BYTES;
     use crate::wal::{Options, OsDisk};
 
     #[test]

@@ -3,7 +3,8 @@
 //!
 //! At most one batch was in flight when the process exited, at the end of the WAL, and segments are zero-filled before
 //! use. A torn batch therefore contains an all-zero sector and has no data after it. Any other invalid data is
-//! corruption of something that may have been acknowledged, and is an error.
+//! corruption of something that may have been acknowledged, and is an error. The reader presents the stale sectors of a
+//! recycled segment as zeros (see `stale.rs`).
 
 use std::path::Path;
 
@@ -13,6 +14,7 @@ use super::codec::{
 use super::disk::Disk;
 use super::error::WalError;
 use super::segment::{ReadResult, SegmentId, SegmentReader, TEMPORARY_SUFFIX};
+use super::stale::SectorChecksums;
 use super::state::{LogState, Rewrite};
 
 /// A segment that contains batches.
@@ -24,6 +26,8 @@ pub struct UsedSegment {
     pub end: u64,
     /// Upper bound on the indexes of its entries.
     pub max_index: u64,
+    /// See `OpenSegment::checksums`.
+    pub checksums: Option<SectorChecksums>,
 }
 
 /// The location of a torn batch.
@@ -226,6 +230,7 @@ impl SegmentScan<'_> {
                 size,
                 end: offset,
                 max_index,
+                checksums: None,
             });
         }
         Ok(())

@@ -12,6 +12,7 @@ use super::codec::{
 };
 use super::disk::{Access, Disk, DiskFile};
 use super::error::WalError;
+use super::stale::{SectorChecksums, StaleList};
 
 /// Size of the read buffer.
 const WINDOW_BYTES: usize = 1 << 20;
@@ -69,12 +70,13 @@ pub enum ReadResult<'a> {
     Corrupt { at: u64, reason: &'static str },
 }
 
-/// Reads one segment sequentially through a buffer.
+/// Reads one segment sequentially through a buffer. Stale sectors read as zeros.
 pub struct SegmentReader {
     segment: SegmentId,
     path: PathBuf,
     file: Box<dyn DiskFile>,
     size: u64,
+    stale: SectorChecksums,
     window: Vec<u8>,
     window_at: u64,
 }
@@ -91,6 +93,7 @@ impl SegmentReader {
             path,
             file,
             size,
+            stale: StaleList { disk, dir, segment }.read(size)?,
             window: Vec::new(),
             window_at: 0,
         })
@@ -100,7 +103,7 @@ impl SegmentReader {
         self.size
     }
 
-    /// Returns the bytes at `[at, at + length)`, which must be within the file.
+    /// Returns the bytes at `[at, at + length)`, which must be within the file and start at a sector.
     fn view(&mut self, at: u64, length: usize) -> Result<&mut [u8], WalError> {
         if at < self.window_at || at + length as u64 > self.window_at + self.window.len() as u64 {
             let wanted = length.max(WINDOW_BYTES).min((self.size - at) as usize);
@@ -109,6 +112,7 @@ impl SegmentReader {
             self.file
                 .read_at(&mut self.window, at)
                 .map_err(WalError::io("read", &self.path))?;
+            self.stale.zero_matching(at, &mut self.window);
         }
         let from = (at - self.window_at) as usize;
         Ok(&mut self.window[from..from + length])

@@ -39,6 +39,8 @@ pub struct Options {
     pub spin: Duration,
     /// Interval between attempts to preallocate a segment on a full disk.
     pub space_retry: Duration,
+    /// Time without a rollover after which only one file is kept for recycling.
+    pub pool_expiry: Duration,
     /// Pause between the writes that zero-fill the next segment, unless the writer will need it soon.
     pub fill_pause: Duration,
     /// Time without writes after which zero-filling no longer pauses.
@@ -61,6 +63,7 @@ impl Options {
             direct: true,
             spin: Duration::ZERO,
             space_retry: Duration::from_secs(1),
+            pool_expiry: Duration::from_secs(5),
             fill_pause: Duration::from_millis(20),
             idle_after: Duration::from_millis(100),
             large_batch_bytes: 64 << 10,

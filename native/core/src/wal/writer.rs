@@ -12,8 +12,9 @@ use super::codec::{
     BATCH_HEAD_BYTES, Chain, Kind, Malformed, RECORD_BYTES_MAX, for_each_record, padded, seal,
 };
 use super::error::WalError;
-use super::preallocate::{OpenSegment, Released, unthrottled, write_zeros};
+use super::new_segment::{OpenSegment, unthrottled, write_zeros};
 use super::scan::UsedSegment;
+use super::segment::SegmentId;
 use super::shared::{Chunk, Shared, Work};
 use super::state::LogState;
 
@@ -36,7 +37,7 @@ pub(crate) struct Writer {
 }
 
 /// Main loop of the writer thread. Runs until the WAL is closed or fails.
-pub(crate) fn run(mut writer: Writer) {
+pub(crate) fn run(writer: &mut Writer) {
     let shared = writer.shared.clone();
     loop {
         let done = match shared.next_work() {
@@ -57,6 +58,12 @@ pub(crate) fn run(mut writer: Writer) {
 }
 
 impl Writer {
+    /// Returns each segment that has not been released, with the offset at which its batches end.
+    pub fn segment_ends(&self) -> impl Iterator<Item = (SegmentId, u64)> {
+        let older = self.older.iter().map(|used| (used.segment, used.end));
+        older.chain([(self.current.segment, self.offset)])
+    }
+
     /// Writes a chunk and reports it as durable, unless the preallocation thread failed in the meantime.
     fn write_chunk(&mut self, mut chunk: Chunk) -> Result<(), WalError> {
         if chunk.buffer.len() > RECORD_BYTES_MAX {
@@ -78,7 +85,7 @@ impl Writer {
         self.fill_ahead()
     }
 
-    /// Writes zeros to the next blocks if they are only marked as zero and batches are small. The file system then
+    /// Writes zeros to the next blocks if they are only allocated and batches are small. The file system then
     /// updates its metadata once, instead of at every sync. Only this thread can do so without overwriting a batch.
     fn fill_ahead(&mut self) -> Result<(), WalError> {
         let options = &self.shared.options;
@@ -114,7 +121,10 @@ impl Writer {
         let used = buffer.len();
         buffer.set_len(padded(used));
         let location = self.current.segment.location(self.offset);
-        let chain = seal(buffer.as_mut(), used, location, self.chain);
+        let chain = seal(buffer.as_mut(), used, location, self.chain, |batch| {
+            let checksums = self.current.checksums.as_mut();
+            checksums.is_none_or(|checksums| checksums.try_replace(self.offset, batch))
+        });
         self.shared.set_writer_busy(buffer.len());
         let stats = &self.shared.stats;
         let start = Instant::now();
@@ -165,6 +175,7 @@ impl Writer {
             size: old.size,
             end: self.offset,
             max_index: self.max_index,
+            checksums: old.checksums,
         });
         (self.offset, self.max_index) = (0, 0);
         self.write_batch(&mut head)
@@ -195,8 +206,8 @@ impl Writer {
             .front()
             .is_some_and(|oldest| oldest.max_index <= index)
         {
-            if let Some(UsedSegment { segment, size, .. }) = self.older.pop_front() {
-                self.shared.queue_released(Released { segment, size });
+            if let Some(released) = self.older.pop_front() {
+                self.shared.queue_released(released);
             }
         }
     }

@@ -183,16 +183,8 @@ func (n *node) Write(_ context.Context, file fs.FileHandle, data []byte, offset 
 	return uint32(len(data)), 0
 }
 
-// fallocZeroRange is FALLOC_FL_ZERO_RANGE. Like a write, it is not durable until the file is synced.
-const fallocZeroRange = 0x10
-
 func (n *node) Allocate(_ context.Context, _ fs.FileHandle, offset, size uint64, mode uint32) syscall.Errno {
 	defer lock()()
-	if mode == fallocZeroRange {
-		n.inode.write(int(offset), make([]byte, size))
-		n.disk.observe("zero " + n.pathOf(""))
-		return 0
-	}
 	if mode != 0 {
 		return syscall.EOPNOTSUPP
 	}

@@ -56,13 +56,22 @@ pub fn is_zero(bytes: &[u8]) -> bool {
 
 /// Completes a batch in place. `batch[..used]` must hold space for the head followed by records without CRCs, and
 /// `batch.len()` must be `used` rounded up to whole blocks. Returns the chain for the next batch.
-pub fn seal(batch: &mut [u8], used: usize, location: BatchLocation, chain: Chain) -> Chain {
+///
+/// `accept` is offered differently masked forms of the batch until it returns true.
+pub fn seal(
+    batch: &mut [u8],
+    used: usize,
+    location: BatchLocation,
+    chain: Chain,
+    mut accept: impl FnMut(&[u8]) -> bool,
+) -> Chain {
     assert_eq!(batch.len(), padded(used), "seal: batch length");
     put_batch_head(batch, used, chain);
     let mut crc = put_checksums(batch, used, location);
     batch[used..].fill(PADDING_BYTE);
-    if has_zero_sector(batch) {
-        crc = seal_masked(batch, used, location);
+    let mut is_usable = |batch: &[u8]| !has_zero_sector(batch) && accept(batch);
+    if !is_usable(batch) {
+        crc = seal_masked(batch, used, location, is_usable);
     }
     Chain {
         number: chain.number + 1,
@@ -98,25 +107,32 @@ fn has_zero_sector(batch: &[u8]) -> bool {
     batch.chunks_exact(SECTOR_BYTES).any(is_zero)
 }
 
-/// Masks the batch so that no sector is all zero, and recomputes the CRCs, because the head stores the mask. Each
-/// sector rules out at most one mask, so the search terminates.
+/// Masks the batch so that it is usable, and recomputes the CRCs, because the head stores the mask. Almost any mask will
+/// do. They derive from the random segment ID, so that a client cannot prolong the search.
 #[cold]
-fn seal_masked(batch: &mut [u8], used: usize, location: BatchLocation) -> u32 {
-    let mut mask = 0x9e37_79b9_7f4a_7c15u64;
-    while batch[SECTOR_BYTES..]
-        .chunks_exact(SECTOR_BYTES)
-        .any(|sector| is_filled_with(sector, mask))
-    {
-        mask = mask.wrapping_add(0x2545_f491_4f6c_dd1d);
+fn seal_masked(
+    batch: &mut [u8],
+    used: usize,
+    location: BatchLocation,
+    mut is_usable: impl FnMut(&[u8]) -> bool,
+) -> u32 {
+    let mut mask = location.seed().into();
+    loop {
+        mask = next_mask(mask);
+        batch[HEADER_BYTES + 16..HEADER_BYTES + 24].copy_from_slice(&mask.to_le_bytes());
+        let crc = put_checksums(batch, used, location);
+        apply_mask(batch, mask);
+        if is_usable(batch) {
+            return crc;
+        }
+        // XOR is its own inverse.
+        apply_mask(batch, mask);
     }
-    batch[HEADER_BYTES + 16..HEADER_BYTES + 24].copy_from_slice(&mask.to_le_bytes());
-    let crc = put_checksums(batch, used, location);
-    apply_mask(batch, mask);
-    crc
 }
 
-fn is_filled_with(sector: &[u8], word: u64) -> bool {
-    sector.chunks_exact(8).all(|bytes| u64_at(bytes, 0) == word)
+/// Steps through all 64-bit values in a scattered order.
+fn next_mask(mask: u64) -> u64 {
+    mask.wrapping_add(0x9e37_79b9_7f4a_7c15)
 }
 
 fn apply_mask(batch: &mut [u8], mask: u64) {
@@ -220,7 +236,7 @@ mod tests {
         let used = BATCH_HEAD_BYTES + records.len();
         let mut batch = vec![0; padded(used)];
         batch[BATCH_HEAD_BYTES..used].copy_from_slice(records);
-        let next = seal(&mut batch, used, location, chain);
+        let next = seal(&mut batch, used, location, chain, |_| true);
         (batch, next)
     }
 
@@ -298,7 +314,7 @@ mod tests {
         let mut data = vec![0; 20_000];
         // A sector that equals the first mask must not become zero either.
         for word in data[4096..12_000].chunks_exact_mut(8) {
-            word.copy_from_slice(&0x9e37_79b9_7f4a_7c15u64.to_le_bytes());
+            word.copy_from_slice(&next_mask(LOCATION.seed().into()).to_le_bytes());
         }
         let records = entries_of(&data);
         let (mut batch, next) = sealed(&records, LOCATION, Chain::default());

@@ -20,7 +20,8 @@
 //!
 //! No 512-byte sector of a batch is all zero. If the data would produce one, everything after the first sector is XORed
 //! with a mask stored in the head. An all-zero sector inside a batch is therefore always one that was never written,
-//! which distinguishes a torn batch from a corrupt one.
+//! which distinguishes a torn batch from a corrupt one. The mask also keeps each sector distinct from the stale data
+//! that it replaces (see `stale.rs`).
 
 mod batch;
 mod entries;

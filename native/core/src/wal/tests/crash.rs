@@ -69,6 +69,7 @@ fn loses_no_acknowledged_data_across_many_power_failures() {
     let seed = seed(20_261_121);
     println!("SEED={seed}");
     let mut random = Random::new(seed);
+    let mut with_stale_data = 0;
     for round in 0..90 {
         let options = [options, with_large_batches, with_writer_filling][round % 3];
         let mut disk = MemDisk::default();
@@ -79,6 +80,7 @@ fn loses_no_acknowledged_data_across_many_power_failures() {
             let (image, models, acknowledged) =
                 run_until_crash(&disk, &log, model, at, &mut random);
             drop(log);
+            with_stale_data += u32::from(image.names().iter().any(|name| name.ends_with(".stale")));
             let (next, recovered, mut replay) = open(&image, options())
                 .unwrap_or_else(|e| panic!("seed {seed} round {round} run {run}: {e}"));
             let found = normalized(&model_of(&recovered, &mut replay).unwrap());
@@ -93,6 +95,10 @@ fn loses_no_acknowledged_data_across_many_power_failures() {
             (disk, log, model) = (image, next, found);
         }
     }
+    assert!(
+        with_stale_data > 0,
+        "no segment was recycled without zeroing"
+    );
 }
 
 #[test]

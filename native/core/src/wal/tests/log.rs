@@ -17,7 +17,7 @@ use crate::wal::log::Wal;
 use crate::wal::shared::{FLAG_FAILED, FLAG_SPACE_LOW, Options};
 use crate::wal::stats::{BUCKETS, STATS_NUMBERS};
 
-fn entry(index: u64, data: &[u8]) -> Vec<u8> {
+pub fn entry(index: u64, data: &[u8]) -> Vec<u8> {
     let mut records = Vec::new();
     put_entries(&mut records, 1, index, &[data.len() as u32], &[0], data);
     records
@@ -34,7 +34,7 @@ fn commit(records: &mut Vec<u8>, commit: u64) {
     );
 }
 
-fn mark(records: &mut Vec<u8>, index: u64) {
+pub fn mark(records: &mut Vec<u8>, index: u64) {
     put_snapshot_mark(
         records,
         &SnapshotMark {
@@ -56,7 +56,7 @@ fn append_each(log: &TestWal, from: u64, to: u64) {
     }
 }
 
-fn segments(disk: &MemDisk) -> Vec<String> {
+pub fn segments(disk: &MemDisk) -> Vec<String> {
     disk.names()
         .into_iter()
         .filter(|name| name.ends_with(".seg"))
@@ -297,15 +297,15 @@ fn write_and_release(log: &TestWal) {
 }
 
 #[test]
-fn a_recycled_segment_is_zero_before_it_is_used() {
-    for (options, no_zero_range) in [
+fn a_recycled_segment_reads_as_zeros() {
+    for (options, no_allocate) in [
         (options(), false),
         (with_large_batches(), false),
         (with_large_batches(), true),
     ] {
         let disk = MemDisk::default();
         disk.set_faults(Faults {
-            no_zero_range,
+            no_allocate,
             ..Faults::default()
         });
         write_and_release(&create(&disk, options).unwrap());
@@ -316,8 +316,8 @@ fn a_recycled_segment_is_zero_before_it_is_used() {
 }
 
 #[test]
-fn a_recycled_segment_is_zero_on_the_real_file_system() {
-    let dir = std::env::temp_dir().join(format!("etcd-ts-zero-range-{}", std::process::id()));
+fn a_recycled_segment_reads_as_zeros_on_the_real_file_system() {
+    let dir = std::env::temp_dir().join(format!("etcd-ts-recycled-{}", std::process::id()));
     let options = Options {
         dir: dir.clone(),
         ..with_large_batches()
@@ -345,7 +345,7 @@ fn zeros_are_written_only_while_batches_are_small() {
     assert_eq!(spare_written_bytes(2), 2 << 20);
     // A segment holds 255 of these batches of 8 KiB.
     append_each(&log, 1, 260);
-    assert_eq!(spare_written_bytes(3), 0);
+    assert_eq!(spare_written_bytes(3), 4096);
     for index in 261..=800 {
         log.wal.append(&entry(index, b"small"), index);
         log.tracker.wait_durable(index);
@@ -353,7 +353,19 @@ fn zeros_are_written_only_while_batches_are_small() {
     assert_eq!(spare_written_bytes(4), 2 << 20);
 }
 
-/// Returns a WAL whose next batch rolls over to a segment of 1 MiB that is only marked as zero. It has entries 1 to 127.
+#[test]
+fn zeros_are_written_for_large_batches_too_if_the_file_system_cannot_allocate() {
+    let disk = MemDisk::default();
+    disk.set_faults(Faults {
+        no_allocate: true,
+        ..Faults::default()
+    });
+    let _log = create(&disk, with_large_batches()).unwrap();
+    wait_for_segments(&disk, 2);
+    assert_eq!(disk.written_bytes(&segments(&disk)[1]), 64 << 10);
+}
+
+/// Returns a WAL whose next batch rolls over to a segment of 1 MiB that is only allocated. It has entries 1 to 127.
 fn before_unfilled_segment(disk: &MemDisk, options: Options) -> TestWal {
     let options = Options {
         segment_bytes: 1 << 20,

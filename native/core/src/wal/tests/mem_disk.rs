@@ -40,8 +40,8 @@ pub struct Faults {
     pub capacity: Option<u64>,
     /// Opening a file for direct I/O fails.
     pub no_direct: bool,
-    /// The file system cannot zero a range without writing it.
-    pub no_zero_range: bool,
+    /// The file system cannot allocate space without writing it.
+    pub no_allocate: bool,
     /// Listing the directory fails with this error number.
     pub list: Option<i32>,
     /// An image of the disk is captured at the operation with this number.
@@ -427,24 +427,10 @@ impl DiskFile for MemFile {
     fn allocate(&self, size: u64) -> io::Result<()> {
         self.disk.operation();
         let mut state = lock(&self.disk.state);
+        if state.faults.no_allocate {
+            return Ok(());
+        }
         self.grow(&mut state, size as usize)
-    }
-
-    fn zero_range(&self, from: u64, to: u64) -> io::Result<bool> {
-        self.disk.operation();
-        let mut state = lock(&self.disk.state);
-        if state.faults.no_zero_range {
-            return Ok(false);
-        }
-        self.grow(&mut state, to as usize)?;
-        let inode = state.inodes.get_mut(&self.inode).expect("an inode");
-        inode.data[from as usize..to as usize].fill(0);
-        for at in (from as usize..to as usize).step_by(SECTOR_BYTES) {
-            inode.pending.push((at, vec![0; SECTOR_BYTES]));
-            inode.written.remove(&(at / SECTOR_BYTES));
-        }
-        drop(state);
-        self.sync_data().map(|()| true)
     }
 
     fn sync_data(&self) -> io::Result<()> {

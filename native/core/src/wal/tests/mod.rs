@@ -6,3 +6,4 @@ mod log;
 mod mem_disk;
 mod model;
 mod random;
+mod stale;

@@ -219,6 +219,7 @@ pub fn options() -> Options {
     Options {
         segment_bytes: 64 << 10,
         batch_bytes_max: 24 << 10,
+        pool_expiry: std::time::Duration::from_secs(3600),
         space_retry: std::time::Duration::from_millis(2),
         ..Options::new("/wal")
     }
@@ -234,7 +235,7 @@ pub fn with_large_batches() -> Options {
     }
 }
 
-/// Options with which spares are only marked as zero, and the writer then fills them, as after a burst of large batches.
+/// Options with which spares are only allocated, and the writer then fills them, as after a burst of large batches.
 pub fn with_writer_filling() -> Options {
     Options {
         small_batch_bytes: options().small_batch_bytes,
