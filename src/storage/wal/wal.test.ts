@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -337,6 +337,14 @@ describe("wal", () => {
     Wal.removeAll(dir);
     assert.deepEqual(readdirSync(dir), ["lock"]);
     await (await Session.create()).wal.close();
+  });
+
+  test("an interrupted removal keeps the stale list of each remaining segment", () => {
+    const segment = "0000000000000001-00000001.seg";
+    mkdirSync(join(dir, segment), { recursive: true });
+    writeFileSync(join(dir, `${segment}.stale`), "");
+    assert.throws(() => Wal.removeAll(dir), { code: "ERR_FS_EISDIR" });
+    assert.deepEqual(readdirSync(dir), [segment, `${segment}.stale`]);
   });
 
   test("an invalid append is fatal once, and nothing after it is acknowledged", async () => {

@@ -142,7 +142,10 @@ export class Wal {
     if (!existsSync(dir)) return;
     // Remove the newest first, so that whatever a crash leaves behind still starts with the first segment.
     const names = readdirSync(dir).filter((name) => segmentFile.test(name));
-    for (const name of names.sort().reverse()) rmSync(join(dir, name));
+    names.sort().reverse();
+    // A segment cannot be read without its stale list, so the lists are removed last.
+    names.sort((a, b) => Number(a.endsWith(".stale")) - Number(b.endsWith(".stale")));
+    for (const name of names) rmSync(join(dir, name));
   }
 
   /** The metadata that was passed to `create`. */

@@ -160,12 +160,12 @@ impl SegmentReader {
 
     fn read_body(&mut self, offset: u64, head: BatchHead) -> Result<ReadResult<'_>, WalError> {
         let length = head.length() as u64;
-        let bytes = self.view(offset, head.length())?;
-        if is_torn(bytes) {
+        if is_torn(self.view(offset, head.length())?) && !self.reread_if_valid(offset, &head)? {
             return Ok(ReadResult::Torn {
                 length: Some(length),
             });
         }
+        let bytes = self.view(offset, head.length())?;
         // This unmasks the batch in place, so this part of the buffer must not be read again.
         let opened = verify_batch(bytes, &head);
         let bytes = &bytes[..head.used];
@@ -183,6 +183,20 @@ impl SegmentReader {
                 reason,
             },
         })
+    }
+
+    /// Returns whether a batch is valid without the stale list, and if so, puts it in the buffer. A list that is out of
+    /// date thus cannot make a complete batch look torn.
+    fn reread_if_valid(&mut self, offset: u64, head: &BatchHead) -> Result<bool, WalError> {
+        let mut stored = vec![0; head.length()];
+        self.file
+            .read_at(&mut stored, offset)
+            .map_err(WalError::io("read", &self.path))?;
+        let is_valid = !is_torn(&stored) && verify_batch(&mut stored.clone(), head).is_ok();
+        if is_valid {
+            self.view(offset, stored.len())?.copy_from_slice(&stored);
+        }
+        Ok(is_valid)
     }
 
     /// Returns the offset of the first sector at or after `from` that is not all zero.

@@ -49,7 +49,8 @@ fn recycled(disk: &MemDisk, options: Options) -> TestWal {
     let log = create(disk, options).unwrap();
     for index in 1..LAST {
         append(disk, &log, index);
-        log.wal.release(index);
+        // A release may take effect after the next append, so it must not cover the current segment.
+        log.wal.release(index - 1);
         wait_until(|| segments(disk).len() == 2 && names_ending(disk, ".stale").len() <= 2);
     }
     log
@@ -122,6 +123,21 @@ fn a_corrupt_or_missing_list_never_changes_the_entries() {
         for disk in corrupt {
             assert!(matches!(last_index(&disk), None | Some(LAST)));
         }
+    }
+}
+
+/// A version without stale lists may write such a batch, if it starts after an interrupted erasure.
+#[test]
+fn keeps_a_valid_batch_that_matches_the_list() {
+    let (disk, name, _) = crashed();
+    let segment = disk.bytes(&name);
+    for batch in [LAST_OFFSET - BATCH_BYTES, LAST_OFFSET] {
+        let at = batch + SECTOR_BYTES;
+        let checksum = crc32c::crc32c(&segment[at..][..SECTOR_BYTES]).to_le_bytes();
+        let matching = modified(&disk, &format!("{name}.stale"), |list| {
+            list[at / SECTOR_BYTES * checksum.len()..][..checksum.len()].copy_from_slice(&checksum)
+        });
+        assert_eq!(last_index(&matching), Some(LAST), "batch at {batch}");
     }
 }
 
