@@ -3,7 +3,8 @@
  * `kill -9` some time before a power loss. LONG=1 tries every operation of a sequence instead of a sample.
  */
 import assert from "node:assert/strict";
-import { join } from "node:path";
+import { readdirSync } from "node:fs";
+import { basename, join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import {
   base64,
@@ -146,13 +147,21 @@ describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, (
     };
     const counted = /^write .*\.seg$/;
     const survival = { sectors: 0.5, directoryChanges: 0 };
-    // A segment holds about ten values, so the write goes to the one that the list was created for.
+    // A segment holds about ten values, so the write usually goes to the one that the list was created for.
     const trigger = { at: /^create .*\.stale$/, counted, skip: 17, survival };
-    assert.ok(await interrupt(trigger, () => putUpTo(1000)), "no segment was recycled");
-    const acknowledged = count;
-    await launch().ready();
-    // The put that was in flight may have survived too.
-    assert.ok([0, 1].includes((await keyCount()) - acknowledged));
+    for (let attempt = 0; attempt < 10; attempt++) {
+      assert.ok(await interrupt(trigger, () => putUpTo(count + 1000)), "no segment was recycled");
+      const acknowledged = count;
+      const lists = readdirSync(join(options.dataDir, "member", "wal")).filter((name) => name.endsWith(".stale"));
+      await launch().ready();
+      // The put that was in flight may have survived too.
+      assert.ok([0, 1].includes((await keyCount()) - acknowledged));
+      const { kvs } = await call("KV/Range", { key: base64(String(acknowledged - 1)) });
+      assert.ok((kvs as JsonObject[])[0]!["value"] === value, "the last acknowledged value differs");
+      const truncation = member.log.find((line) => line.includes("truncated an unacknowledged torn write"));
+      if (lists.some((name) => truncation?.includes(basename(name, ".stale")))) return;
+    }
+    assert.fail("no write to a segment with stale data was torn");
   });
 
   test("keeps its keys through power losses in compactions and key index checkpoints", async () => {

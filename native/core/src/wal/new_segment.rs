@@ -70,7 +70,7 @@ pub(crate) struct SegmentPlan<'a> {
 }
 
 /// Creates a segment, which durably reads as zeros before it gets its final name. Returns `None` if canceled. If
-/// filling it fails, the file is removed to free its space.
+/// it does not get that name, the file is removed to free its space.
 pub(crate) fn create_segment(
     disk: &dyn Disk,
     plan: &SegmentPlan<'_>,
@@ -81,20 +81,25 @@ pub(crate) fn create_segment(
         id,
     };
     let temporary = temporary_path(plan.dir, segment);
-    let filled = fill_temporary(disk, plan, segment, &temporary);
-    if !matches!(filled, Ok(Some(_))) {
+    let dir = plan.dir;
+    let renamed = fill_temporary(disk, plan, segment, &temporary).and_then(|filled| {
+        if let Some(open) = &filled {
+            (plan.finish)(open)?;
+            disk.rename(&temporary, &segment.path(dir))
+                .map_err(WalError::io("rename", &temporary))?;
+        }
+        Ok(filled)
+    });
+    if matches!(renamed, Ok(Some(_))) {
+        // `other` makes even ENOSPC fatal, because a retry would create a second segment with this sequence number.
+        disk.sync_dir(dir)
+            .map_err(io::Error::other)
+            .map_err(WalError::io("sync", dir))?;
+    } else if disk.remove(&temporary).is_ok() {
         // Ignore a failure here and report the original error.
-        let _ = disk.remove(&temporary);
+        let _ = StaleList { disk, dir, segment }.remove();
     }
-    let Some(open) = filled? else {
-        return Ok(None);
-    };
-    (plan.finish)(&open)?;
-    disk.rename(&temporary, &segment.path(plan.dir))
-        .map_err(WalError::io("rename", &temporary))?;
-    disk.sync_dir(plan.dir)
-        .map_err(WalError::io("sync", plan.dir))?;
-    Ok(Some(open))
+    renamed
 }
 
 fn fill_temporary(
@@ -121,8 +126,7 @@ fn fill_temporary(
     let stale = plan
         .recycled
         .as_ref()
-        .and_then(|recycled| recycled.checksums.as_ref())
-        .map(|checksums| checksums.before(last_block));
+        .and_then(|recycled| recycled.checksums.clone());
     let list = StaleList {
         disk,
         dir: plan.dir,

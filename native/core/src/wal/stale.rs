@@ -43,12 +43,6 @@ impl SectorChecksums {
         true
     }
 
-    /// Returns the checksums of the sectors before `offset`.
-    pub fn before(&self, offset: u64) -> Self {
-        let count = self.0.len().min(offset as usize / SECTOR_BYTES);
-        Self(self.0[..count].to_vec())
-    }
-
     /// Zeroes the matching sectors of `bytes`, which were read from `offset`.
     pub fn zero_matching(&self, offset: u64, bytes: &mut [u8]) {
         let checksums = self.0.iter().skip(offset as usize / SECTOR_BYTES);

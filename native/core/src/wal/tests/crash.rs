@@ -11,6 +11,7 @@ use super::model::{
 };
 use super::random::{Random, seed};
 use crate::wal::error::WalError;
+use crate::wal::shared::Options;
 
 /// Appends random records until a disk image has been captured. Returns the model after each append.
 fn write(log: &TestWal, random: &mut Random, start: Model, captured: &AtomicU64) -> Vec<Model> {
@@ -70,8 +71,11 @@ fn loses_no_acknowledged_data_across_many_power_failures() {
     println!("SEED={seed}");
     let mut random = Random::new(seed);
     let mut with_stale_data = 0;
-    for round in 0..90 {
-        let options = [options, with_large_batches, with_writer_filling][round % 3];
+    for round in 0..120 {
+        let options = || Options {
+            direct: round % 2 == 0,
+            ..[options, with_large_batches, with_writer_filling][round % 3]()
+        };
         let mut disk = MemDisk::default();
         let mut log = create(&disk, options()).unwrap();
         let mut model = Model::default();

@@ -44,6 +44,10 @@ pub struct Faults {
     pub no_allocate: bool,
     /// Listing the directory fails with this error number.
     pub list: Option<i32>,
+    /// Renaming a file to a segment's final name fails because the disk is full.
+    pub no_space_to_rename: bool,
+    /// Syncing the directory fails because the disk is full.
+    pub no_space_to_sync_dir: bool,
     /// An image of the disk is captured at the operation with this number.
     pub capture: Option<u64>,
 }
@@ -324,6 +328,9 @@ impl Disk for MemDisk {
         self.operation();
         let mut state = lock(&self.state);
         assert!(state.names.contains_key(&name_of(from)), "rename: absent");
+        if state.faults.no_space_to_rename && name_of(to).ends_with(".seg") {
+            return Err(io::Error::from_raw_os_error(libc::ENOSPC));
+        }
         state.change_dir(DirChange::Rename(name_of(from), name_of(to)));
         Ok(())
     }
@@ -341,6 +348,9 @@ impl Disk for MemDisk {
     fn sync_dir(&self, _dir: &Path) -> io::Result<()> {
         self.operation();
         let mut state = lock(&self.state);
+        if state.faults.no_space_to_sync_dir {
+            return Err(io::Error::from_raw_os_error(libc::ENOSPC));
+        }
         state.durable_names = state.names.clone();
         state.dir_changes.clear();
         Ok(())

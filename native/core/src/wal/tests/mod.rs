@@ -5,5 +5,6 @@ mod crash;
 mod log;
 mod mem_disk;
 mod model;
+mod new_segment;
 mod random;
 mod stale;
