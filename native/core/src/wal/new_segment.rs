@@ -80,7 +80,10 @@ pub(crate) fn create_segment(
         sequence: plan.sequence,
         id,
     };
-    let temporary = temporary_path(plan.dir, segment);
+    let temporary = match &plan.recycled {
+        Some(recycled) => recycled.path.clone(),
+        None => temporary_path(plan.dir, segment),
+    };
     let dir = plan.dir;
     let renamed = fill_temporary(disk, plan, segment, &temporary).and_then(|filled| {
         if let Some(open) = &filled {
@@ -109,10 +112,7 @@ fn fill_temporary(
     temporary: &Path,
 ) -> Result<Option<OpenSegment>, WalError> {
     let step = |operation| WalError::io(operation, temporary);
-    if let Some(recycled) = &plan.recycled {
-        disk.rename(&recycled.path, temporary)
-            .map_err(step("rename"))?;
-    } else {
+    if plan.recycled.is_none() {
         let file = disk
             .create(temporary, Access::Buffered)
             .map_err(step("create"))?;

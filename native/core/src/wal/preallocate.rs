@@ -94,6 +94,8 @@ impl Shared {
     /// Returns the next spare, waiting if it is still being prepared.
     pub fn take_spare(&self) -> Result<OpenSegment, WalError> {
         let mut spares = lock(&self.spares);
+        // An error here stops the WAL, and space may have been freed since the last attempt, so force a retry.
+        spares.no_space = None;
         loop {
             if let Some(spare) = spares.ready.pop_front() {
                 spares.used_share = 0.0;
@@ -199,10 +201,9 @@ fn retire(shared: &Shared, released: UsedSegment) -> Result<(), WalError> {
     };
     let keep =
         released.size == shared.options.segment_bytes && lock(&shared.spares).pool.len() < pool_max;
-    if keep {
-        let temporary = temporary_path(dir, released.segment);
-        disk.rename(&path, &temporary)
-            .map_err(WalError::io("rename", &path))?;
+    let temporary = temporary_path(dir, released.segment);
+    // A rename can fail because the disk is full. Removing the segment still works then.
+    if keep && disk.rename(&path, &temporary).is_ok() {
         lock(&shared.spares).pool.push(Recycled {
             path: temporary,
             checksums: released.checksums,

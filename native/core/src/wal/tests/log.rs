@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::mem_disk::{Faults, MemDisk};
 use super::model::{
-    Model, TestWal, create, create_on, model_of, normalized, open, options, read_log,
+    Model, TestWal, create, create_on, model_of, normalized, open, options, read_log, wait_until,
     with_large_batches, with_writer_filling,
 };
 use super::random::Random;
@@ -65,9 +65,7 @@ pub fn segments(disk: &MemDisk) -> Vec<String> {
 
 /// Waits until the preallocation thread has brought the number of segments to `count`.
 fn wait_for_segments(disk: &MemDisk, count: usize) {
-    while segments(disk).len() != count {
-        std::thread::yield_now();
-    }
+    wait_until(|| segments(disk).len() == count);
 }
 
 #[test]
@@ -519,11 +517,7 @@ fn throttled() -> Options {
 
 /// Waits until zero-filling has synced exactly `bytes` of the spare, which it does before it pauses.
 fn wait_for_fill_pause(disk: &MemDisk, bytes: usize) {
-    let started = std::time::Instant::now();
-    while disk.synced_temporary_bytes() != bytes {
-        assert!(started.elapsed().as_secs() < 30, "no pause at {bytes}");
-        std::thread::yield_now();
-    }
+    wait_until(|| disk.synced_temporary_bytes() == bytes);
 }
 
 #[test]
@@ -691,6 +685,27 @@ fn a_full_disk_stops_the_wal_when_the_last_segment_is_full() {
 }
 
 #[test]
+fn a_rollover_succeeds_if_space_returned_since_the_last_retry() {
+    let disk = MemDisk::default();
+    let options = Options {
+        space_retry: Duration::from_secs(3600),
+        ..options()
+    };
+    let log = create(&disk, options).unwrap();
+    wait_for_segments(&disk, 2);
+    disk.set_faults(Faults {
+        capacity: Some(2 * (64 << 10)),
+        ..Faults::default()
+    });
+    append_each(&log, 1, 10);
+    log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
+    disk.set_faults(Faults::default());
+    append_each(&log, 11, 30);
+    log.wal.close();
+    assert_eq!(read_log(&disk).unwrap().entries.len(), 30);
+}
+
+#[test]
 fn releasing_segments_clears_low_space() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
@@ -706,6 +721,27 @@ fn releasing_segments_clears_low_space() {
     log.wal.append(&records, 11);
     log.wal.release(10);
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
+}
+
+#[test]
+fn a_released_segment_is_removed_if_there_is_no_space_to_rename_it() {
+    let disk = MemDisk::default();
+    let log = create(&disk, options()).unwrap();
+    append_each(&log, 1, 10);
+    wait_for_segments(&disk, 3);
+    disk.set_faults(Faults {
+        no_space_to_rename: true,
+        ..Faults::default()
+    });
+    let mut records = Vec::new();
+    mark(&mut records, 10);
+    log.wal.append(&records, 11);
+    log.tracker.wait_durable(11);
+    log.wal.release(10);
+    wait_for_segments(&disk, 2);
+    log.wal.close();
+    assert_eq!(log.wal.failure(), None);
+    assert_eq!(disk.names(), segments(&disk));
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub struct Faults {
     pub no_allocate: bool,
     /// Listing the directory fails with this error number.
     pub list: Option<i32>,
-    /// Renaming a file to a segment's final name fails because the disk is full.
+    /// Renaming a file fails because the disk is full.
     pub no_space_to_rename: bool,
     /// Syncing the directory fails because the disk is full.
     pub no_space_to_sync_dir: bool,
@@ -114,16 +114,15 @@ impl State {
             .sum()
     }
 
-    /// Returns the state after a power failure: all synced data, a random subset of the unsynced sectors, and a random
-    /// prefix of the directory changes.
+    /// Returns the state after a power failure: all synced data, and a random subset of the unsynced sectors and
+    /// directory changes.
     fn crashed(&self, random: &mut Random) -> State {
         let mut after = State {
             next_inode: self.next_inode,
             ..State::default()
         };
         let mut names = self.durable_names.clone();
-        let survive = random.below(self.dir_changes.len() as u64 + 1) as usize;
-        for change in &self.dir_changes[..survive] {
+        for change in self.dir_changes.iter().filter(|_| random.below(2) == 0) {
             apply(&mut names, change);
         }
         for (&number, inode) in &self.inodes {
@@ -328,7 +327,7 @@ impl Disk for MemDisk {
         self.operation();
         let mut state = lock(&self.state);
         assert!(state.names.contains_key(&name_of(from)), "rename: absent");
-        if state.faults.no_space_to_rename && name_of(to).ends_with(".seg") {
+        if state.faults.no_space_to_rename {
             return Err(io::Error::from_raw_os_error(libc::ENOSPC));
         }
         state.change_dir(DirChange::Rename(name_of(from), name_of(to)));

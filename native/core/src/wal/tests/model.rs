@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use super::mem_disk::MemDisk;
 use super::random::Random;
@@ -219,8 +220,8 @@ pub fn options() -> Options {
     Options {
         segment_bytes: 64 << 10,
         batch_bytes_max: 24 << 10,
-        pool_expiry: std::time::Duration::from_secs(3600),
-        space_retry: std::time::Duration::from_millis(2),
+        pool_expiry: Duration::from_secs(3600),
+        space_retry: Duration::from_millis(2),
         ..Options::new("/wal")
     }
 }
@@ -230,7 +231,7 @@ pub fn with_large_batches() -> Options {
     Options {
         large_batch_bytes: 0,
         small_batch_bytes: 0,
-        idle_after: std::time::Duration::MAX,
+        idle_after: Duration::MAX,
         ..options()
     }
 }
@@ -348,4 +349,13 @@ pub fn open(disk: &MemDisk, options: Options) -> Result<(TestWal, Recovered, Rep
     let wal = Arc::new(wal);
     tracker.attach(&wal);
     Ok((TestWal { wal, tracker }, recovered, replay))
+}
+
+#[track_caller]
+pub fn wait_until(is_done: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_done() {
+        assert!(Instant::now() < deadline, "timed out");
+        std::thread::yield_now();
+    }
 }

@@ -1,11 +1,11 @@
 //! Tests of segments that are recycled without being zeroed.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::log::{entry, mark, segments};
 use super::mem_disk::{Faults, MemDisk};
-use super::model::{TestWal, create, open, options, read_log, with_large_batches};
+use super::model::{TestWal, create, open, options, read_log, wait_until, with_large_batches};
 use super::random::Random;
 use crate::wal::codec::{BLOCK_BYTES, SECTOR_BYTES};
 use crate::wal::disk::Disk;
@@ -19,14 +19,6 @@ const LAST: u64 = 7 * BATCHES_PER_SEGMENT + 2;
 const LAST_OFFSET: usize = BLOCK_BYTES + BATCH_BYTES;
 /// All entries are equal, so that most sectors would equal the stale data that they replace.
 const DATA: [u8; 5000] = [7; 5000];
-
-fn wait_until(is_done: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_done() {
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::yield_now();
-    }
-}
 
 fn names_ending(disk: &MemDisk, suffix: &str) -> Vec<String> {
     let mut names = disk.names();
