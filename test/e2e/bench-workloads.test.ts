@@ -37,7 +37,7 @@ test("a kube-apiserver's requests take at least the round trip between members",
 
 test("--page prints the selected figures as Markdown tables", longOnly, async () => {
   const short = ["--turns=1", "--scale=0.02", "--seconds=0.5", "--warmup=0.1", "--content=2000"];
-  const parts = ["small-kubernetes", "one-member"];
+  const parts = ["small-kubernetes", "kubernetes-minutes", "one-member"];
   const args = [main, "--page", `--only=${parts.join()}`, ...short];
   const { code, stdout, stderr } = await runProgram(process.execPath, args, { env: process.env });
   assert.equal(code, 0, stderr);

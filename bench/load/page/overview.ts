@@ -110,6 +110,10 @@ export const overviewParts: readonly Part[] = [
       `p99At${nodes.replace(",", "")}`,
     ]),
   ),
+  overview("kubernetes-minutes", { title: "1 member, replayed load of 1,000 nodes", members: 1, runsMax: 1 }, [
+    ["first minute: write p99, ms", "kubernetes-minutes", "first"],
+    ["second minute: write p99, ms", "kubernetes-minutes", "second"],
+  ]),
   overview("recovery", { title: "3 members, recovery", members: 3, runsMax: 1 }, [
     ["the leader is killed: outage, ms", "failover-kill", "outage"],
     ["the leader is paused: outage, ms", "failover-pause", "outage"],

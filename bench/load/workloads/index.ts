@@ -13,7 +13,7 @@ import { fairListsWorkload } from "./fair-lists-workload.js";
 import { gatewayWorkload } from "./gateway-workload.js";
 import { joinWorkload } from "./join-workload.js";
 import { kubeApiserverWorkload } from "./kube-apiserver-workload.js";
-import { kubernetesWorkload, smallKubernetesWorkload } from "./kubernetes-workload.js";
+import { kubernetesMinutesWorkload, kubernetesWorkload, smallKubernetesWorkload } from "./kubernetes-workload.js";
 import { largeWorkloads } from "./large-workloads.js";
 import { leaseWorkloads } from "./lease-workloads.js";
 import { offeredLoadWorkload } from "./offered-load-workload.js";
@@ -40,6 +40,7 @@ export const serverWorkloads: readonly Workload<Server>[] = [
   ...accessWorkloads,
   gatewayWorkload,
   smallKubernetesWorkload,
+  kubernetesMinutesWorkload,
   kubernetesWorkload,
 ];
 /** Workloads for a cluster. */

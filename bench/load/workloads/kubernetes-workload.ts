@@ -10,6 +10,8 @@ const smallSizes = [1000, 2000, 3000];
 const allSizes = [...smallSizes, 5000, 7500, 10_000, 15_000, 20_000, 30_000, 40_000, 50_000, 60_000, 80_000, 100_000];
 const steadyMs = 10_000;
 const compactingMs = 4000;
+/** The period of the workload, in which all pods are listed once. */
+const periodMs = 60_000;
 /** Time limit per server. No further size is started after it. */
 const serverMsMax = 360_000;
 
@@ -74,6 +76,17 @@ function printStep({ server }: WorkloadContext, step: Step, outcome: string): vo
   }
 }
 
+async function runStep(
+  context: WorkloadContext,
+  generator: InteractiveGenerator,
+  nodes: number,
+  ms: number,
+): Promise<Step> {
+  const step = await generator.sendCommand<Step>(`step ${nodes} ${context.scaled(ms)} ${context.scaled(compactingMs)}`);
+  printStep(context, step, failureReason(step) ?? "sustained");
+  return step;
+}
+
 async function run(context: WorkloadContext, sizes: readonly number[]): Promise<Readings> {
   const readings: Record<string, number> = { nodes: 0 };
   const points: [nodes: number, p99: number][] = [];
@@ -81,10 +94,7 @@ async function run(context: WorkloadContext, sizes: readonly number[]): Promise<
   const pids = [...context.server.pids, generator.pid];
   const measure = async (nodes: number): Promise<Step> => {
     const meter = new ForeignCpuMeter({ pids });
-    const step = await generator.sendCommand<Step>(
-      `step ${nodes} ${context.scaled(steadyMs)} ${context.scaled(compactingMs)}`,
-    );
-    printStep(context, step, failureReason(step) ?? "sustained");
+    const step = await runStep(context, generator, nodes, steadyMs);
     readings["foreign"] = Math.max(readings["foreign"] ?? 0, meter.foreignCores());
     return step;
   };
@@ -137,6 +147,34 @@ export const smallKubernetesWorkload: Workload = {
       value: ratioToEtcd(`p99At${size}`, ours, etcd),
       max: 0.8,
     })),
+};
+
+/** The other workloads measure 1,000 nodes in the first seconds after the server starts. */
+export const kubernetesMinutesWorkload: Workload = {
+  name: "kubernetes-minutes",
+  title: "kube-apiserver load of 1,000 nodes for two minutes",
+  flags: kubernetesFlags,
+  resultRows: { first: ["write p99 in the first minute, ms", 1], second: ["write p99 in the second minute, ms", 1] },
+  async run(context) {
+    const generator = new InteractiveGenerator(context, { call: "kubernetes" });
+    const measure = async (): Promise<number> => {
+      const { writes, failed, unfinished } = await runStep(context, generator, context.scaled(1000), periodMs);
+      if (failed + unfinished > 0) throw new Error(`${failed} calls failed and ${unfinished} timed out`);
+      return writes.p99;
+    };
+    try {
+      return { first: await measure(), second: await measure() };
+    } finally {
+      generator.close();
+    }
+  },
+  goals: (ours, etcd) => [
+    {
+      goal: "write p99 in the second minute relative to etcd (at most)",
+      value: ratioToEtcd("second", ours, etcd),
+      max: 0.8,
+    },
+  ],
 };
 
 export const kubernetesWorkload: Workload = {
