@@ -84,7 +84,7 @@ ${connectionUsage}
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
                     slow (one run, under 10 minutes)
-  --page            measure the results of docs/benchmarks.md and print them as Markdown (about 40 minutes);
+  --page            measure the results of docs/benchmarks.md and print them as Markdown (about 45 minutes);
                     --only selects parts, and --all adds the detailed ones, which take hours
   --turns N         number of runs of each server (default 3; with --page 1 to 5, depending on the part)
   --seconds S       measurement time per scenario (default 4; with --page 2); idle and put-200 take 2 and 2.75 times that

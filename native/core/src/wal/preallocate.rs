@@ -40,7 +40,7 @@ pub(crate) struct Spares {
     pub released: VecDeque<UsedSegment>,
     pool: Vec<Recycled>,
     pub next_sequence: u64,
-    /// The error of the last attempt, if it failed because the disk is full.
+    /// The error of the last attempt, if it failed because the disk is full. A rollover clears it.
     no_space: Option<WalError>,
     /// Share of its segment that the writer has used.
     used_share: f64,
