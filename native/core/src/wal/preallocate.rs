@@ -202,8 +202,17 @@ fn retire(shared: &Shared, released: UsedSegment) -> Result<(), WalError> {
     let keep =
         released.size == shared.options.segment_bytes && lock(&shared.spares).pool.len() < pool_max;
     let temporary = temporary_path(dir, released.segment);
-    // A rename can fail because the disk is full. Removing the segment still works then.
-    if keep && disk.rename(&path, &temporary).is_ok() {
+    let is_renamed = keep
+        && match disk
+            .rename(&path, &temporary)
+            .map_err(WalError::io("rename", &path))
+        {
+            Ok(()) => true,
+            // Removing the segment still works on a full disk.
+            Err(error) if error.is_no_space() => false,
+            Err(error) => return Err(error),
+        };
+    if is_renamed {
         lock(&shared.spares).pool.push(Recycled {
             path: temporary,
             checksums: released.checksums,

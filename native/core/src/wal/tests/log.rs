@@ -639,15 +639,22 @@ fn no_space_inside_a_batch_is_final() {
     assert_eq!(log.tracker.acknowledged.load(Ordering::SeqCst), 1);
 }
 
+/// Creates a WAL with its spare, and leaves `free_bytes` on the disk.
+fn create_with_free_space(disk: &MemDisk, options: Options, free_bytes: u64) -> TestWal {
+    let capacity = Some(2 * options.segment_bytes + free_bytes);
+    let log = create(disk, options).unwrap();
+    wait_for_segments(disk, 2);
+    disk.set_faults(Faults {
+        capacity,
+        ..Faults::default()
+    });
+    log
+}
+
 #[test]
 fn reports_low_space_early_and_clears_it_when_space_returns() {
     let disk = MemDisk::default();
-    let log = create(&disk, options()).unwrap();
-    wait_for_segments(&disk, 2);
-    disk.set_faults(Faults {
-        capacity: Some(2 * (64 << 10) + 1000),
-        ..Faults::default()
-    });
+    let log = create_with_free_space(&disk, options(), 1000);
     // Roll over into the spare. There is no space for another one.
     append_each(&log, 1, 10);
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
@@ -666,12 +673,7 @@ fn reports_low_space_early_and_clears_it_when_space_returns() {
 #[test]
 fn a_full_disk_stops_the_wal_when_the_last_segment_is_full() {
     let disk = MemDisk::default();
-    let log = create(&disk, options()).unwrap();
-    wait_for_segments(&disk, 2);
-    disk.set_faults(Faults {
-        capacity: Some(2 * (64 << 10)),
-        ..Faults::default()
-    });
+    let log = create_with_free_space(&disk, options(), 0);
     append_each(&log, 1, 30);
     let failure = log.wal.failure().unwrap();
     assert!(failure.is_no_space(), "{failure}");
@@ -691,12 +693,7 @@ fn a_rollover_succeeds_if_space_returned_since_the_last_retry() {
         space_retry: Duration::from_secs(3600),
         ..options()
     };
-    let log = create(&disk, options).unwrap();
-    wait_for_segments(&disk, 2);
-    disk.set_faults(Faults {
-        capacity: Some(2 * (64 << 10)),
-        ..Faults::default()
-    });
+    let log = create_with_free_space(&disk, options, 0);
     append_each(&log, 1, 10);
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
     disk.set_faults(Faults::default());
@@ -708,12 +705,7 @@ fn a_rollover_succeeds_if_space_returned_since_the_last_retry() {
 #[test]
 fn releasing_segments_clears_low_space() {
     let disk = MemDisk::default();
-    let log = create(&disk, options()).unwrap();
-    wait_for_segments(&disk, 2);
-    disk.set_faults(Faults {
-        capacity: Some(2 * (64 << 10)),
-        ..Faults::default()
-    });
+    let log = create_with_free_space(&disk, options(), 0);
     append_each(&log, 1, 10);
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
     let mut records = Vec::new();
@@ -723,14 +715,14 @@ fn releasing_segments_clears_low_space() {
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
 }
 
-#[test]
-fn a_released_segment_is_removed_if_there_is_no_space_to_rename_it() {
+/// Releases the first of three segments while renames fail with `errno`.
+fn release_with_failing_rename(errno: i32) -> (MemDisk, TestWal) {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     append_each(&log, 1, 10);
     wait_for_segments(&disk, 3);
     disk.set_faults(Faults {
-        no_space_to_rename: true,
+        rename: Some(errno),
         ..Faults::default()
     });
     let mut records = Vec::new();
@@ -738,6 +730,19 @@ fn a_released_segment_is_removed_if_there_is_no_space_to_rename_it() {
     log.wal.append(&records, 11);
     log.tracker.wait_durable(11);
     log.wal.release(10);
+    (disk, log)
+}
+
+#[test]
+fn an_io_error_while_renaming_a_released_segment_stops_the_wal() {
+    let (disk, log) = release_with_failing_rename(libc::EIO);
+    wait_until(|| log.wal.failure().is_some());
+    assert_eq!(segments(&disk).len(), 3);
+}
+
+#[test]
+fn a_released_segment_is_removed_if_there_is_no_space_to_rename_it() {
+    let (disk, log) = release_with_failing_rename(libc::ENOSPC);
     wait_for_segments(&disk, 2);
     log.wal.close();
     assert_eq!(log.wal.failure(), None);

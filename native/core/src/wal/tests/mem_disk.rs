@@ -44,8 +44,8 @@ pub struct Faults {
     pub no_allocate: bool,
     /// Listing the directory fails with this error number.
     pub list: Option<i32>,
-    /// Renaming a file fails because the disk is full.
-    pub no_space_to_rename: bool,
+    /// Renaming a file fails with this error number.
+    pub rename: Option<i32>,
     /// Syncing the directory fails because the disk is full.
     pub no_space_to_sync_dir: bool,
     /// An image of the disk is captured at the operation with this number.
@@ -327,8 +327,8 @@ impl Disk for MemDisk {
         self.operation();
         let mut state = lock(&self.state);
         assert!(state.names.contains_key(&name_of(from)), "rename: absent");
-        if state.faults.no_space_to_rename {
-            return Err(io::Error::from_raw_os_error(libc::ENOSPC));
+        if let Some(errno) = state.faults.rename {
+            return Err(io::Error::from_raw_os_error(errno));
         }
         state.change_dir(DirChange::Rename(name_of(from), name_of(to)));
         Ok(())

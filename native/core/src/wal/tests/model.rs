@@ -353,7 +353,7 @@ pub fn open(disk: &MemDisk, options: Options) -> Result<(TestWal, Recovered, Rep
 
 #[track_caller]
 pub fn wait_until(is_done: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(30);
     while !is_done() {
         assert!(Instant::now() < deadline, "timed out");
         std::thread::yield_now();

@@ -58,7 +58,7 @@ fn a_full_file_reads_as_empty_with_and_without_direct_io() {
 fn a_failed_rename_leaves_no_files() {
     let disk = MemDisk::default();
     let faults = Faults {
-        no_space_to_rename: true,
+        rename: Some(libc::ENOSPC),
         ..Faults::default()
     };
     assert!(recycle(&disk, faults, true).unwrap_err().is_no_space());
