@@ -52,10 +52,18 @@ export interface Step {
   readonly ownCpuSeconds: number;
 }
 
-/** Returns the reason why the server fails to sustain this cluster size, or null if it succeeds. */
-function failureReason(step: Step): string | null {
+/** Describes the calls or events that the step's latencies omit, or returns null if there are none. */
+function incompleteReason(step: Step): string | null {
   if (step.failed > 0) return `${step.failed} calls failed`;
   if (step.unfinished > 0) return `${step.unfinished} calls timed out`;
+  if (step.untold > 0) return `${step.untold} watch events were not delivered`;
+  return null;
+}
+
+/** Returns the reason why the server fails to sustain this cluster size, or null if it succeeds. */
+function failureReason(step: Step): string | null {
+  const incomplete = incompleteReason(step);
+  if (incomplete !== null) return incomplete;
   if (step.writes.p99 > writeMsMax) return `writes take more than ${writeMsMax} ms`;
   if (step.writesCompacting.p99 > lateMsMax) return `writes during a compaction take more than ${lateMsMax} ms`;
   if (step.watched.p99 > lateMsMax) return `watches lag by more than ${lateMsMax} ms`;
@@ -158,9 +166,10 @@ export const kubernetesMinutesWorkload: Workload = {
   async run(context) {
     const generator = new InteractiveGenerator(context, { call: "kubernetes" });
     const measure = async (): Promise<number> => {
-      const { writes, failed, unfinished } = await runStep(context, generator, context.scaled(1000), periodMs);
-      if (failed + unfinished > 0) throw new Error(`${failed} calls failed and ${unfinished} timed out`);
-      return writes.p99;
+      const step = await runStep(context, generator, context.scaled(1000), periodMs);
+      const incomplete = incompleteReason(step);
+      if (incomplete !== null) throw new Error(incomplete);
+      return step.writes.p99;
     };
     try {
       return { first: await measure(), second: await measure() };
