@@ -15,7 +15,7 @@ RUN mkdir -p /image/usr/local/bin /image/usr/share/doc/etcd-ts /image/var/etcd /
  && cd /archive/etcd-v* \
  && mv etcd /image/usr/local/bin/ \
  && for name in etcdctl etcdutl etcd-bench; do ln -s etcd /image/usr/local/bin/$name; done \
- && mv LICENSE THIRD-PARTY-LICENSES.txt sbom.cdx.json /image/usr/share/doc/etcd-ts/
+ && mv LICENSE NOTICE THIRD-PARTY-LICENSES.txt sbom.cdx.json /image/usr/share/doc/etcd-ts/
 
 FROM $BASE
 RUN test -e /etc/ssl/certs/ca-certificates.crt \

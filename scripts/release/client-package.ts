@@ -2,7 +2,7 @@
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { libraryDir } from "../library/entries.js";
-import { jsonText, readJson, root, writeFile } from "./host.js";
+import { jsonText, readJson, root, writeFile, writeLicense } from "./host.js";
 
 export const clientPackageName = "etcd-ts-client";
 
@@ -41,7 +41,7 @@ export function writeClientPackage(directory: string): void {
   };
   writeFile(join(directory, "package.json"), jsonText(manifest));
   writeFile(join(directory, "README.md"), readme);
-  cpSync(join(root, "LICENSE"), join(directory, "LICENSE"));
+  writeLicense(directory);
   for (const extension of ["js", "cjs", "d.ts", "d.cts"])
     cpSync(join(libraryDir, `client.${extension}`), join(directory, `client.${extension}`));
 }

@@ -42,6 +42,11 @@ export function writeFile(path: string, content: string | Uint8Array, mode = 0o6
   chmodSync(path, mode);
 }
 
+/** Copies the project's license and its notice of derived work to `directory`. Every artifact must contain both. */
+export function writeLicense(directory: string): void {
+  for (const name of ["LICENSE", "NOTICE"]) writeFile(join(directory, name), readFileSync(join(root, name)));
+}
+
 /** Runs a program and returns its standard output. */
 export async function run(program: string, args: readonly string[], options: ExecFileOptions = {}): Promise<string> {
   try {

@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { clientPackageName } from "./client-package.js";
 import { writeNpmPackages } from "./npm-packages.js";
 import { addonFile, addonPackage, addonPlatform, addonPlatforms, packageRoot } from "../../src/platform/base/index.js";
 import { createTemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
@@ -58,6 +59,15 @@ describe("a release", { skip }, () => {
       assert.deepEqual([manifest.version, manifest.os, manifest.cpu], [version, [os], [cpu]]);
       assert.deepEqual(manifest.libc, abi === "gnu" ? ["glibc"] : undefined);
       assert.ok(existsSync(join(packages, name, manifest.main)));
+    }
+  });
+
+  test("every package contains the license and the notice", () => {
+    for (const name of ["etcd-ts", clientPackageName, ...addonPlatforms.map(addonPackage)]) {
+      const packed = run("npm", ["pack", "--dry-run", "--json", "--ignore-scripts", join(packages, name)]);
+      const [{ files }] = JSON.parse(packed.stdout) as [{ files: { path: string }[] }];
+      const found = files.map(({ path }) => path).filter((path) => path === "LICENSE" || path === "NOTICE");
+      assert.deepEqual(found.toSorted(), ["LICENSE", "NOTICE"], name);
     }
   });
 

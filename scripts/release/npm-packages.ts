@@ -6,7 +6,7 @@ import { chmodSync, cpSync, readdirSync, readFileSync, writeFileSync } from "nod
 import { join } from "node:path";
 import { addonName, addonPackage, addonPlatforms } from "../../src/platform/base/index.js";
 import { clientPackageName, writeClientPackage } from "./client-package.js";
-import { jsonText, readJson, ReleaseError, root, run, writeFile } from "./host.js";
+import { jsonText, readJson, ReleaseError, root, run, writeFile, writeLicense } from "./host.js";
 import { buildAddon } from "./native.js";
 import type { Release } from "./release.js";
 
@@ -47,8 +47,9 @@ function packPlatform(target: string, platform: string, addon: Uint8Array): stri
     cpu: [cpu],
     ...(libc === undefined ? {} : { libc: [libc] }),
     main: file,
-    files: [file],
+    files: [file, "NOTICE"],
   });
+  writeLicense(packageDir);
   writeFile(join(packageDir, file), addon);
   return name;
 }
@@ -72,7 +73,8 @@ function packServer(target: string, platforms: readonly string[]): void {
       filter: (from) => !/\.(node|cache)$|\/(target|compiled-for)$/.test(from),
     });
   }
-  for (const path of ["README.md", "LICENSE"]) cpSync(join(root, path), join(packageDir, path));
+  cpSync(join(root, "README.md"), join(packageDir, "README.md"));
+  writeLicense(packageDir);
   for (const command of Object.values(manifest.bin)) stripLocalNodePath(join(packageDir, command));
 }
 

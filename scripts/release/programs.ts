@@ -1,9 +1,9 @@
 /** Assembles the single-file programs for one architecture. The archive, the image and the .deb all contain them. */
-import { linkSync, readFileSync } from "node:fs";
+import { linkSync } from "node:fs";
 import { join } from "node:path";
 import { addonName } from "../../src/platform/base/index.js";
 import { noticesOf, type Component, type Notices } from "./components.js";
-import { root, writeFile } from "./host.js";
+import { writeFile, writeLicense } from "./host.js";
 import { bench, bundles, commands, entryPoints, externalPackages } from "./javascript.js";
 import { lmdbAddon } from "./lmdb-addon.js";
 import { buildAddon, buildLauncher, buildLoadGenerator, rustComponents } from "./native.js";
@@ -50,9 +50,9 @@ export function writeLinkedPrograms(directory: string, parts: ProgramParts): voi
   for (const name of commands) if (name !== "etcd") linkSync(join(directory, "etcd"), join(directory, name));
 }
 
-/** Writes our license, the third-party licenses and the SBOM to `directory`. */
+/** Writes our license and notice, the third-party licenses and the SBOM to `directory`. */
 export function writeNotices(directory: string, { sbom, licenses }: Notices): void {
-  writeFile(join(directory, "LICENSE"), readFileSync(join(root, "LICENSE")));
+  writeLicense(directory);
   writeFile(join(directory, "THIRD-PARTY-LICENSES.txt"), licenses);
   writeFile(join(directory, "sbom.cdx.json"), sbom);
 }

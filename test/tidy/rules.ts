@@ -14,6 +14,7 @@ const topLevel = new Set([
     "README.md",
     "CHANGELOG.md",
     "LICENSE",
+    "NOTICE",
     "CONTRIBUTING.md",
     "SECURITY.md",
   ],
