@@ -30,6 +30,10 @@ export class Connections {
   #lastId = -1;
   #last = unknownOrigin;
 
+  get count(): number {
+    return this.#origins.size;
+  }
+
   /** Handles a Connect record. */
   opened(record: CallBatchReader): void {
     this.#lastId = -1;

@@ -6,16 +6,23 @@ import { silentLogger } from "../../platform/base/index.js";
 import { ErrNotCapable, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { CallKind } from "../../platform/native/index.js";
+import { encodeDeleteRangeRequest, encodePutRequest, encodeTxnRequest } from "../../proto/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import { RequestLog } from "../request-stats.js";
 import { callRecord } from "./call-record.test-support.js";
 import { Dispatcher } from "./dispatcher.js";
 import { methodIndex, servedMethods } from "./methods.js";
 
+const key = Uint8Array.of(107);
+
 /** A dispatcher with a fake server that records what reaches it. */
 class Harness {
   readonly errors: { readonly callId: number; readonly error: EtcdError }[] = [];
   readonly reached: string[] = [];
+  /** IDs of the calls that were proposed. */
+  readonly proposed: number[] = [];
+  /** Backpressure applies once this many calls have been proposed. */
+  #proposalsMax = Infinity;
   readonly barriers: (() => void)[] = [];
   readonly core = {
     clusterVersion: null as string | null,
@@ -31,13 +38,19 @@ class Harness {
         },
       },
     },
-    leases: { subscribe: () => {} },
+    leases: {
+      subscribe: () => {},
+      keepAlive: () => this.reached.push("renew") > 0,
+      unreadCalls: { paused: () => this.reached.push("paused"), read: () => {} },
+    },
+    isLeader: true,
     space: { isOutOfSpace: () => false },
     keyIndex: { rejects: () => false },
     requests: {
       blocked: false,
       callers: { isAuthOn: false },
-      propose: () => {
+      propose: (_field: number, _bytes: Uint8Array, _start: number, _end: number, callId: number) => {
+        this.core.requests.blocked = this.proposed.push(callId) >= this.#proposalsMax;
         this.reached.push("propose");
         return null;
       },
@@ -90,6 +103,19 @@ class Harness {
   call(callId: number, method: number, message: Uint8Array = new Uint8Array(0), token = ""): void {
     this.#batches.push(callRecord(callId, message, method, CallKind.Call, token));
     this.#dispatcher.wake();
+  }
+
+  /** Applies backpressure after `count` more proposals. */
+  allowProposals(count: number): void {
+    this.core.clusterVersion = "3.7.0";
+    this.#proposalsMax = this.proposed.length + count;
+    this.core.requests.blocked = count === 0;
+    this.#dispatcher.wake();
+  }
+
+  /** Sends a put with a value of this size. */
+  put(callId: number, bytes: number): void {
+    this.call(callId, methodIndex("/etcdserverpb.KV/Put"), encodePutRequest({ key, value: new Uint8Array(bytes) }));
   }
 
   /** Sends a client message on a stream. */
@@ -185,4 +211,57 @@ test("notifies only a call's owner of its cancellation", () => {
     harness.cancel(5, methodIndex(path));
     assert.deepEqual(harness.reached, expected, path);
   }
+});
+
+test("under backpressure, only requests that add data wait, and they resume in arrival order", () => {
+  const harness = new Harness();
+  harness.allowProposals(0);
+  const large = new Uint8Array(100_000).fill(1);
+  const txn = methodIndex("/etcdserverpb.KV/Txn");
+  const put = { request: { case: "requestPut", value: { key, value: large } } } as const;
+  const remove = { request: { case: "requestDeleteRange", value: { key: large } } } as const;
+  harness.put(1, 100_000);
+  harness.call(2, txn, encodeTxnRequest({ failure: [{ request: { case: "requestTxn", value: { success: [put] } } }] }));
+  harness.put(3, 100_000);
+  harness.put(4, 100_000);
+  harness.cancel(3, methodIndex("/etcdserverpb.KV/Put"));
+  assert.deepEqual(harness.reached, []);
+
+  harness.call(5, txn, encodeTxnRequest({ success: [remove] }));
+  harness.call(6, methodIndex("/etcdserverpb.KV/DeleteRange"), encodeDeleteRangeRequest({ key: large }));
+  harness.call(7, methodIndex("/etcdserverpb.KV/Compact"));
+  harness.call(8, methodIndex("/etcdserverpb.Lease/LeaseRevoke"));
+  assert.deepEqual(harness.proposed.splice(0), [5, 6, 7, 8]);
+  harness.reached.length = 0;
+  harness.call(9, methodIndex("/etcdserverpb.KV/Range"), Uint8Array.of(0x0a, 1, 107));
+  harness.call(10, methodIndex("/grpc.health.v1.Health/Check"));
+  harness.call(11, methodIndex("/etcdserverpb.Lease/LeaseKeepAlive"));
+  harness.message(11, methodIndex("/etcdserverpb.Lease/LeaseKeepAlive"), Uint8Array.of(0x08, 1));
+  assert.deepEqual(harness.reached, ["readLinearizable", "respond", "renew"]);
+
+  harness.allowProposals(2);
+  assert.deepEqual(harness.proposed, [1, 2]);
+  harness.allowProposals(2);
+  assert.deepEqual([harness.proposed, harness.errors], [[1, 2, 4], []]);
+});
+
+test("small puts overtake waiting writes, but only a limited amount until the queue advances", () => {
+  const harness = new Harness();
+  harness.allowProposals(0);
+  harness.put(1, 100_000);
+  for (let id = 2; id <= 40; id++) harness.put(id, 10_000);
+  assert.equal(harness.proposed.splice(0).length, 27);
+  harness.allowProposals(1);
+  harness.put(41, 10_000);
+  assert.deepEqual(harness.proposed, [1, 41]);
+});
+
+test("stops reading calls while the write queue is full, and reports that to the lease keeper", () => {
+  const harness = new Harness();
+  harness.allowProposals(0);
+  for (let id = 1; id <= 32; id++) harness.put(id, 8 << 20);
+  harness.call(33, methodIndex("/grpc.health.v1.Health/Check"));
+  assert.deepEqual(new Set(harness.reached.splice(0)), new Set(["paused"]));
+  harness.allowProposals(1);
+  assert.deepEqual([harness.reached, harness.errors], [["propose", "respond"], []]);
 });

@@ -7,11 +7,12 @@
  *
  * Key-value handlers also apply rate limits (call-throttle.ts). A stage that cannot decide yet holds the call
  * (held-calls.ts). A call resumed after waiting for its token or rate limit passes the checks again, because the member's
- * state may have changed, but does not repeat that wait.
+ * state may have changed, but does not repeat that wait. The same goes for a write that has waited for backpressure to
+ * end (write-queue.ts).
  *
  * Thread: main. Each batch is one pass and one flush. Its buffer is reused, so nothing may keep a reference to it.
  */
-import type { Logger } from "../../platform/base/index.js";
+import { bufferBytes, type Logger } from "../../platform/base/index.js";
 import type { Metric, Value } from "../../platform/metrics/index.js";
 import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js";
 import { ErrDiverged, ErrTooManyRequests, ErrWithdrawn } from "../../proto/errors/index.js";
@@ -29,9 +30,14 @@ import { type HeldCall, HeldCalls } from "./held-calls.js";
 import { Identities, type NoteUser } from "./identities.js";
 import { handshakeDelayMs, pinnedMsMax, Redirector, type ServiceState } from "./redirector.js";
 import { Router } from "./router.js";
+import { WriteQueue } from "./write-queue.js";
 
 /** Maximum number of batches dispatched before yielding to the event loop. */
 const batchesPerWakeMax = 4;
+/** Maximum size of the calls in the edge's queue, including those of the JSON gateway. */
+const queuedBytesMax = (8 << 20) + bufferBytes(128 << 20);
+/** Maximum size of the unread requests of one connection, which is its HTTP/2 receive window. */
+const connectionBytesMax = bufferBytes(16 << 20);
 
 /** The source of call batches. In production this is the edge. */
 interface CallSource {
@@ -64,6 +70,7 @@ export class Dispatcher {
   readonly #inbox = new InboxBuffer();
   readonly #connections = new Connections();
   readonly #held = new HeldCalls();
+  readonly #writes: WriteQueue;
   readonly #call: CallContext;
   readonly #observer: CallObserver;
   readonly #authorizer: CallAuthorizer;
@@ -81,6 +88,7 @@ export class Dispatcher {
     const { noteUser, stopsOnDefragment, logger } = options;
     const call = new CallContext(server);
     const held = this.#held;
+    const writes = new WriteQueue(core.requests);
     const connections = this.#connections;
     const identities = new Identities({ callers: core.requests.callers, tokens, connections, noteUser });
     const handedOver = new HandedOverCalls(options.handOver);
@@ -94,6 +102,7 @@ export class Dispatcher {
     this.#server = server;
     this.#source = source;
     this.#options = options;
+    this.#writes = writes;
     this.#call = call;
     this.#observer = new CallObserver(connections, options);
     this.#authorizer = authorizer;
@@ -117,11 +126,22 @@ export class Dispatcher {
       ? new LoadAccounts({ identities, leases: core.leases, nowMs: () => performance.now() })
       : null;
     this.#load = load;
-    this.#router = new Router({ server, load, call, authorizer, identities, handedOver, stopsOnDefragment, logger });
+    this.#router = new Router({
+      server,
+      load,
+      call,
+      writes,
+      authorizer,
+      identities,
+      handedOver,
+      stopsOnDefragment,
+      logger,
+    });
   }
 
   /** Called when the edge has records, or when the server can accept calls again after backpressure. */
   wake(): void {
+    if (!this.#writes.isEmpty) this.#releaseWrites();
     for (let i = 0; i < batchesPerWakeMax; i++) if (!this.#dispatchBatch()) return;
     if (this.#isWakeScheduled) return;
     this.#isWakeScheduled = true;
@@ -153,11 +173,26 @@ export class Dispatcher {
     this.#handedOver.ended(callId);
   }
 
-  /** Returns false if there was no batch, or if the server is applying backpressure. */
+  #releaseWrites(): void {
+    const { record } = this.#call;
+    this.#writes.release((bytes) => {
+      record.reset(bytes, bytes.length);
+      record.next();
+      this.#startCall(unthrottled);
+    });
+    this.#call.flush();
+  }
+
+  /** Returns false if there was no batch, or if there is no memory for more waiting calls. */
   #dispatchBatch(): boolean {
-    if (this.#server.core.requests.blocked) return false;
+    const { requests, leases } = this.#server.core;
+    if (requests.isSaturated || this.#writes.isFull) {
+      leases.unreadCalls.paused(queuedBytesMax + this.#connections.count * connectionBytesMax);
+      return false;
+    }
     const { record } = this.#call;
     const length = this.#inbox.receive((into) => this.#source.drain(into));
+    leases.unreadCalls.read(length);
     if (length > 0) {
       for (record.reset(this.#inbox.bytes, length); record.next();) this.#dispatchRecord();
       this.#call.flush();
@@ -177,6 +212,8 @@ export class Dispatcher {
       case CallKind.Message:
         if (this.#authorizer.identifyOrHold(this.#deliverAfterTokenWait)) this.#router.deliver();
         return;
+      case CallKind.Cancel:
+        return this.#writes.remove(record.callId) ? undefined : this.#router.deliver();
       case CallKind.Connect:
         this.#load?.connected(record);
         this.#redirector.opened(record);

@@ -1,6 +1,7 @@
 /**
  * Handlers for the calls that read and write keys. Each validates its request, applies the space quota and the rate
- * limit, and then proposes the request or queues it as a read.
+ * limit, and then proposes the request or queues it as a read. A request that adds data also waits for backpressure
+ * to end.
  *
  * Thread: main. These are the hot path: requests are read in place and never decoded into objects.
  */
@@ -10,16 +11,19 @@ import type { EtcdServer } from "../../server/index.js";
 import type { CallContext } from "./call-context.js";
 import type { Throttle } from "./call-throttle.js";
 import { KvValidator } from "./validate-kv.js";
-import { isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
+import { hasPut, isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
+import type { WriteQueue } from "./write-queue.js";
 
 export class KvHandlers {
   readonly #server: EtcdServer;
   readonly #call: CallContext;
+  readonly #writes: WriteQueue;
   readonly #validator: KvValidator;
 
-  constructor(server: EtcdServer, call: CallContext) {
+  constructor(server: EtcdServer, call: CallContext, writes: WriteQueue) {
     this.#server = server;
     this.#call = call;
+    this.#writes = writes;
     this.#validator = new KvValidator({ txnOpsMax: server.config.maxTxnOps });
   }
 
@@ -37,7 +41,8 @@ export class KvHandlers {
     const { bytes, messageStart, messageEnd } = this.#call.record;
     const error = this.#validator.checkPut(bytes, messageStart, messageEnd);
     if (!this.requireValidWrite(RequestField.Put, error)) return;
-    if (throttle.admit(firstKey(this.#validator.put))) this.#call.propose(RequestField.Put);
+    if (throttle.admit(firstKey(this.#validator.put)) && this.#writes.admit(this.#call.record))
+      this.#call.propose(RequestField.Put);
   }
 
   deleteRange(throttle: Throttle): void {
@@ -52,7 +57,7 @@ export class KvHandlers {
     const error = this.#validator.checkTxn(bytes, messageStart, messageEnd);
     if (!this.requireValidWrite(RequestField.Txn, error)) return;
     const { txn } = this.#validator;
-    if (!throttle.admit(txn)) return;
+    if (!throttle.admit(txn) || (hasPut(txn) && !this.#writes.admit(this.#call.record))) return;
     if (!isTxnReadonly(txn)) this.#call.propose(RequestField.Txn);
     else if (isTxnSerializable(txn)) this.#call.serveLocally();
     else this.#call.readLinearizable();

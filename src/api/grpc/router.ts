@@ -76,6 +76,7 @@ import { LeaderStreams } from "./leader-streams.js";
 import { LeaseService, renewedLease } from "./lease-service.js";
 import { type HandedOverPath, methodIndex, servedMethods, type ServedPath } from "./methods.js";
 import { SnapshotCatchUp } from "./snapshot-catch-up.js";
+import type { WriteQueue } from "./write-queue.js";
 
 /** A service that receives the later events of the calls it has started. */
 interface CallOwner {
@@ -95,6 +96,7 @@ type Handler = (throttle: Throttle) => void;
 interface RouterOptions {
   readonly server: EtcdServer;
   readonly call: CallContext;
+  readonly writes: WriteQueue;
   readonly authorizer: CallAuthorizer;
   readonly identities: Identities;
   readonly handedOver: HandedOverCalls;
@@ -136,7 +138,7 @@ export class Router {
     this.#identities = options.identities;
     this.#handedOver = options.handedOver;
     this.#load = options.load;
-    this.#kv = new KvHandlers(server, options.call);
+    this.#kv = new KvHandlers(server, options.call, options.writes);
     this.#health = new HealthService(server, options);
     this.#leases = new LeaseService(server);
     this.#auth = new AuthService(server, options.logger);

@@ -81,6 +81,15 @@ export function isTxnReadonly(txn: TxnRequest): boolean {
   return txn.success.every(isRange) && txn.failure.every(isRange);
 }
 
+/** Returns true if a txn contains a put, in either branch and at any depth. */
+export function hasPut(txn: TxnRequest): boolean {
+  return txn.success.some(isOrHasPut) || txn.failure.some(isOrHasPut);
+}
+
+function isOrHasPut({ request }: RequestOp): boolean {
+  return request?.case === "requestPut" || (request?.case === "requestTxn" && hasPut(request.value));
+}
+
 /** Returns true if a read-only txn can be served from local state. This includes a txn without ops. */
 export function isTxnSerializable(txn: TxnRequest): boolean {
   const isLocal = ({ request }: RequestOp): boolean => request?.case === "requestRange" && request.value.serializable;

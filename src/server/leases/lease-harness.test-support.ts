@@ -58,6 +58,7 @@ export class LeaseHarness {
   readonly #applyCalls = new ApplyCalls({
     raft: Object.assign(this.#createRaftView(), { noteApplyCall: () => {} }),
     apply: {
+      blocked: false,
       calls: ({ minAppliedIndex }, records, length) => this.#recordCalls(this.calls, minAppliedIndex, records, length),
     },
     nowMs: () => this.now,

@@ -50,6 +50,40 @@ test("handles pending renewals before expiring leases after a pause", () => {
   assert.equal(harness.proposed.length, 1);
 });
 
+test("does not expire a lease while its renewal may be unread", () => {
+  const harness = new LeaseHarness();
+  const { unreadCalls } = harness.keeper;
+  harness.event(1, 2);
+  harness.event(2, 2);
+  unreadCalls.paused(1000);
+  harness.advance(10_000);
+  unreadCalls.read(500);
+  unreadCalls.paused(1000);
+  unreadCalls.read(0);
+  harness.advance(100);
+  assert.deepEqual(harness.proposed, []);
+  assert.ok(harness.keeper.keepAlive(5, 1, 0));
+  harness.advance(100);
+  assert.deepEqual(harness.proposed, [Uint8Array.of(0x08, 2)]);
+});
+
+test("expires a lease under sustained load, once all calls that arrived before its end have been read", () => {
+  const harness = new LeaseHarness();
+  const { unreadCalls } = harness.keeper;
+  const readSlowly = (ticks: number): void => {
+    for (let i = 0; i < ticks; i++) {
+      unreadCalls.read(100);
+      unreadCalls.paused(1000);
+      harness.advance(100);
+    }
+  };
+  harness.event(1, 2);
+  readSlowly(30);
+  assert.equal(harness.proposed.length, 0);
+  readSlowly(10);
+  assert.equal(harness.proposed.length, 1);
+});
+
 test("sends keepalive responses through the apply thread in stream order", () => {
   const harness = new LeaseHarness();
   harness.event(1, 20);

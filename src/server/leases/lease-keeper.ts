@@ -8,6 +8,7 @@
  * - A revoke is proposed in the same event loop turn that checks leadership, so a revoke decided by a previous leader
  *   is never accepted as the new leader's.
  * - At most `revokesMax` revokes are in flight, so that leases which expire together do not starve client requests.
+ * - A lease does not expire while a renewal that reached this member in time may be unread.
  */
 import { appliedBefore, InternalCallWriter, InternalOp, readLeaseEvents } from "../../apply/index.js";
 import type { Prng } from "../../platform/base/index.js";
@@ -27,6 +28,7 @@ import {
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import { UnconfirmedLeaseLookups } from "./unconfirmed-lease-lookups.js";
+import { UnreadCalls } from "./unread-calls.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
 import type { ErrorSink } from "../requests/replies.js";
 import type { Requests } from "../requests/requests.js";
@@ -109,6 +111,8 @@ interface TimeToLiveCall {
 }
 
 export class LeaseKeeper {
+  /** The component that reads client calls reports its progress here. */
+  readonly unreadCalls = new UnreadCalls();
   readonly #options: LeaseKeeperOptions;
   readonly #clock: LeaseClock;
   readonly #listeners: LeaseListener[] = [];
@@ -237,7 +241,9 @@ export class LeaseKeeper {
       this.#isTransferAwaited = false;
       this.#notifyListeners();
     }
-    if (isLate || !raft.isLeader) return;
+    if (isLate) return;
+    this.unreadCalls.tick(now);
+    if (!raft.isLeader) return;
     if (!this.#isCaughtUp) return this.#catchUp();
     this.#revokeExpired();
     this.#writeCheckpoints();
@@ -473,14 +479,18 @@ export class LeaseKeeper {
     // A revoke would be held for the successor, which extends the lease.
     if (raft.isTransferring || this.#isTransferAwaited) return;
     let any = false;
-    this.#clock.takeExpired(revokesMax, (low, high) => {
-      any = true;
-      this.#message[0] = 0x08;
-      requests.enqueueInternal(
-        RequestField.LeaseRevoke,
-        this.#message.subarray(0, writeVarintHalves(low, high, this.#message, 1)),
-      );
-    });
+    this.#clock.takeExpired(
+      revokesMax,
+      (low, high) => {
+        any = true;
+        this.#message[0] = 0x08;
+        requests.enqueueInternal(
+          RequestField.LeaseRevoke,
+          this.#message.subarray(0, writeVarintHalves(low, high, this.#message, 1)),
+        );
+      },
+      this.unreadCalls.readUpToMs,
+    );
     if (any) requests.flush();
   }
 

@@ -11,6 +11,8 @@ import { anonymousCaller } from "./callers.js";
 export interface ApplyCallsOptions {
   readonly raft: Pick<RaftLoop, "term" | "commitIndex" | "leader" | "noteApplyCall">;
   readonly apply: {
+    /** Whether the apply thread's mailbox is full. */
+    readonly blocked: boolean;
     /**
      * Sends the encoded calls in `records` to the apply thread, which responds once the header's `minAppliedIndex` is
      * applied.
@@ -25,6 +27,7 @@ export class ApplyCalls {
   /** Buffer for the calls queued by `add`, which the main thread has already validated. */
   readonly #queued = new InternalCallWriter();
   #queuedMinAppliedIndex = 0;
+  #heldBytes = 0;
   /**
    * Number of `flush` calls so far. Calls that are queued while it has the same value reach the apply thread in one
    * batch.
@@ -35,6 +38,11 @@ export class ApplyCalls {
     this.#options = options;
   }
 
+  /** Size of the calls that were sent since the apply thread's mailbox became full. 0 if it has room. */
+  get heldBytes(): number {
+    return this.#options.apply.blocked ? this.#heldBytes : 0;
+  }
+
   /**
    * Sends the encoded calls in `records[0, length)`, which arrived at `startMs`, to the apply thread. It handles them
    * once it has applied `minAppliedIndex`.
@@ -43,6 +51,7 @@ export class ApplyCalls {
     const { raft, apply } = this.#options;
     const { term: raftTerm, commitIndex, leader: leaderId } = raft;
     raft.noteApplyCall();
+    this.#heldBytes = this.heldBytes + length;
     apply.calls({ raftTerm, minAppliedIndex, commitIndex, leaderId, startMs }, records, length);
   }
 

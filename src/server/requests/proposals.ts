@@ -2,7 +2,7 @@
  * Tracks batches of proposals to completion: holds them while there is no leader, proposes them to Raft, and waits
  * until they reach the apply thread or time out.
  *
- * Thread: main. The caller must reject further proposals while `isFull` is true.
+ * Thread: main. The caller must reject further proposals while `isOverfull` is true.
  */
 import { bufferBytes } from "../../platform/base/index.js";
 import { noWaiterCallId } from "../../apply/index.js";
@@ -18,7 +18,7 @@ import type { ProposalBatch } from "./proposal-builder.js";
 import type { ErrorSink } from "./replies.js";
 import type { Waiters } from "./waiters.js";
 
-/** Maximum bytes of proposals held while there is no leader. */
+/** Size of the proposals held while there is no leader, above which further writes wait. */
 const leaderlessBytesMax = bufferBytes(64 << 20);
 
 interface ProposalsOptions {
@@ -57,9 +57,14 @@ export class Proposals {
     this.#options = options;
   }
 
-  /** Whether so many bytes are waiting for a leader that new proposals must be rejected. */
+  /** Whether so many bytes are waiting for a leader that requests which add data must wait. */
   get isFull(): boolean {
     return this.#leaderlessBytes > leaderlessBytesMax;
+  }
+
+  /** Whether so many bytes are waiting for a leader that all new proposals must be rejected. */
+  get isOverfull(): boolean {
+    return this.#leaderlessBytes > 2 * leaderlessBytesMax;
   }
 
   /** Number of proposals that were dropped or timed out (etcd_server_proposals_failed_total). */

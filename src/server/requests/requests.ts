@@ -8,9 +8,10 @@
  * Linearizable reads: `readLinearizable` queues a read, and `flush` requests a ReadIndex. The apply thread responds
  * once it has applied that index. All other calls served by the apply thread go through `calls`.
  *
- * Thread: main. Backpressure: no more calls may be accepted while `blocked` is true.
+ * Thread: main. Backpressure: requests that add data must wait while `blocked` is true, and all calls must wait while
+ * `isSaturated` is true.
  */
-import { memoryBudget } from "../../platform/base/index.js";
+import { bufferBytes, memoryBudget } from "../../platform/base/index.js";
 import type { ApplyProgress, AuthState } from "../../apply/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
 import {
@@ -43,10 +44,12 @@ const applyGapMax = 5000;
 const priorityGapMax = 2 * applyGapMax;
 
 /**
- * Size of this member's pending proposals above which no more calls are accepted. It keeps followers from forwarding
+ * Size of this member's pending proposals above which further writes wait. It keeps followers from forwarding
  * more than a leader with a memory limit can hold.
  */
 const pendingBytesMax = memoryBudget().backlogBytesMax;
+/** Maximum size of the calls that wait for room in the apply thread's mailbox. */
+const heldCallBytesMax = bufferBytes(64 << 20);
 
 interface RequestsOptions {
   readonly config: Config;
@@ -62,7 +65,7 @@ interface RequestsOptions {
   /** Initial ReadIndex request context, which must differ each time the member starts. See `ReadIndexQueueOptions`. */
   readonly firstContext: number;
   readonly nowMs: () => number;
-  /** Called when calls can be accepted again after `blocked` was true. */
+  /** Called when `blocked` or `isSaturated` is no longer true. */
   readonly unblocked: () => void;
 }
 
@@ -82,6 +85,7 @@ export class Requests {
   readonly #builder: ProposalBuilder;
   readonly #revokeGapMax: number;
   #wasBlocked = false;
+  #wasSaturated = false;
 
   constructor(options: RequestsOptions) {
     const { config, raft, ids, waiters, replies, firstContext } = options;
@@ -110,7 +114,7 @@ export class Requests {
   ): EtcdError | null {
     const { raft, apply } = this.#options;
     const gapMax = field === RequestField.LeaseRevoke ? this.#revokeGapMax : applyGapMax;
-    if (this.proposals.isFull || raft.commitIndex > apply.progress.appliedIndex + gapMax)
+    if (this.proposals.isOverfull || raft.commitIndex > apply.progress.appliedIndex + gapMax)
       return new ErrTooManyRequests();
     if (caller === invalidTokenCaller) return new ErrInvalidAuthToken();
     return this.#builder.addRequest(field, bytes, start, end, callId, caller) ? null : new ErrRequestTooLarge();
@@ -168,15 +172,23 @@ export class Requests {
     this.#options.replies.flush();
   }
 
-  /** If true, no more calls should be accepted until `unblocked` is called. */
+  /** If true, requests that add data should wait until `unblocked` is called. */
   get blocked(): boolean {
-    const { raft, waiters, garbage } = this.#options;
-    this.#wasBlocked = raft.full || waiters.bytes > pendingBytesMax || garbage?.isPaused === true;
+    const { raft, apply, waiters, garbage } = this.#options;
+    // Followers can keep a leader's Raft log full indefinitely. Its own clients then get one write at a time.
+    const hasBacklog = waiters.bytes + this.#builder.byteLength > (raft.full ? 0 : pendingBytesMax);
+    this.#wasBlocked = hasBacklog || apply.blocked || this.proposals.isFull || garbage?.isPaused === true;
     return this.#wasBlocked;
   }
 
-  /** Calls `unblocked` if calls were blocked and can now be accepted again. */
+  /** If true, so many calls wait for the apply thread that no more should be read until `unblocked` is called. */
+  get isSaturated(): boolean {
+    this.#wasSaturated = this.calls.heldBytes > heldCallBytesMax;
+    return this.#wasSaturated;
+  }
+
+  /** Calls `unblocked` if calls had to wait and can now proceed. */
   checkUnblocked(): void {
-    if (this.#wasBlocked && !this.blocked) this.#options.unblocked();
+    if ((this.#wasBlocked && !this.blocked) || (this.#wasSaturated && !this.isSaturated)) this.#options.unblocked();
   }
 }

@@ -185,16 +185,16 @@ export class LeaseClock implements LeaseObserver {
   }
 
   /**
-   * Calls `revoke` for expired leases and marks them as being revoked, until `revokesMax` revokes are in flight. Also
-   * calls it again for each lease whose revoke has not been applied within `retryMs`.
+   * Calls `revoke` for the leases that had expired at `untilMs` and marks them as being revoked, until `revokesMax`
+   * revokes are in flight. Also calls it again for each lease whose revoke has not been applied within `retryMs`.
    */
-  takeExpired(revokesMax: number, revoke: (low: number, high: number) => void): void {
+  takeExpired(revokesMax: number, revoke: (low: number, high: number) => void, untilMs = this.#nowMs()): void {
     const now = this.#nowMs();
     const ids = this.#ids;
     for (let slot; (slot = this.#retries.takeDue(now, now + retryMs)) !== -1;) revoke(ids.low[slot]!, ids.high[slot]!);
     while (this.#retries.count < revokesMax) {
       const slot = this.#expiries.first;
-      if (slot === -1 || this.#expiries.dueOf(slot) > now) break;
+      if (slot === -1 || this.#expiries.dueOf(slot) > untilMs) break;
       this.#expiries.remove(slot);
       this.#retries.set(slot, now + retryMs);
       revoke(ids.low[slot]!, ids.high[slot]!);

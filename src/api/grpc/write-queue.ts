@@ -1,0 +1,74 @@
+/**
+ * Holds the requests that add data while the member applies write backpressure, and releases them in arrival order.
+ * All other calls are dispatched in the meantime.
+ *
+ * The edge and the JSON gateway deliver only a limited amount of large requests at a time, so the queue fills up only
+ * if there are very many smaller ones. The dispatcher must then stop reading calls.
+ *
+ * Thread: main.
+ */
+import { bufferBytes, copyOf } from "../../platform/base/index.js";
+import type { CallBatchReader } from "../../platform/native/index.js";
+
+/** Size at which the queue is full. It is four times what the edge allows for large requests. */
+const bytesMax = bufferBytes(256 << 20);
+/** Estimated memory of a waiting call, in addition to its record. */
+const callBytes = 256;
+/** Maximum size of a write that may overtake the queue. */
+const smallBytesMax = 16 << 10;
+/** Total size of the small writes that may overtake the queue before it must advance again. */
+const overtakingBytesMax = 256 << 10;
+
+export class WriteQueue {
+  readonly #requests: { readonly blocked: boolean };
+  /** The records of the waiting calls by call ID, oldest first. */
+  readonly #records = new Map<number, Uint8Array>();
+  #bytes = 0;
+  #overtakingBytes = 0;
+  #isReleasing = false;
+
+  constructor(requests: { readonly blocked: boolean }) {
+    this.#requests = requests;
+  }
+
+  get isEmpty(): boolean {
+    return this.#records.size === 0;
+  }
+  get isFull(): boolean {
+    return this.#bytes > bytesMax;
+  }
+
+  /** Returns true if the write in the current record may be proposed now. Otherwise queues it. */
+  admit({ callId, bytes, recordStart, recordEnd }: CallBatchReader): boolean {
+    if (this.#isReleasing || (this.isEmpty && !this.#requests.blocked)) {
+      this.#overtakingBytes = 0;
+      return true;
+    }
+    const length = recordEnd - recordStart;
+    if (length <= smallBytesMax && this.#overtakingBytes < overtakingBytesMax) {
+      this.#overtakingBytes += length;
+      return true;
+    }
+    this.#records.set(callId, copyOf(bytes, recordStart, recordEnd));
+    this.#bytes += length + callBytes;
+    return false;
+  }
+
+  /** Passes the records of waiting writes to `dispatch`, until backpressure applies again. */
+  release(dispatch: (record: Uint8Array) => void): void {
+    for (const [callId, record] of this.#records) {
+      if (this.#requests.blocked) return;
+      this.remove(callId);
+      this.#isReleasing = true;
+      dispatch(record);
+      this.#isReleasing = false;
+    }
+  }
+
+  /** Removes a call from the queue. Returns false if it was not waiting. */
+  remove(callId: number): boolean {
+    const record = this.#records.get(callId);
+    if (record !== undefined) this.#bytes -= record.length + callBytes;
+    return this.#records.delete(callId);
+  }
+}
