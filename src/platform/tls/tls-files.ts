@@ -1,7 +1,7 @@
 /**
  * Loads the certificate, key, CA and revocation files at startup, and reloads them when any of them changes.
- * Subscribers are notified of the new contents and may reject them. In that case the previous contents stay in use and
- * the reason is logged.
+ * Subscribers are notified of the new contents and may reject them. The previous contents of the unusable files then
+ * stay in use and the reason is logged, while the other files are reloaded.
  *
  * Thread: main.
  */
@@ -30,12 +30,43 @@ export interface TlsMaterial {
   readonly revocationList: Buffer | null;
 }
 
+/** Files that are usable only together. */
+interface FileGroup {
+  /** Their paths, by the name of their log field. */
+  readonly paths: Readonly<Record<string, string>>;
+  /** Throws TlsError. */
+  read(): Partial<TlsMaterial>;
+}
+
+function groupsOf(settings: TlsSettings): FileGroup[] {
+  const { certFile, keyFile, clientCertFile, clientKeyFile, trustedCaFile, crlFile } = settings;
+  const groups: FileGroup[] = [
+    {
+      paths: { "cert-file": certFile, "key-file": keyFile },
+      read: () => {
+        const [certificate, key] = [readTlsFile(certFile), readTlsFile(keyFile)];
+        return { certificate, key, ...(clientCertFile === "" && { clientCertificate: certificate, clientKey: key }) };
+      },
+    },
+    {
+      paths: { "client-cert-file": clientCertFile, "client-key-file": clientKeyFile },
+      read: () => ({ clientCertificate: readTlsFile(clientCertFile), clientKey: readTlsFile(clientKeyFile) }),
+    },
+    { paths: { "trusted-ca-file": trustedCaFile }, read: () => ({ trustedCas: readCaFile(trustedCaFile) }) },
+    { paths: { "crl-file": crlFile }, read: () => ({ revocationList: readTlsFile(crlFile) }) },
+  ];
+  return groups.filter(({ paths }) => !Object.values(paths).includes(""));
+}
+
+const readGroups = (groups: readonly FileGroup[], base: Partial<TlsMaterial>): Partial<TlsMaterial> =>
+  groups.reduce((material, group) => ({ ...material, ...group.read() }), base);
+
 export class TlsFiles {
   readonly settings: TlsSettings;
   readonly #logger: Logger;
   readonly #expiry;
   readonly #subscribers: ((material: TlsMaterial) => void)[] = [];
-  readonly #paths: readonly string[];
+  readonly #groups: readonly FileGroup[];
   #timer: NodeJS.Timeout | undefined;
   #lastStamps = "";
   #material: TlsMaterial;
@@ -45,7 +76,7 @@ export class TlsFiles {
     this.settings = settings;
     this.#logger = logger;
     this.#expiry = expiry;
-    const { certFile, keyFile, clientCertFile, clientKeyFile, trustedCaFile, crlFile } = settings;
+    const { certFile, keyFile, clientCertFile, clientKeyFile, trustedCaFile, clientCertAuth } = settings;
     if (certFile === "" || keyFile === "")
       throw new TlsError(`KeyFile and CertFile must both be present[key: ${keyFile}, cert: ${certFile}]`);
     if ((clientCertFile === "") !== (clientKeyFile === "")) {
@@ -53,9 +84,10 @@ export class TlsFiles {
         `ClientKeyFile and ClientCertFile must both be present or both absent: key: ${clientKeyFile}, cert: ${clientCertFile}]`,
       );
     }
-    const paths = [certFile, keyFile, clientCertFile, clientKeyFile, trustedCaFile, crlFile];
-    this.#paths = [...new Set(paths.filter((path) => path !== ""))];
-    this.#material = this.#read();
+    this.#groups = groupsOf(settings);
+    const trustedCas = trustedCaFile === "" && clientCertAuth ? systemRoots() : null;
+    // The cast is safe because the groups supply both certificates and keys.
+    this.#material = readGroups(this.#groups, { trustedCas, revocationList: null }) as TlsMaterial;
     this.#reportExpiry();
   }
 
@@ -73,53 +105,41 @@ export class TlsFiles {
     clearInterval(this.#timer);
   }
 
-  #read(): TlsMaterial {
-    const { certFile, keyFile, clientCertFile, clientKeyFile, trustedCaFile, clientCertAuth, crlFile } = this.settings;
-    const certificate = readTlsFile(certFile);
-    const key = readTlsFile(keyFile);
-    return {
-      certificate,
-      key,
-      clientCertificate: clientCertFile === "" ? certificate : readTlsFile(clientCertFile),
-      clientKey: clientKeyFile === "" ? key : readTlsFile(clientKeyFile),
-      trustedCas: trustedCaFile !== "" ? readCaFile(trustedCaFile) : clientCertAuth ? systemRoots() : null,
-      revocationList: crlFile === "" ? null : readTlsFile(crlFile),
-    };
-  }
-
+  /** The first poll always reads the files, because they may have changed since the constructor read them. */
   async #poll(): Promise<void> {
-    const found = await Promise.all(this.#paths.map(stampOf));
+    const found = await Promise.all(this.#groups.flatMap(({ paths }) => Object.values(paths).map(stampOf)));
     const stamps = found.join();
     if (stamps === this.#lastStamps) return;
-    const isFirst = this.#lastStamps === "";
     this.#lastStamps = stamps;
-    // The files may have changed between the initial read and the first poll.
-    if (!isFirst || !isSame(this.#material, this.#tryRead())) this.#reload();
-  }
-
-  #tryRead(): TlsMaterial | null {
-    try {
-      return this.#read();
-    } catch {
-      return null;
-    }
+    this.#reload();
   }
 
   #reload(): void {
     const { side, certFile, keyFile } = this.settings;
-    const fields = { side, "cert-file": certFile, "key-file": keyFile };
+    const before = this.#material;
+    // Files that were replaced together take effect together, unless one of them is unusable.
+    if (this.#tryToUse(this.#groups) !== null) {
+      for (const group of this.#groups) {
+        const error = this.#tryToUse([group]);
+        if (error !== null)
+          this.#logger.warn("failed to reload TLS files; keeping the previous ones", { side, ...group.paths, error });
+      }
+    }
+    if (this.#material === before) return;
+    this.#reportExpiry();
+    this.#logger.info("reloaded TLS files", { side, "cert-file": certFile, "key-file": keyFile });
+  }
+
+  /** Switches to the current contents of these files. Returns why that is impossible, or null. */
+  #tryToUse(groups: readonly FileGroup[]): string | null {
     try {
-      const material = this.#read();
-      if (isSame(this.#material, material)) return;
+      const material = { ...this.#material, ...readGroups(groups, {}) };
+      if (isSame(this.#material, material)) return null;
       for (const subscriber of this.#subscribers) subscriber(material);
       this.#material = material;
-      this.#reportExpiry();
-      this.#logger.info("reloaded TLS files", fields);
+      return null;
     } catch (error) {
-      this.#logger.warn("failed to reload TLS files; keeping the previous ones", {
-        ...fields,
-        error: (error as Error).message,
-      });
+      return (error as Error).message;
     }
   }
 
@@ -170,9 +190,9 @@ function certificateExpiryMs(pem: string): number {
   }
 }
 
-function isSame(one: TlsMaterial, other: TlsMaterial | null): boolean {
+function isSame(one: TlsMaterial, other: TlsMaterial): boolean {
   const names = Object.keys(one) as (keyof TlsMaterial)[];
-  return other !== null && names.every((name) => (one[name] ?? "").toString() === (other[name] ?? "").toString());
+  return names.every((name) => one[name]?.toString("latin1") === other[name]?.toString("latin1"));
 }
 
 function readCaFile(path: string): Buffer {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { mkdirSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { silentLogger as logger } from "../base/index.js";
@@ -85,5 +85,59 @@ test("warns about an outdated revocation list, in DER and in PEM", () => {
   assert.deepEqual(loadCrl(both), [old.getTime() / 1000, [warning]]);
   for (let length = 0; length < list.length; length += 7) assert.deepEqual(loadCrl(list.subarray(0, length))[1], []);
 });
+
+for (const [prefix, open] of [
+  ["", openClientTls],
+  ["peer-", openPeerTls],
+] as const) {
+  test(`an unusable file does not block the reload of the other ${prefix}TLS files`, async (t) => {
+    t.mock.timers.enable({ apis: ["setInterval"] });
+    const authority = new CertificateAuthority(join(dir, `${prefix}reload`));
+    const { certFile, keyFile } = authority.issue("server");
+    const crlFile = join(dir, `${prefix}reload.crl`);
+    const list = authority.revoke();
+    writeFileSync(crlFile, list);
+    const options = config({
+      [`${prefix}cert-file`]: certFile,
+      [`${prefix}key-file`]: keyFile,
+      [`${prefix}trusted-ca-file`]: authority.certFile,
+      [`${prefix || "client-"}crl-file`]: crlFile,
+    });
+    let warned = (_fields: object | undefined): void => {};
+    const files = open(options, { ...dependencies(), logger: { ...logger, warn: (_, fields) => warned(fields) } })!;
+    t.after(() => files.close());
+    files.onChange((material) => {
+      if (Object.values(material).some((content) => String(content) === "malformed")) throw new Error("malformed");
+    });
+    /** Runs one poll, which must warn about `path`. */
+    const reloadFailing = async (path: string): Promise<void> => {
+      const fields = new Promise((resolve) => (warned = resolve));
+      t.mock.timers.tick(1000);
+      assert.ok(Object.values((await fields) as object).includes(path));
+    };
+    const failures = [
+      [authority.certFile, () => writeFileSync(authority.certFile, "")],
+      [authority.certFile, () => rmSync(authority.certFile)],
+      [crlFile, () => writeFileSync(crlFile, "malformed")],
+    ] as const;
+    for (const [path, fail] of failures) {
+      fail();
+      const { certificate } = authority.issue("server");
+      await reloadFailing(path);
+      assert.equal(String(files.material.certificate), certificate);
+      assert.equal(String(files.material.clientCertificate), certificate);
+      assert.deepEqual(
+        [String(files.material.trustedCas), files.material.revocationList],
+        [authority.certificate, list],
+      );
+      writeFileSync(authority.certFile, authority.certificate);
+    }
+    const [before, revoked] = [files.material, authority.revoke(authority.issue("server"))];
+    writeFileSync(crlFile, revoked);
+    writeFileSync(keyFile, "malformed");
+    await reloadFailing(keyFile);
+    assert.deepEqual(files.material, { ...before, revocationList: revoked });
+  });
+}
 
 mkdirSync(join(dir, "data"), { recursive: true });
