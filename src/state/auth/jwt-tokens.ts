@@ -3,18 +3,10 @@
  * it. A token contains the user name, auth revision and expiry time. A member with only a public key verifies tokens
  * but cannot issue them.
  */
-import {
-  constants,
-  createHmac,
-  createPrivateKey,
-  createPublicKey,
-  type KeyObject,
-  sign,
-  timingSafeEqual,
-  verify,
-} from "node:crypto";
+import { constants, createHmac, createPublicKey, type KeyObject, sign, timingSafeEqual, verify } from "node:crypto";
 import type { Logger } from "../../platform/base/index.js";
 import { ErrVerifyOnlyKey, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { JwtKeyError, readKey } from "./jwt-keys.js";
 import type { TokenOwner, Tokens } from "./tokens.js";
 
 /** Maximum number of verified tokens that are cached to avoid verifying them again. */
@@ -62,24 +54,7 @@ export function isSignMethod(name: string): boolean {
   return Object.hasOwn(methods, name);
 }
 
-/** Thrown when the keys do not match the signing method or each other. */
-export class JwtKeyError extends Error {
-  override readonly name = "JwtKeyError";
-}
-
 const keyTypes = { rsa: "rsa", pss: "rsa", ecdsa: "ec", eddsa: "ed25519" } as const;
-
-function readKey(pem: Uint8Array, make: (pem: Buffer) => KeyObject, type: string): KeyObject | null {
-  if (pem.length === 0) return null;
-  let key: KeyObject;
-  try {
-    key = make(Buffer.from(pem));
-  } catch (cause) {
-    throw new JwtKeyError("invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key", { cause });
-  }
-  if (key.asymmetricKeyType !== type) throw new JwtKeyError(`key is not a valid ${type.toUpperCase()} key`);
-  return key;
-}
 
 function encode(value: unknown): string {
   return Buffer.from(JSON.stringify(value)).toString("base64url");
@@ -120,8 +95,8 @@ export class JwtTokens implements Tokens {
     if (isMissing) throw new JwtKeyError("auth: missing key data");
     if (method.family === "hmac") return;
     const type = keyTypes[method.family];
-    this.#private = readKey(privateKey, createPrivateKey, type);
-    const configuredPublic = readKey(publicKey, createPublicKey, type);
+    this.#private = readKey(privateKey, "private", type);
+    const configuredPublic = readKey(publicKey, "public", type);
     this.#public = this.#private === null ? configuredPublic : createPublicKey(this.#private);
     if (configuredPublic !== null && !configuredPublic.equals(this.#public!))
       throw new JwtKeyError("auth: public and private keys don't match");

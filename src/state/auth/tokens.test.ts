@@ -6,7 +6,8 @@ import { after, test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { ErrInvalidAuthOptions, ErrVerifyOnlyKey } from "../../proto/errors/index.js";
-import { JwtKeyError, JwtTokens } from "./jwt-tokens.js";
+import { JwtKeyError } from "./jwt-keys.js";
+import { JwtTokens } from "./jwt-tokens.js";
 import { openTokens } from "./open-tokens.js";
 import { SimpleTokens } from "./simple-tokens.js";
 
