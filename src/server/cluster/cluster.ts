@@ -110,7 +110,7 @@ export class Cluster implements TimeoutErrorSource {
     if (this.#options.raft.leader !== none) this.#confChanges.submitQueued();
   }
 
-  /** `stalledMs` is how long the oldest pending WAL write has been in flight. */
+  /** `stalledMs` is the result of `RaftLoop.stalledMs`. */
   tick(stalledMs: number): void {
     this.leaderCalls.tick();
     this.barriers.tick();

@@ -29,7 +29,12 @@ class Harness {
     const members = Array.from({ length: voters + learners }, (_, i): Member => {
       return { id: BigInt(i + 1), name: "m", peerURLs: [], clientURLs: [], isLearner: i >= voters };
     });
-    this.followers = members.map(({ id, isLearner }) => ({ id, match: 10, isLearner, recentActive: true }));
+    this.followers = members.map(({ id, isLearner }) => ({
+      id,
+      match: id === 1n ? 9 : 10,
+      isLearner,
+      recentActive: true,
+    }));
     const downgrade = { enabled: false, targetVersion: "" };
     const node = {
       status: () => ({ progress: this.followers }) as unknown as Status,
@@ -79,6 +84,13 @@ test("a stalled leader stays if the other voters cannot form a quorum", () => {
   const alone = new Harness(1);
   alone.stall(10_000);
   assert.deepEqual([alone.transfers.length, alone.steppedDown], [0, 0]);
+});
+
+test("a stalled leader stays if the disks of its followers have stalled too", () => {
+  const harness = new Harness(3);
+  harness.followers = harness.followers.map((follower) => ({ ...follower, match: 9 }));
+  harness.stall(10_000);
+  assert.deepEqual([harness.transfers.length, harness.steppedDown], [0, 0]);
 });
 
 test("a leader that shuts down transfers to the longest-connected voter, then lingers briefly", () => {

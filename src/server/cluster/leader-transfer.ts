@@ -4,9 +4,10 @@
  *
  * A leader that cannot write its WAL keeps sending heartbeats and commits entries through its followers' disks. But it
  * soon stops applying them. Unless withdrawal/ has already replaced it, leadership is therefore transferred
- * once a write has taken longer than two election timeouts: first to the voter with the longest log, then to the next
- * one. If none takes over, the leader steps down. It remains leader if the other voters cannot form a quorum without
- * it, because then no member could write. A member also does not campaign while its disk is stalled.
+ * once no write has completed for two election timeouts: first to the voter with the longest log, then to the next
+ * one. If none takes over, the leader steps down. It remains leader unless a quorum of the other voters has stored
+ * entries that its own disk has not, because otherwise no successor could write either. A member also does not campaign
+ * while its disk is stalled.
  *
  * Thread: main.
  */
@@ -144,7 +145,7 @@ export class LeaderTransfer {
     for (const move of this.#pendingTransfers) if (move.target === lead) this.#finish(move);
   }
 
-  /** `stalledMs` is how long the oldest pending WAL write has been in flight, or 0 if there is none. */
+  /** `stalledMs` is the result of `RaftLoop.stalledMs`. */
   tick(stalledMs: number): void {
     const now = this.#options.nowMs();
     if (this.#linger !== null && --this.#linger.ticks === 0) this.#linger.done();
@@ -159,7 +160,7 @@ export class LeaderTransfer {
       this.#transferAfterStall(now, stalledMs);
   }
 
-  /** Returns whether a WAL write that has taken `stalledMs` means that the disk is stalled. */
+  /** Returns whether `stalledMs` without a completed WAL write means that the disk is stalled. */
   isStalled(stalledMs: number): boolean {
     return stalledMs > 2 * this.#options.electionMs;
   }
@@ -179,7 +180,8 @@ export class LeaderTransfer {
   #transferAfterStall(now: number, stalledMs: number): void {
     const { electionMs, raft, localId, logger, requests } = this.#options;
     const voters = raft.node.status().progress.filter(({ isLearner }) => !isLearner);
-    const active = voters.filter(({ id, recentActive }) => id !== localId && recentActive);
+    const ownMatch = voters.find(({ id }) => id === localId)?.match ?? 0;
+    const active = voters.filter(({ match, recentActive }) => recentActive && match > ownMatch);
     if (active.length < quorumOf(voters.length)) return;
     const logFields = { "local-member-id": memberIdText(localId), stalled: `${Math.round(stalledMs)}ms` };
     const successor = active

@@ -161,7 +161,9 @@ export class RaftLoop {
   #installIndex = 0;
   /** Term of the last entry passed to the apply thread. */
   #committedTerm = 0;
+  /** Duration of the last WAL write, and the time at which it completed. */
   #lastWriteMs = 0;
+  #lastDurableMs = 0;
   /** Index of the last entry passed to the apply thread. */
   #applyingIndex = 0;
   #commitLimit = Infinity;
@@ -235,15 +237,23 @@ export class RaftLoop {
     return this.#durableToken === this.#token;
   }
 
-  /** Returns how long the oldest pending WAL write has been in flight, or 0 if there is none. */
+  /**
+   * Returns for how long the WAL has had writes pending without completing one, or 0 if none is pending. A long queue of
+   * writes is not a stall as long as the disk works through it.
+   */
   stalledMs(nowMs: number): number {
+    return Math.min(this.#oldestWriteAgeMs(nowMs), nowMs - this.#lastDurableMs);
+  }
+
+  /** Returns how long the oldest pending WAL write has waited, including its time in the queue, or 0 if there is none. */
+  #oldestWriteAgeMs(nowMs: number): number {
     const { oldestMs } = this.#appends;
     return oldestMs === null ? 0 : Math.max(0, nowMs - oldestMs);
   }
 
   /** Whether the last WAL write was slow, or the one in flight is. */
   get isWalSlow(): boolean {
-    return this.#lastWriteMs > slowWalMs || this.stalledMs(this.#options.nowMs()) > slowWalMs;
+    return this.#lastWriteMs > slowWalMs || this.#oldestWriteAgeMs(this.#options.nowMs()) > slowWalMs;
   }
 
   /** Processes Readys until Raft has no more work. */
@@ -321,14 +331,8 @@ export class RaftLoop {
 
   /** Called when all WAL writes up to the sequence number `token` are durable. */
   durable(token: number): void {
-    // A quiet write may have completed long before it is noticed. A slow one stops being quiet at the next tick.
-    const tookMs = this.#isWalQuiet ? 0 : this.stalledMs(this.#options.nowMs());
-    if (token !== this.#durableToken) this.#lastWriteMs = tookMs;
+    if (token !== this.#durableToken) this.#noteWriteCompleted();
     this.#durableToken = token;
-    if (tookMs > slowSyncMs) {
-      const fields = { took: durationText(tookMs), "expected-duration": durationText(slowSyncMs) };
-      this.#options.logger.warn("slow fdatasync", fields);
-    }
     // A snapshot is installed only once its WAL record is durable and has invalidated the earlier entries, so an
     // interrupted installation is repeated at the next startup.
     while (this.#installs.length > 0 && this.#installs[0]!.until <= token) {
@@ -337,6 +341,17 @@ export class RaftLoop {
     }
     this.#appends.complete(token, this.#deliver);
     this.pump();
+  }
+
+  #noteWriteCompleted(): void {
+    const now = this.#options.nowMs();
+    // A quiet write may have completed long before it is noticed. A slow one stops being quiet at the next tick.
+    this.#lastWriteMs = this.#isWalQuiet ? 0 : this.#oldestWriteAgeMs(now);
+    const syncMs = this.#isWalQuiet ? 0 : this.stalledMs(now);
+    this.#lastDurableMs = now;
+    if (syncMs <= slowSyncMs) return;
+    const fields = { took: durationText(syncMs), "expected-duration": durationText(slowSyncMs) };
+    this.#options.logger.warn("slow fdatasync", fields);
   }
 
   /** Called when the apply thread reports progress. */

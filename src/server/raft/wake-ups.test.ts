@@ -146,6 +146,21 @@ test("a tick finds a completed quiet write, and waits for one that is still in f
   assert.equal(harness.isWalQuiet, false);
 });
 
+test("a WAL that works through a long queue of writes is slow, but not stalled", () => {
+  const harness = startFollower();
+  const { raft } = harness.core;
+  for (let i = 0; i < 20; i++) harness.receiveEntry();
+  harness.core.tick();
+  for (const { token } of harness.appends.slice(-20, -1)) {
+    harness.now += 200;
+    assert.equal(raft.stalledMs(harness.now), 200);
+    harness.core.onDurable(token);
+  }
+  assert.equal(raft.isWalSlow, true);
+  harness.now += 3000;
+  assert.equal(raft.stalledMs(harness.now), 3000);
+});
+
 test("only puts and transactions that no client waits for are applied late, and at most until the next tick", () => {
   const harness = startFollower();
   assert.deepEqual(harness.replicate(), [true, true]);
