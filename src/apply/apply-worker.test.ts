@@ -145,7 +145,7 @@ test("reports a fatal error for an entry that cannot be applied", async (t) => {
   const data = Buffer.concat([encodeInternalRaftRequest({ header: { ID: 1n } }), Buffer.of(0xe2, 0x5d, 0)]);
   main.send(EntryBatch.single({ term: 3, index: 1, type: EntryType.Normal, data }));
   const fatal = await main.message("fatal");
-  assert.match(fatal.message, /entry 1: request field 1500 is not implemented/);
+  assert.match(fatal.message, /entry 1 \(unknown request\): request field 1500 is not implemented/);
   assert.equal(fatal.kill, false);
   const exited = once(main.worker, "exit");
   await main.worker.terminate();

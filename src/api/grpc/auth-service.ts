@@ -5,10 +5,11 @@
  * Thread: main.
  */
 import { copyOf, type Logger } from "../../platform/base/index.js";
-import { passwordBytesMax, type Tokens } from "../../state/auth/index.js";
-import { ErrAuthFailed, ErrPasswordTooLong, EtcdError, toStatus } from "../../proto/errors/index.js";
+import { isNameTooLong, passwordBytesMax, type Tokens } from "../../state/auth/index.js";
+import { ErrAuthFailed, ErrNameTooLong, ErrPasswordTooLong, EtcdError, toStatus } from "../../proto/errors/index.js";
 import { callRecord } from "../../platform/native/index.js";
 import {
+  decodeAuthRoleAddRequest,
   decodeAuthUserAddRequest,
   decodeAuthUserChangePasswordRequest,
   encodeAuthenticateRequest,
@@ -56,6 +57,8 @@ export class AuthService implements AuthListener {
 
   userAdd(callId: number, caller: number, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeAuthUserAddRequest(bytes, start, end);
+    // The entry would stop every etcd member of a mixed cluster, so it is never proposed.
+    if (isNameTooLong(request.name)) return this.#fail(callId, new ErrNameTooLong());
     if (request.options?.noPassword === true) {
       return this.#propose(RequestField.AuthUserAdd, copyOf(bytes, start, end), callId, caller);
     }
@@ -63,6 +66,11 @@ export class AuthService implements AuthListener {
     void this.#proposeHashed({ password, field: RequestField.AuthUserAdd, callId, caller }, (hashedPassword) =>
       encodeAuthUserAddRequest({ ...request, password: "", hashedPassword }),
     );
+  }
+
+  roleAdd(callId: number, caller: number, bytes: Uint8Array, start: number, end: number): void {
+    if (isNameTooLong(decodeAuthRoleAddRequest(bytes, start, end).name)) this.#fail(callId, new ErrNameTooLong());
+    else this.#propose(RequestField.AuthRoleAdd, copyOf(bytes, start, end), callId, caller);
   }
 
   changePassword(callId: number, caller: number, bytes: Uint8Array, start: number, end: number): void {

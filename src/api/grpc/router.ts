@@ -179,18 +179,18 @@ export class Router {
       "/etcdserverpb.Auth/AuthStatus": () => this.#linearizableCall(AuthStatusRequestDescriptor),
       "/etcdserverpb.Auth/AuthEnable": () => this.#proposeCall(AuthEnableRequestDescriptor, RequestField.AuthEnable),
       "/etcdserverpb.Auth/AuthDisable": () => this.#proposeCall(AuthDisableRequestDescriptor, RequestField.AuthDisable),
-      "/etcdserverpb.Auth/UserAdd": () => this.#withPassword("userAdd", AuthUserAddRequestDescriptor),
+      "/etcdserverpb.Auth/UserAdd": () => this.#authCall("userAdd", AuthUserAddRequestDescriptor),
       "/etcdserverpb.Auth/UserGet": () => this.#linearizableCall(AuthUserGetRequestDescriptor),
       "/etcdserverpb.Auth/UserList": () => this.#linearizableCall(AuthUserListRequestDescriptor),
       "/etcdserverpb.Auth/UserDelete": () =>
         this.#proposeCall(AuthUserDeleteRequestDescriptor, RequestField.AuthUserDelete),
       "/etcdserverpb.Auth/UserChangePassword": () =>
-        this.#withPassword("changePassword", AuthUserChangePasswordRequestDescriptor),
+        this.#authCall("changePassword", AuthUserChangePasswordRequestDescriptor),
       "/etcdserverpb.Auth/UserGrantRole": () =>
         this.#proposeCall(AuthUserGrantRoleRequestDescriptor, RequestField.AuthUserGrantRole),
       "/etcdserverpb.Auth/UserRevokeRole": () =>
         this.#proposeCall(AuthUserRevokeRoleRequestDescriptor, RequestField.AuthUserRevokeRole),
-      "/etcdserverpb.Auth/RoleAdd": () => this.#proposeCall(AuthRoleAddRequestDescriptor, RequestField.AuthRoleAdd),
+      "/etcdserverpb.Auth/RoleAdd": () => this.#authCall("roleAdd", AuthRoleAddRequestDescriptor),
       "/etcdserverpb.Auth/RoleGet": () => this.#linearizableCall(AuthRoleGetRequestDescriptor),
       "/etcdserverpb.Auth/RoleList": () => this.#linearizableCall(AuthRoleListRequestDescriptor),
       "/etcdserverpb.Auth/RoleDelete": () =>
@@ -425,7 +425,7 @@ export class Router {
     if (this.#call.requireWellFormed(request)) this.#call.propose(field);
   }
 
-  #withPassword(name: "userAdd" | "changePassword", request: MessageDescriptor): void {
+  #authCall(name: "userAdd" | "roleAdd" | "changePassword", request: MessageDescriptor): void {
     const { callId, caller } = this.#call.record;
     if (this.#call.requireWellFormed(request)) this.#auth[name](callId, caller, ...this.#call.request());
   }

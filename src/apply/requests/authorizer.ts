@@ -7,7 +7,14 @@
  * the auth store and the leases.
  */
 import { compareBytes, copyOf, hashOfBytes } from "../../platform/base/index.js";
-import { Access, type AuthStore, type KeyRange, type Rights } from "../../state/auth/index.js";
+import {
+  Access,
+  type AuthStore,
+  type KeyRange,
+  nameFromBytes,
+  type Rights,
+  zeroRevision,
+} from "../../state/auth/index.js";
 import {
   type EtcdErrorClass,
   ErrAuthOldRevision,
@@ -25,6 +32,7 @@ import {
   mergeVariants,
   OpKind,
   OpReader,
+  ProtoError,
   PutFields,
   RangeFields,
   RequestHeaderTag,
@@ -113,7 +121,7 @@ export class Authorizer {
    * increase.
    */
   addCaller(number: number, user: string, revision: number): void {
-    this.#callers.set(number, { user, revision: revision || Infinity });
+    this.#callers.set(number, { user, revision: revision === zeroRevision ? 0 : revision || Infinity });
     this.#callers.delete(number - callersMax);
   }
 
@@ -136,11 +144,18 @@ export class Authorizer {
     const cursor = this.#header;
     let [userStart, userEnd, revision] = [start, start, 0];
     cursor.reset(bytes, start, end);
-    while (cursor.next()) {
-      if (cursor.tag === RequestHeaderTag.Username) [userStart, userEnd] = [cursor.start, cursor.end];
-      else if (cursor.tag === RequestHeaderTag.AuthRevision) revision = cursor.int64;
+    try {
+      while (cursor.next()) {
+        if (cursor.tag === RequestHeaderTag.Username) [userStart, userEnd] = [cursor.start, cursor.end];
+        // The field is unsigned.
+        else if (cursor.tag === RequestHeaderTag.AuthRevision) revision = cursor.high < 0 ? Infinity : cursor.int64;
+      }
+    } catch (error) {
+      if (!(error instanceof ProtoError) || cursor.tag !== RequestHeaderTag.AuthRevision) throw error;
+      // Development builds wrote a token's revision of 2^64 or more as an overlong varint, at the end of the header.
+      revision = Infinity;
     }
-    return { user: Buffer.from(bytes.subarray(userStart, userEnd)).toString(), revision };
+    return { user: nameFromBytes(bytes.subarray(userStart, userEnd)), revision };
   }
 
   /** Selects the user whose permissions the next checks use, by the caller number registered with `addCaller`. */

@@ -12,6 +12,7 @@ import {
   decodeRangeResponse,
   decodeStatusResponse,
   decodeTxnResponse,
+  decodeUser,
   encodeRaftConfChange,
   encodeInternalRaftRequest,
   type RaftConfChangeInit,
@@ -219,10 +220,13 @@ test("an empty entry only advances the index, and entries that cannot be applied
   const harness = await open();
   // Appends an empty message as the unknown field 1500.
   const unknown = Buffer.concat([encodeInternalRaftRequest({ header: { ID: 1n } }), Buffer.of(0xe2, 0x5d, 0)]);
-  assert.throws(() => harness.applyEntries([unknown], [0]), /entry 2: request field 1500 is not implemented/);
+  assert.throws(
+    () => harness.applyEntries([unknown], [0]),
+    /entry 2 \(unknown request\): request field 1500 is not implemented/,
+  );
   const withoutId = encodeInternalRaftRequest({ put: { key: a } });
   const second = await open();
-  assert.throws(() => second.applyEntries([withoutId], [0]), /entry 2 has no request ID/);
+  assert.throws(() => second.applyEntries([withoutId], [0]), /entry 2 \(Put\): it has no request ID/);
   const third = await open();
   assert.throws(() => third.applyEntries([withoutId], [0], EntryType.ConfChangeV2), /entry type 2 is not implemented/);
 });
@@ -391,4 +395,33 @@ test("sends the responses of a large batch in parts, each once and in order", as
     [...early, ...harness.takeReplies()].map(({ callId }) => callId),
     callIds,
   );
+});
+
+test("names that are not valid UTF-8, from etcd before 3.7, stay distinct and keep their bytes", async () => {
+  const harness = await Harness.open();
+  const apply = (request: InternalRaftRequestInit, on = harness): void => {
+    const entry = encodeInternalRaftRequest({ ...request, header: { ID: 1n } });
+    const invalid = entry.map((byte) => (byte === "?".charCodeAt(0) ? 0xff : byte));
+    assert.deepEqual(on.applyEntries([invalid], [9]), []);
+  };
+  for (const name of ["a?", "a\ufffd", "\ufeffa", "\u{10000}"]) {
+    apply({ authRoleAdd: { name } });
+    apply({ authUserAdd: { name, options: { noPassword: true } } });
+    apply({ authUserGrantRole: { user: name, role: name } });
+  }
+  const stored = (): string[][] =>
+    harness.backend
+      .entries(Bucket.AuthUsers)
+      .map(({ key, value }) => [key, ...decodeUser(value).roles].map((name) => Buffer.from(name).toString("hex")));
+  const expected = ["61efbfbd", "61ff", "efbbbf61", "f0908080"].map((name) => [name, name]);
+  assert.deepEqual(stored(), expected);
+  apply({ authUserDelete: { name: "a?" } }, await Harness.open({ backend: harness.backend }));
+  assert.deepEqual(stored(), expected.toSpliced(1, 1));
+});
+
+test("a member whose peer URL has megabytes of escaped characters is added", async () => {
+  const harness = await Harness.open();
+  const peerURLs = [`http://${"<".repeat(4 << 20)}${"1".repeat(1 << 20)}e:1`];
+  const context = formatMember(member(1n, { peerURLs }));
+  assert.ok(confChange(harness, { nodeId: 1n, context }).members[0]!.peerURLs[0] === peerURLs[0]);
 });

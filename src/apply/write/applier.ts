@@ -239,7 +239,7 @@ export class Applier {
       if (index <= this.#appliedIndex) continue;
       if (index !== this.#appliedIndex + 1)
         fail("apply: entries are not consecutive", { index, appliedIndex: this.#appliedIndex });
-      const isDone = this.#isBusy ? this.#runRequest(message, index) : this.#beginEntry(message, index);
+      const isDone = this.#stepEntry(message, index);
       this.#isBusy = !isDone;
       if (!isDone) return false;
       this.#appliedIndex = index;
@@ -256,6 +256,26 @@ export class Applier {
     this.#replies.clear();
   }
 
+  /** Starts or continues the entry at `#next`. An error gets the entry's index and type, which recovery needs. */
+  #stepEntry(message: ApplyMessageReader, index: number): boolean {
+    try {
+      return this.#isBusy ? this.#runRequest(message, index) : this.#beginEntry(message, index);
+    } catch (error) {
+      // The error keeps its class and stack, because a corrupt store is handled differently.
+      if (error instanceof Error) error.message = `entry ${index} (${this.#entryTypeName(message)}): ${error.message}`;
+      throw error;
+    }
+  }
+
+  /** Names the type of the entry at `#next`, such as "Put", even if the entry is malformed. */
+  #entryTypeName(message: ApplyMessageReader): string {
+    if (message.entryType(this.#next) !== EntryType.Normal) return "ConfChange";
+    if (message.entryStart(this.#next) === message.entryEnd(this.#next)) return "empty";
+    const { field } = this.#request;
+    const [name] = Object.entries(RequestField).find(([, number]) => number === field) ?? [];
+    return name === undefined || field === RequestField.None ? "unknown request" : name;
+  }
+
   /** Starts applying the entry at `#next`. Returns false if it needs another time slice. */
   #beginEntry(message: ApplyMessageReader, index: number): boolean {
     const waiter = message.callId(this.#next);
@@ -268,33 +288,32 @@ export class Applier {
       this.#applyConfChange(type, index, message.term, start, end);
       return true;
     }
-    if (this.#readRequest(index, start, end)) return this.#runRequest(message, index);
+    if (this.#readRequest(start, end)) return this.#runRequest(message, index);
     this.#backend.endEntry(index, message.term);
     return true;
   }
 
   /** Reads a normal entry into `#request`, and its user into the authorizer. Returns false if it has no effect. */
-  #readRequest(index: number, start: number, end: number): boolean {
+  #readRequest(start: number, end: number): boolean {
     // A new leader's first entry is empty.
     if (start === end) return false;
     const request = this.#request;
     request.read(this.#bytes, start, end);
     if (request.isLegacy) {
-      this.#dropLegacy(index, start, end);
+      this.#dropLegacy(start, end);
       return false;
     }
-    if (!request.hasId) throw new ApplyError(`entry ${index} has no request ID`);
+    if (!request.hasId) throw new ApplyError("it has no request ID");
     if (this.#authorizer.isEnabled)
       this.#authorizer.setCallerFromEntry(this.#bytes, request.headerStart, request.headerEnd);
     return true;
   }
 
   /** Skips a legacy v2 request about membership. As in etcd, any other v2 request indicates corruption. */
-  #dropLegacy(index: number, start: number, end: number): void {
+  #dropLegacy(start: number, end: number): void {
     const request = readLegacyRequest(this.#bytes, start, end);
     const text = `RequestV2{ID:${request.id} Method:${JSON.stringify(request.method)} Path:${JSON.stringify(request.path)}}`;
-    if (!isMembershipUpdate(request))
-      throw new ApplyError(`entry ${index}: unexpected non-metadata legacy v2 request ${text}`);
+    if (!isMembershipUpdate(request)) throw new ApplyError(`unexpected non-metadata legacy v2 request ${text}`);
     this.#options.logger.info("dropping legacy v2 WAL request", { request: text });
   }
 
@@ -302,7 +321,7 @@ export class Applier {
   #runRequest(message: ApplyMessageReader, index: number): boolean {
     const { field, start, end } = this.#request;
     const op = opOfField(field);
-    if (op === undefined) throw new ApplyError(`entry ${index}: request field ${field} is not implemented`);
+    if (op === undefined) throw new ApplyError(`request field ${field} is not implemented`);
     const outcome = this.#isBusy ? this.#continueRequest(field) : this.#beginRequest(index, field, start, end);
     if (outcome === unfinished) return false;
     // A compaction has already responded, or will when earlier compactions have finished.
@@ -485,7 +504,7 @@ export class Applier {
   }
 
   #applyConfChange(type: number, index: number, term: number, start: number, end: number): void {
-    if (type !== EntryType.ConfChange) throw new ApplyError(`entry ${index}: entry type ${type} is not implemented`);
+    if (type !== EntryType.ConfChange) throw new ApplyError(`entry type ${type} is not implemented`);
     const confState = this.#cluster.confChange(index, this.#bytes, start, end);
     this.#backend.endEntry(index, term, confState);
     this.#startMs = this.#options.clock.now();

@@ -5,21 +5,32 @@
  * Read-only auth requests have no effect. No server of this version proposes them.
  */
 import { copyOf } from "../../platform/base/index.js";
-import type { AuthStore } from "../../state/auth/index.js";
+import { type AuthStore, bytesOfName, NameReader } from "../../state/auth/index.js";
 import { type EtcdErrorClass, ErrAuthFailed, ErrAuthNotEnabled } from "../../proto/errors/index.js";
 import {
-  decodeAuthRoleAddRequest,
-  decodeAuthRoleDeleteRequest,
-  decodeAuthRoleGrantPermissionRequest,
-  decodeAuthRoleRevokePermissionRequest,
-  decodeAuthUserAddRequest,
-  decodeAuthUserChangePasswordRequest,
-  decodeAuthUserDeleteRequest,
-  decodeAuthUserGrantRoleRequest,
-  decodeAuthUserRevokeRoleRequest,
-  decodeInternalAuthenticateRequest,
+  mergeAuthRoleAddRequest,
+  mergeAuthRoleDeleteRequest,
+  mergeAuthRoleGrantPermissionRequest,
+  mergeAuthRoleRevokePermissionRequest,
+  mergeAuthUserAddRequest,
+  mergeAuthUserChangePasswordRequest,
+  mergeAuthUserDeleteRequest,
+  mergeAuthUserGrantRoleRequest,
+  mergeAuthUserRevokeRoleRequest,
+  mergeInternalAuthenticateRequest,
+  newAuthRoleAddRequest,
+  newAuthRoleDeleteRequest,
+  newAuthRoleGrantPermissionRequest,
+  newAuthRoleRevokePermissionRequest,
+  newAuthUserAddRequest,
+  newAuthUserChangePasswordRequest,
+  newAuthUserDeleteRequest,
+  newAuthUserGrantRoleRequest,
+  newAuthUserRevokeRoleRequest,
+  newInternalAuthenticateRequest,
   RequestField,
   type AuthUserAddRequest,
+  type WireReader,
 } from "../../proto/index.js";
 import type { MembershipStore } from "../../state/membership/index.js";
 import { hashPasswordSync } from "../../platform/native/index.js";
@@ -38,6 +49,9 @@ interface AuthApplierOptions {
   readonly header: HeaderWriter;
   readonly post: (event: FromApply) => void;
 }
+
+/** Decodes the current entry's request into `request`, and returns it. */
+type ReadRequest = <T>(request: T, merge: (into: T, reader: WireReader, end: number) => void) => T;
 
 /** Returns true if an entry's request field is an auth request. */
 export function isAuthRequest(field: number): boolean {
@@ -64,13 +78,17 @@ export class AuthApplier {
     end: number,
     callId: number,
   ): EtcdErrorClass | null {
-    if (field === RequestField.Authenticate) return this.#logIn(index, bytes, start, end, callId);
-    const rejection = this.#options.authorizer.checkAdmin() ?? this.#change(index, field, bytes, start, end);
-    if (rejection === null) this.#postResult(callId, { invalidatedUser: invalidatedUserOf(field, bytes, start, end) });
+    const read: ReadRequest = (request, merge) => {
+      merge(request, new NameReader(bytes, start), end);
+      return request;
+    };
+    if (field === RequestField.Authenticate) return this.#logIn(index, read, callId);
+    const rejection = this.#options.authorizer.checkAdmin() ?? this.#change(index, field, read);
+    if (rejection === null) this.#postResult(callId, { invalidatedUser: invalidatedUserOf(field, read) });
     return rejection;
   }
 
-  #change(index: number, field: number, bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
+  #change(index: number, field: number, read: ReadRequest): EtcdErrorClass | null {
     const { auth } = this.#options;
     switch (field) {
       case RequestField.AuthEnable:
@@ -78,23 +96,25 @@ export class AuthApplier {
       case RequestField.AuthDisable:
         return auth.disable();
       case RequestField.AuthUserAdd:
-        return this.#addUser(decodeAuthUserAddRequest(bytes, start, end));
+        return this.#addUser(read(newAuthUserAddRequest(), mergeAuthUserAddRequest));
       case RequestField.AuthUserDelete:
-        return auth.deleteUser(decodeAuthUserDeleteRequest(bytes, start, end).name);
+        return auth.deleteUser(read(newAuthUserDeleteRequest(), mergeAuthUserDeleteRequest).name);
       case RequestField.AuthUserChangePassword:
-        return auth.changePassword(withHash(decodeAuthUserChangePasswordRequest(bytes, start, end)));
+        return auth.changePassword(
+          withHash(read(newAuthUserChangePasswordRequest(), mergeAuthUserChangePasswordRequest)),
+        );
       case RequestField.AuthUserGrantRole:
-        return auth.grantRole(decodeAuthUserGrantRoleRequest(bytes, start, end));
+        return auth.grantRole(read(newAuthUserGrantRoleRequest(), mergeAuthUserGrantRoleRequest));
       case RequestField.AuthUserRevokeRole:
-        return auth.revokeRole(decodeAuthUserRevokeRoleRequest(bytes, start, end));
+        return auth.revokeRole(read(newAuthUserRevokeRoleRequest(), mergeAuthUserRevokeRoleRequest));
       case RequestField.AuthRoleAdd:
-        return auth.addRole(decodeAuthRoleAddRequest(bytes, start, end).name);
+        return auth.addRole(read(newAuthRoleAddRequest(), mergeAuthRoleAddRequest).name);
       case RequestField.AuthRoleDelete:
-        return this.#deleteRole(index, decodeAuthRoleDeleteRequest(bytes, start, end).role);
+        return this.#deleteRole(index, read(newAuthRoleDeleteRequest(), mergeAuthRoleDeleteRequest).role);
       case RequestField.AuthRoleGrantPermission:
-        return auth.grantPermission(decodeAuthRoleGrantPermissionRequest(bytes, start, end));
+        return auth.grantPermission(read(newAuthRoleGrantPermissionRequest(), mergeAuthRoleGrantPermissionRequest));
       case RequestField.AuthRoleRevokePermission:
-        return auth.revokePermission(decodeAuthRoleRevokePermissionRequest(bytes, start, end));
+        return auth.revokePermission(read(newAuthRoleRevokePermissionRequest(), mergeAuthRoleRevokePermissionRequest));
       default:
         return null;
     }
@@ -118,10 +138,10 @@ export class AuthApplier {
   }
 
   /** Applies a login. The member that received the request has already verified the password. */
-  #logIn(index: number, bytes: Uint8Array, start: number, end: number, callId: number): EtcdErrorClass | null {
+  #logIn(index: number, read: ReadRequest, callId: number): EtcdErrorClass | null {
     const { auth } = this.#options;
     if (!auth.isEnabled) return ErrAuthNotEnabled;
-    const { name, simpleToken } = decodeInternalAuthenticateRequest(bytes, start, end);
+    const { name, simpleToken } = read(newInternalAuthenticateRequest(), mergeInternalAuthenticateRequest);
     const user = auth.userOf(name);
     if (user === undefined || user.options?.noPassword === true) return ErrAuthFailed;
     // All members, including etcd's, derive the same token from the index applied before this entry.
@@ -144,9 +164,10 @@ export class AuthApplier {
 }
 
 /** Returns the user whose tokens the request invalidates, if any. */
-function invalidatedUserOf(field: number, bytes: Uint8Array, start: number, end: number): string | undefined {
-  if (field === RequestField.AuthUserDelete) return decodeAuthUserDeleteRequest(bytes, start, end).name;
-  if (field === RequestField.AuthUserChangePassword) return decodeAuthUserChangePasswordRequest(bytes, start, end).name;
+function invalidatedUserOf(field: number, read: ReadRequest): string | undefined {
+  if (field === RequestField.AuthUserDelete) return read(newAuthUserDeleteRequest(), mergeAuthUserDeleteRequest).name;
+  if (field === RequestField.AuthUserChangePassword)
+    return read(newAuthUserChangePasswordRequest(), mergeAuthUserChangePasswordRequest).name;
   return undefined;
 }
 
@@ -159,6 +180,6 @@ const defaultBcryptCost = 10;
  */
 function withHash<T extends { readonly password: string; readonly hashedPassword: string }>(request: T): T {
   if (request.password === "" || request.hashedPassword !== "") return request;
-  const hash = hashPasswordSync(Buffer.from(request.password), defaultBcryptCost);
+  const hash = hashPasswordSync(bytesOfName(request.password), defaultBcryptCost);
   return { ...request, hashedPassword: Buffer.from(hash).toString("base64") };
 }

@@ -153,6 +153,12 @@ export const ErrRoleNotFound = defineError(
   "etcdserver: role name not found",
 );
 export const ErrRoleEmpty = defineError("ErrRoleEmpty", GrpcCode.InvalidArgument, "etcdserver: role name is empty");
+/** An etcd-ts error. etcd exits when it applies such a request, because bbolt cannot store the name. */
+export const ErrNameTooLong = defineError(
+  "ErrNameTooLong",
+  GrpcCode.InvalidArgument,
+  "etcdserver: user or role name exceeds 32768 bytes",
+);
 export const ErrAuthFailed = defineError(
   "ErrAuthFailed",
   GrpcCode.InvalidArgument,

@@ -53,6 +53,7 @@ export {
   ErrMemberNotLearner,
   ErrMembersChanged,
   ErrMutexSessionExpired,
+  ErrNameTooLong,
   ErrNoInflightDowngrade,
   ErrNoLeader,
   ErrNoSpace,

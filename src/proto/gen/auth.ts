@@ -73,13 +73,13 @@ export const UserAddOptionsDescriptor: Described = /* @__PURE__ */ describeMessa
 export interface User {
   name: Uint8Array;
   password: Uint8Array;
-  roles: string[];
+  roles: Uint8Array[];
   options: UserAddOptions | undefined;
 }
 export interface UserInit {
   name?: Uint8Array | undefined;
   password?: Uint8Array | undefined;
-  roles?: readonly string[] | undefined;
+  roles?: readonly Uint8Array[] | undefined;
   options?: UserAddOptionsInit | undefined;
 }
 
@@ -100,7 +100,7 @@ export function mergeUser(m: User, r: wire.WireReader, end: number): void {
         break;
       }
       case 26: {
-        m.roles.push(r.string(end));
+        m.roles.push(r.bytes(end));
         break;
       }
       case 34: {
@@ -132,7 +132,7 @@ export function sizeUser(m: UserInit): number {
   }
   if (m.roles)
     for (const value of m.roles) {
-      size += 1 + wire.sizeString(value);
+      size += 1 + wire.sizeDelimited(value.length);
     }
   if (m.options !== undefined) {
     size += 1 + wire.sizeDelimited(sizeUserAddOptions(m.options));
@@ -151,7 +151,7 @@ export function writeUser(m: UserInit, bytes: Uint8Array, at: number): number {
   if (m.roles)
     for (const value of m.roles) {
       bytes[at++] = 26;
-      at = wire.writeString(value, bytes, at);
+      at = wire.writeBytes(value, bytes, at);
     }
   if (m.options !== undefined) {
     bytes[at++] = 34;
@@ -169,7 +169,7 @@ export function encodeUser(m: UserInit): Uint8Array {
 export const UserDescriptor: Described = /* @__PURE__ */ describeMessage("authpb.User", () => [
   [1, "name", "bytes"],
   [2, "password", "bytes"],
-  [3, "roles", "string", { repeated: true }],
+  [3, "roles", "bytes", { repeated: true }],
   [4, "options", "message", { of: () => UserAddOptionsDescriptor }],
 ]);
 

@@ -16,7 +16,7 @@ import {
   tenantsKey,
   type SmallBucket,
 } from "../../storage/backend/index.js";
-import { copyFile, valueOf, type CopiedFile } from "../../storage/snap/index.js";
+import { bumpedRevisionMax, copyFile, valueOf, type CopiedFile } from "../../storage/snap/index.js";
 import {
   checkAdvertised,
   firstEntries,
@@ -180,6 +180,12 @@ function tenantsOf(stored: Uint8Array, members: readonly Member[]): Uint8Array {
 
 /** Bumps the revision as etcd does: writes an empty record at the new revision and schedules a compaction up to it. */
 function bump({ into, lastMain }: CopiedFile, by: number): void {
+  if (lastMain + by > bumpedRevisionMax) {
+    throw new RestoreError(
+      `--bump-revision must be at most ${Math.max(0, bumpedRevisionMax - lastMain)} for this snapshot, because etcd-ts ` +
+        "supports only revisions below 2^53. Nothing was restored",
+    );
+  }
   const bumped = revisionKey(lastMain + by, 0);
   into.put(Bucket.Key, bumped, new Uint8Array(), true);
   into.put(Bucket.Meta, metaKey.scheduledCompactRevision, bumped, false);

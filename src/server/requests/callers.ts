@@ -12,7 +12,7 @@ export { anonymousCaller, invalidTokenCaller };
 export interface Identity {
   /** User name in UTF-8. */
   readonly user: Uint8Array;
-  /** Auth revision at which the caller authenticated, or 0 to use the current one. */
+  /** Auth revision at which the caller authenticated, as in `TokenOwner`: 0 means the current one. */
   readonly authRevision: number;
 }
 

@@ -7,6 +7,7 @@
  */
 import { ByteSlab, EntryBatch, fail, GrowableBuffer, normalEntryTypes } from "../../platform/base/index.js";
 import { RequestField, RequestHeaderTag, sizeVarint, writeVarint } from "../../proto/index.js";
+import { zeroRevision } from "../../state/auth/index.js";
 import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";
 
@@ -146,7 +147,7 @@ export class ProposalBuilder {
     const lengthAt = this.#length++;
     this.#buffer.bytes[this.#length++] = RequestHeaderTag.Id;
     this.#length = this.#ids.writeVarint(sequence, this.#buffer.bytes, this.#length);
-    if (user.length > 0) this.#writeUser(user, authRevision);
+    if (user.length > 0 || authRevision !== 0) this.#writeUser(user, authRevision);
     const length = this.#length - lengthAt - 1;
     if (length >= 0x80) this.#widenHeaderLength(lengthAt + 1, length);
     else this.#buffer.bytes[lengthAt] = length;
@@ -157,7 +158,7 @@ export class ProposalBuilder {
     this.#writeVarint(user.length);
     this.#copy(user, 0, user.length);
     this.#buffer.bytes[this.#length++] = RequestHeaderTag.AuthRevision;
-    this.#writeVarint(authRevision || this.#callers.authRevision);
+    this.#writeVarint(authRevision === zeroRevision ? 0 : authRevision || this.#callers.authRevision);
   }
 
   /** Shifts the header to make space for a length varint of more than one byte, as a long user name needs. */

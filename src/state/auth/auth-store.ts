@@ -9,6 +9,7 @@ import { isOpenEnd, type Logger } from "../../platform/base/index.js";
 import {
   type EtcdErrorClass,
   ErrInvalidAuthManagement,
+  ErrNameTooLong,
   ErrPasswordForNoPasswordUser,
   ErrPermissionNotGiven,
   ErrPermissionNotGranted,
@@ -36,9 +37,10 @@ import {
   type Permission,
   PermissionType,
   type Role,
-  type User,
+  type User as StoredUser,
 } from "../../proto/index.js";
-import { Bucket, type Backend, type SmallBucket } from "../../storage/backend/index.js";
+import { Bucket, nameBytesMax, type Backend, type SmallBucket } from "../../storage/backend/index.js";
+import { bytesOfName, nameFromBytes } from "./names.js";
 import { Rights } from "./rights.js";
 import { sortAsGo } from "./go-sort.js";
 
@@ -50,6 +52,11 @@ const enabledKey = encoder.encode("authEnabled");
 const revisionKey = encoder.encode("authRevision");
 /** Auth revision of a new store. */
 const firstRevision = 1;
+
+/** A user, with the names of its roles as strings. */
+interface User extends Omit<StoredUser, "roles"> {
+  readonly roles: readonly string[];
+}
 
 /** etcd-ts extensions to roles. They are stored outside the auth buckets. */
 export interface RoleExtensions {
@@ -70,9 +77,19 @@ function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
 }
 
-/** Sorts by UTF-8 bytes, as Go sorts strings. */
+/** Returns whether a user or role name is too long to be stored. */
+export function isNameTooLong(name: string): boolean {
+  return bytesOfName(name).length > nameBytesMax;
+}
+
+function readUser(bytes: Uint8Array): User {
+  const stored = decodeUser(bytes);
+  return { ...stored, roles: stored.roles.map(nameFromBytes) };
+}
+
+/** Sorts by bytes, as Go sorts strings. */
 function sorted(names: readonly string[]): string[] {
-  return names.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+  return names.toSorted((a, b) => Buffer.compare(bytesOfName(a), bytesOfName(b)));
 }
 
 function load<T extends { name: Uint8Array }>(
@@ -80,7 +97,7 @@ function load<T extends { name: Uint8Array }>(
   bucket: SmallBucket,
   decode: (bytes: Uint8Array) => T,
 ): Map<string, T> {
-  return new Map(backend.entries(bucket).map(({ key, value }) => [textOf(key), decode(value)]));
+  return new Map(backend.entries(bucket).map(({ key, value }) => [nameFromBytes(key), decode(value)]));
 }
 
 export class AuthStore {
@@ -98,7 +115,7 @@ export class AuthStore {
   constructor(backend: Backend, logger: Logger) {
     this.#backend = backend;
     this.#logger = logger;
-    this.#users = load(backend, Bucket.AuthUsers, decodeUser);
+    this.#users = load(backend, Bucket.AuthUsers, readUser);
     this.#roles = load(backend, Bucket.AuthRoles, decodeRole);
     this.#isEnabled = backend.get(Bucket.Auth, enabledKey)?.[0] === 1;
     const revision = backend.get(Bucket.Auth, revisionKey);
@@ -195,10 +212,11 @@ export class AuthStore {
 
   addUser({ name, options = { noPassword: false }, hashedPassword }: AuthUserAddRequest): EtcdErrorClass | null {
     if (name === "") return ErrUserEmpty;
+    if (isNameTooLong(name)) return ErrNameTooLong;
     if (this.#users.has(name)) return ErrUserAlreadyExists;
     const password = options.noPassword ? new Uint8Array(0) : decodeBase64(hashedPassword);
     if (password === null) return ErrPasswordForNoPasswordUser;
-    this.#putUser({ name: encoder.encode(name), password, roles: [], options });
+    this.#putUser({ name: bytesOfName(name), password, roles: [], options });
     this.#bumpRevision();
     this.#logger.info("added a user", { "user-name": name });
     return null;
@@ -212,7 +230,7 @@ export class AuthStore {
     const user = this.#users.get(name);
     if (user === undefined) return ErrUserNotFound;
     this.#users.delete(name);
-    this.#backend.delete(Bucket.AuthUsers, encoder.encode(name));
+    this.#backend.delete(Bucket.AuthUsers, bytesOfName(name));
     this.#bumpRevision();
     this.#logger.info("deleted a user", { "user-name": name, "user-roles": user.roles });
     return null;
@@ -267,8 +285,9 @@ export class AuthStore {
 
   addRole(name: string): EtcdErrorClass | null {
     if (name === "") return ErrRoleEmpty;
+    if (isNameTooLong(name)) return ErrNameTooLong;
     if (this.#roles.has(name)) return ErrRoleAlreadyExists;
-    this.#putRole({ name: encoder.encode(name), keyPermission: [] });
+    this.#putRole({ name: bytesOfName(name), keyPermission: [] });
     this.#bumpRevision();
     this.#logger.info("created a role", { "role-name": name });
     return null;
@@ -280,7 +299,7 @@ export class AuthStore {
       return ErrInvalidAuthManagement;
     }
     if (!this.#roles.delete(name)) return ErrRoleNotFound;
-    this.#backend.delete(Bucket.AuthRoles, encoder.encode(name));
+    this.#backend.delete(Bucket.AuthRoles, bytesOfName(name));
     for (const user of this.#users.values()) {
       if (user.roles.includes(name)) this.#putUser({ ...user, roles: user.roles.filter((role) => role !== name) });
     }
@@ -326,12 +345,12 @@ export class AuthStore {
   }
 
   #putUser(user: User): void {
-    this.#users.set(textOf(user.name), user);
-    this.#backend.put(Bucket.AuthUsers, user.name, encodeUser(user));
+    this.#users.set(nameFromBytes(user.name), user);
+    this.#backend.put(Bucket.AuthUsers, user.name, encodeUser({ ...user, roles: user.roles.map(bytesOfName) }));
   }
 
   #putRole(role: Role): void {
-    this.#roles.set(textOf(role.name), role);
+    this.#roles.set(nameFromBytes(role.name), role);
     this.#backend.put(Bucket.AuthRoles, role.name, encodeRole(role));
   }
 
@@ -389,6 +408,6 @@ function withPermission(permissions: readonly Permission[], added: Permission): 
  */
 function decodeBase64(text: string): Uint8Array | null {
   const letters = text.replaceAll(/[\r\n]/g, "");
-  const isValid = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/.test(letters);
+  const isValid = letters.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(letters);
   return isValid ? new Uint8Array(Buffer.from(letters, "base64")) : null;
 }

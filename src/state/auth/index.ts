@@ -8,10 +8,11 @@
  *   auth.addUser({ name: "root", ... });                           // an error class, or null on success
  *   auth.rightsOf("alice")?.allows(Access.Read, bytes, start, end, endStart, endEnd);
  */
-export { AuthStore, passwordBytesMax, type RoleExtensions } from "./auth-store.js";
+export { AuthStore, isNameTooLong, passwordBytesMax, type RoleExtensions } from "./auth-store.js";
 export { Access, type Rights } from "./rights.js";
 export { JwtTokens } from "./jwt-tokens.js";
+export { bytesOfName, nameFromBytes, NameReader } from "./names.js";
 export { openTokens } from "./open-tokens.js";
 export { SimpleTokens } from "./simple-tokens.js";
-export type { TokenOwner, Tokens } from "./tokens.js";
+export { zeroRevision, type TokenOwner, type Tokens } from "./tokens.js";
 export type { KeyRange } from "./range-set.js";

@@ -7,7 +7,7 @@ import { constants, createHmac, createPublicKey, type KeyObject, sign, timingSaf
 import type { Logger } from "../../platform/base/index.js";
 import { ErrVerifyOnlyKey, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { JwtKeyError, readKey } from "./jwt-keys.js";
-import type { TokenOwner, Tokens } from "./tokens.js";
+import { type TokenOwner, type Tokens, zeroRevision } from "./tokens.js";
 
 /** Maximum number of verified tokens that are cached to avoid verifying them again. */
 const cachedTokensMax = 10_000;
@@ -68,6 +68,29 @@ function decode(segment: string): Record<string, unknown> | null {
   } catch {
     return null;
   }
+}
+
+/** `JSON.parse` turns a number beyond the range of a double into an infinity. etcd rejects such a token. */
+function isNumber(claim: unknown): claim is number {
+  return Number.isFinite(claim);
+}
+
+/**
+ * Converts the `revision` claim, which an external issuer may set to any number. etcd converts it to a uint64, so a
+ * negative one wraps around. Every value above 2^53 - 1 compares like that value with a real auth revision.
+ */
+function revisionOf(claim: number): number {
+  const whole = Math.trunc(claim);
+  if (whole === 0) return zeroRevision;
+  return whole < 0 ? Number.MAX_SAFE_INTEGER : Math.min(whole, Number.MAX_SAFE_INTEGER);
+}
+
+/** The Unix time, in seconds, at which Go's clock overflows. It counts the seconds since the year 1 in an int64. */
+const overflowSeconds = 2 ** 63 - 62_135_596_800;
+
+/** Converts a time claim. As in etcd, fractions are dropped, and a time that overflows lies in the past. */
+function timeMsOf(seconds: number): number {
+  return seconds >= overflowSeconds ? -Infinity : Math.trunc(seconds) * 1000;
 }
 
 export class JwtTokens implements Tokens {
@@ -156,11 +179,10 @@ export class JwtTokens implements Tokens {
   }
 
   #ownerOf(claims: Record<string, unknown>): Claims | null {
-    const { username: user, revision, exp, nbf } = claims;
-    if (typeof user !== "string" || typeof revision !== "number") return null;
-    if (exp !== undefined && typeof exp !== "number") return null;
-    if (nbf !== undefined && (typeof nbf !== "number" || nbf * 1000 > this.#wallMs())) return null;
-    return { user, revision: Math.trunc(revision), expiresAtMs: exp === undefined ? Infinity : exp * 1000 };
+    const { username: user, revision, exp = 0, nbf = 0 } = claims;
+    if (typeof user !== "string" || !isNumber(revision) || !isNumber(exp) || !isNumber(nbf)) return null;
+    if (timeMsOf(nbf) > this.#wallMs()) return null;
+    return { user, revision: revisionOf(revision), expiresAtMs: exp === 0 ? Infinity : timeMsOf(exp) };
   }
 
   #sign(text: string): Uint8Array {

@@ -1,9 +1,15 @@
 /** The interface shared by the simple and JWT token providers (--auth-token). Thread: main. */
 
+/** Stands for a token that claims revision 0. As in etcd, its user may administer the cluster, but may access no key. */
+export const zeroRevision = -1;
+
 /** The user that a token authenticates. */
 export interface TokenOwner {
   readonly user: string;
-  /** Auth revision at which the token was issued, or 0 if it always counts as issued at the current revision. */
+  /**
+   * Auth revision at which the token was issued, as a safe integer. It is 0 if the token always counts as issued at the
+   * current revision, and `zeroRevision` if the token claims revision 0.
+   */
   readonly revision: number;
 }
 

@@ -20,14 +20,19 @@ export class MembershipFormatError extends Error {
 
 const decoder = new TextDecoder("utf-8", { fatal: false });
 const encoder = new TextEncoder();
-/** A JSON string, or an integer outside one. */
-const stringOrInteger = /"(?:[^"\\]|\\.)*"|-?\d+(?![\d.eE])/g;
+/** An escape, a quote or a number. A pattern for a whole string would overflow the stack on a URL of megabytes. */
+const tokens = /\\.|"|-?\d[\d.eE+-]*/g;
 
 /** Parses JSON, converting every integer literal to a decimal string to preserve its precision. */
 function parseIntegersAsText(bytes: Uint8Array): unknown {
   const text = decoder.decode(bytes);
+  let isInString = false;
+  const quoteInteger = (token: string): string => {
+    if (token === '"') isInString = !isInString;
+    return !isInString && /^-?\d+$/.test(token) ? `"${token}"` : token;
+  };
   try {
-    return JSON.parse(text.replace(stringOrInteger, (token) => (token[0] === '"' ? token : `"${token}"`)));
+    return JSON.parse(text.replace(tokens, quoteInteger));
   } catch (error) {
     throw new MembershipFormatError(`not JSON: ${text.slice(0, 200)}`, { cause: error });
   }

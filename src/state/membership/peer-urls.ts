@@ -11,15 +11,21 @@ const hostText = /^[A-Za-z0-9\-_.~!$&'()*+,;=:[\]<>"\u0080-\u{10ffff}]*$/u;
 const userInfo = /^[A-Za-z0-9\-._:~!$&'()*+,;=%@]*$/;
 const schemes = new Set(["http", "https", "unix", "unixs"]);
 
-/** The leading and trailing whitespace that Go's strings.TrimSpace removes. */
-const outerSpace = /^[\s\u0085]+|[\s\u0085]+$/gu;
+/** Removes leading and trailing Unicode whitespace. A single pattern would take quadratic time on inner whitespace. */
+function trimmed(text: string): string {
+  const isSpace = (at: number): boolean => /\p{White_Space}/u.test(text[at]!);
+  let [start, end] = [0, text.length];
+  while (start < end && isSpace(start)) start++;
+  while (start < end && isSpace(end - 1)) end--;
+  return text.slice(start, end);
+}
 
 /** Returns the URLs sorted and formatted as Go formats them, or null if the list is empty or any URL is invalid. */
 export function parsePeerUrls(texts: readonly string[]): string[] | null {
   if (texts.length === 0) return null;
   const urls: string[] = [];
   for (const text of texts) {
-    const url = parsePeerUrl(text.replace(outerSpace, ""));
+    const url = parsePeerUrl(trimmed(text));
     if (url === null) return null;
     urls.push(url);
   }

@@ -14,6 +14,7 @@ import {
   lmdbBackendDefaults,
   MemoryBackend,
   metaKey,
+  PinnedReader,
   smallBuckets,
   type Backend,
   type ScanPosition,
@@ -366,4 +367,39 @@ test("reads during writes share one transaction, which ends at the next flush", 
     assert.equal(await openReadsAfterTimers(), 0);
   }
   await backend.close();
+});
+
+test("names beyond LMDB's key size are read back in order, from memory, from disk and through a pin", async (t) => {
+  const dir = temporaryDirOf(t);
+  const backend = openIn(dir);
+  const names = [1, 1977, 1978, 1979, 4000, 32_767].flatMap((length) =>
+    ["a", "b"].map((end) => "a".repeat(length) + end),
+  );
+  const keys = [...names, "\xff\xfflong key x"].toSorted().map((name) => Buffer.from(name, "latin1"));
+  const entries = keys.map((key, i) => ({ key, value: Buffer.from(`value ${i}`) }));
+  for (const { key, value } of entries.toReversed()) backend.put(Bucket.AuthRoles, key, value);
+  backend.delete(Bucket.AuthRoles, entries.splice(5, 1)[0]!.key);
+  backend.endEntry(1, 1);
+  const copied = ({ key, value }: { key: Uint8Array; value: Uint8Array }): (typeof entries)[number] => ({
+    key: Buffer.from(key),
+    value: Buffer.from(value),
+  });
+  const check = (from: Backend): void => {
+    assert.deepEqual(from.entries(Bucket.AuthRoles).map(copied), entries);
+    for (const { key, value } of entries) assert.ok(value.equals(from.get(Bucket.AuthRoles, key)!));
+    assert.equal(from.get(Bucket.AuthRoles, keys[5]!), undefined);
+  };
+  check(backend);
+  await backend.flush();
+  const reader = new PinnedReader(join(dir, "member", "lmdb"));
+  const read = reader.pin();
+  const pinned = [];
+  for (const cursor = read.open(Bucket.AuthRoles); cursor.next();) pinned.push(copied(cursor));
+  assert.deepEqual(pinned, entries);
+  read.release();
+  await reader.close();
+  await backend.close();
+  const reopened = openIn(dir);
+  check(reopened);
+  await reopened.close();
 });

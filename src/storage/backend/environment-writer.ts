@@ -12,6 +12,7 @@ import { checksKey, checksumOf, Digests } from "./checks.js";
 import type { Dictionary } from "./dictionaries.js";
 import { LmdbCommitter } from "./lmdb-committer.js";
 import { LmdbStores } from "./lmdb-stores.js";
+import { hasNamesAsKeys, storedKeyOf, storedValueOf } from "./long-keys.js";
 import { RecordCompression } from "./record-compression.js";
 import { SegmentQueue } from "./segment-queue.js";
 import { decodeUint64 } from "./uint64.js";
@@ -84,9 +85,12 @@ export class EnvironmentWriter {
   }
 
   /** Adds an entry. Set `append` if its key is greater than all others in the bucket. A record may be put only once. */
-  put(bucket: Bucket, key: Uint8Array, value: Uint8Array, append: boolean): void {
+  put(bucket: Bucket, realKey: Uint8Array, realValue: Uint8Array, append: boolean): void {
     const isRecord = bucket === Bucket.Key;
-    this.#queue.current().addPut(this.#stores.dbiOf(bucket), key, value, append, isRecord);
+    const key = storedKeyOf(bucket, realKey);
+    const value = storedValueOf(bucket, realKey, realValue);
+    // Surrogate keys arrive out of order, and LMDB would drop an entry that is appended out of order.
+    this.#queue.current().addPut(this.#stores.dbiOf(bucket), key, value, append && !hasNamesAsKeys(bucket), isRecord);
     if (isRecord) this.#newRecords++;
     else this.#noteSmall(bucket, key, value);
   }
@@ -110,7 +114,8 @@ export class EnvironmentWriter {
   }
 
   /** Removes an entry of a small bucket. */
-  delete(bucket: SmallBucket, key: Uint8Array): void {
+  delete(bucket: SmallBucket, realKey: Uint8Array): void {
+    const key = storedKeyOf(bucket, realKey);
     this.#noteSmall(bucket, key, null);
     this.#queue.current().addDelete(this.#stores.dbiOf(bucket), key);
   }

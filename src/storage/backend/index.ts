@@ -50,6 +50,7 @@ export {
   linkEnvironmentFile,
 } from "./lmdb-file.js";
 export { lmdbBackendDefaults, type CommitReport, type LmdbBackendOptions } from "./lmdb-options.js";
+export { keyBytesMaxOf, nameBytesMax } from "./long-keys.js";
 export { MemoryBackend } from "./memory-backend.js";
 export type { PinnedFile } from "./pinned-file.js";
 export { PinnedReader, type PinnedRead } from "./pinned-reader.js";

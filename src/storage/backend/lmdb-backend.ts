@@ -26,6 +26,7 @@ import { CommitTimer } from "./commit-timer.js";
 import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
+import { checkSmallKey, entriesFromStored, entryFromStored, storedKeyOf, storedValueOf } from "./long-keys.js";
 import type { CopyPace } from "./rebuild.js";
 import { Rebuilder } from "./rebuilder.js";
 import { RecordCompression } from "./record-compression.js";
@@ -36,16 +37,8 @@ import { SmallOverlay } from "./small-overlay.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 import { Waiters } from "./waiters.js";
 
-/** LMDB's maximum key size with 4 KiB pages. */
-const keyBytesMax = 1978;
 /** Maximum bytes of unused blocks kept for later segments. */
 const poolBytesMax = bufferBytes(16 << 20);
-
-function checkSmallKey(bucket: SmallBucket, { length }: Uint8Array): void {
-  if (length === 0 || length > keyBytesMax) {
-    fail("backend: key in a small bucket is empty or too long", { bucket, length });
-  }
-}
 
 export class LmdbBackend implements Backend {
   readonly #options: LmdbBackendOptions;
@@ -58,6 +51,7 @@ export class LmdbBackend implements Backend {
   readonly #committer: LmdbCommitter;
   readonly #pins: RecordPins;
   readonly reads = new RecordReads();
+  /** Holds entries in their stored form (see `long-keys.ts`). */
   readonly #overlay = new SmallOverlay();
   readonly #commitThresholdChanges: number;
   readonly #keyDbi: number;
@@ -155,7 +149,9 @@ export class LmdbBackend implements Backend {
     this.#writeSmall(bucket, key, value);
   }
 
-  #writeSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
+  #writeSmall(bucket: SmallBucket, realKey: Uint8Array, realValue: Uint8Array): void {
+    const key = storedKeyOf(bucket, realKey);
+    const value = storedValueOf(bucket, realKey, realValue);
     const segment = this.#queue.current();
     this.#removeFromDigest(bucket, key);
     this.#digests.add(bucket, 1, checksumOf(key, value));
@@ -191,22 +187,24 @@ export class LmdbBackend implements Backend {
     return revision as RevisionKey & Uint8Array;
   }
 
-  delete(bucket: SmallBucket, key: Uint8Array): void {
-    checkSmallKey(bucket, key);
+  delete(bucket: SmallBucket, realKey: Uint8Array): void {
+    checkSmallKey(bucket, realKey);
+    const key = storedKeyOf(bucket, realKey);
     this.#entryOpen = true;
     this.#removeFromDigest(bucket, key);
     this.#queue.current().addDelete(this.#stores.small(bucket).db.dbi, key);
     this.#overlay.set(bucket, copyOf(key), undefined, this.#queue.currentNumber);
   }
 
-  get(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined {
+  get(bucket: SmallBucket, realKey: Uint8Array): Uint8Array | undefined {
+    const key = storedKeyOf(bucket, realKey);
     const change = this.#overlay.get(bucket, key);
-    if (change !== undefined) return change.value === undefined ? undefined : copyOf(change.value);
-    return this.#stores.readSmall(bucket, key);
+    const value = change === undefined ? this.#stores.readSmall(bucket, key) : change.value && copyOf(change.value);
+    return value && entryFromStored(bucket, { key, value }).value;
   }
 
   entries(bucket: SmallBucket): BackendEntry[] {
-    return this.#overlay.merge(bucket, this.#stores.readEntries(bucket));
+    return entriesFromStored(bucket, this.#overlay.merge(bucket, this.#stores.readEntries(bucket)));
   }
 
   beginRecord(main: number, sub: number, tombstone: boolean, valueBytesMax: number): number {

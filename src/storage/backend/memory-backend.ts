@@ -15,6 +15,7 @@ import type {
 } from "./backend.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { corruptEntryError } from "./checks.js";
+import { checkSmallKey } from "./long-keys.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 
 interface StoredRecord {
@@ -179,7 +180,7 @@ export class MemoryBackend implements Backend {
   }
 
   #putSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
-    if (key.length === 0) fail("backend: key in a small bucket is empty", { bucket });
+    checkSmallKey(bucket, key);
     const text = latin1Of(key);
     this.#corruptSmall.get(bucket)!.delete(text);
     this.#small.get(bucket)!.set(text, { key: copyOf(key), value: copyOf(value) });

@@ -6,12 +6,14 @@
 import type { Database, RootDatabase } from "lmdb";
 import { copyOf } from "../../platform/base/index.js";
 import { dropMappedPages, openRecordFile, type RecordFile, type RecordSnapshot } from "../../platform/native/index.js";
+import type { BackendEntry } from "./backend.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
-import { checksDatabase, checksKey, checkStored, corruptEntryError, keyText } from "./checks.js";
+import { checksDatabase, checksKey, checksumBytes, checkStored, corruptEntryError, keyText } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
 import { openLmdb } from "./lmdb-package.js";
+import { entriesFromStored, hasNamesAsKeys } from "./long-keys.js";
 import { PinnedFile } from "./pinned-file.js";
 import { plainBytesOf, RecordUnpacker } from "./record-unpacker.js";
 
@@ -211,14 +213,15 @@ export class PinnedRead {
   }
 
   /**
-   * Opens a cursor over the bucket in key order, from the first key or `start`. A reader's cursors share their arrays.
+   * Opens a cursor over the bucket in key order, from the first key or, in the `key` bucket, from `start`. A reader's
+   * cursors share their arrays.
    */
   open(bucket: Bucket, start: Uint8Array = firstKey): PinnedCursor {
     const database = this.#databases.get(bucket)!;
     const entries = database.getRange({ start, transaction: this.#transaction })[Symbol.iterator]();
     const cursor = new LmdbEntryCursor(bucket, entries, this.#view, (closed) => this.#cursors.delete(closed));
     this.#cursors.add(cursor);
-    return cursor;
+    return hasNamesAsKeys(bucket) ? new SortedCursor(bucket, cursor) : cursor;
   }
 
   /** Returns a copy of one value. Uses a linear search, so it is only for buckets with few entries. */
@@ -233,7 +236,7 @@ export class PinnedRead {
   }
 
   /** Returns a copy of the bucket's last key, or undefined if the bucket is empty. */
-  lastKey(bucket: Bucket): Uint8Array | undefined {
+  lastKey(bucket: typeof Bucket.Key): Uint8Array | undefined {
     this.#view.bucket = bucket;
     const options = { reverse: true, limit: 1, end: firstKey, transaction: this.#transaction };
     for (const _ of this.#databases.get(bucket)!.getRange(options)) {
@@ -255,6 +258,38 @@ export class PinnedRead {
 
 /** The smallest possible key, since keys are never empty. */
 const firstKey = new Uint8Array(1);
+
+/** Iterates over copies of the entries of a bucket that may have surrogate keys, in the order of their real keys. */
+class SortedCursor implements PinnedCursor {
+  readonly #entries: Iterator<BackendEntry>;
+  key: Uint8Array = new Uint8Array(0);
+  value: Uint8Array = new Uint8Array(0);
+
+  constructor(bucket: Bucket, stored: PinnedCursor) {
+    const entries: BackendEntry[] = [];
+    while (stored.next()) entries.push({ key: copyOf(stored.key), value: copyOf(stored.value) });
+    this.#entries = entriesFromStored(bucket, entries).values();
+  }
+
+  next(): boolean {
+    const step = this.#entries.next();
+    if (step.done === true) return false;
+    ({ key: this.key, value: this.value } = step.value);
+    return true;
+  }
+
+  get keyLength(): number {
+    return this.key.length;
+  }
+  get valueLength(): number {
+    return this.value.length;
+  }
+  get storedLength(): number {
+    return this.value.length + checksumBytes;
+  }
+
+  close(): void {}
+}
 
 class LmdbEntryCursor implements PinnedCursor {
   readonly #bucket: Bucket;

@@ -25,6 +25,7 @@ export {
   type FileFormat,
 } from "./file-format.js";
 export {
+  bumpedRevisionMax,
   checkSnapshotFile,
   entriesOf,
   readSnapshotPosition,

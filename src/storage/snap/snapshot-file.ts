@@ -8,10 +8,23 @@ import { compareBytes } from "../../platform/base/index.js";
 import { BoltFile, type BoltEntry } from "../bolt/index.js";
 import { readLmdbPosition, loadRecords, type RecordLoader } from "../../platform/native/index.js";
 import { AlarmMemberDescriptor, LeaseDescriptor, validate } from "../../proto/index.js";
-import { Bucket, decodeUint64, isEnvironmentFile, metaKey, smallBuckets, type SmallBucket } from "../backend/index.js";
+import {
+  Bucket,
+  decodeUint64,
+  isEnvironmentFile,
+  keyBytesMaxOf,
+  metaKey,
+  smallBuckets,
+  type SmallBucket,
+} from "../backend/index.js";
 
-/** Maximum key length that the backend can store in a small bucket. */
-const smallKeyBytesMax = 1978;
+/**
+ * Highest revision of a store that is loaded from a bbolt file. Revisions must stay below 2^53, and the 2^48 that
+ * remain last 89 years at 100,000 writes per second.
+ */
+const loadedRevisionMax = 2 ** 53 - 2 ** 48;
+/** Highest revision that a bump may produce. It leaves as many again, so that later snapshots can be restored. */
+export const bumpedRevisionMax = loadedRevisionMax - 2 ** 48;
 const suffix = ".snap.db";
 
 /** The snapshot file cannot be installed. The message gives the reason. */
@@ -86,8 +99,24 @@ export function valueOf(file: BoltFile, bucket: Bucket, key: Uint8Array): Uint8A
   return undefined;
 }
 
+/**
+ * Throws `SnapshotFileError` if the store's revisions are too high. Only a restore with `--bump-revision` can get them
+ * there, and it schedules a compaction at the new revision.
+ */
+function checkRevisions(file: BoltFile): void {
+  const compaction = valueOf(file, Bucket.Meta, metaKey.scheduledCompactRevision);
+  if (compaction === undefined || compaction.length < 8) return;
+  const revision = Buffer.from(compaction).readBigInt64BE();
+  if (revision <= BigInt(loadedRevisionMax)) return;
+  throw new SnapshotFileError(
+    `its revision is at least ${revision}, but etcd-ts supports only revisions up to ${loadedRevisionMax}. ` +
+      "Keep this data on etcd, or copy its keys to a new cluster",
+  );
+}
+
 /** Starts loading a file's records into the LMDB file at `into`. If `into` is null, they are only verified. */
 export function loadFrom(file: BoltFile, into: string | null): RecordLoader {
+  checkRevisions(file);
   const { root = 0, inline = null } = file.bucket(Bucket.Key) ?? {};
   const { pageBytes, highWater: pages } = file.meta;
   return loadRecords({ path: file.path, pageBytes, pages, root, page: inline }, into);
@@ -112,7 +141,7 @@ function checkRecords(file: BoltFile): void {
 
 /** Throws `SnapshotFileError` if an entry could not be stored and read back. */
 function checkEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
-  if (key.length === 0 || key.length > smallKeyBytesMax) {
+  if (key.length === 0 || key.length > keyBytesMaxOf(bucket)) {
     throw new SnapshotFileError(`the bucket ${bucket} has a key of ${key.length} bytes`);
   }
   const problem = entryProblem(bucket, key, value);
