@@ -28,6 +28,7 @@ export { RestoreError } from "./disk/new-data-dir.js";
 export { prepareDataDir } from "./bootstrap/prepare-data-dir.js";
 export { restoreMember, type SnapshotSource } from "./recovery/restore.js";
 export { lockStoppedMember, readMemberLog } from "./offline/stopped-member.js";
+export { salvageSnapshot } from "./recovery/salvage.js";
 export { boltCopyOf } from "./offline/to-etcd.js";
 export { verifyWalMatchesBackend } from "./recovery/wal-backend-check.js";
 export { EtcdServer } from "./member/etcd-server.js";

@@ -23,6 +23,7 @@ import { keyFlag, keysOf } from "./encryption.js";
 import { eventsCommand } from "./events.js";
 import { toCommandError, withCommandErrors } from "./failure.js";
 import { Progress } from "./progress.js";
+import { salvageCommand } from "./salvage.js";
 import { show } from "./show.js";
 import { readSnapshotInput, withSnapshotInput } from "./snapshot-input.js";
 import { databaseFileAt } from "./stored-database.js";
@@ -215,5 +216,5 @@ const restoreCommand = command({
 export const snapshotCommand = command({
   use: "snapshot <subcommand>",
   short: "Manages etcd node snapshots",
-  commands: [restoreCommand, statusCommand, listCommand, verifyCommand, eventsCommand],
+  commands: [restoreCommand, statusCommand, listCommand, verifyCommand, eventsCommand, salvageCommand],
 });

@@ -2,8 +2,10 @@
 import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { test, type TestContext } from "node:test";
+import { encodeInternalRaftRequest } from "../../../src/proto/index.js";
 import { ourCommand, temporaryDir } from "../../support/index.js";
 import { etcdctl, Site } from "../data-dir/harness.js";
+import { commitEntries } from "../stored-entries.js";
 import { addLearner, memberVariables, promoteLearner, startLearner } from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
@@ -12,6 +14,7 @@ const [variables = "", preserve = ""] = await section("Prepare");
 const [check = "", force = ""] = await section("Continue from one member");
 const [status = "", fromDatabase = ""] = await section("Start from a database file");
 const [restore = "", start = ""] = await section("Restore from a snapshot");
+const [salvage = ""] = await section("An entry cannot be applied");
 const [verify = ""] = await section("Verify");
 const [fromOverwritten = ""] = await blocksOf("development-builds.md", "sh", "Data directory");
 const skip = process.platform !== "linux" && "needs several loopback addresses";
@@ -71,7 +74,7 @@ class Runbook {
 
 test("every command block of the page is run here", async () => {
   // kubernetes-incidents.test.ts runs two of them.
-  assert.equal((await blocksOf("recovery.md", "sh")).length, 11);
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 12);
 });
 
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {
@@ -98,6 +101,40 @@ test("a cluster recovers from one member, from a database file, and from a snaps
     await runbook.runCommands(host, `echo '${saved}' | base64 -d > /var/lib/snapshot.db`, restore);
   await Promise.all(hosts.map((host) => runbook.serve(host, start)));
   await runbook.assertRecovered(["a"]);
+});
+
+test("a cluster that an entry has stopped recovers every write before that entry", { skip }, async (t) => {
+  const runbook = await Runbook.open(t);
+  const { serving } = runbook.operator;
+  await Promise.all(hosts.map((host) => runbook.serve(host, `${start.trim()} --backend-batch-interval=1h`)));
+  await runbook.runCommands(1, "etcdctl put a 1", "etcdctl put b 2");
+  for (const host of hosts) await runbook.runCommands(host, "etcdctl get b");
+  await runbook.operator.killMembers();
+
+  // No valid request fails, so the entry is a put without a request ID.
+  const put = (key: string, header?: { ID: bigint }): Uint8Array =>
+    encodeInternalRaftRequest({ put: { key: Buffer.from(key) }, ...(header && { header }) });
+  const entries = [put("c", { ID: 1n }), put("failed"), put("later", { ID: 2n })];
+  let index = 0;
+  for (const host of hosts) {
+    const dataDir = (await runbook.runCommands(host, "echo /var/lib/etcd")).trim();
+    index = (await commitEntries(dataDir, entries)) + 1;
+    await assert.rejects(runbook.serve(host, start));
+    assert.match(serving.get(host)!.log.at(-1)!, new RegExp(`"apply failed".*"entry ${index} \\(Put\\): `));
+  }
+
+  await runbook.runCommands(3, preserve);
+  const salvageBefore = (failed: number): Promise<string> =>
+    runbook.runCommands(3, `${salvage.trim().replace("1234", String(failed))} 2>&1`);
+  await assert.rejects(salvageBefore(index + 1), { stdout: new RegExp(`entry ${index} \\(Put\\)`) });
+  await assert.rejects(salvageBefore(index + 2), { stdout: /the WAL ends with entry/ });
+  assert.match(await salvageBefore(index), new RegExp(`lacks.*"first-index": ?${index}, ?"last-index": ?${index + 1}`));
+  await assert.rejects(salvageBefore(index), { stdout: /already exists/ });
+  const saved = await runbook.runCommands(3, "gzip -c /var/lib/snapshot.db | base64");
+  for (const host of hosts)
+    await runbook.runCommands(host, `echo '${saved}' | base64 -d | gunzip > /var/lib/snapshot.db`, restore);
+  await Promise.all(hosts.map((host) => runbook.serve(host, start)));
+  await runbook.assertRecovered(["a", "b", "c"]);
 });
 
 test("the surviving database of a directory in the old layout starts a cluster", { skip }, async (t) => {
