@@ -2,9 +2,9 @@
  * The main thread's part of etcdserverpb.Lease. Grants and revokes are proposed to Raft. The other calls consult the
  * lease clock and are then passed to the apply thread, which sends the response.
  *
- * A keepalive stream gets its responses in request order. A request for a lease that is being revoked waits until the
- * revocation is applied, and one for an unknown lease waits until the lease's absence is confirmed. Later requests on
- * the stream wait too. A follower forwards renewals to the leader.
+ * A keepalive stream gets its responses in request order, unless the apply thread's mailbox is full. A request for a
+ * lease that is being revoked waits until the revocation is applied, and one for an unknown lease waits until the
+ * lease's absence is confirmed. Later requests on the stream wait too. A follower forwards renewals to the leader.
  * Thread: main.
  */
 import { Fifo } from "../../platform/base/index.js";

@@ -35,6 +35,16 @@ export class LeaseHarness {
   readonly calls: Call[] = [];
   /** Calls that were submitted as linearizable reads. */
   readonly linearizableCalls: Call[] = [];
+  /** Stream messages that the main thread has sent itself. */
+  readonly messages: Uint8Array[] = [];
+  readonly apply = {
+    blocked: false,
+    progress: { revision: 3 },
+    poll: () => {
+      this.onNextPoll?.();
+      this.onNextPoll = null;
+    },
+  };
   readonly failed: { callId: number; text: string }[] = [];
   /**
    * Run once when the `LeaseKeeper` next polls the apply thread, to simulate lease events that have been sent but not
@@ -113,13 +123,13 @@ export class LeaseHarness {
         },
         flush: () => {},
       },
-      apply: {
-        poll: () => {
-          this.onNextPoll?.();
-          this.onNextPoll = null;
-        },
+      identity: { clusterId: 1n, memberId: 2n },
+      apply: this.apply,
+      replies: {
+        error: (callId, error) => void this.failed.push({ callId, text: error.message }),
+        message: (_callId, message) => void this.messages.push(message),
+        flush: () => {},
       },
-      replies: { error: (callId, error) => void this.failed.push({ callId, text: error.message }) },
     });
   }
 

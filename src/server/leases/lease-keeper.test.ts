@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalOp } from "../../apply/index.js";
 import { ErrTimeout } from "../../proto/errors/index.js";
+import { decodeLeaseKeepAliveResponse } from "../../proto/index.js";
 import { LeaseHarness, peer } from "./lease-harness.test-support.js";
 
 test("proposes one revoke for an expired lease and counts it once applied", () => {
@@ -82,6 +83,25 @@ test("expires a lease under sustained load, once all calls that arrived before i
   assert.equal(harness.proposed.length, 0);
   readSlowly(10);
   assert.equal(harness.proposed.length, 1);
+});
+
+test("responds to successful renewals without the apply thread while its mailbox is full", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 20);
+  harness.apply.blocked = true;
+  assert.ok(harness.keeper.keepAlive(5, 1, 0));
+  harness.keeper.sendRenewalResponse(5, 2, 0, 30);
+  harness.keeper.sendRenewalResponse(5, 3, 0, 0);
+  harness.flush();
+  const responses = harness.messages.map((message) => decodeLeaseKeepAliveResponse(message));
+  assert.deepEqual(
+    responses.map(({ header, ID, TTL }) => [header?.revision, ID, TTL]),
+    [
+      [3, 1n, 20],
+      [3, 2n, 30],
+    ],
+  );
+  assert.equal(harness.calls.length, 1, "the end of a lease must not overtake earlier responses");
 });
 
 test("sends keepalive responses through the apply thread in stream order", () => {

@@ -2,7 +2,8 @@
  * The leader's side of leases. Feeds the lease clock (the table of lease expiry times) with events from the apply
  * thread, proposes revokes for expired leases, and handles the lease RPCs that need the clock. The apply thread writes
  * every response, because it knows the revision and the state at that revision. The main thread forwards each call to
- * it together with the local clock's reading or, on a follower, the leader's response.
+ * it together with the local clock's reading or, on a follower, the leader's response. Only while its mailbox is full
+ * does the main thread respond to renewals.
  *
  * Thread: main. Invariants:
  * - A revoke is proposed in the same event loop turn that checks leadership, so a revoke decided by a previous leader
@@ -30,7 +31,7 @@ import type { Barriers } from "../requests/barriers.js";
 import { UnconfirmedLeaseLookups } from "./unconfirmed-lease-lookups.js";
 import { UnreadCalls } from "./unread-calls.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
-import type { ErrorSink } from "../requests/replies.js";
+import type { ErrorSink, Replies } from "../requests/replies.js";
 import type { Requests } from "../requests/requests.js";
 
 /**
@@ -65,7 +66,8 @@ interface LeaseKeeperOptions {
   readonly checkpointIntervalMs: number;
   /** The FastLeaseKeepAlive feature gate: respond to a renewal without waiting for committed entries to be applied. */
   readonly renewsFast: boolean;
-  readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "isTransferring" | "lastIndex">;
+  readonly identity: { readonly clusterId: bigint; readonly memberId: bigint };
+  readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "isTransferring" | "lastIndex" | "term">;
   readonly requests: Pick<
     Requests,
     "calls" | "confirmLeadership" | "flush" | "enqueueInternal" | "proposeInternal" | "readLinearizable"
@@ -74,10 +76,14 @@ interface LeaseKeeperOptions {
   readonly leaderCalls: LeaderCalls;
   readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly apply: {
+    /** Whether the apply thread's mailbox is full. */
+    readonly blocked: boolean;
+    readonly progress: { readonly revision: number };
     /** Processes the lease events that the apply thread has sent so far. */
     poll?(): void;
   };
-  readonly replies: Pick<ErrorSink, "error">;
+  /** Simulated members, whose mailbox is never full, cannot send messages. */
+  readonly replies: ErrorSink & Partial<Pick<Replies, "message">>;
   readonly nowMs: () => number;
   readonly prng: Prng;
 }
@@ -254,8 +260,24 @@ export class LeaseKeeper {
    * lease could not be renewed yet; the caller must retry after `leasesChanged`.
    */
   keepAlive(callId: number, low: number, high: number): boolean {
-    if (this.renew(low, high) === null) return false;
+    const ttl = this.renew(low, high);
+    if (ttl === null) return false;
+    if (this.#respondIfBlocked(callId, low, high, ttl)) return true;
     this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.KeepAlive, 0, low, high, 0);
+    return true;
+  }
+
+  /**
+   * Responds to a successful renewal at once if the apply thread's mailbox is full, and returns whether it did. A client
+   * gives up its lease if it gets no response within the TTL.
+   */
+  #respondIfBlocked(callId: number, low: number, high: number, ttl: number): boolean {
+    const { apply, identity, raft, renewsFast, replies } = this.#options;
+    if (!apply.blocked || !renewsFast || ttl === 0 || replies.message === undefined) return false;
+    const { clusterId, memberId } = identity;
+    const header = { clusterId, memberId, revision: apply.progress.revision, raftTerm: raft.term };
+    replies.message(callId, encodeLeaseKeepAliveResponse({ header, ID: signedLeaseIdOf(low, high), TTL: ttl }));
+    replies.flush();
     return true;
   }
 
@@ -332,6 +354,7 @@ export class LeaseKeeper {
 
   /** Responds to one request of a keepalive stream with the TTL that the leader returned. */
   sendRenewalResponse(callId: number, low: number, high: number, ttl: number): void {
+    if (this.#respondIfBlocked(callId, low, high, ttl)) return;
     const message = encodeLeaseKeepAliveResponse({ ID: signedLeaseIdOf(low, high), TTL: ttl });
     this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.Head, 1, 0, 0, 0, message);
   }
