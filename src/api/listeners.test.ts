@@ -41,7 +41,13 @@ test("the option determines which protocols its URLs serve", () => {
   assert.deepEqual(edgeListeners(options("http://127.0.0.1:1", "unix:///b", "unix:///c,http://0.0.0.0:2"), paths), [
     { address: { host: "127.0.0.1", port: 1 }, grpc: true },
     { address: { path: "/b" }, grpc: false, httpSocketPath: "/http" },
-    { address: { host: "0.0.0.0", port: 2 }, grpc: false, httpSocketPath: "/metrics", checksHosts: true },
-    { address: { path: "/c" }, grpc: false, httpSocketPath: "/metrics", checksHosts: true },
+    {
+      address: { host: "0.0.0.0", port: 2 },
+      grpc: false,
+      httpSocketPath: "/metrics",
+      isMetrics: true,
+      checksHosts: true,
+    },
+    { address: { path: "/c" }, grpc: false, httpSocketPath: "/metrics", isMetrics: true, checksHosts: true },
   ]);
 });

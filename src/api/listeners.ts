@@ -49,7 +49,11 @@ export function edgeListeners(options: ListenOptions, paths: HttpSocketPaths): r
   const http = { httpSocketPath: paths.clients };
   // As in etcd, only metrics listeners verify a client certificate's SANs against the client's address. Client
   // listeners verify only the certificate chain.
-  const metrics = { httpSocketPath: paths.metrics, checksHosts: !options.clientSkipClientSanVerification };
+  const metrics = {
+    httpSocketPath: paths.metrics,
+    isMetrics: true,
+    checksHosts: !options.clientSkipClientSanVerification,
+  };
   return [
     ...listenersOf(options.listenClientUrls, { grpc: true, ...(sharesPort(options) ? http : {}) }),
     ...listenersOf(options.listenClientHttpUrls, { grpc: false, ...http }),

@@ -6,9 +6,12 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { type IncomingMessage, request } from "node:http";
 import { connect } from "node:net";
+import { text } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
+import { WebSocket } from "ws";
 import {
   base64,
   encodeMessage,
@@ -38,14 +41,17 @@ const growthMax = 500 << 20;
 
 async function put(client: GrpcClient): Promise<void> {
   const message = encodeMessage("etcdserverpb.PutRequest", { key: base64("key"), value: base64("value") });
-  const { status, message: text } = await client.unary("/etcdserverpb.KV/Put", message);
-  assert.equal(status, 0, text);
+  const { status, message: reason } = await client.unary("/etcdserverpb.KV/Put", message);
+  assert.equal(status, 0, reason);
 }
 
-async function startMember(command = ourCommand()): Promise<{ member: Member; stop: () => Promise<void> }> {
+async function startMember(
+  command = ourCommand(),
+  flags: string[] = [],
+): Promise<{ member: Member; stop: () => Promise<void> }> {
   const dir = await temporaryDir();
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const member = await Member.start({ command, dataDir: `${dir.path}/data`, clientPort, peerPort });
+  const member = await Member.start({ command, dataDir: `${dir.path}/data`, clientPort, peerPort, flags });
   await waitForStorageVersion(clientPort);
   const stop = async (): Promise<void> => {
     await member.kill();
@@ -160,8 +166,8 @@ test("clients beyond the file descriptor limit wait, and are served when others 
   t.after(() => clients.forEach((client) => client.destroy()));
   const served = (): RawHttp2[] => clients.filter(({ frames }) => frames.length > 0);
   await until(
-    () => served().length >= 240,
-    () => `240 clients served, not ${served().length}`,
+    () => served().length >= 230,
+    () => `230 clients served, not ${served().length}`,
   );
   const sleeps = sleepCount(member.pid, "edge");
   for (let i = 0; i < 20; i++) await put(other);
@@ -177,4 +183,46 @@ test("clients beyond the file descriptor limit wait, and are served when others 
     () => `all served, not ${served().length}`,
   );
   await put(other);
+});
+
+test("an HTTP client needs one file descriptor, and the metrics port has a reserve of its own", async (t) => {
+  const [metricsPort = 0] = await freePorts(1);
+  const command = ["/bin/sh", "-c", 'ulimit -n 300 && exec "$0" "$@"', ...ourCommand()];
+  const { member, stop } = await startMember(command, [`--listen-metrics-urls=http://127.0.0.1:${metricsPort}`]);
+  t.after(stop);
+  const send = (port: number, path: string, body?: object): Promise<IncomingMessage> =>
+    new Promise((resolve, reject) => {
+      const options = { host: "127.0.0.1", port, path, method: body === undefined ? "GET" : "POST", agent: false };
+      request(options, resolve).on("error", reject).end(JSON.stringify(body));
+    });
+  const key = base64("watched");
+  const watch = { create_request: { key } };
+  let eventCount = 0;
+  const countEvents = (chunk: Buffer): void => void (eventCount += Number(chunk.includes('"events"')));
+  const watchers: IncomingMessage[] = [];
+  while (watchers.length < 110)
+    watchers.push((await send(member.port, "/v3/watch", watch)).on("data", countEvents).on("error", () => {}));
+
+  const socket = new WebSocket(`ws://127.0.0.1:${member.port}/v3/watch`).on("message", countEvents);
+  t.after(() => socket.terminate());
+  await once(socket, "open");
+  socket.send(JSON.stringify(watch));
+  await once(socket, "message");
+  await text(await send(member.port, "/v3/kv/put", { key }));
+  await until(() => eventCount === 111, "every watcher to receive the event");
+  const large = { key: base64("large"), value: base64("0123456789".repeat(100_000)) };
+  await text(await send(member.port, "/v3/kv/put", large));
+  assert.ok((await text(await send(member.port, "/v3/kv/range", { key: large.key }))).includes(large.value));
+
+  const leaked = Array.from({ length: 100 }, () => new RawHttp2(member.port));
+  t.after(() => leaked.forEach((client) => client.destroy()));
+  await until(() => leaked.filter(({ frames }) => frames.length > 0).length >= 15, "the limit to be reached");
+  for (const path of ["/livez", "/readyz", "/metrics"])
+    assert.equal((await send(metricsPort, path)).resume().statusCode, 200, path);
+  assert.equal((await send(metricsPort, "/debug/vars")).statusCode, 404);
+  assert.ok(leaked.some(({ frames }) => frames.length === 0));
+
+  for (const watcher of watchers) watcher.destroy();
+  const metrics = async (): Promise<string> => text(await send(metricsPort, "/metrics"));
+  await until(async () => (await metrics()).includes("mvcc_watcher_total 1\n"), "the watches to be canceled");
 });

@@ -144,6 +144,27 @@ test("a member with 256 MiB survives saturating puts, lists, a snapshot and a de
   assertWithinLimit(t, peakBytes());
 });
 
+test("concurrent lists and large puts over JSON wait for memory, and all succeed", { skip }, async (t) => {
+  const { cluster, peakBytes } = await limitedCluster(t, 1);
+  const port = cluster.members[0]!.clientPort;
+  await puts(port, "routes", 10_000, { connections: 1, streams: 50, calls: 300 });
+  const post = async (path: string, body: string): Promise<Response> => {
+    const response = await fetch(`http://127.0.0.1:${port}/v3/kv/${path}`, { method: "POST", body });
+    assert.equal(response.status, 200);
+    return response;
+  };
+  const list = JSON.stringify({ key: base64("routes/"), range_end: base64("routes0") });
+  const lists = Array.from({ length: 32 }, () => post("range", list));
+  // No client reads until the responses have used up their budget of 16 MiB.
+  let startedCount = 0;
+  for (const started of lists) started.then(() => startedCount++).catch(() => (startedCount = Infinity));
+  await until(() => startedCount >= 5, "the first lists");
+  await Promise.all(lists.map(async (response) => assert.ok((await (await response).text()).endsWith('"300"}'))));
+  const put = JSON.stringify({ key: base64("large"), value: randomBytes(mib).toString("base64") });
+  await Promise.all(Array.from({ length: 64 }, async () => (await post("put", put)).text()));
+  assertWithinLimit(t, peakBytes());
+});
+
 test("three members with 256 MiB survive saturating puts while one catches up", { skip: skipLong }, async (t) => {
   const { cluster, peakBytes } = await limitedCluster(t, 3);
   const leader = await cluster.leader();

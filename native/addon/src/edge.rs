@@ -26,6 +26,7 @@ pub struct EdgeListener {
     pub grpc: bool,
     pub http_socket_path: Option<String>,
     pub checks_hosts: bool,
+    pub is_metrics: bool,
 }
 
 /// Certificates and TLS options as JavaScript passes them. `etcd_core::edge::TlsSettings` documents the fields.
@@ -224,10 +225,16 @@ pub fn pending_reply_bytes() -> f64 {
     edge::pending_reply_bytes() as f64
 }
 
-/// Queues the JSON gateway's call records in `bytes[0, length)`. Returns false if the queue is full.
+/// Queues the JSON gateway's call records in `bytes[0, length)`.
 #[napi]
-pub fn gateway_submit(bytes: &[u8], length: u32) -> bool {
-    edge::gateway_submit(&bytes[..length as usize])
+pub fn gateway_submit(bytes: &[u8], length: u32) {
+    edge::gateway_submit(&bytes[..length as usize]);
+}
+
+/// Sets the size of the responses that the HTTP thread holds for its clients.
+#[napi]
+pub fn set_gateway_unsent_bytes(bytes: f64) {
+    edge::set_gateway_unsent_bytes(bytes as u64);
 }
 
 /// Sets the mailbox that receives replies to the JSON gateway's calls. With null, those replies are discarded.
@@ -306,6 +313,7 @@ fn listener_config(listener: EdgeListener) -> ListenerConfig {
         grpc: listener.grpc,
         http_path: listener.http_socket_path.map(Into::into),
         checks_hosts: listener.checks_hosts,
+        is_metrics: listener.is_metrics,
     }
 }
 

@@ -34,8 +34,8 @@ import { WriteQueue } from "./write-queue.js";
 
 /** Maximum number of batches dispatched before yielding to the event loop. */
 const batchesPerWakeMax = 4;
-/** Maximum size of the calls in the edge's queue, including those of the JSON gateway. */
-const queuedBytesMax = (8 << 20) + bufferBytes(128 << 20);
+/** Size of the edge's queue of calls, plus that of the large requests that it may have admitted. */
+const queuedBytesMax = (8 << 20) + bufferBytes(64 << 20);
 /** Maximum size of the unread requests of one connection, which is its HTTP/2 receive window. */
 const connectionBytesMax = bufferBytes(16 << 20);
 

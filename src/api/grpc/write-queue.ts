@@ -2,8 +2,8 @@
  * Holds the requests that add data while the member applies write backpressure, and releases them in arrival order.
  * All other calls are dispatched in the meantime.
  *
- * The edge and the JSON gateway deliver only a limited amount of large requests at a time, so the queue fills up only
- * if there are very many smaller ones. The dispatcher must then stop reading calls.
+ * The edge delivers only a limited amount of large requests at a time, so the queue fills up only if there are very
+ * many smaller ones. The dispatcher must then stop reading calls.
  *
  * Thread: main.
  */

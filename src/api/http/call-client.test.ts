@@ -24,11 +24,9 @@ interface Sent {
 /** A fake main thread that records the batches it receives. */
 class FakeMain {
   readonly batches: Sent[][] = [];
-  accepts = true;
   readonly #arrived: (() => void)[] = [];
 
-  submit = (bytes: Uint8Array, length: number): boolean => {
-    if (!this.accepts) return false;
+  submit = (bytes: Uint8Array, length: number): void => {
     const reader = new CallBatchReader();
     reader.reset(bytes, length);
     const batch: Sent[] = [];
@@ -40,7 +38,6 @@ class FakeMain {
     }
     this.batches.push(batch);
     for (const resolve of this.#arrived.splice(0)) resolve();
-    return true;
   };
 
   next(): Promise<void> {
@@ -101,28 +98,19 @@ test("reports a canceled call to the main thread and settles it once", async () 
   );
 });
 
-test("rejects calls over the limit, on a full queue, and after close", async () => {
+test("rejects calls over the limit, except the member's own, and after close", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 2 });
   const tooMany = { message: "etcdserver: too many requests" };
   client.start(call("a")).reply.catch(() => {});
-  main.accepts = false;
-  const rejected = client.start(call("b"));
+  const canceled = client.start(call("b"));
   assert.throws(() => client.start(call("c")), tooMany);
-  const [own, canceled] = ["own", "canceled"].map((text) => client.start({ ...call(text), flags: CallFlag.Root }));
-  client.cancel(canceled!.id, new ErrContextCanceled());
-  await assert.rejects(canceled!.reply, ErrContextCanceled);
-  await assert.rejects(rejected.reply, tooMany);
-  main.accepts = true;
-  await main.next();
-  assert.deepEqual(
-    main.batches.flat().map(({ id, kind, flags, message }) => [id, kind, flags, message]),
-    [[own!.id, CallKind.Call, CallFlag.Root, "own"]],
-    "the member's own call is retried instead of rejected",
-  );
+  const own = client.start({ ...call("own"), flags: CallFlag.Root });
+  client.cancel(canceled.id, new ErrContextCanceled());
+  await assert.rejects(canceled.reply, ErrContextCanceled);
   const last = client.start(call("d"));
   client.close();
-  for (const { reply } of [own!, last]) await assert.rejects(reply, { message: "etcdserver: server stopped" });
+  for (const { reply } of [own, last]) await assert.rejects(reply, { message: "etcdserver: server stopped" });
   assert.throws(() => client.start(call("e")), { message: "etcdserver: server stopped" });
 });
 
@@ -168,48 +156,6 @@ test("delivers a stream's messages in order, and its end once", async () => {
   replies.message(stream.id, ReplyKind.Message, Buffer.from("late, and more to come"), true);
   client.receive(replies.bytes, 0, replies.length);
   assert.deepEqual(await nextBatch(), [[stream.id, CallKind.Cancel, 0]]);
-});
-
-test("fails a stream if the main thread's queue is full, and sends the cancellation once there is space", async () => {
-  const main = new FakeMain();
-  const client = new CallClient(main.submit, { callsMax: 10 });
-  const ends: string[] = [];
-  const listener = { message: () => {}, end: (error?: EtcdError) => void ends.push(error?.message ?? "") };
-  const [one, two] = [client.open(call(""), listener), client.open(call(""), listener)];
-  await main.next();
-  main.accepts = false;
-  one.send(Buffer.from("refused"));
-  two.cancel(new ErrContextCanceled());
-  assert.deepEqual(ends, ["context canceled"]);
-  while (ends.length < 2) await new Promise(setImmediate);
-  main.accepts = true;
-  await main.next();
-  assert.equal(ends[1], "etcdserver: too many requests");
-  assert.deepEqual(
-    main.batches.at(-1)!.map(({ id, kind }) => [id, kind]),
-    [
-      [one.id, CallKind.Cancel],
-      [two.id, CallKind.Cancel],
-    ],
-  );
-  assert.equal(client.inFlightCount, 0);
-});
-
-test("retries a stream's cancellation that was rejected in the same batch as a large message", async () => {
-  const main = new FakeMain();
-  const client = new CallClient(main.submit, { callsMax: 10 });
-  const stream = client.open(call(""), { message: () => {}, end: () => {} });
-  await main.next();
-  main.accepts = false;
-  stream.cancel(new ErrContextCanceled());
-  const rejected = client.start(call("x".repeat(3 << 20)));
-  await assert.rejects(rejected.reply, { message: "etcdserver: too many requests" });
-  main.accepts = true;
-  await main.next();
-  assert.deepEqual(
-    main.batches.at(-1)!.map(({ id, kind }) => [id, kind]),
-    [[stream.id, CallKind.Cancel]],
-  );
 });
 
 test("sends large messages immediately", async () => {

@@ -6,11 +6,8 @@
  * - Call IDs have bit 31 set and are unique among the calls in flight.
  * - At most `callsMax` calls are in flight, not counting internal calls and the member's own.
  * - Each call is settled exactly once.
- * - If the main thread's queue is full, the control records of streams that it already has (above all their
- *   cancellation) are retried instead of dropped. At most three per stream wait for that.
- * - The member's own calls are retried too, because health checks use them and overload must not look like a failure.
  */
-import { copyOf, fail } from "../../platform/base/index.js";
+import { copyOf } from "../../platform/base/index.js";
 import { ErrStopped, ErrTooManyRequests, errorOf, type EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   CallFlag,
@@ -23,8 +20,8 @@ import {
 import { GatewayLoad, originMetadata } from "../load/gateway-load.js";
 import { CallAudit, type Audit, type CallToAudit } from "./call-audit.js";
 
-/** Sends a batch of call records to the main thread. Returns false if its queue is full. */
-export type Submit = (bytes: Uint8Array, length: number) => boolean | void;
+/** Sends a batch of call records to the main thread. */
+export type Submit = (bytes: Uint8Array, length: number) => void;
 
 /** The parameters of a call. */
 export interface Call {
@@ -298,7 +295,7 @@ export class CallClient {
     return gatewayCallBit + this.#sequence;
   }
 
-  #append(id: number, kind: CallKind, call: Call, delayMs = 0): void {
+  #append(id: number, kind: CallKind, call: Call): void {
     const { method, flags, metadata, message, connectionId = 0 } = call;
     let metadataLength = 0;
     for (const { value } of metadata) metadataLength += 4 + value.length;
@@ -316,11 +313,10 @@ export class CallClient {
     }
     this.#batch.set(message, at);
     this.#batch.fill(0, at + message.length, start + length);
-    if (this.#length > batchBytesMax && delayMs === 0) this.#flush();
+    if (this.#length > batchBytesMax) this.#flush();
     else if (!this.#flushing) {
       this.#flushing = true;
-      if (delayMs === 0) setImmediate(() => this.#flush());
-      else setTimeout(() => this.#flush(), delayMs);
+      setImmediate(() => this.#flush());
     }
   }
 
@@ -340,45 +336,11 @@ export class CallClient {
     this.#flushing = false;
     const length = this.#length;
     if (length === 0) return;
-    const batch = this.#batch;
     this.#length = 0;
-    // Replace an oversized buffer before handling a rejection, so that records to be retried go into the new one.
-    if (batch.length > 2 * batchBytesMax) {
+    this.#submit(this.#batch, length);
+    if (this.#batch.length > 2 * batchBytesMax) {
       this.#batch = new Uint8Array(1 << 16);
       this.#view = new DataView(this.#batch.buffer);
-    }
-    if (this.#submit(batch, length) === false) this.#handleRejectedBatch(copyOf(batch, 0, length));
-  }
-
-  /**
-   * Handles a batch that did not fit in the main thread's queue. Its calls and messages fail as in an overloaded etcd.
-   * The member's own calls, and control records of calls that the main thread already has, are retried later.
-   */
-  #handleRejectedBatch(batch: Uint8Array): void {
-    const { length } = batch;
-    const view = new DataView(batch.buffer, batch.byteOffset);
-    const failedIds = new Set<number>();
-    for (let at = 0; at < length; at += view.getUint32(at, true)) {
-      if (view.getUint32(at, true) === 0) fail("call batch: empty record", { at, length });
-      const id = view.getUint32(at + 4, true);
-      const kind = view.getUint8(at + 8);
-      if (kind === CallKind.Sample) continue;
-      const flags = view.getUint8(at + 9);
-      const isOwn = (flags & CallFlag.Root) !== 0 && this.#inFlight.has(id);
-      if (kind === CallKind.Call && !isOwn) failedIds.add(id);
-      else if (kind !== CallKind.Message && !failedIds.has(id)) {
-        const messageAt = at + callHeaderBytes;
-        const message = batch.subarray(messageAt, messageAt + view.getUint32(at + 12, true));
-        const method = view.getUint16(at + 10, true);
-        this.#append(id, kind as CallKind, { method, flags, metadata: [], message }, retryMs);
-        continue;
-      }
-      const error = new ErrTooManyRequests();
-      const state = this.#removeCall(id, error.code);
-      if (state === undefined) continue;
-      if (kind === CallKind.Message && !failedIds.has(id))
-        this.#append(id, CallKind.Cancel, cancelOf(state.method), retryMs);
-      state.end(error);
     }
   }
 }
@@ -392,8 +354,6 @@ function withOrigin(call: Call): Call {
 function cancelOf(method: number): Call {
   return { method, flags: 0, metadata: [], message: emptyMessage };
 }
-/** Delay before retrying when the main thread's queue is full. */
-const retryMs = 5;
 
 /** Buffers one part of a message or, if `isDropped`, discards the parts received so far. */
 function bufferPart(state: CallState, bytes: Uint8Array, isDropped: boolean): void {

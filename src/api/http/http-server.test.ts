@@ -14,7 +14,7 @@ import { loadUws, type Uws } from "./uws.js";
 class TestServer {
   readonly name: string;
   readonly routes = new Map<string, (request: HttpRequest) => HttpResponse | Promise<HttpResponse>>();
-  readonly unsent = new UnsentBytes({ ...unsentBytesDefaults, bytesMax: 8 << 20 });
+  readonly unsent = new UnsentBytes({ ...unsentBytesDefaults, bytesMax: 2 << 20 });
   readonly #path: string;
   readonly #server: HttpServer;
 
@@ -229,7 +229,7 @@ testEachServer(
       if (reader.bytes.includes("too many requests")) rejected++;
       assert.ok(readers.length < 10);
     }
-    assert.ok(server.unsent.total > 4 << 20 && server.unsent.total <= 8 << 20, `${server.unsent.total}`);
+    assert.ok(server.unsent.total > 4 << 20 && server.unsent.total <= 11 << 20, `${server.unsent.total}`);
     const short = server.read("GET /short HTTP/1.1\r\nHost: x\r\n\r\n");
     await short.until(() => short.bytes.includes("short"));
     readers[0]!.socket.resume();

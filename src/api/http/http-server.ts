@@ -4,6 +4,7 @@
  * Invariants: a body larger than `bodyBytesMax` is discarded. An aborted request gets no response.
  * Thread: HTTP.
  */
+import type { Duplex } from "node:stream";
 import { copyOf, type Logger } from "../../platform/base/index.js";
 import { type HttpHandlers, type HttpRequest, type HttpResponse, plainError } from "./exchange.js";
 import type { Exchange, HttpListener, ListenerOptions } from "./http-listener.js";
@@ -28,6 +29,8 @@ const slowClientCheckMs = 4000;
 export class HttpServer {
   readonly #options: HttpServerOptions;
   readonly #listener: HttpListener;
+  /** Serves the edge's channels, which uWebSockets.js cannot. Without that, it is also `#listener`. */
+  readonly #nodeListener: NodeListener;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: HttpServerOptions) {
@@ -40,18 +43,30 @@ export class HttpServer {
       bodyBytesMax,
       unsent,
     };
-    this.#listener = uws === undefined ? new NodeListener(listenerOptions) : new UwsListener(uws, listenerOptions);
+    this.#nodeListener = new NodeListener(listenerOptions);
+    this.#listener = uws === undefined ? this.#nodeListener : new UwsListener(uws, listenerOptions);
   }
 
   async listen(path: string): Promise<void> {
     await this.#listener.listen(path);
-    const checkSlowClients = (): void => this.#options.unsent.check(this.#listener.pending, performance.now());
+    const checkSlowClients = (): void => {
+      for (const { pending } of this.#listeners) this.#options.unsent.check(pending, performance.now());
+    };
     this.#timer ??= setInterval(checkSlowClients, slowClientCheckMs).unref();
+  }
+
+  /** Serves a connection that the edge has opened as a channel. The caller must close it. */
+  serve(connection: Duplex): void {
+    void this.#nodeListener.serve(connection);
   }
 
   close(): void {
     clearInterval(this.#timer);
-    this.#listener.close();
+    for (const listener of this.#listeners) listener.close();
+  }
+
+  get #listeners(): ReadonlySet<HttpListener> {
+    return new Set([this.#listener, this.#nodeListener]);
   }
 
   #accept(exchange: Exchange): void {

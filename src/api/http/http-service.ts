@@ -11,11 +11,12 @@ import {
   sampleHeap,
   type ThreadProfile,
 } from "../../platform/base/index.js";
-import { auditCall, CallFlag } from "../../platform/native/index.js";
+import { auditCall, CallFlag, ReplyKind, setGatewayUnsentBytes } from "../../platform/native/index.js";
 import { encodeRangeRequest } from "../../proto/index.js";
 import { readBytesMax } from "../../client/concurrency/index.js";
 import { CallClient, type Submit } from "./call-client.js";
 import { ConcurrencyCalls } from "./concurrency-calls.js";
+import { EdgeChannels } from "./edge-channels.js";
 import { methodNotAllowed, type Handler, type HttpRequest, type HttpResponse } from "./exchange.js";
 import { Gateway, jsonGrowthMax } from "./gateway.js";
 import { GatewayCounter } from "./gateway-counts.js";
@@ -33,8 +34,8 @@ import type { ServerState } from "./server-state.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
 import { loadUws, type Uws } from "./uws.js";
 
-/** Maximum number of calls in flight. Further calls are rejected. */
-const callsMax = 10_000;
+/** Maximum number of calls in flight, as in the edge. Each has a connection or stream of its own. */
+const callsMax = 1 << 20;
 /** How long /metrics and /debug/vars wait for the other threads. */
 const textsTimeoutMs = 10_000;
 const anyKey = Uint8Array.of(0);
@@ -55,6 +56,7 @@ export class HttpService {
   readonly #server: HttpServer;
   /** The server for --listen-metrics-urls, or null if that flag is not set. */
   readonly #metricsServer: HttpServer | null;
+  readonly #channels: EdgeChannels;
   readonly #counter: GatewayCounter;
   /** Callbacks of the pending requests to the main thread, by request ID. */
   readonly #pendingRequests = new Map<number, (texts: readonly string[]) => void>();
@@ -93,12 +95,15 @@ export class HttpService {
       logger,
       messageBytesMax,
       bodyBytesMax: jsonGrowthMax * messageBytesMax,
-      unsent: new UnsentBytes(unsentBytesDefaults),
+      unsent: new UnsentBytes({ ...unsentBytesDefaults, report: setGatewayUnsentBytes }),
     };
     const handlers = this.#probes(logger);
     this.#server = new HttpServer({ ...shared, handlers: this.#router(handlers, logger) });
     const hasMetrics = data.metricsSocketPath !== undefined;
     this.#metricsServer = hasMetrics ? new HttpServer({ ...shared, handlers: new Mux(handlers) }) : null;
+    this.#channels = new EdgeChannels(reply, (connection, isMetrics) =>
+      (isMetrics ? this.#metricsServer! : this.#server).serve(connection),
+    );
   }
 
   /** Opens the sockets and notifies the main thread. */
@@ -107,6 +112,12 @@ export class HttpService {
     await this.#server.listen(socketPath);
     if (metricsSocketPath !== undefined) await this.#metricsServer?.listen(metricsSocketPath);
     this.#send({ kind: "listening" });
+  }
+
+  /** Handles a message from the gateway's mailbox, `bytes[start, end)`: replies to calls, or one record of a channel. */
+  receiveReplies(bytes: Uint8Array, start: number, end: number): void {
+    if (bytes[start + 8] === ReplyKind.Channel) this.#channels.receive(bytes.subarray(start, end));
+    else this.client.receive(bytes, start, end);
   }
 
   /** Handles a message from the main thread. */
@@ -146,6 +157,7 @@ export class HttpService {
   /** Fails the calls in flight, and closes all connections and listeners. */
   stop(): void {
     this.client.close();
+    this.#channels.close();
     this.#server.close();
     this.#metricsServer?.close();
   }

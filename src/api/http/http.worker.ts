@@ -19,7 +19,7 @@ const service = new HttpService(data, {
   reply: replyBatch,
 });
 
-const inbox = new ReplyInbox(mailbox, (bytes, start, end) => service.client.receive(bytes, start, end));
+const inbox = new ReplyInbox(mailbox, (bytes, start, end) => service.receiveReplies(bytes, start, end));
 mailbox.onWake(() => inbox.drain());
 
 /**

@@ -101,8 +101,7 @@ export class NodeExchange implements Exchange {
     }
     const bytes = typeof body === "string" ? Buffer.from(body) : body;
     const isLong = this.method !== "HEAD" && bytes.length > smallBodyBytesMax;
-    if (isLong && !this.#shared.unsent.hasCapacity(bytes.length))
-      return this.respond(errorResponse(new ErrTooManyRequests()));
+    if (isLong && !this.#shared.unsent.hasCapacity) return this.respond(errorResponse(new ErrTooManyRequests()));
     this.#writeHead(status, [...fields, ["Content-Length", `${bytes.length}`]]);
     if (!isLong) {
       this.#response.end(bytes);

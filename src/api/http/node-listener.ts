@@ -1,6 +1,6 @@
 /**
- * The fallback listener for when no uWebSockets.js binary loads: Node's HTTP server, with WebSockets from the `ws`
- * package. Both are imported at the first `listen`, so that they use no memory otherwise.
+ * The listener for the edge's channels, and the fallback for when no uWebSockets.js binary loads: Node's HTTP server,
+ * with WebSockets from the `ws` package. Both are imported at the first use, so that they use no memory otherwise.
  * Thread: HTTP.
  */
 import type { IncomingMessage, Server, ServerOptions } from "node:http";
@@ -15,7 +15,7 @@ import { type SocketData, webSocketBehavior } from "./web-socket.js";
 export class NodeListener implements HttpListener {
   readonly pending = new Set<PendingResponse>();
   readonly #options: ListenerOptions;
-  readonly #servers: Server[] = [];
+  #server: Promise<Server> | undefined;
   readonly #behavior: ReturnType<typeof webSocketBehavior>;
   #webSockets: WebSocketServer | undefined;
   /** Upgraded connections, which the HTTP server no longer tracks. */
@@ -27,6 +27,23 @@ export class NodeListener implements HttpListener {
   }
 
   async listen(path: string): Promise<void> {
+    const server = await (this.#server ??= this.#createServer());
+    await new Promise<void>((resolve, reject) => {
+      const fail = (cause: Error): void => reject(new Error(`cannot listen for HTTP on ${path}`, { cause }));
+      server.once("error", fail).listen(path, () => {
+        server.off("error", fail);
+        resolve();
+      });
+    });
+  }
+
+  /** Serves a connection that does not come from the listening socket. */
+  async serve(connection: Duplex): Promise<void> {
+    const server = await (this.#server ??= this.#createServer());
+    if (!connection.destroyed) server.emit("connection", connection);
+  }
+
+  async #createServer(): Promise<Server> {
     const [{ createServer }, { WebSocketServer }] = await Promise.all([import("node:http"), import("ws")]);
     this.#webSockets ??= webSocketServer(WebSocketServer, this.#behavior.maxPayloadLength);
     const { accept, handlers, unsent } = this.#options;
@@ -41,21 +58,11 @@ export class NodeListener implements HttpListener {
     server.on("upgrade", (request, socket, rest) => {
       if (!this.#upgrade(request, socket, rest)) reparseAsHttp(server, request, socket, rest);
     });
-    this.#servers.push(server);
-    await new Promise<void>((resolve, reject) => {
-      const fail = (cause: Error): void => reject(new Error(`cannot listen for HTTP on ${path}`, { cause }));
-      server.once("error", fail).listen(path, () => {
-        server.off("error", fail);
-        resolve();
-      });
-    });
+    return server;
   }
 
   close(): void {
-    for (const server of this.#servers.splice(0)) {
-      server.close();
-      server.closeAllConnections();
-    }
+    void this.#server?.then((server) => server.close().closeAllConnections());
     for (const socket of this.#upgraded) socket.destroy();
   }
 

@@ -16,14 +16,25 @@ const fakeResponse = (bytesPerCheck: number) => ({
   },
 });
 
-test("buffers nothing beyond the limit, except for a single response", () => {
+test("reports its total so that ranges wait, and discards responses only far beyond the limit", () => {
+  const totals: number[] = [];
+  const unsent = new UnsentBytes({ ...options, report: (bytes) => totals.push(bytes) });
+  unsent.change(399);
+  assert.ok(unsent.hasCapacity);
+  unsent.change(1);
+  assert.ok(!unsent.hasCapacity);
+  unsent.change(-400);
+  assert.deepEqual(totals, [399, 400, 0]);
+});
+
+test("disconnects a stalled reader although another server checks its own clients in between", () => {
   const unsent = new UnsentBytes(options);
-  assert.ok(unsent.hasCapacity(1000));
-  unsent.change(60);
-  assert.ok(unsent.hasCapacity(40));
-  assert.ok(!unsent.hasCapacity(41));
-  unsent.change(-60);
-  assert.ok(unsent.hasCapacity(1000));
+  const stalled = fakeResponse(0);
+  unsent.change(100);
+  unsent.check([stalled], 0);
+  unsent.check([], 1);
+  unsent.check([stalled], 30_000);
+  assert.ok(stalled.isDisconnected);
 });
 
 test("disconnects a slow reader after a while if more than half of the limit is buffered", () => {

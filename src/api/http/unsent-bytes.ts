@@ -1,7 +1,7 @@
 /**
- * Accounts for the response data that is buffered for slow clients, across all connections. At the limit, no further
- * large response is buffered. Above half of the limit, clients that read too slowly are disconnected, much as the edge
- * does for gRPC.
+ * Accounts for the response data that is buffered for slow clients, across all connections. At the limit, the apply
+ * thread makes large ranges wait. Above half of the limit, clients that read too slowly are disconnected, much as the
+ * edge does for gRPC.
  */
 import { bufferBytes } from "../../platform/base/index.js";
 
@@ -18,7 +18,15 @@ interface UnsentBytesOptions {
   /** While more than half of `bytesMax` is buffered, each client must read this many bytes within `stallMs`. */
   readonly stallBytesMin: number;
   readonly stallMs: number;
+  /** Called with the total each time it changes. */
+  readonly report?: (bytes: number) => void;
 }
+
+/**
+ * Multiple of `bytesMax` at which large responses are discarded. Ranges that wait stay below it, so it takes very many
+ * clients that each leave a smaller response unread.
+ */
+const overflowRatio = 4;
 
 /** The same limits as the edge uses. */
 export const unsentBytesDefaults: UnsentBytesOptions = {
@@ -34,7 +42,7 @@ export class UnsentBytes {
    * For each response, the start of its current stall window and the bytes sent since. Tracked only above half of the
    * limit.
    */
-  readonly #stallWindows = new Map<PendingResponse, { ms: number; bytes: number }>();
+  readonly #stallWindows = new WeakMap<PendingResponse, { ms: number; bytes: number }>();
 
   constructor(options: UnsentBytesOptions) {
     this.#options = options;
@@ -44,28 +52,29 @@ export class UnsentBytes {
     return this.#total;
   }
 
-  /** Returns true if another response of this size may be buffered. A single response is always allowed. */
-  hasCapacity(bytes: number): boolean {
-    return this.#total === 0 || this.#total + bytes <= this.#options.bytesMax;
+  /** Whether another large response may be buffered. */
+  get hasCapacity(): boolean {
+    return this.#total < overflowRatio * this.#options.bytesMax;
   }
 
   /** Adjusts the total by `bytes`, which is negative when data is released. */
   change(bytes: number): void {
     this.#total += bytes;
+    this.#options.report?.(this.#total);
   }
 
-  /** Disconnects stalled clients if too much is buffered. Call it every few seconds with all pending responses. */
+  /** Disconnects stalled clients if too much is buffered. Each pending response must be passed every few seconds. */
   check(responses: Iterable<PendingResponse>, nowMs: number): void {
     const { bytesMax, stallBytesMin, stallMs } = this.#options;
     const isUnderPressure = this.#total > bytesMax / 2;
-    const before = new Map(this.#stallWindows);
-    this.#stallWindows.clear();
     for (const response of responses) {
       const sent = response.pollSentBytes();
+      const before = this.#stallWindows.get(response);
+      this.#stallWindows.delete(response);
       if (!isUnderPressure) continue;
-      const { ms, bytes } = before.get(response) ?? { ms: nowMs, bytes: 0 };
+      const { ms, bytes } = before ?? { ms: nowMs, bytes: 0 };
       // Bytes sent before the window started do not count.
-      const sentInWindow = before.has(response) ? bytes + sent : 0;
+      const sentInWindow = before === undefined ? 0 : bytes + sent;
       if (sentInWindow >= stallBytesMin) this.#stallWindows.set(response, { ms: nowMs, bytes: 0 });
       else if (nowMs - ms < stallMs) this.#stallWindows.set(response, { ms, bytes: sentInWindow });
       else response.disconnect();

@@ -141,7 +141,7 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     const response = this.#response;
     const isHead = this.method === "HEAD";
     if (!isHead && bytes.length > smallBodyBytesMax) {
-      if (this.#unsent.hasCapacity(bytes.length)) {
+      if (this.#unsent.hasCapacity) {
         this.#writeHead(status, headers);
         return this.#sendLong(bytes);
       }

@@ -337,7 +337,7 @@ describe("the gateway's calls", () => {
     const bytes = new Uint8Array(record.buffer);
     bytes.set(message, 32);
     const woken = new Promise<void>((resolve) => mailbox.onWake(resolve));
-    assert.equal(gatewaySubmit(bytes, 40), true);
+    gatewaySubmit(bytes, 40);
     await woken;
     const into = new Uint8Array(1024);
     assert.equal(mailbox.receive(into), 8 + 24);

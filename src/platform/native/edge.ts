@@ -41,6 +41,8 @@ export interface EdgeListener {
   readonly tls?: "both" | "only";
   /** With TLS: if a client's certificate has SANs, one of them must match the address that the client connects from. */
   readonly checksHosts?: boolean;
+  /** Whether this listener serves only metrics and health checks. Some descriptors are reserved for its clients. */
+  readonly isMetrics?: boolean;
 }
 
 /**
@@ -99,8 +101,8 @@ export interface EdgeOptions {
   /** Audit log settings. If absent, auditing is disabled. */
   readonly audit?: EdgeAudit | null;
   /**
-   * Maximum number of file descriptors for all clients together; an HTTP/1.1 connection uses three. At the limit, new
-   * connections are not accepted until others close. Default: unlimited.
+   * Maximum number of file descriptors for all clients together. At the limit, new connections are not accepted until
+   * others close. With a limit, the reader of the gateway's mailbox must also serve Channel records. Default: unlimited.
    */
   readonly descriptorsMax?: number;
   /** Fraction of their full size that the buffers for requests and responses get. Default: 1. */
@@ -158,6 +160,7 @@ interface EdgeSettings {
     grpc: boolean;
     httpSocketPath: string | null;
     checksHosts: boolean;
+    isMetrics: boolean;
   }[];
   tls: NativeTlsConfig | null;
   longRunningPaths: string[];
@@ -179,7 +182,8 @@ interface Native {
   EdgeHandle: { start(settings: EdgeSettings, onWake: () => void): EdgeHandle };
   replyBatch(bytes: Uint8Array, length: number, isBulk: boolean): void;
   pendingReplyBytes(): number;
-  gatewaySubmit(bytes: Uint8Array, length: number): boolean;
+  gatewaySubmit(bytes: Uint8Array, length: number): void;
+  setGatewayUnsentBytes(bytes: number): void;
   setGatewayMailbox(handle: number | null): void;
   edgeCounterCounts(): [number, number];
 }
@@ -299,13 +303,14 @@ export function bulkReplyBatch(bytes: Uint8Array, length: number): void {
   native.replyBatch(bytes, length, true);
 }
 
-/** Returns the total size of the replies that clients have not read yet. Thread: any. */
+/** Returns the size of the replies that gRPC clients or HTTP clients have not read yet, whichever is larger. Thread: any. */
 export const pendingReplyBytes: () => number = native.pendingReplyBytes;
 
-/**
- * Adds the JSON gateway's call records `bytes[0, length)` to the queue that `drain` reads. Returns false if it is full.
- */
-export const gatewaySubmit: (bytes: Uint8Array, length: number) => boolean = native.gatewaySubmit;
+/** Adds the JSON gateway's call records `bytes[0, length)` to the queue that `drain` reads. */
+export const gatewaySubmit: (bytes: Uint8Array, length: number) => void = native.gatewaySubmit;
+
+/** Reports the size of the responses that the HTTP thread holds for its clients, for `pendingReplyBytes`. */
+export const setGatewayUnsentBytes: (bytes: number) => void = native.setGatewayUnsentBytes;
 
 /** Sets the mailbox that receives replies to the JSON gateway's calls, one batch per message. Null unsets it. */
 export const setGatewayMailbox: (handle: number | null) => void = native.setGatewayMailbox;
@@ -318,11 +323,13 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
   const keepalive = options.keepalive ?? {};
   const { intervalMs = 0, timeoutMs = 0 } = keepalive;
   return {
-    listeners: options.listeners.map(({ address, grpc, httpSocketPath = null, tls, checksHosts = false }) => {
-      const security = tls === undefined ? 0 : tls === "both" ? 1 : 2;
-      const shared = options.reusePort ?? false;
-      return { ...toNativeAddress(address), shared, tls: security, grpc, httpSocketPath, checksHosts };
-    }),
+    listeners: options.listeners.map(
+      ({ address, grpc, httpSocketPath = null, tls, checksHosts = false, isMetrics = false }) => {
+        const security = tls === undefined ? 0 : tls === "both" ? 1 : 2;
+        const shared = options.reusePort ?? false;
+        return { ...toNativeAddress(address), shared, tls: security, grpc, httpSocketPath, checksHosts, isMetrics };
+      },
+    ),
     tls: options.tls ?? null,
     longRunningPaths: [...(options.longPollHttpPaths ?? [])],
     probeSocketPath: options.probes?.socketPath ?? null,

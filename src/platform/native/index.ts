@@ -46,6 +46,7 @@ export {
   pendingReplyBytes,
   replyBatch,
   setGatewayMailbox,
+  setGatewayUnsentBytes,
   startEdge,
   type ClientVersionCount,
   type EdgeAddress,

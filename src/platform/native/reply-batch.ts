@@ -31,6 +31,8 @@ export const ReplyKind = {
   LastPart: 5,
   /** Resets an unprocessed call with REFUSED_STREAM and closes its connection gracefully. Not for the JSON gateway. */
   Refuse: 6,
+  /** Belongs to a connection between the edge and the HTTP thread, and not to a call. See `EdgeChannels`. */
+  Channel: 7,
 } as const;
 export type ReplyKind = (typeof ReplyKind)[keyof typeof ReplyKind];
 

@@ -55,6 +55,8 @@ pub mod reply_kind {
     pub const PART: u8 = 4;
     pub const LAST_PART: u8 = 5;
     pub const REFUSE: u8 = 6;
+    /// Belongs to a connection to the HTTP server, and not to a call. See `channel.rs`.
+    pub const CHANNEL: u8 = 7;
 }
 
 pub const CALL_HEADER_BYTES: usize = 32;

@@ -11,8 +11,8 @@
 //! 3. `http1/`: the HTTP/1.1 proxy.
 //! 4. `calls/`: the calls in flight, and the other state that all connections share.
 //! 5. `wire/`: HTTP/2 frames, HPACK and gRPC.
-//! 6. The interfaces to JavaScript (`batch.rs`, `counters.rs`, `shared.rs`) and to the network (`socket.rs`,
-//!    `tunnel.rs`).
+//! 6. The interfaces to JavaScript (`batch.rs`, `channel.rs`, `counters.rs`, `shared.rs`) and to the network
+//!    (`socket.rs`, `tunnel.rs`), and the budget that HTTP/2 and HTTP/1.1 share (`large_requests.rs`).
 //!
 //! `shared.rs` holds the only state that JavaScript threads access.
 //!
@@ -24,9 +24,11 @@
 
 mod batch;
 mod calls;
+mod channel;
 mod counters;
 mod http1;
 mod http2;
+mod large_requests;
 mod server;
 mod shared;
 pub(crate) mod socket;
@@ -42,6 +44,7 @@ pub use counters::{Counters, PER_METHOD, TOTALS, VersionCount};
 pub use server::config::{ListenerConfig, ProbeConfig, Tls};
 pub use shared::{
     gateway_submit, pending_reply_bytes, reply_batch, reply_to_call, set_gateway_mailbox,
+    set_gateway_unsent_bytes,
 };
 pub use socket::{Address, ListenError};
 pub use wire::{frame, grpc, header_field, hpack};

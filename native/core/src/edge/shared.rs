@@ -13,6 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 /// Maximum size of the queue of calls for JavaScript. No connection is read while it is full.
 pub const CALLS_BYTES_MAX: usize = 8 << 20;
 
+/// Factor by which replies that wait for the HTTP thread are counted. Small keys and values grow that much as JSON.
+const JSON_GROWTH: u64 = 4;
+
 /// Limits on a batch of replies that its sender may write itself. Each reply may cost it a system call, and a busy
 /// sender has no time for that.
 const DIRECT_REPLIES_MAX: usize = 2;
@@ -69,6 +72,8 @@ const RANGES: usize = 1;
 static CURRENT: RwLock<Option<Arc<Shared>>> = RwLock::new(None);
 /// The mailbox that receives replies to the JSON gateway's calls.
 static GATEWAY: RwLock<Option<Arc<Mailbox>>> = RwLock::new(None);
+/// Size of the responses that the HTTP thread holds for its clients.
+static GATEWAY_UNSENT_BYTES: AtomicU64 = AtomicU64::new(0);
 
 impl Shared {
     pub fn new(waker: Waker, counters: Arc<Counters>) -> Shared {
@@ -253,20 +258,41 @@ pub fn set_gateway_mailbox(mailbox: Option<Arc<Mailbox>>) {
     *GATEWAY.write().unwrap_or_else(PoisonError::into_inner) = mailbox;
 }
 
-/// Adds the JSON gateway's call records to the edge's call queue. Returns false if the queue is full.
-pub fn gateway_submit(records: &[u8]) -> bool {
-    let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
-    current
-        .as_ref()
-        .is_some_and(|shared| shared.calls.send([records, &[]], 0))
+/// Sends reply records to the HTTP thread, as one message.
+pub(super) fn send_to_gateway(records: &[u8]) {
+    let gateway = GATEWAY.read().unwrap_or_else(PoisonError::into_inner);
+    if let Some(mailbox) = gateway.as_ref() {
+        mailbox.send_always(records);
+    }
 }
 
-/// Returns the number of reply bytes that have not yet been sent to clients. Any thread may call this.
+/// Adds the JSON gateway's call records to the edge's call queue, even if it is full. The gateway receives its requests
+/// through the edge, which reads no more of them in that case.
+pub fn gateway_submit(records: &[u8]) {
+    let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
+    if let Some(shared) = current.as_ref() {
+        shared.calls.append(&mut records.to_vec());
+        shared.calls.wake_if_due();
+    }
+}
+
+/// Sets the size of the responses that the HTTP thread holds for its clients.
+pub fn set_gateway_unsent_bytes(bytes: u64) {
+    GATEWAY_UNSENT_BYTES.store(bytes, Ordering::Relaxed);
+}
+
+/// Returns the number of reply bytes that have not yet been sent to gRPC clients or to HTTP clients, whichever is
+/// larger. They are not added up, because each side closes stalled connections by its own total. Any thread may call
+/// this.
 pub fn pending_reply_bytes() -> u64 {
+    let gateway = GATEWAY.read().unwrap_or_else(PoisonError::into_inner);
+    let queued = gateway.as_ref().map_or(0, |mailbox| mailbox.queued_bytes());
+    drop(gateway);
+    let http = JSON_GROWTH * queued as u64 + GATEWAY_UNSENT_BYTES.load(Ordering::Relaxed);
     let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
     current
         .as_ref()
-        .map_or(0, |shared| shared.pending_reply_bytes())
+        .map_or(0, |shared| shared.pending_reply_bytes().max(http))
 }
 
 /// Routes reply records from any JavaScript thread to the edge or to the JSON gateway, according to their call IDs.
@@ -285,13 +311,7 @@ pub fn reply_batch(records: &[u8], is_bulk: bool) {
         let (run, tail) = rest.split_at(end);
         rest = tail;
         if gateway {
-            if let Some(mailbox) = GATEWAY
-                .read()
-                .unwrap_or_else(PoisonError::into_inner)
-                .as_ref()
-            {
-                mailbox.send_always(run);
-            }
+            send_to_gateway(run);
         } else if let Some(shared) = CURRENT
             .read()
             .unwrap_or_else(PoisonError::into_inner)

@@ -1,5 +1,6 @@
 //! Listening sockets and connected sockets: TCP, Unix, TLS and in-memory relays.
 
+use super::channel::Channel;
 use super::tunnel::Tunnel;
 use crate::tls::TlsStream;
 use mio::event::Source;
@@ -192,6 +193,8 @@ pub enum Socket {
     Tls(Box<TlsStream>),
     /// The in-memory socket of a virtual client (see `server/relay.rs`). It produces no poll events.
     Relay(Box<Tunnel>),
+    /// An in-memory connection to the HTTP server. It produces no poll events either.
+    Channel(Box<Channel>),
 }
 
 impl Socket {
@@ -201,7 +204,7 @@ impl Socket {
             Socket::Tcp(stream) => stream.register(registry, token, interests),
             Socket::Unix(stream) => stream.register(registry, token, interests),
             Socket::Tls(stream) => stream.socket_mut().register(registry, token),
-            Socket::Relay(_) => Ok(()),
+            Socket::Relay(_) | Socket::Channel(_) => Ok(()),
         }
     }
 
@@ -211,7 +214,7 @@ impl Socket {
             Socket::Tcp(stream) => stream.deregister(registry),
             Socket::Unix(stream) => stream.deregister(registry),
             Socket::Tls(stream) => stream.socket_mut().deregister(registry),
-            Socket::Relay(_) => Ok(()),
+            Socket::Relay(_) | Socket::Channel(_) => Ok(()),
         }
     }
 
@@ -221,7 +224,9 @@ impl Socket {
         let count = match self {
             Socket::Tcp(stream) => SockRef::from(stream).peek(&mut byte)?,
             Socket::Unix(stream) => SockRef::from(stream).peek(&mut byte)?,
-            Socket::Tls(_) | Socket::Relay(_) => return Err(io::ErrorKind::Unsupported.into()),
+            Socket::Tls(_) | Socket::Relay(_) | Socket::Channel(_) => {
+                return Err(io::ErrorKind::Unsupported.into());
+            }
         };
         // SAFETY: the kernel initialized `count` bytes.
         Ok((count > 0).then(|| unsafe { byte[0].assume_init() }))
@@ -241,6 +246,7 @@ impl Socket {
                 tunnel.ended = true;
                 Ok(())
             }
+            Socket::Channel(channel) => return channel.shutdown_write(),
         };
     }
 }
@@ -252,6 +258,7 @@ impl Read for Socket {
             Socket::Unix(stream) => stream.read(into),
             Socket::Tls(stream) => stream.read(into),
             Socket::Relay(tunnel) => tunnel.read(into),
+            Socket::Channel(channel) => channel.read(into),
         }
     }
 }
@@ -263,6 +270,7 @@ impl Write for Socket {
             Socket::Unix(stream) => stream.write(bytes),
             Socket::Tls(stream) => stream.write(bytes),
             Socket::Relay(tunnel) => tunnel.write(bytes),
+            Socket::Channel(channel) => channel.write(bytes),
         }
     }
     fn flush(&mut self) -> io::Result<()> {

@@ -50,6 +50,11 @@ impl Mailbox {
         self.handle
     }
 
+    /// Returns the number of bytes that were sent and not yet received.
+    pub fn queued_bytes(&self) -> usize {
+        self.queue.queued_bytes()
+    }
+
     /// Sends one message. Returns false if the mailbox is full or closed.
     pub fn send(&self, message: &[u8]) -> bool {
         let is_sent = self.send_quietly(message, &[]);

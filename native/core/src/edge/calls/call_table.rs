@@ -5,6 +5,7 @@
 //! call therefore never matches another call.
 
 use super::send_buffer::SendBuffer;
+use crate::edge::large_requests::Share;
 use std::collections::VecDeque;
 
 const INDEX_BITS: u32 = 20;
@@ -119,6 +120,8 @@ pub struct Call {
     pub granted: u32,
     /// Whether the call is waiting for its connection to grant extra window for a large message.
     pub awaits_grant: bool,
+    /// A large unary request's part of `Context::large_requests`, from its grant until its reply.
+    pub share: Option<Share>,
     /// Whether the call is in its connection's `window_blocked` list, even if it is no longer blocked.
     pub listed_as_blocked: bool,
     /// The stream's send window minus the client's initial window size.

@@ -7,6 +7,7 @@ use super::load_sampler::LoadSampler;
 use crate::audit::Lines;
 use crate::edge::batch::{CallRecord, call_kind};
 use crate::edge::counters::Counters;
+use crate::edge::large_requests::LargeRequests;
 use crate::edge::wire::header_field::Paths;
 use crate::edge::wire::request_headers::RequestHead;
 use std::collections::HashMap;
@@ -31,6 +32,7 @@ pub struct Context {
     pub paths: Paths,
     pub calls: CallTable,
     pub deadlines: Deadlines,
+    pub large_requests: LargeRequests,
     /// Canceled calls that JavaScript may still be working on. Maps the call ID to its connection's slot.
     pub orphans: HashMap<u32, u32>,
     pub counters: Arc<Counters>,
@@ -63,6 +65,7 @@ impl Context {
     pub fn new(limits: Limits, methods: Vec<Method>, counters: Arc<Counters>) -> Context {
         Context {
             load: limits.samples_load.then(|| LoadSampler::new(methods.len())),
+            large_requests: LargeRequests::new(limits.large_request_bytes_max),
             limits,
             paths: Paths::new(methods.iter().map(|method| method.path.as_str())),
             methods,

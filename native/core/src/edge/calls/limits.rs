@@ -17,6 +17,8 @@ pub struct Limits {
     pub connection_window: u32,
     /// Maximum total window beyond `stream_window` that a connection grants to its large messages.
     pub granted_bytes_max: usize,
+    /// Total size of the large requests that the server works on at a time. See `large_requests.rs`.
+    pub large_request_bytes_max: usize,
     /// Maximum bytes per connection in incomplete messages, and in server-streaming requests that are waiting for the
     /// client to half-close. Beyond it, calls fail.
     pub assembly_bytes_max: usize,
@@ -76,6 +78,7 @@ impl Limits {
             stream_window,
             connection_window: 16 << 20,
             granted_bytes_max,
+            large_request_bytes_max: 64 << 20,
             // Clients interleave their messages, so every call that may be in flight can have a nearly complete message
             // buffered at the same time.
             assembly_bytes_max: in_flight_max * stream_window as usize
@@ -110,6 +113,7 @@ impl Limits {
         self.connection_window = WINDOW_MIN.max(scaled(self.connection_window as usize) as u32);
         for limit in [
             &mut self.granted_bytes_max,
+            &mut self.large_request_bytes_max,
             &mut self.deferred_bytes_max,
             &mut self.overhead_bytes_max,
             &mut self.reading_pending_bytes_max,

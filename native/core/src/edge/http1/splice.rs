@@ -14,6 +14,7 @@
 use super::body::Body;
 use super::head::{self, Rejection};
 use super::response::Response;
+use crate::edge::large_requests::{LargeRequests, Share};
 use crate::edge::socket::{ReadResult, Socket, read_some, write_some};
 use std::mem;
 
@@ -26,6 +27,10 @@ const LINGER_SECS: u32 = 2;
 const SERVER_IDLE_SECS: u32 = 5;
 /// Maximum number of pipelined bytes to read ahead of the request in flight.
 const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
+/// A larger request body is read only with a share of the budget for large requests.
+const SMALL_BODY_BYTES_MAX: u64 = 64 << 10;
+/// Maximum size that a body counts as. A client can declare any length, but the HTTP server discards oversized bodies.
+const SHARE_BYTES_MAX: u64 = 16 << 20;
 
 /// The read state of the client socket or the server socket.
 #[derive(Default)]
@@ -44,7 +49,8 @@ struct Source {
 enum Stage {
     /// Reading a request head. The search for its end resumes at this offset.
     Head(usize),
-    /// The head is complete, and is forwarded once there is a connection to the HTTP server.
+    /// The head is complete, and is forwarded once there is a connection to the HTTP server and, for a large body, a
+    /// share.
     HeadComplete(head::Request),
     /// Forwarding the request body.
     Body(Body),
@@ -94,6 +100,8 @@ pub struct Splice {
     response: Option<Response>,
     /// Whether the current request can block indefinitely.
     is_long_running: bool,
+    /// The current request's part of the budget for large requests, until its response starts.
+    share: Option<Share>,
     /// Bytes from the client that have not been parsed yet.
     received: Vec<u8>,
     to_server: Vec<u8>,
@@ -144,6 +152,7 @@ impl Splice {
             stage: Stage::Head(0),
             response: None,
             is_long_running: false,
+            share: None,
             received,
             to_server: Vec::new(),
             to_client: Vec::new(),
@@ -177,6 +186,37 @@ impl Splice {
         self.is_server_single_use = false;
     }
 
+    /// Returns the size of the waiting request's body if it still needs a share.
+    fn wanted_share(&self, request: &head::Request) -> Option<usize> {
+        let Body::Length(bytes) = request.body else {
+            return None;
+        };
+        let is_wanted =
+            bytes > SMALL_BODY_BYTES_MAX && self.share.is_none() && !self.is_long_running;
+        is_wanted.then_some(bytes.min(SHARE_BYTES_MAX) as usize)
+    }
+
+    /// Asks for a share if the waiting request needs one. Returns whether it got one now.
+    pub fn take_share(&mut self, slot: u32, budget: &mut LargeRequests) -> bool {
+        let Stage::HeadComplete(request) = &self.stage else {
+            return false;
+        };
+        let Some(bytes) = self.wanted_share(request) else {
+            return false;
+        };
+        self.share = budget.take(slot, bytes);
+        self.share.is_some()
+    }
+
+    /// Handles a record from the HTTP server for the channel to it.
+    pub fn receive_on_channel(&mut self, message: &[u8]) {
+        if let Some(Socket::Channel(channel)) = &mut self.server {
+            channel.receive(message);
+            let is_closed = channel.is_closed;
+            self.mark_ready(Side::Server, is_closed);
+        }
+    }
+
     /// Uses the current server connection only for the waiting request. The next request gets a new one.
     pub fn disconnect_after_response(&mut self) {
         self.is_server_single_use = true;
@@ -207,6 +247,9 @@ impl Splice {
     /// Called once per second. Returns false if the client has timed out.
     pub fn on_second_tick(&mut self) -> bool {
         self.seconds += 1;
+        if let Some(share) = &mut self.share {
+            share.set_counted(matches!(self.stage, Stage::Sent));
+        }
         match self.stage {
             Stage::Head(_) if self.received.is_empty() => {
                 if self.seconds >= SERVER_IDLE_SECS {
@@ -215,6 +258,11 @@ impl Splice {
                 true
             }
             Stage::Head(_) => self.seconds < HEAD_TIMEOUT_SECS,
+            // The request waits for a share, during which the HTTP server could close the connection as idle.
+            Stage::HeadComplete(_) if self.share.is_none() => {
+                self.server = None;
+                true
+            }
             // As with any response, the client may read the remaining bytes as slowly as it likes.
             Stage::Closing if !self.to_client.is_empty() => {
                 self.seconds = 0;
@@ -240,7 +288,8 @@ impl Splice {
 
     /// Returns whether a request is waiting for a connection to the HTTP server.
     pub fn wants_server(&self) -> bool {
-        matches!(self.stage, Stage::HeadComplete(_)) && self.server.is_none()
+        matches!(&self.stage, Stage::HeadComplete(request) if self.wanted_share(request).is_none())
+            && self.server.is_none()
     }
 
     /// Moves data in both directions, reading at most one buffer from each side. Otherwise a fast transfer of a large
@@ -341,6 +390,7 @@ impl Splice {
 
     /// Processes bytes read from the HTTP server.
     fn handle_response_bytes(&mut self, bytes: &[u8]) {
+        self.share = None;
         let mut rest = bytes;
         while !rest.is_empty() {
             // The HTTP server sent data without a request.
@@ -458,7 +508,7 @@ impl Splice {
     }
 
     fn forward_head(&mut self, mut request: head::Request) -> bool {
-        if self.server.is_none() {
+        if self.server.is_none() || self.wanted_share(&request).is_some() {
             self.stage = Stage::HeadComplete(request);
             return false;
         }
@@ -497,6 +547,9 @@ impl Splice {
         if is_chunked {
             out.extend_from_slice(b"0\r\n\r\n");
         }
+        if let Some(share) = &mut self.share {
+            share.set_counted(true);
+        }
         self.stage = Stage::Sent;
         true
     }
@@ -518,6 +571,7 @@ impl Splice {
     /// Disconnects from the HTTP server, and closes the client connection once its buffered output has been written.
     fn finish(&mut self) {
         self.server = None;
+        self.share = None;
         self.to_server = Vec::new();
         self.received = Vec::new();
         self.stage = Stage::Closing;

@@ -272,6 +272,7 @@ impl Connection {
     pub fn receive(&mut self, bytes: &[u8], context: &mut Context) -> Result<Consumed, Fatal> {
         self.keepalive.received(context.now);
         self.work_bytes = 0;
+        let out_before = self.out.remaining();
         let mut at = 0;
         while let Some(head) = bytes.get(at..at + HEADER_BYTES) {
             let header = Header::read(head);
@@ -286,7 +287,7 @@ impl Connection {
                 return Err(self.fatal(fatal, context));
             }
             at += HEADER_BYTES + header.length;
-            if self.should_yield(context) {
+            if self.should_yield(out_before, context) {
                 return Ok(Consumed {
                     bytes: at,
                     paused: true,
@@ -300,10 +301,19 @@ impl Connection {
     }
 
     /// Returns whether the input has produced enough output, call records or work that the connection must yield.
-    fn should_yield(&self, context: &Context) -> bool {
-        self.out.remaining() >= context.limits.out_bytes_max
+    fn should_yield(&self, out_before: usize, context: &Context) -> bool {
+        self.out.remaining() >= out_before + context.limits.out_bytes_max
+            || self.is_flooded(context)
             || context.records.len() >= RECORDS_BYTES_MAX
             || self.work_bytes >= WORK_BYTES_MAX
+    }
+
+    /// Returns whether the client has left so many control frames and errors unread that its input must wait.
+    ///
+    /// Responses alone never cause this, because they fill `out` to at most twice `out_bytes_max`. Some clients read
+    /// nothing while a write is in progress, so they would deadlock with a server that does the same.
+    pub fn is_flooded(&self, context: &Context) -> bool {
+        self.out.remaining() >= 4 * context.limits.out_bytes_max
     }
 
     fn handle_frame(
@@ -623,10 +633,19 @@ impl Connection {
             .tick(context.now, &context.limits, self.last_stream, out)
     }
 
-    /// Called once per second. Resets the SETTINGS rate limit, shrinks the output buffer and expires orphans.
+    /// Called once per second. Resets the SETTINGS rate limit, shrinks the output buffer, expires orphans, and stops
+    /// counting the large requests that are still arriving.
     pub fn on_second_tick(&mut self, context: &mut Context) {
         self.settings_count = 0;
         self.out.shrink();
+        if self.granted_bytes + self.deferred_bytes > 0 {
+            for &id in self.streams.values() {
+                let call = context.calls.at(id);
+                if let Some(share) = &mut call.share {
+                    share.set_counted(call.dispatched);
+                }
+            }
+        }
         while let Some(&(until, id)) = self.orphans.front()
             && until <= context.now
         {

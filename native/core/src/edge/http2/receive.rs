@@ -2,8 +2,8 @@
 //! windows.
 //!
 //! A stream's window is `stream_window`. A larger message is granted the extra window as soon as its length is known
-//! and the connection's budget for large messages allows it. Until then that stream waits, while other streams
-//! continue.
+//! and the connection's budget for large messages allows it. A unary request also needs a share of the server's budget
+//! (`large_requests.rs`). Until then that stream waits, while other streams continue.
 
 use super::connection::{Connection, unpadded};
 use crate::edge::batch::call_kind;
@@ -381,7 +381,8 @@ impl Connection {
         }
     }
 
-    fn grant_next(&mut self, context: &mut Context) {
+    /// Grants window to waiting calls, as far as the budgets allow.
+    pub fn grant_next(&mut self, context: &mut Context) {
         while let Some(&id) = self.awaiting_grant.front() {
             let Some(call) = context.calls.get(id) else {
                 self.awaiting_grant.pop_front();
@@ -394,6 +395,16 @@ impl Connection {
                 && self.granted_bytes + more as usize > context.limits.granted_bytes_max
             {
                 return;
+            }
+            // A blocking call could keep its share indefinitely.
+            if call.kind == MethodKind::Unary && !context.methods[usize::from(call.method)].blocking
+            {
+                call.share = context
+                    .large_requests
+                    .take(self.slot, length_in_prefix(&call.assembly));
+                if call.share.is_none() {
+                    return;
+                }
             }
             self.awaiting_grant.pop_front();
             call.awaits_grant = false;

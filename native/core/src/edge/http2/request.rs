@@ -278,7 +278,11 @@ impl Connection {
     /// Passes a call to JavaScript.
     pub(super) fn dispatch(&mut self, id: u32, message: &[u8], context: &mut Context) {
         context.put_record(id, self.id, call_kind::CALL, message);
-        context.calls.at(id).dispatched = true;
+        let call = context.calls.at(id);
+        call.dispatched = true;
+        if let Some(share) = &mut call.share {
+            share.set_counted(true);
+        }
     }
 }
 

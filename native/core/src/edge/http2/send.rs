@@ -29,6 +29,7 @@ impl Connection {
         if call.end.is_some() {
             return;
         }
+        call.share = None;
         if reply.kind == reply_kind::PART {
             return buffer_part(call, reply);
         }

@@ -1,9 +1,10 @@
 //! Accepts client connections, within a budget of file descriptors.
 //!
 //! The process reserves some descriptors for its own files, because the member exits if the WAL cannot open its next
-//! segment. As in etcd, clients beyond the limit wait in the listen backlog until other clients disconnect. An HTTP/1.1
-//! client uses three descriptors: its own socket and both ends of the connection to the HTTP server. Every client
-//! counts as HTTP/1.1 until it is known to use HTTP/2.
+//! segment. As in etcd, clients beyond the limit wait in the listen backlog until other clients disconnect.
+//!
+//! Each client uses one descriptor. A small part of the budget is set aside for the Unix sockets that connect HTTP/1.1
+//! clients to the HTTP server. Further HTTP/1.1 clients use channels (`channel.rs`), which are slower but need none.
 
 use super::config::Tls;
 use super::state::{Client, Server};
@@ -17,20 +18,38 @@ const ACCEPTS_MAX: usize = 256;
 /// Microseconds to wait before retrying when the process is out of file descriptors or the HTTP server's backlog is
 /// full.
 const RETRY_DELAY_US: u64 = 20_000;
-/// File descriptors counted for a client that may use HTTP/1.1, and for one that is known to use HTTP/2.
-pub(super) const DESCRIPTORS_HTTP: usize = 3;
-const DESCRIPTORS_HTTP2: usize = 1;
+/// The sockets between the edge and the HTTP server may use one in this many descriptors.
+const HTTP_SOCKETS_RATIO: usize = 16;
+/// Number of descriptors reserved for the clients of metrics listeners, if there are any such listeners.
+const METRICS_DESCRIPTORS: usize = 16;
 
 impl Server {
-    /// Returns the number of file descriptors that clients use or could start to use at any moment.
-    pub(super) fn descriptors(&self) -> usize {
-        let handshaking = self.handshakes.as_ref().map_or(0, |pool| pool.pending);
-        let all = self.live_clients() + handshaking;
-        (all - self.http2_clients) * DESCRIPTORS_HTTP + self.http2_clients * DESCRIPTORS_HTTP2
+    /// Returns the maximum number of Unix socket connections to the HTTP server. Each uses two descriptors.
+    fn http_sockets_max(&self) -> usize {
+        self.context.limits.descriptors_max / HTTP_SOCKETS_RATIO / 2
     }
 
-    /// Called when a client disconnects or turns out to need fewer descriptors. Resumes accepting if the limit had been
-    /// reached.
+    /// Returns whether a client may connect to the HTTP server through a Unix socket, and not only through a channel.
+    pub(super) fn has_http_socket(&self) -> bool {
+        self.live_clients() - self.http2_clients <= self.http_sockets_max()
+    }
+
+    /// Returns whether there is a descriptor for another client of this listener.
+    fn has_descriptor(&self, listener: usize) -> bool {
+        let shared = self.context.limits.descriptors_max - 2 * self.http_sockets_max();
+        let configs = &self.listener_configs;
+        let yields =
+            !configs[listener].is_metrics && configs.iter().any(|config| config.is_metrics);
+        let reserved = if yields {
+            METRICS_DESCRIPTORS.min(shared / 2)
+        } else {
+            0
+        };
+        let handshaking = self.handshakes.as_ref().map_or(0, |pool| pool.pending);
+        self.live_clients() - self.relays.len() + handshaking < shared - reserved
+    }
+
+    /// Called when a client disconnects. Resumes accepting if the limit had been reached.
     pub(super) fn on_descriptors_freed(&mut self) {
         if std::mem::take(&mut self.at_descriptor_limit) {
             self.retry_at = Some(self.context.now);
@@ -70,7 +89,7 @@ impl Server {
             return;
         }
         for _ in 0..ACCEPTS_MAX {
-            if self.descriptors() + DESCRIPTORS_HTTP > self.context.limits.descriptors_max {
+            if !self.has_descriptor(index) {
                 self.at_descriptor_limit = true;
                 return;
             }

@@ -15,6 +15,8 @@ pub struct ListenerConfig {
     pub http_path: Option<PathBuf>,
     /// With TLS, whether a client's certificate must be valid for the address that it connects from.
     pub checks_hosts: bool,
+    /// Whether this listener serves only metrics and health checks. Some file descriptors are reserved for its clients.
+    pub is_metrics: bool,
 }
 
 /// A server that responds to health probes while the HTTP server is not listening.

@@ -111,6 +111,7 @@ impl Server {
     }
 
     fn write_output(&mut self) {
+        self.admit_large_requests();
         // A client that has received its response must see gauges that no longer count the call.
         self.update_gauges();
         self.flush_records();
@@ -145,7 +146,10 @@ impl Server {
     /// Returns whether work is pending, so that the loop must not block.
     pub(super) fn is_busy(&self) -> bool {
         let can_read = !self.readable.is_empty() && self.shared.may_read();
-        can_read || !self.dirty.is_empty() || self.bulk_start < self.bulk.len()
+        can_read
+            || self.context.large_requests.is_turn_due()
+            || !self.dirty.is_empty()
+            || self.bulk_start < self.bulk.len()
     }
 
     /// Returns the time of the next timer, or `None` if there is none.
@@ -187,7 +191,7 @@ impl Server {
                     client.full = false;
                     mark(&mut client.dirty, &mut self.dirty, slot);
                 }
-                // Reading is suspended while the socket's send buffer is full, so any event may allow it to resume.
+                // Reading can be suspended while the socket's send buffer is full, so any event may allow it to resume.
                 mark(&mut client.readable, &mut self.readable, slot);
             }
         }

@@ -6,7 +6,6 @@
 //! over an in-memory socket (`Tunnel`). When either side has data for the other, it adds the call's ID to
 //! `Context::relayed`.
 
-use super::admission::DESCRIPTORS_HTTP;
 use super::state::{Client, ClientState, LIVE, Server};
 use crate::edge::http1::splice::{Security, Side, Splice};
 use crate::edge::http2::plain_http::ResponsePart;
@@ -31,7 +30,8 @@ impl Server {
     }
 
     fn start_relay(&mut self, id: u32) {
-        if self.descriptors() + DESCRIPTORS_HTTP > self.context.limits.descriptors_max {
+        // A relayed request needs no descriptor, but as much memory as a connection.
+        if self.relays.len() >= self.context.limits.descriptors_max {
             return self.reset_call(id, Reason::RefusedStream);
         }
         let call = self.context.calls.at(id);

@@ -113,6 +113,10 @@ impl Server {
                 break;
             };
             rest = &rest[record.length..];
+            if record.kind == reply_kind::CHANNEL {
+                self.deliver_to_channel(record.call_id, record.message);
+                continue;
+            }
             let Some(call) = self.context.calls.get(record.call_id) else {
                 self.handle_late_reply(&record);
                 continue;
@@ -126,6 +130,15 @@ impl Server {
             mark(&mut client.dirty, &mut self.dirty, slot);
         }
         records.len() - rest.len()
+    }
+
+    fn deliver_to_channel(&mut self, slot: u32, message: &[u8]) {
+        if let Some(Some(client)) = self.clients.get_mut(slot as usize)
+            && let ClientState::Http1(splice) = &mut client.state
+        {
+            splice.receive_on_channel(message);
+            self.mark_readable(slot);
+        }
     }
 
     /// Handles a reply to a call that has already ended, which frees the orphan's in-flight slot. If the sender intends

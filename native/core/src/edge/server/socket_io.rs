@@ -3,6 +3,7 @@
 use super::state::{Client, ClientState, LIVE, READ_BYTES, Server, mark};
 use crate::edge::batch::{call_kind, put_metadata, tag};
 use crate::edge::calls::context::Context;
+use crate::edge::channel::Channel;
 use crate::edge::http1::head::HEAD_BYTES_MAX;
 use crate::edge::http1::splice::{Security, Side, Splice, SpliceOptions, Step};
 use crate::edge::http2::connection::{Connection, OutBuffer, RECORDS_BYTES_MAX, ServedProtocols};
@@ -33,8 +34,9 @@ impl Server {
         for index in 0..count {
             let slot = slots[index];
             if !self.shared.may_read() {
-                // The remaining clients stay readable. JavaScript wakes this thread when it drains the call queue.
-                self.readable.extend_from_slice(&slots[index..count]);
+                // The remaining clients go first when JavaScript has drained the call queue and wakes this thread.
+                self.readable
+                    .splice(..0, slots[index..count].iter().copied());
                 break;
             }
             self.read(slot);
@@ -66,16 +68,20 @@ impl Server {
             self.http_bytes -= splice.buffered_bytes();
             let step = splice.run(&mut client.socket, &mut self.buffer, &options);
             self.http_bytes += splice.buffered_bytes();
+            let is_admitted = splice.take_share(slot, &mut self.context.large_requests);
             match step {
                 Step::Closed => return self.drop_client(slot),
                 Step::Yield => self.mark_readable(slot),
+                Step::Blocked if is_admitted => self.mark_readable(slot),
                 Step::Blocked if splice.wants_server() => self.connect(slot),
                 Step::Blocked => {}
             }
             return self.pump_relay(slot);
         }
-        if client.full {
-            // Do not read from a client that is not reading its replies. The next poll event marks it readable again.
+        if client.full
+            && matches!(&client.state, ClientState::Http2(connection) if connection.is_flooded(&self.context))
+        {
+            // The next poll event marks the client readable again.
             return;
         }
         let kept = client.leftover.len();
@@ -93,6 +99,23 @@ impl Server {
                     mark(&mut client.readable, &mut self.readable, slot);
                 }
                 self.process_input(slot, kept + count);
+            }
+        }
+    }
+
+    /// Lets waiting clients send their large requests, as far as the budget allows.
+    pub(super) fn admit_large_requests(&mut self) {
+        while let Some(slot) = self.context.large_requests.next_turn() {
+            match &mut self.clients[slot as usize].as_mut().expect(LIVE).state {
+                ClientState::Http2(connection) => {
+                    connection.grant_next(&mut self.context);
+                    self.mark_dirty(slot);
+                }
+                ClientState::Http1(splice) => {
+                    splice.take_share(slot, &mut self.context.large_requests);
+                    self.mark_readable(slot);
+                }
+                ClientState::Unknown(_) | ClientState::Lingering { .. } => {}
             }
         }
     }
@@ -196,7 +219,6 @@ impl Server {
         self.http2_clients += 1;
         self.context
             .put_connection_record(id, call_kind::CONNECT, &metadata);
-        self.on_descriptors_freed();
         self.delay_handshake(slot);
         let rest = head.len() - PREFACE.len();
         self.buffer[..rest].copy_from_slice(&head[PREFACE.len()..]);
@@ -237,6 +259,12 @@ impl Server {
     /// Connects an HTTP/1.1 client to the HTTP server.
     fn connect(&mut self, slot: u32) {
         let listener = self.client(slot).listener;
+        if self.is_http_server_up && !self.has_http_socket() {
+            self.last_channel = self.last_channel.wrapping_add(1);
+            let is_metrics = self.listener_configs[listener].is_metrics;
+            let channel = Channel::open(slot, self.last_channel, is_metrics);
+            return self.connected(slot, Socket::Channel(Box::new(channel)), false);
+        }
         let path = self.listener_configs[listener]
             .http_path
             .as_deref()
@@ -247,7 +275,7 @@ impl Server {
             is_probe = true;
             Ok::<_, io::Error>(stream)
         });
-        let mut server = match connected {
+        let server = match connected {
             Ok(stream) => Socket::Unix(stream),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 // The HTTP server's listen backlog is full.
@@ -261,6 +289,11 @@ impl Server {
             }
             Err(_) => return self.drop_client(slot),
         };
+        self.is_http_server_up |= !is_probe;
+        self.connected(slot, server, is_probe);
+    }
+
+    fn connected(&mut self, slot: u32, mut server: Socket, is_probe: bool) {
         let token = self.token(slot, Side::Server);
         if server.register(&self.registry, token).is_err() {
             return self.drop_client(slot);
@@ -281,7 +314,10 @@ impl Server {
         let ClientState::Http1(splice) = &self.clients[slot as usize].as_ref()?.state else {
             return None;
         };
-        if error.kind() == io::ErrorKind::WouldBlock || !splice.is_get_of(&probes.http_paths) {
+        if error.kind() == io::ErrorKind::WouldBlock
+            || !splice.is_get_of(&probes.http_paths)
+            || !self.has_http_socket()
+        {
             return None;
         }
         UnixStream::connect(&probes.socket_path).ok()
@@ -509,6 +545,37 @@ mod tests {
             let held = harness.connection.out.bytes.len();
             assert!(held < 1 << 20, "{held} bytes after {}", socket.0);
         }
+    }
+
+    #[test]
+    fn reads_from_a_client_that_leaves_responses_unread_until_it_floods() {
+        let mut server = server().0;
+        let (ours, mut theirs) = UnixStream::pair().expect("sockets");
+        let harness = snapshot_in_flight();
+        server.context = harness.context;
+        let mut client = Client::new(Socket::Unix(ours), String::new(), 0);
+        client.state = ClientState::Http2(Box::new(harness.connection));
+        server.clients.push(Some(client));
+        server.mark_dirty(0);
+        while server.is_busy() {
+            server.write_all();
+        }
+        assert!(server.client(0).full);
+        // Returns whether the server reads 4 MiB of such frames.
+        let mut reads_all = |frame: &[u8]| {
+            let frames = frame.repeat(1000);
+            (0..(4 << 20) / frames.len()).all(|_| {
+                server.mark_readable(0);
+                while server.is_busy() {
+                    server.read_all();
+                    server.write_all();
+                }
+                theirs.write_all(&frames).is_ok()
+            })
+        };
+        // A frame of an unknown kind is ignored, and a PRIORITY frame without a payload causes a reset.
+        assert!(reads_all(&[0, 0, 0, 99, 0, 0, 0, 0, 0]));
+        assert!(!reads_all(&[0, 0, 0, 2, 0, 0, 0, 0, 3]));
     }
 
     #[test]

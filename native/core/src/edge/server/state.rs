@@ -120,6 +120,10 @@ pub struct Server {
     pub(super) delayed_handshakes: VecDeque<(u64, u32)>,
     /// Whether JavaScript has been told to start the HTTP server.
     pub(super) http_server_requested: bool,
+    /// Whether a connection to the HTTP server has succeeded, so that it also accepts channels.
+    pub(super) is_http_server_up: bool,
+    /// Serial number of the last channel to the HTTP server.
+    pub(super) last_channel: u32,
     /// Total bytes of HTTP/1.1 requests buffered in all connections.
     pub(super) http_bytes: usize,
     /// Maps the call ID of each non-gRPC HTTP/2 request to the slot of the virtual client that relays it.
@@ -180,6 +184,8 @@ impl Server {
             awaiting_http_server: Vec::new(),
             delayed_handshakes: VecDeque::new(),
             http_server_requested: false,
+            is_http_server_up: false,
+            last_channel: 0,
             http_bytes: 0,
             relays: HashMap::new(),
             http2_clients: 0,
@@ -255,6 +261,7 @@ impl Server {
         if let Socket::Relay(tunnel) = &client.socket {
             self.relay_ended(tunnel);
         }
+        self.context.large_requests.forget(slot);
         self.freed.push(slot);
         self.update_connection_count();
         self.on_descriptors_freed();

@@ -176,6 +176,8 @@ fn applies_backpressure_when_the_client_does_not_read() {
 fn forwards_a_body_one_buffer_at_a_time() {
     let mut harness = Harness::new();
     harness.client_send("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n");
+    assert!(harness.splice.take_share(0, &mut LargeRequests::new(1)));
+    harness.run();
     harness.server_read();
     harness.buffer = vec![0; 16 << 10];
     harness
@@ -456,4 +458,25 @@ fn passes_websocket_traffic_through_unchanged() {
     harness.server = None;
     harness.run();
     assert!(is_at_eof(&mut harness.client));
+}
+
+#[test]
+fn forwards_a_large_body_only_with_a_share() {
+    let mut harness = Harness::new();
+    let mut budget = LargeRequests::new(1);
+    let other = budget.take(1, 1);
+    let head = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n";
+    harness.client.write_all(head).expect("written");
+    harness.run();
+    assert!(!harness.splice.take_share(0, &mut budget));
+    assert_eq!(harness.connects, 0);
+    drop(other);
+    assert_eq!(budget.next_turn(), Some(0));
+    assert!(harness.splice.take_share(0, &mut budget));
+    harness.run();
+    assert_eq!(harness.connects, 1);
+    assert!(budget.take(1, 1).is_none());
+    // The body does not arrive, which must not block other clients.
+    harness.splice.on_second_tick();
+    assert_eq!(budget.next_turn(), Some(1));
 }

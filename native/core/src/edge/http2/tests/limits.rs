@@ -473,3 +473,42 @@ fn withholds_a_streams_window_until_its_responses_are_read() {
     }
     assert!(gets_window(&mut harness));
 }
+
+#[test]
+fn large_requests_wait_for_earlier_ones_while_other_calls_proceed() {
+    let mut harness = Harness::new(|limits| {
+        limits.stream_window = 20_000;
+        limits.large_request_bytes_max = 50_000;
+    });
+    let message = framed(&[7; 90_000]);
+    let granted = |harness: &mut Harness| {
+        while harness.context.large_requests.next_turn().is_some() {
+            harness.connection.grant_next(&mut harness.context);
+        }
+        let frames = harness.out().into_iter();
+        let updates =
+            frames.filter(|(header, _)| header.kind == kind::WINDOW_UPDATE && header.stream != 0);
+        Vec::from_iter(updates.map(|(header, _)| header.stream))
+    };
+    for stream in [1, 3, 5] {
+        harness
+            .open(stream, PUT)
+            .data(stream, false, &message[..16_000]);
+    }
+    harness.deliver().expect("valid");
+    assert_eq!(granted(&mut harness), [1]);
+    for chunk in message[16_000..].chunks(16_000) {
+        harness.data(1, false, chunk);
+    }
+    harness.unary(7, b"small");
+    let calls = harness.calls();
+    assert_eq!(calls.len(), 2);
+    harness.connection.on_second_tick(&mut harness.context);
+    assert_eq!(granted(&mut harness), [0; 0]);
+    harness.reply(calls[0], reply_kind::MESSAGE_AND_END, 0, b"", b"");
+    assert_eq!(granted(&mut harness), [3]);
+    // The client sends nothing more on stream 3, which must not block stream 5.
+    harness.connection.on_second_tick(&mut harness.context);
+    assert_eq!(granted(&mut harness), [5]);
+    harness.check_invariants();
+}
