@@ -16,8 +16,8 @@ const leases: readonly Mutation[] = [
       edit("state/lease/lease-clock", "demote() {", "demote() {\n        if (this.#isLeader)\n            return;"),
       edit(
         "server/leases/lease-keeper",
-        "if (isLate || !raft.isLeader)\n            return;\n        if (!this.#isCaughtUp)",
-        "if (isLate)\n            return;\n        if (raft.isLeader && !this.#isCaughtUp)",
+        "if (!raft.isLeader)\n            return;\n        if (!this.#isCaughtUp)",
+        "if (raft.isLeader && !this.#isCaughtUp)",
       ),
       edit("server/leases/lease-keeper", "if (!raft.isLeader || !this.#isCaughtUp)\n            return;", ""),
     ],
