@@ -57,3 +57,20 @@ test("--force-new-cluster contradicts a backup that has later entries of the sam
   const forced = restart(1, 10, [entry(11, 2, EntryType.ConfChange)]);
   assert.deepEqual([forced.contradicts(lineageOf(11)), forced.contradicts(lineageOf(10))], [true, false]);
 });
+
+test("the WAL overrides a file that was left behind when older snap and wal directories were put back", async () => {
+  await save();
+  const written = [entry(5, 2, EntryType.ConfChange), ...[6, 7, 8, 9, 10, 11].map((index) => entry(index, 3))];
+  const joiner = lineageOf(4);
+  for (const batch of written) joiner.add(batch);
+  assert.ok(!restart(1, 4, written).contradicts(joiner));
+});
+
+test("entries beyond the data directory's state are removed from the file before any is applied again", async () => {
+  await save();
+  const file = new HistoryFile({ path, walMetadata: Uint8Array.of(1), logger: silentLogger });
+  file.load({ mark: { index: 4, term: 2, confState: emptyConfState }, batches: [] }, 4);
+  await file.saveIfOutdated();
+  // After a crash, the WAL no longer has the entries that replaced them.
+  assert.equal(restart(1, 5000).segments[0]!.lastIndex, 4);
+});

@@ -11,8 +11,9 @@
  */
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
 import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../../backup/index.js";
-import type { EntryBatch, Logger } from "../../platform/base/index.js";
+import { syncDirectory, type EntryBatch, type Logger } from "../../platform/base/index.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 
 interface HistoryFileOptions {
@@ -39,6 +40,8 @@ export class HistoryFile {
   #lineage = new Lineage();
   #identity: readonly string[] = [];
   #isChanged = false;
+  /** Whether the file that was loaded describes entries that the member has not applied. */
+  #isOutdated = false;
   /** Resolves when the last queued write has finished. Serializes the writes. */
   #saved: Promise<void> = Promise.resolve();
 
@@ -70,12 +73,18 @@ export class HistoryFile {
     const { segments, identity = [], restoredRevision } = this.#read();
     this.restoredRevision = restoredRevision;
     this.#identity = identity;
-    const lineage = new Lineage(segments).upTo(Math.max(appliedIndex, mark.index));
-    lineage.mark(mark.index, mark.term);
-    for (const batch of batches)
-      if (batch.firstIndex <= appliedIndex)
-        lineage.add(batch.slice(batch.firstIndex, Math.min(batch.lastIndex, appliedIndex)));
-    this.#lineage = lineage;
+    const extended = (lineage: Lineage): Lineage => {
+      lineage.mark(mark.index, mark.term);
+      for (const batch of batches)
+        if (batch.firstIndex <= appliedIndex)
+          lineage.add(batch.slice(batch.firstIndex, Math.min(batch.lastIndex, appliedIndex)));
+      return lineage;
+    };
+    const [saved, logged] = [new Lineage(segments), extended(new Lineage())];
+    // The file stays behind when an operator puts back older snap and wal directories, so the WAL takes precedence.
+    const isForeign = saved.contradicts(logged);
+    this.#lineage = isForeign ? logged : extended(saved.upTo(mark.index));
+    this.#isOutdated = isForeign || saved.lastIndex > this.#lineage.lastIndex;
     this.#isChanged = true;
   }
 
@@ -103,6 +112,14 @@ export class HistoryFile {
     if (this.#isChanged) await this.save();
   }
 
+  /**
+   * Removes from the file what `load` has dropped. Must finish before the member applies entries, which may differ from
+   * the dropped ones and would make those look applied after a crash.
+   */
+  async saveIfOutdated(): Promise<void> {
+    if (this.#isOutdated) await this.save();
+  }
+
   /** Writes the lineage (the summary of the Raft log) to its file. Never rejects; a failure is logged. */
   save(): Promise<void> {
     this.#isChanged = false;
@@ -119,5 +136,6 @@ export class HistoryFile {
     const content: Content = { wal: this.#wal, segments, identity, restoredRevision };
     await writeFile(`${this.#path}.tmp`, encodeCheckedJson(content), { mode: 0o600, flush: true });
     await rename(`${this.#path}.tmp`, this.#path);
+    await syncDirectory(dirname(this.#path));
   }
 }

@@ -166,6 +166,7 @@ export class EtcdServer {
     });
     const history = new HistoryFile({ path: dataDir.paths.historyFile, walMetadata: storage.wal.metadata, logger });
     history.load(storage.log, storage.ready.consistentIndex);
+    await history.saveIfOutdated();
     if (config.backupTo !== "") {
       const { environment = {} } = dependencies;
       const { progress } = apply;
