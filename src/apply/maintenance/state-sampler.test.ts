@@ -11,7 +11,7 @@ function sample(count: number, period: number): { indexes: number[]; takenCount:
     backend,
     store: { epoch: 0 },
     leases: {},
-    auth: { state: {} },
+    auth: {},
     compactor: { isRunning: true },
     isBusy: () => false,
   } as never);

@@ -23,7 +23,7 @@ interface StateSamplerOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly leases: Pick<LeaseTable, "count" | "attachedKeys">;
-  readonly auth: Pick<AuthStore, "state">;
+  readonly auth: Pick<AuthStore, "isEnabled" | "counts">;
   readonly compactor: Pick<Compactor, "isRunning">;
   readonly isBusy: () => boolean;
   readonly yield: () => Promise<void>;
@@ -102,9 +102,9 @@ export class StateSampler {
     }
     const { stored, written } = backend.checksumTotals();
     const excluded = this.#excludedChecksums();
-    const { isEnabled, revision: authRevision } = auth.state;
     // The bytes of leases and users are left out: a lease's TTL depends on the member's election timeout, and etcd 3.4
-    // salted passwords separately on each member.
+    // salted passwords separately on each member. So is the auth revision, which old etcd releases raised again when
+    // they replayed entries after a restart.
     const state = {
       revision: store.currentRevision,
       "compact-revision": Math.max(0, store.compactRevision),
@@ -112,8 +112,8 @@ export class StateSampler {
       bytes: store.liveBytes,
       leases: leases.count,
       "leased-keys": leases.attachedKeys,
-      "auth-enabled": Number(isEnabled),
-      "auth-revision": authRevision,
+      "auth-enabled": Number(auth.isEnabled),
+      ...auth.counts,
       ...(excluded !== null && { checksum: (stored - excluded + checksumsModulus) % checksumsModulus }),
     };
     let power = 1;

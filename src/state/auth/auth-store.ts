@@ -148,6 +148,10 @@ export class AuthStore {
     return { isEnabled: this.#isEnabled, revision: this.#revision };
   }
 
+  get counts(): { readonly users: number; readonly roles: number } {
+    return { users: this.#users.size, roles: this.#roles.size };
+  }
+
   /** User names, sorted. */
   get userNames(): string[] {
     return sorted([...this.#users.keys()]);
