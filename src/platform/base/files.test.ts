@@ -1,35 +1,38 @@
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { chmodSync, chownSync, statSync, writeFileSync } from "node:fs";
+import { randomBytes } from "node:crypto";
+import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
-import { test } from "node:test";
-import { keepOwner } from "./files.js";
+import { test, type TestContext } from "node:test";
+import { linkOrCopy } from "./files.js";
 import { temporaryDirOf } from "./temporary-dir.test-support.js";
 
-const rootOnly = { skip: process.getuid?.() !== 0 && "only root can change a file's owner" };
+function failCalls(t: TestContext, code: string, names: readonly ("linkSync" | "copyFileSync" | "chmodSync")[]): void {
+  for (const name of names)
+    t.mock.method(fs, name, () => {
+      throw Object.assign(new Error(code), { code });
+    });
+  syncBuiltinESMExports();
+  t.after(() => {
+    t.mock.restoreAll();
+    syncBuiltinESMExports();
+  });
+}
 
-test("gives the replacement file the owner of the original", rootOnly, (t) => {
-  const dir = temporaryDirOf(t);
-  const [file, replacement] = [join(dir, "file"), join(dir, "successor")];
-  for (const path of [file, replacement]) writeFileSync(path, "");
-  chownSync(file, 1234, 5678);
-  keepOwner(file, replacement);
-  const { uid, gid } = statSync(replacement);
-  assert.deepEqual([uid, gid], [1234, 5678]);
-});
+for (const names of [[], ["linkSync"], ["linkSync", "copyFileSync", "chmodSync"]] as const) {
+  test(`linkOrCopy works without [${names.join(", ")}]`, (t) => {
+    const dir = temporaryDirOf(t);
+    const [from, to, content] = [join(dir, "from"), join(dir, "to"), randomBytes(2_500_000)];
+    fs.writeFileSync(from, content, { mode: 0o600 });
+    failCalls(t, "EPERM", names);
+    linkOrCopy(from, to);
+    assert.ok(fs.readFileSync(to).equals(content));
+    const { nlink, mode } = fs.statSync(to);
+    assert.deepEqual([nlink, mode & 0o777], [names.length === 0 ? 2 : 1, 0o600]);
+  });
+}
 
-test("leaves the owner unchanged if the process may not change it", rootOnly, (t) => {
-  const dir = temporaryDirOf(t);
-  const [file, replacement] = [join(dir, "file"), join(dir, "successor")];
-  for (const path of [file, replacement]) writeFileSync(path, "");
-  chownSync(replacement, 65534, 65534);
-  chmodSync(dir, 0o755);
-  const module = new URL("files.js", import.meta.url).href;
-  const program = `
-    const { keepOwner } = await import(${JSON.stringify(module)});
-    process.seteuid(65534);
-    keepOwner(${JSON.stringify(file)}, ${JSON.stringify(replacement)});`;
-  const { status, stderr } = spawnSync(process.execPath, ["--input-type=module", "-e", program], { encoding: "utf8" });
-  assert.equal(status, 0, stderr);
-  assert.equal(statSync(replacement).uid, 65534);
+test("linkOrCopy reports an I/O error", (t) => {
+  failCalls(t, "EIO", ["linkSync"]);
+  assert.throws(() => linkOrCopy("from", "to"), /EIO/);
 });

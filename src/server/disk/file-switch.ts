@@ -6,7 +6,7 @@
  *
  *   1. Build the new files in a staging subdirectory of the snap and WAL directories.
  *   2. Write `member/switch`, which lists the files to add and to retire.
- *   3. Move the new files into place, except the database, and hard-link the old database into the keep directory.
+ *   3. Move the new files into place, except the database, and link or copy the old database into the keep directory.
  *   4. Rename the new database over the old one. This commits the switch.
  *   5. Move the retired files to the keep directory; remove `member/switch`, then the staging directories.
  *
@@ -15,9 +15,9 @@
  * directories may be mount points or symbolic links. The caller holds the data directory's lock.
  */
 import { randomBytes } from "node:crypto";
-import { existsSync, linkSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { assert, keepOwner, syncPath } from "../../platform/base/index.js";
+import { assert, keepOwner, linkOrCopy, syncPath } from "../../platform/base/index.js";
 import { environmentLockPath } from "../../storage/backend/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
 import { makeSubdirectory, writeDurably } from "./durable-files.js";
@@ -98,7 +98,10 @@ export function finishSwitch(paths: MemberPaths): void {
  * files.
  */
 export function retireFiles(paths: MemberPaths, keepAs: string): void {
-  moveToKeep(paths, filesOf(paths), keepAs);
+  const names = filesOf(paths);
+  // The WAL goes first, because no start accepts a WAL without its pair file.
+  moveToKeep(paths, { ...names, snapDir: [] }, keepAs);
+  moveToKeep(paths, names, keepAs);
 }
 
 function stagingDirs(paths: MemberPaths, staging: string): DataDirs {
@@ -137,7 +140,7 @@ function commit(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): voi
   if (keepAs !== null) {
     const keepDir = join(paths.snapDir, keepAs);
     makeSubdirectory(keepDir);
-    linkSync(paths.dbPath, join(keepDir, "db"));
+    linkOrCopy(paths.dbPath, join(keepDir, "db"));
     syncPath(keepDir);
   }
   moveIn(staged.dbPath, paths.dbPath);

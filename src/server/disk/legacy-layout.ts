@@ -2,8 +2,8 @@
  * Migrates a data directory whose database is in `member/db/data.mdb`, as earlier builds wrote it, to `member/snap/db`.
  * The file formats are the same. One rename commits the migration; the steps before and after it can be repeated.
  */
-import { existsSync, linkSync, lstatSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
-import { syncPath, type Logger } from "../../platform/base/index.js";
+import { existsSync, lstatSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
+import { linkOrCopy, syncPath, type Logger } from "../../platform/base/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
 import { makeSubdirectory } from "./durable-files.js";
 import { locateDatabase, type MemberPaths } from "./member-paths.js";
@@ -36,10 +36,10 @@ function moveDatabase(legacy: MemberPaths, paths: MemberPaths): void {
         `${legacy.dbPath} to ${paths.dbPath} and ${legacy.pairFile} to ${paths.pairFile} yourself. Nothing was changed.`,
     );
   }
-  // Hard links need no free space, and leave the old layout complete until the commit.
+  // The old layout stays complete until the commit.
   for (const file of ["pairFile", "keyIndexFile"] as const) {
     rmSync(paths[file], { force: true });
-    if (existsSync(legacy[file])) linkSync(legacy[file], paths[file]);
+    if (existsSync(legacy[file])) linkOrCopy(legacy[file], paths[file]);
   }
   syncPath(paths.snapDir);
   renameSync(legacy.dbPath, paths.dbPath);

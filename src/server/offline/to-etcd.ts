@@ -2,10 +2,10 @@
  * Builds etcd's files from those of a stopped etcd-ts member, which are only read. The member keeps its identity, as in
  * from-etcd.ts; entries that the database lacks are in the new WAL.
  */
-import { constants, copyFileSync, chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
-import { syncPath, writeChunks } from "../../platform/base/index.js";
+import { copyPrivately, syncPath, writeChunks } from "../../platform/base/index.js";
 import { runToCompletion } from "../../storage/bolt/index.js";
 import { parseConfState } from "../../state/membership/index.js";
 import { crc32c } from "../../platform/native/index.js";
@@ -96,8 +96,7 @@ export async function boltCopyOf(
   const [copy, target] = [join(scratchDir, "lmdb-copy"), join(scratchDir, "bbolt-copy")];
   mkdirSync(scratchDir, { recursive: true, mode: 0o700 });
   try {
-    copyFileSync(path, copy, constants.COPYFILE_FICLONE);
-    chmodSync(copy, 0o600);
+    copyPrivately(path, copy);
     const problem = environmentFileProblem(copy);
     if (problem !== undefined) {
       throw new RestoreError(

@@ -15,7 +15,6 @@ import {
   existsSync,
   fstatSync,
   ftruncateSync,
-  linkSync,
   mkdirSync,
   openSync,
   readSync,
@@ -24,7 +23,7 @@ import {
   statSync,
 } from "node:fs";
 import { dirname } from "node:path";
-import { keepOwner, syncPath } from "../../platform/base/index.js";
+import { keepOwner, linkOrCopy, syncPath } from "../../platform/base/index.js";
 import { startLmdbCheck, findLmdbError, holdForRemoval } from "../../platform/native/index.js";
 import { StoreCorruptError } from "./checks.js";
 
@@ -125,9 +124,9 @@ export function isEnvironmentFile(path: string): boolean {
   }
 }
 
-/** Hard-links the LMDB file at `path` to `dbPath`, to be used as an environment. Throws if it is corrupt. */
+/** Links or copies the LMDB file at `path` to `dbPath`, to be used as an environment. Throws if it is corrupt. */
 export function linkEnvironmentFile(path: string, dbPath: string): void {
-  linkSync(path, dbPath);
+  linkOrCopy(path, dbPath);
   checkEnvironment(dbPath);
 }
 
