@@ -173,6 +173,7 @@ pub struct RecordSource {
 pub struct LoadedRecords {
     pub count: f64,
     pub checksums: f64,
+    pub value_bytes: f64,
     pub last_main: f64,
 }
 
@@ -184,6 +185,7 @@ const STEP_BYTES: usize = 1 << 18;
 pub struct RecordLoader {
     from: BboltReader,
     into: Option<BulkLoader>,
+    value_bytes: usize,
 }
 
 #[napi]
@@ -205,6 +207,7 @@ impl RecordLoader {
         Ok(RecordLoader {
             from,
             into: into.map_err(|error| Error::from_reason(error.to_string()))?,
+            value_bytes: 0,
         })
     }
 
@@ -214,7 +217,10 @@ impl RecordLoader {
     pub fn read(&mut self) -> Result<u32> {
         let into = &mut self.into;
         let mut visit = |key: &[u8], value: &[u8]| match into {
-            Some(load) => load.put(key, value).map_err(|error| error.to_string()),
+            Some(load) => {
+                self.value_bytes += value.len();
+                load.put(key, value).map_err(|error| error.to_string())
+            }
             None => Ok(()),
         };
         let mut done = 0;
@@ -237,6 +243,7 @@ impl RecordLoader {
         Ok(LoadedRecords {
             count: digest.count as f64,
             checksums: digest.sum as f64,
+            value_bytes: self.value_bytes as f64,
             last_main: self.from.last_main() as f64,
         })
     }

@@ -62,10 +62,11 @@ interface RecordSource {
   readonly page: Uint8Array | null;
 }
 
-/** Summary of the loaded records: their count and checksum sum for the digest, and the last main revision. */
+/** Summary of the loaded records: their totals for the digests, and the last main revision. */
 export interface LoadedRecords {
   readonly count: number;
   readonly checksums: number;
+  readonly valueBytes: number;
   readonly lastMain: number;
 }
 

@@ -160,9 +160,9 @@ export class AutoMaintenance {
     return shortage ?? decision;
   }
 
-  async #diskShortage({ inUse }: BackendSizes): Promise<Decision | null> {
+  async #diskShortage({ inUseOnDisk }: BackendSizes): Promise<Decision | null> {
     const { freeBytes, volumeBytes } = await volumeSpaceAsync(this.#options.config.dataDir);
-    if (freeBytes >= freeBytesForRebuild(inUse, volumeBytes)) return null;
+    if (freeBytes >= freeBytesForRebuild(inUseOnDisk, volumeBytes)) return null;
     return { kind: "blocked", reason: "there is not enough free disk space for a copy of the database" };
   }
 

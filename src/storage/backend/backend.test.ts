@@ -7,6 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { open } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
+import { checksDatabase, checksKey, withChecksum } from "./checks.js";
 import {
   Bucket,
   emptyRecordView,
@@ -291,6 +292,35 @@ test("sizes grow with what is stored and count used pages", async (t) => {
   assert.ok(shrunk.inUse < grown.inUse - 900_000, `${shrunk.inUse} after ${grown.inUse}`);
   assert.ok(shrunk.total >= grown.total);
   await backend.close();
+});
+
+test("sizes exclude the padding of large values, also in a file of an earlier build", async (t) => {
+  const dir = temporaryDirOf(t);
+  const backend = openIn(dir, { sizesAgeMsMax: 0 });
+  for (let i = 0; i < 500; i++) writeRecord(backend, 2 + i, 0, false, new Uint8Array(4200));
+  backend.endEntry(1, 1);
+  await backend.flush();
+  const sizes = backend.sizes();
+  assert.ok(sizes.inUse > 500 * 4200 && sizes.total < 500 * 4400, JSON.stringify(sizes));
+  assert.ok(sizes.inUseOnDisk > 500 * 8192, JSON.stringify(sizes));
+  await backend.close();
+
+  const root = open({ path: join(dir, "member", "lmdb"), noSubdir: true, maxDbs: 32, overlappingSync: true });
+  const checks = root.openDB<Uint8Array, Uint8Array>({
+    name: checksDatabase,
+    encoding: "binary",
+    keyEncoding: "binary",
+  });
+  const digests = checks.getBinary(checksKey.digests)!;
+  checks.putSync(checksKey.digests, withChecksum(checksKey.digests, digests.subarray(0, digests.indexOf("\x05sizes"))));
+  await root.close();
+  const reopened = openIn(dir, { sizesAgeMsMax: 0 });
+  assert.ok(Math.abs(reopened.sizes().inUse - sizes.inUse) <= 8192, JSON.stringify(reopened.sizes()));
+  for (let i = 0; i < 250; i++) reopened.deleteRecord(2 + i, 0, false);
+  await reopened.flush();
+  const { inUse } = reopened.sizes();
+  assert.ok(inUse > 250 * 4200 && inUse < 250 * 4400, `${inUse}`);
+  await reopened.close();
 });
 
 test("the in-memory backend restarts from its last flush", async () => {

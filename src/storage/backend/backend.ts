@@ -65,12 +65,14 @@ export interface ScanLimits {
   readonly bytes: number;
 }
 
-/** Sizes as etcd reports them. */
+/** Sizes as etcd reports them. `total` and `inUse` exclude the padding of large values; see sizes.ts. */
 export interface BackendSizes {
   /** Size of the file's pages in bytes, excluding those reserved for LMDB's own use (dbSize). */
   readonly total: number;
   /** Size of the pages that hold data, in bytes (dbSizeInUse). */
   readonly inUse: number;
+  /** Like `inUse`, but with the padding. A copy of the database needs this much disk space. */
+  readonly inUseOnDisk: number;
 }
 
 export interface Backend {

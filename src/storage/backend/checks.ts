@@ -67,8 +67,18 @@ export function withChecksum(key: Uint8Array, value: Uint8Array): Uint8Array {
   return stored;
 }
 
+/**
+ * Name under which `recordBytes` and `paddingBytesPeak` are stored like one more bucket's digest. Earlier builds ignore
+ * that entry, and drop it when they write.
+ */
+const sizesName = "sizes";
+
 /** Running entry count and checksum sum of each bucket, including changes that are not committed yet. */
 export class Digests {
+  /** Total uncompressed length of the records' values. NaN if an earlier build wrote the digests. */
+  recordBytes = 0;
+  /** The most padding that this file has had; see sizes.ts. */
+  paddingBytesPeak = 0;
   readonly #counts = new Float64Array(buckets.length);
   readonly #sums = new Float64Array(buckets.length);
 
@@ -90,7 +100,11 @@ export class Digests {
    * sum.
    */
   encode(consistentIndex: number): Uint8Array {
-    const names = buckets.map((bucket) => encoder.encode(bucket));
+    const names = [...buckets, sizesName].map((name) => encoder.encode(name));
+    const [counts, sums] = [
+      [...this.#counts, this.recordBytes],
+      [...this.#sums, this.paddingBytesPeak],
+    ];
     const bytes = new Uint8Array(names.reduce((sum, name) => sum + 17 + name.length, 8));
     const view = new DataView(bytes.buffer);
     view.setBigUint64(0, BigInt(consistentIndex), true);
@@ -99,8 +113,8 @@ export class Digests {
       bytes[at] = name.length;
       bytes.set(name, at + 1);
       at += 1 + name.length;
-      view.setBigUint64(at, BigInt(this.#counts[i]!), true);
-      view.setBigUint64(at + 8, BigInt(this.#sums[i]!), true);
+      view.setBigUint64(at, BigInt(counts[i]!), true);
+      view.setBigUint64(at + 8, BigInt(sums[i]!), true);
       at += 16;
     });
     return bytes;
@@ -110,14 +124,16 @@ export class Digests {
   static decode(bytes: Uint8Array | undefined): Digests {
     const digests = new Digests();
     if (bytes === undefined) return digests;
+    digests.recordBytes = NaN;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     const decoder = new TextDecoder();
     for (let at = 8; at < bytes.length;) {
       const name = decoder.decode(bytes.subarray(at + 1, at + 1 + bytes[at]!));
       at += 1 + bytes[at]!;
       const i = (buckets as readonly string[]).indexOf(name);
-      digests.#counts[i] = Number(view.getBigUint64(at, true));
-      digests.#sums[i] = Number(view.getBigUint64(at + 8, true));
+      const pair = [Number(view.getBigUint64(at, true)), Number(view.getBigUint64(at + 8, true))] as const;
+      if (name === sizesName) [digests.recordBytes, digests.paddingBytesPeak] = pair;
+      else [digests.#counts[i], digests.#sums[i]] = pair;
       at += 16;
     }
     return digests;

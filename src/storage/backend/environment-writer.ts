@@ -64,6 +64,7 @@ export class EnvironmentWriter {
     this.#environment = environment;
     this.#stores = loaded === undefined ? LmdbStores.open(environment) : LmdbStores.reopen(environment);
     if (loaded !== undefined) this.#digests.add(Bucket.Key, loaded.count, loaded.checksums);
+    this.#digests.recordBytes = loaded?.valueBytes ?? 0;
     const { compresses, dictionary } = environment;
     this.#compression = compresses === true ? new RecordCompression(this.#stores, dictionary?.bytes) : null;
     this.#committer = new LmdbCommitter({
@@ -91,8 +92,9 @@ export class EnvironmentWriter {
     const value = storedValueOf(bucket, realKey, realValue);
     // Surrogate keys arrive out of order, and LMDB would drop an entry that is appended out of order.
     this.#queue.current().addPut(this.#stores.dbiOf(bucket), key, value, append && !hasNamesAsKeys(bucket), isRecord);
-    if (isRecord) this.#newRecords++;
-    else this.#noteSmall(bucket, key, value);
+    if (!isRecord) return this.#noteSmall(bucket, key, value);
+    this.#newRecords++;
+    this.#digests.recordBytes += value.length;
   }
 
   /** Updates the digest of a small bucket, whose entries may be overwritten or removed (`value` is null). */

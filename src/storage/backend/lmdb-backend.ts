@@ -33,6 +33,7 @@ import { RecordCompression } from "./record-compression.js";
 import { RecordPins } from "./record-pins.js";
 import type { RecordPin } from "./backend.js";
 import { SegmentQueue } from "./segment-queue.js";
+import { paddingOf, sizesOf } from "./sizes.js";
 import { SmallOverlay } from "./small-overlay.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 import { Waiters } from "./waiters.js";
@@ -77,6 +78,7 @@ export class LmdbBackend implements Backend {
   // The record started by the last `beginRecord`.
   #recordMain = 0;
   #recordSub = 0;
+  #recordStart = 0;
   #recordEndMax = 0;
   #recordTombstone = false;
   #lastMain = 0;
@@ -174,7 +176,9 @@ export class LmdbBackend implements Backend {
 
   deleteRecord(main: number, sub: number, tombstone: boolean): void {
     assert(!this.#entryOpen, "backend: change must be made between entries");
-    this.#digests.add(Bucket.Key, -1, this.#stores.recordChecksum(this.#revisionOf(main, sub, tombstone)));
+    const { checksum, end } = this.#stores.recordSummary(this.#revisionOf(main, sub, tombstone));
+    this.#digests.add(Bucket.Key, -1, checksum);
+    this.#digests.recordBytes -= end;
     this.#queue.current().addRecordDelete(this.#keyDbi, main, sub, tombstone);
     this.#outsideEntryNumber = this.#queue.currentNumber;
   }
@@ -212,6 +216,7 @@ export class LmdbBackend implements Backend {
     this.#recordSub = sub;
     this.#recordTombstone = tombstone;
     const start = this.#queue.current().reserveValue(valueBytesMax);
+    this.#recordStart = start;
     this.#recordEndMax = start + valueBytesMax;
     return start;
   }
@@ -232,6 +237,7 @@ export class LmdbBackend implements Backend {
     this.#lastMain = main;
     this.#lastSub = sub;
     this.#entryOpen = true;
+    this.#digests.recordBytes += end - this.#recordStart;
     this.#queue.current().addRecord(this.#keyDbi, main, sub, this.#recordTombstone, end);
   }
 
@@ -376,7 +382,9 @@ export class LmdbBackend implements Backend {
 
   sizes(ageMsMax = this.#options.sizesAgeMsMax): BackendSizes {
     if (this.#sizes === undefined || (this.#sizesStale && performance.now() - this.#sizesMs >= ageMsMax)) {
-      this.#sizes = this.#stores.sizes();
+      const [usage, digests] = [this.#stores.usage(), this.#digests];
+      digests.paddingBytesPeak = Math.max(digests.paddingBytesPeak, paddingOf(usage));
+      this.#sizes = sizesOf(usage, digests.paddingBytesPeak);
       this.#sizesStale = false;
       this.#sizesMs = performance.now();
     }
@@ -386,11 +394,11 @@ export class LmdbBackend implements Backend {
   async defragment(pace: CopyPace = "normal"): Promise<void> {
     // Recompute the sizes, because a compaction may have just freed pages.
     this.#sizes = undefined;
-    const { inUse } = this.sizes();
+    const { inUseOnDisk } = this.sizes();
     // The copy numbers its own dictionaries. One from a queued segment could overwrite one of those after the switch.
     this.#compression?.hold();
     try {
-      await this.#rebuilder.defragment(inUse, pace, { flush: () => this.flush(), swap: () => this.#swap() });
+      await this.#rebuilder.defragment(inUseOnDisk, pace, { flush: () => this.flush(), swap: () => this.#swap() });
     } finally {
       this.#compression?.release();
     }
@@ -431,6 +439,7 @@ export class LmdbBackend implements Backend {
     }
     this.#stores = stores;
     // The digests are kept, because they also cover the queued segments.
+    this.#digests.paddingBytesPeak = 0;
     this.#sizes = undefined;
     this.#committer.env = stores.env;
     this.#compression?.switchTo(stores);

@@ -16,7 +16,7 @@ import { assert, memoryBudget } from "../../platform/base/index.js";
 import { entryChecksum, openRecordFile, type RecordFile } from "../../platform/native/index.js";
 import { checkAddressSpace } from "./address-space.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
-import type { BackendEntry, BackendSizes, RecordVisitor, ScanLimits, ScanPosition } from "./backend.js";
+import type { BackendEntry, RecordVisitor, ScanLimits, ScanPosition } from "./backend.js";
 import {
   checksDatabase,
   checksKey,
@@ -33,6 +33,7 @@ import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
 import { openLmdb } from "./lmdb-package.js";
 import { RecordUnpacker } from "./record-unpacker.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
+import type { FileUsage } from "./sizes.js";
 
 /** Minimum size of the map. This only reserves address space; unwritten pages use no memory or disk. */
 const mapBytesMin = 64 * 1024 ** 3;
@@ -98,10 +99,11 @@ class RecordDecoder {
   readonly #key = new RevisionKeyReader();
   readonly #reader: RecordReader;
   visitor: RecordVisitor | undefined;
-  /** Revision and checksum of the last record visited. */
+  /** Revision, checksum and value length of the last record visited. */
   main = 0;
   sub = 0;
   checksum = 0;
+  end = 0;
 
   constructor(reader: RecordReader) {
     this.#reader = reader;
@@ -121,7 +123,7 @@ class RecordDecoder {
     this.main = main;
     this.sub = sub;
     this.checksum = reader.checksum;
-    const { end } = reader;
+    const end = (this.end = reader.end);
     this.visitor?.visit(main, sub, tombstone, reader.bytes, 0, end, reader.checksum);
     return end;
   };
@@ -204,6 +206,7 @@ export class LmdbStores {
   readonly #small = new Map<Bucket, SmallDatabase>();
   /** lmdb's options for reading in the transaction that `holdReadTransaction` has opened. */
   #held: { readonly transaction: Transaction } | undefined;
+  #countedRecordBytes: number | undefined;
 
   /** Opens the environment, creating it if it does not exist. */
   static open(options: { dbPath: string; quotaBytes: number }): LmdbStores {
@@ -247,12 +250,29 @@ export class LmdbStores {
     this.records = openRecordFile(dbPath, memoryBudget().allowsReadAhead);
   }
 
-  /** Reads the bucket digests stored by the last transaction. */
+  /** Reads the bucket digests stored by the last transaction. If an earlier build wrote them, reads all records once. */
   readDigests(): Digests {
     const stored = this.#checks.getBinary(checksKey.digests);
     if (stored === undefined) return new Digests();
     checkStored(checksDatabase, checksKey.digests, stored, stored.length);
-    return Digests.decode(stored.subarray(0, stored.length - checksumBytes));
+    const digests = Digests.decode(stored.subarray(0, stored.length - checksumBytes));
+    if (Number.isNaN(digests.recordBytes)) digests.recordBytes = this.#countedRecordBytes ??= this.#countRecordBytes();
+    return digests;
+  }
+
+  #countRecordBytes(): number {
+    let total = 0;
+    const visitor: RecordVisitor = {
+      visit: (_main, _sub, _tombstone, _bytes, start, end) => void (total += end - start),
+    };
+    const [position, limits] = [
+      { main: 0, sub: 0 },
+      { records: 1 << 20, bytes: 1 << 20 },
+    ];
+    const snapshot = this.records.newest();
+    while (this.scan(position, limits, visitor, Infinity) > 0) snapshot?.readAhead(position.main, position.sub - 1);
+    snapshot?.release();
+    return total;
   }
 
   /**
@@ -348,15 +368,15 @@ export class LmdbStores {
   }
 
   /**
-   * Returns the checksum of an existing record. This needs no lookup in the common case that a scan has just visited
-   * it.
+   * Returns the checksum and value length of an existing record, valid until the next read. This needs no lookup in the
+   * common case that a scan has just visited it.
    */
-  recordChecksum(revision: RevisionKey & Uint8Array): number {
+  recordSummary(revision: RevisionKey & Uint8Array): { readonly checksum: number; readonly end: number } {
     const { decoder, reader } = this;
-    if (decoder.main === revision.main && decoder.sub === revision.sub) return decoder.checksum;
+    if (decoder.main === revision.main && decoder.sub === revision.sub) return decoder;
     const exists = this.readRecord(revision);
     assert(exists, "backend: record to delete does not exist");
-    return reader.checksum;
+    return reader;
   }
 
   /** Returns the LMDB database number of a bucket in this environment. */
@@ -382,17 +402,25 @@ export class LmdbStores {
   }
 
   /**
-   * Computes the sizes. `total` covers the file's pages minus `overheadPages`. `inUse` covers the two meta pages and
+   * Measures the newest commit. The allocated pages exclude `overheadPages`. The used ones are the two meta pages and
    * the pages of the free list, the main tree and the buckets.
    */
-  sizes(): BackendSizes {
+  usage(): FileUsage {
     this.root.resetReadTxn();
     const stats = this.root.getStats() as { lastPageNumber: number; root: TreeStat; free: TreeStat };
-    let pages = 2 + pagesOf(stats.root) + pagesOf(stats.free) + pagesOf(this.key.db.stat());
+    const records = this.key.db.stat();
+    let pages = 2 + pagesOf(stats.root) + pagesOf(stats.free) + pagesOf(records);
     for (const database of this.#small.values()) pages += pagesOf(database.db.stat());
     const { pageSize } = stats.root;
-    const inUse = pages * pageSize;
-    return { total: Math.max((stats.lastPageNumber + 1 - overheadPages) * pageSize, inUse), inUse };
+    const digests = this.readDigests();
+    return {
+      allocatedBytes: (stats.lastPageNumber + 1 - overheadPages) * pageSize,
+      usedBytes: pages * pageSize,
+      recordPagesBytes: pagesOf(records) * pageSize,
+      overflowBytes: records.overflowPages * pageSize,
+      records: digests.of(Bucket.Key).count,
+      recordBytes: digests.recordBytes,
+    };
   }
 }
 

@@ -1,0 +1,39 @@
+/**
+ * Computes the database sizes that a member reports and that count against its quota.
+ *
+ * LMDB gives a value of more than half a page whole pages of its own, where bbolt packs several values into one node.
+ * Values of 4,200 bytes thus need a third more space than in etcd. So that whatever fits the quota in etcd also fits it
+ * here, the unused part of such pages, the padding, is not counted. It is at most half of the file.
+ */
+import type { BackendSizes } from "./backend.js";
+
+/** Minimum size of a record in a bbolt file without its value: the element header and the revision. */
+const recordOverheadBytes = 16 + 17;
+
+/** How one commit uses the file. */
+export interface FileUsage {
+  /** Size of the allocated pages, and of those that hold data. */
+  readonly allocatedBytes: number;
+  readonly usedBytes: number;
+  /** Size of all pages of the `key` bucket, and of those that belong to a single value. */
+  readonly recordPagesBytes: number;
+  readonly overflowBytes: number;
+  /** Number of records, and the uncompressed length of their values. */
+  readonly records: number;
+  readonly recordBytes: number;
+}
+
+/** Returns the padding, but never so much that the records would count as smaller than bbolt could store them. */
+export function paddingOf({ recordPagesBytes, overflowBytes, records, recordBytes }: FileUsage): number {
+  const packedBytes = records * recordOverheadBytes + recordBytes;
+  return Math.max(0, Math.min(overflowBytes / 2, recordPagesBytes - packedBytes));
+}
+
+/**
+ * `paddingBytesPeak` is the most padding that the file has had. Subtracting only the current padding would make the
+ * total grow with each compaction, which turns padding into free pages.
+ */
+export function sizesOf(usage: FileUsage, paddingBytesPeak: number): BackendSizes {
+  const inUse = usage.usedBytes - paddingOf(usage);
+  return { total: Math.max(inUse, usage.allocatedBytes - paddingBytesPeak), inUse, inUseOnDisk: usage.usedBytes };
+}

@@ -1,0 +1,81 @@
+/** Tests that values which fit the quota in etcd also fit it in LMDB, which needs more pages for them. */
+import assert from "node:assert/strict";
+import { statSync } from "node:fs";
+import { join } from "node:path";
+import { base64, callAt, Cluster, etcdTest, test, until, type JsonObject } from "../../support/index.js";
+import { asMember, etcdctl, etcdutl, ours, Site, succeed } from "./harness.js";
+
+const quotaBytes = 4_000_000;
+const flags = [`--quota-backend-bytes=${quotaBytes}`];
+
+/** Writes values that take 6,144 bytes each in bbolt and 8,192 in LMDB: 80% and 107% of the quota. */
+async function fill(port: number): Promise<void> {
+  const value = base64("v".repeat(4200));
+  for (let i = 0; i < 520; i += 20) {
+    const success = Array.from({ length: 20 }, (_, j) => ({ request_put: { key: base64(`k${i + j}`), value } }));
+    await callAt(port, "KV/Txn", { success });
+  }
+}
+
+async function assertWritable(port: number): Promise<void> {
+  // Hash commits the database before it responds.
+  await callAt(port, "Maintenance/Hash", {});
+  await callAt(port, "KV/Put", { key: base64("more") });
+  const { dbSize, errors } = await callAt(port, "Maintenance/Status", {});
+  assert.ok(Number(dbSize) < 0.8 * quotaBytes && errors === undefined, JSON.stringify({ dbSize, errors }));
+}
+
+test("large values fit after a restore, a defragmentation, a compaction and a restart", async (t) => {
+  const site = await Site.create(t);
+  const first = await site.start(ours, ...flags);
+  await fill(first.port);
+  await assertWritable(first.port);
+  const saved = join(site.root, "saved");
+  await succeed(etcdctl, `--endpoints=127.0.0.1:${first.port}`, "snapshot", "save", saved);
+  await first.kill();
+  site.wipe();
+  await succeed(etcdutl, "snapshot", "restore", saved, ...site.flags, ...asMember);
+  const restored = await site.start(ours, ...flags);
+  await assertWritable(restored.port);
+  await callAt(restored.port, "Maintenance/Defragment", {});
+  await assertWritable(restored.port);
+  const { header } = await callAt(restored.port, "KV/DeleteRange", { key: base64("k"), range_end: base64("l") });
+  await callAt(restored.port, "KV/Compact", { revision: (header as JsonObject)["revision"]!, physical: true });
+  await assertWritable(restored.port);
+  await restored.kill();
+  assert.ok(statSync(site.paths.dbPath).size > quotaBytes);
+  await assertWritable((await site.start(ours, ...flags)).port);
+});
+
+test("large values still raise NOSPACE at the quota", async (t) => {
+  const { port } = await (await Site.create(t)).start(ours, ...flags, "--backend-batch-limit=1");
+  await fill(port);
+  await assertWritable(port);
+  await assert.rejects(
+    until(() => fill(port).then(() => false), "the quota is reached"),
+    /database space exceeded/,
+  );
+});
+
+etcdTest("large values fit after replication, a snapshot from etcd, and a conversion", async (t, { etcd }) => {
+  const shortLog = ["--snapshot-count=5", "--snapshot-catchup-entries=2"];
+  const cluster = await Cluster.start([[etcd], [etcd], [etcd]], [...flags, ...shortLog]);
+  t.after(() => cluster.stop());
+  const leader = await cluster.leader();
+  const [a, b] = cluster.members.filter((each) => each !== leader);
+  const switchMember = async (each: typeof leader): Promise<void> => {
+    await each.member!.stop();
+    await each.launch(ours, "", "new").ready();
+  };
+  await switchMember(a!);
+  await b!.member!.stop();
+  await fill(leader.clientPort);
+  await assertWritable(a!.clientPort);
+  await switchMember(b!);
+  await b!.member!.waitForLog("applied snapshot");
+  await assertWritable(b!.clientPort);
+  await leader.member!.stop();
+  await succeed(etcdutl, "convert", `--data-dir=${leader.dataDir}`);
+  await leader.launch(ours, "", "new").ready();
+  await assertWritable(leader.clientPort);
+});
