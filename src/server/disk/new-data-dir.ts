@@ -110,10 +110,10 @@ function removeUnfinished({ memberDir, makingDir, walDir }: MemberPaths, created
 }
 
 /** Locks the staging directories and calls `write` to create an etcd-ts member's database and WAL in them. */
-export async function makeMember(staging: DataDirs, write: (held: HeldDataDir) => Promise<void>): Promise<void> {
+export async function makeMember<T>(staging: DataDirs, write: (held: HeldDataDir) => Promise<T>): Promise<T> {
   const held = holdDataDir(staging, silentLogger);
   try {
-    await write(held);
+    return await write(held);
   } finally {
     held.release();
   }

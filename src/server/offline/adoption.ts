@@ -1,6 +1,8 @@
 /**
  * Takes over, at startup, a data directory that etcd-ts did not write: that of an etcd member, or one that holds only a
- * database or snapshot file and is started with --force-new-cluster. Thread: main, before the member runs.
+ * database or snapshot file, or a database with an unusable WAL, and is started with --force-new-cluster.
+ *
+ * Thread: main, before the member runs.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -24,11 +26,12 @@ import { makeMember, RestoreError } from "../disk/new-data-dir.js";
 import { writeNewCluster } from "../recovery/restore.js";
 import { requireSpace } from "../disk/staging-space.js";
 import { boltCopyOf } from "./to-etcd.js";
+import { findUnusableWal, unusableWalOf, type UnusableWal } from "./unusable-wal.js";
 
 export type AdoptionConfig = Pick<
   Config,
   "adoptEtcdDataDir" | "discardV2Data" | "forceNewCluster" | "name" | "initialCluster" | "initialClusterToken"
->;
+> & { readonly forceNewClusterKeepWal?: boolean };
 
 const progressIntervalMs = 5000;
 /** Longest time that the copy keeps the main thread from handling a signal. */
@@ -44,10 +47,15 @@ const inputErrors = [RestoreError, EtcdLogError, SnapshotFileError, BoltError, P
 export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, logger: Logger): Promise<void> {
   const { paths } = held;
   const isMember = isEtcdMember(paths);
-  if (!isMember && !(config.forceNewCluster && hasOnlyDatabase(paths))) return;
+  const unusableWal = config.forceNewCluster ? await findUnusableWal(held, logger) : null;
+  if (!isMember && unusableWal === null && !(config.forceNewCluster && hasOnlyDatabase(paths))) return;
   if (!config.adoptEtcdDataDir && contentsOf(paths).database === "bbolt") throw adoptionDisabled(paths, isMember);
   try {
-    await (isMember ? adoptMember(held, config, logger) : adoptDatabase(paths, config, logger));
+    if (!isMember) return await adoptDatabase(paths, config, logger, unusableWal);
+    await adoptMember(held, config, logger).catch((error: unknown) => {
+      if (!config.forceNewCluster) throw error;
+      return adoptDatabase(paths, config, logger, unusableWalOf(error));
+    });
   } catch (error) {
     if (!inputErrors.some((kind) => error instanceof kind)) throw error;
     throw new DataDirError(`cannot adopt ${paths.dataDir}: ${(error as Error).message}. Its data is unchanged.`, {
@@ -96,15 +104,29 @@ async function adoptMember(held: HeldDataDir, config: AdoptionConfig, logger: Lo
 }
 
 /** Builds a new one-member cluster from the database file, as `snapshot restore` would. */
-async function adoptDatabase(paths: MemberPaths, config: AdoptionConfig, logger: Logger): Promise<void> {
+async function adoptDatabase(
+  paths: MemberPaths,
+  config: AdoptionConfig,
+  logger: Logger,
+  wal: UnusableWal | null,
+): Promise<void> {
+  if (wal?.isBehind === false && config.forceNewClusterKeepWal === true) {
+    throw new DataDirError(
+      `cannot keep the WAL: ${wal.reason}. To start from the database alone, without the writes that are only in the ` +
+        "WAL, omit --force-new-cluster-keep-wal (docs/recovery.md). Nothing was changed.",
+    );
+  }
   const { self } = initialMembers(config);
   const identity = planFoundingMember([self], self);
   const progress = loggedProgress(logger);
-  logger.warn("starting a new cluster from a database without its WAL", { path: paths.dbPath });
+  logger.warn("starting a new cluster from a database without its WAL", {
+    path: paths.dbPath,
+    reason: wal?.reason ?? "there is no WAL",
+  });
   const lock = lockEtcdDatabase(paths);
   try {
-    const keptAs = keepName("database");
-    await switchFiles(paths, keptAs, async (staging) => {
+    const [keptAs, othersKeptAs] = [keepName("database"), keepName("files")];
+    const revision = await switchFiles(paths, keptAs, async (staging) => {
       const path = await boltFileOf(paths, staging, progress);
       const fileBytes = databaseBytes(path);
       const file = BoltFile.open(path, fileBytes);
@@ -113,19 +135,24 @@ async function adoptDatabase(paths: MemberPaths, config: AdoptionConfig, logger:
         bumpRevision: 0,
         onProgress: (done: number) => progress.onProgress(done, fileBytes),
       };
-      try {
-        await makeMember(staging, (held) =>
-          writeNewCluster(held, { file, fileBytes }, { identity, members: [self] }, copying),
-        );
-      } finally {
-        file.close();
-      }
+      const lastRevision = await makeMember(staging, (held) =>
+        writeNewCluster(held, { file, fileBytes }, { identity, members: [self] }, copying),
+      ).finally(() => file.close());
       // The new files have the same names as those of a previous member. Retire these only now that nothing can fail.
-      retireFiles(paths, keepName("files"));
+      retireFiles(paths, othersKeptAs);
       removeOwnMarkers(paths);
+      return lastRevision;
     });
     noteWalDir(paths);
-    logger.info("built a new member from the database", { "original-database": join(paths.snapDir, keptAs, "db") });
+    logger.warn("built a new member from the database", {
+      revision,
+      lacks:
+        wal?.isBehind === true
+          ? `writes after revision ${revision}, if the member made any; the WAL had none`
+          : `all writes after revision ${revision}, including acknowledged ones that were only in the WAL`,
+      "original-database": join(paths.snapDir, keptAs, "db"),
+      ...(wal !== null && { "original-wal": join(paths.walDir, othersKeptAs) }),
+    });
   } finally {
     lock.release();
   }

@@ -33,6 +33,17 @@ import { writeNewCluster } from "../recovery/restore.js";
 import { estimatedBytes, requireSpaceToConvert } from "../disk/staging-space.js";
 import { checkV2Data, type V2DataPolicy } from "./v2-data.js";
 
+/** Thrown when etcd's WAL does not continue from its database. */
+export class WalGapError extends RestoreError {
+  /** Whether the database has applied every entry of the WAL. */
+  readonly isWalBehind: boolean;
+
+  constructor(message: string, isWalBehind: boolean) {
+    super(message);
+    this.isWalBehind = isWalBehind;
+  }
+}
+
 /** The files of the etcd member. */
 interface Source {
   readonly file: BoltFile;
@@ -58,8 +69,8 @@ export async function stageFromEtcd(
   try {
     const source = { file, fileBytes: databaseBytes(path), walDir, head };
     const { index } = positionOf(file);
-    checkLog(source, index);
     const discardedV2Data = checkV2Data(from, head, index, policy) ?? undefined;
+    checkLog(source, index);
     requireSpaceToConvert(staging, estimatedBytes(file, source.fileBytes, staging));
     const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };
     const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
@@ -87,8 +98,9 @@ function databasePath({ dbPath, snapDir }: MemberPaths, { snapshots }: EtcdLogHe
   if (newest <= index) return dbPath;
   const received = snapshotPath(snapDir, newest);
   if (existsSync(received)) return received;
-  throw new RestoreError(
+  throw new WalGapError(
     `${dbPath} holds entries only up to ${index}, the WAL continues after ${newest}, and ${received} does not exist`,
+    false,
   );
 }
 
@@ -101,9 +113,10 @@ function positionOf(file: BoltFile): { readonly index: number; readonly term: nu
 function checkLog({ walDir, head }: Source, index: number): void {
   const needed = Math.max(index, head.hardState.commit);
   if (head.lastIndex >= needed) return;
-  throw new RestoreError(
+  throw new WalGapError(
     `the WAL in ${walDir} ends at entry ${head.lastIndex}, but entries up to ${needed} are committed: it has lost ` +
-      "entries, or belongs to another member. Replace this member, or restore a snapshot",
+      "entries, or belongs to another member. Replace this member, or see docs/recovery.md",
+    head.lastIndex <= index,
   );
 }
 
@@ -118,7 +131,7 @@ function copyRestored(
   held: HeldDataDir,
   members: readonly Member[],
   progress: CopyProgress,
-): Promise<void> {
+): Promise<unknown> {
   const onProgress = (bytes: number): void => progress.onProgress(bytes, source.fileBytes);
   return writeNewCluster(
     held,

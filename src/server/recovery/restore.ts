@@ -99,20 +99,21 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
 
 /**
  * Writes the database and WAL of a member of a new cluster that starts with the snapshot's data. The revision goes to
- * `historyFile`, so that members that were restored from different snapshots do not join each other.
+ * `historyFile`, so that members that were restored from different snapshots do not join each other. Returns that revision.
  */
 export async function writeNewCluster(
   held: HeldDataDir,
   { file, fileBytes }: Pick<OpenSnapshotFile, "file" | "fileBytes">,
   cluster: NewCluster,
   options: CopyOptions & { readonly historyFile?: string },
-): Promise<void> {
+): Promise<number> {
   const revision = await writeDatabase(file, fileBytes, held, cluster.members, options);
   const walMetadata = await writeLog(held, cluster);
-  if (options.historyFile === undefined || cluster.members.length === 1) return;
+  if (options.historyFile === undefined || cluster.members.length === 1) return revision;
   const history = new HistoryFile({ path: options.historyFile, walMetadata, logger: silentLogger });
   history.restoredRevision = revision;
   await history.save();
+  return revision;
 }
 
 function advertisedOf({ advertisedUrls }: RestoreOptions): readonly EtcdUrl[] {

@@ -283,7 +283,10 @@ test("errors name wrong paths and missing files, and their remedies work", async
   writeFileSync(segments[0]!, "");
   assert.match(await site.startAndFail(ours), /is corrupt at offset .*--rejoin-after-loss/);
   const withPeers = ["--rejoin-after-loss", "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"];
-  assert.match(await site.startAndFail(ours, "--force-new-cluster", ...withPeers), /is corrupt at offset/);
+  assert.match(
+    await site.startAndFail(ours, "--force-new-cluster", "--force-new-cluster-keep-wal", ...withPeers),
+    /is corrupt at offset/,
+  );
   for (const path of [dbPath, ...segments]) rmSync(path);
   await (await site.start(ours, "--force-new-cluster")).waitForLog("--force-new-cluster found no data");
 });
