@@ -108,7 +108,9 @@ test("defragmentation shrinks the file and keeps concurrent writes", async (t) =
   assert.ok(after < 2 << 20, `${before} → ${after} bytes free`);
   const fileBytes = statSync(dbPath).size;
   // A few of the file's pages are LMDB's own overhead.
-  assert.ok(fileBytes <= backend.sizes().total + (8 << 12), `${fileBytes} bytes, reported ${backend.sizes().total}`);
+  const { total, inUse, inUseOnDisk } = backend.sizes();
+  const reported = total + inUseOnDisk - inUse;
+  assert.ok(fileBytes <= reported + (8 << 12), `${fileBytes} bytes, reported ${reported} with the padding`);
   await backend.close();
   assert.deepEqual(readdirSync(dirname(dbPath)).toSorted(), ["db", "db-lock"]);
   const reopened = openIn(dbPath);

@@ -297,12 +297,16 @@ etcdTest("members that were adopted with different auth revisions stay in servic
   await a.callWithRetry("Auth/RoleAdd", { name: "role" });
   await write(a, "key", 1);
   await keysOf(c);
-  await stop(a, b, c);
+  await stop(c);
   // Old etcd releases applied auth entries again after a restart, and each raised the revision on that member.
   const { dbPath } = memberPaths(c.dataDir, "");
   const stored = (revision: string): string => `authRevision${"\0".repeat(7)}${revision}`;
   await writeFile(dbPath, (await readFile(dbPath, "latin1")).replaceAll(stored("\x02"), stored("\x09")), "latin1");
-  await Promise.all([a, b, c].map((each) => each.launch(ours, "", "new").ready()));
+  // One at a time, because a member that lags would receive a snapshot, with the leader's auth revision.
+  for (const each of [c, a, b]) {
+    await stop(each);
+    await each.launch(ours, "", "new").ready();
+  }
   const revisions = [a, c].map(async (each) => (await each.callWithRetry("Auth/AuthStatus", {}))["authRevision"]);
   assert.deepEqual(await Promise.all(revisions), ["2", "9"]);
   await write(c, "key", 1);

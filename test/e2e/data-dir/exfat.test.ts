@@ -14,14 +14,15 @@ extendedTest("a member serves HTTP, catches up, defragments, converts and restor
   const volume = join(dir.path, "volume");
   mkdirSync(volume);
   const mounted = spawnSync("sh", ["-c", mountScript, volume], { encoding: "utf8" });
-  let cluster: Cluster | undefined;
+  let stopCluster = async (): Promise<unknown> => null;
   t.after(async () => {
-    await cluster?.stop();
+    await stopCluster();
     spawnSync("umount", ["-l", volume]);
     await dir.remove();
   });
   if (mounted.status !== 0) return t.skip(`cannot mount exFAT: ${mounted.stderr.trim()}`);
-  cluster = await Cluster.start([ours, ours, ours], ["--snapshot-count=5", "--snapshot-catchup-entries=2"]);
+  const cluster = await Cluster.start([ours, ours, ours], ["--snapshot-count=5", "--snapshot-catchup-entries=2"]);
+  stopCluster = () => cluster.stop();
   const leader = await cluster.leader();
   const moved = cluster.members.find((each) => each !== leader)!;
   const dataDir = join(volume, "data");

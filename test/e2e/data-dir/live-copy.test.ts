@@ -78,8 +78,8 @@ test("a copy with an incomplete WAL starts with --force-new-cluster, unless its 
     (segment) => truncateSync(segment, 8192),
     // The copy read a block before the member wrote it, and later blocks afterwards.
     (segment) => overwrite(segment, (bytes) => bytes.fill(0, 8192, 12_288)),
-    // The segment was recycled, and its list of stale sectors is missing.
-    (segment) => overwrite(segment, (bytes) => bytes.fill(7, bytes.indexOf(Buffer.alloc(8192)) + 4096)),
+    // The member recycled the segment while it was being copied.
+    (segment) => overwrite(segment, (bytes) => bytes.fill(7, 8200)),
     // A segment was released before the copy reached it.
     (segment) => cpSync(segment, segment.replace(/1(-\w+\.seg)$/, "3$1")),
   ];
