@@ -210,6 +210,12 @@ impl Connection {
                 self.dispatch_or_defer(id, message, context);
             }
             MethodKind::ServerStream => {
+                // The call starts at the half-close, and nghttp2 sends no empty DATA frame while the window is zero.
+                let call = context.calls.at(id);
+                if call.receive_window == 0 {
+                    call.receive_window = 1;
+                    frame::put_window_update(&mut self.out.bytes, call.stream, 1);
+                }
                 self.count_started(id, context);
                 self.defer_message(id, message, context);
                 if self.exceeds_assembly_limit(context) {
