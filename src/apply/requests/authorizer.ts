@@ -252,10 +252,10 @@ export class Authorizer {
   checkTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
     if (!this.isEnabled) return null;
     this.#needsMerge = false;
-    const rejection = this.#checkTxn(bytes, start, end, 0);
+    const rejection = this.#checkTxn(bytes, start, end);
     if (!this.#needsMerge) return rejection;
     const merged = mergeVariants(bytes, start, end);
-    return this.#checkTxn(merged, 0, merged.length, 0);
+    return this.#checkTxn(merged, 0, merged.length);
   }
 
   /** Requires write permission on all keys of a lease. Administrators always pass, and an unknown lease has no keys. */
@@ -281,24 +281,29 @@ export class Authorizer {
     return this.#rejection ?? this.#checkKey(access, checkKey, 0, checkKey.length);
   }
 
-  #checkTxn(bytes: Uint8Array, start: number, end: number, depth: number): EtcdErrorClass | null {
-    const cursor = this.#cursors.at(depth);
-    cursor.reset(bytes, start, end);
-    while (cursor.next()) {
+  /** Uses no recursion, because an etcd member can propose thousands of nested transactions. */
+  #checkTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
+    const op = this.#op;
+    this.#cursors.at(0).reset(bytes, start, end);
+    for (let depth = 0; depth >= 0;) {
+      const cursor = this.#cursors.at(depth);
       let rejection: EtcdErrorClass | null = null;
-      if (cursor.tag === TxnTag.Compare) {
+      if (!cursor.next()) depth--;
+      else if (cursor.tag === TxnTag.Compare) {
         this.#compare.read(bytes, cursor.start, cursor.end);
         rejection = this.checkRead(this.#compare);
       } else if (cursor.tag === TxnTag.Success || cursor.tag === TxnTag.Failure) {
-        rejection = this.#checkOp(bytes, cursor.start, cursor.end, depth);
+        if (!op.read(bytes, cursor.start, cursor.end)) this.#needsMerge = true;
+        if (op.kind === OpKind.Txn) this.#cursors.at(++depth).reset(bytes, op.start, op.end);
+        else rejection = this.#checkOp(bytes);
       }
       if (rejection !== null && !this.#needsMerge) return rejection;
     }
     return null;
   }
 
-  #checkOp(bytes: Uint8Array, opStart: number, opEnd: number, depth: number): EtcdErrorClass | null {
-    if (!this.#op.read(bytes, opStart, opEnd)) this.#needsMerge = true;
+  /** Checks the operation that was just read, which is not a transaction. */
+  #checkOp(bytes: Uint8Array): EtcdErrorClass | null {
     const { kind, start, end } = this.#op;
     switch (kind) {
       case OpKind.Range:
@@ -310,8 +315,6 @@ export class Authorizer {
       case OpKind.DeleteRange:
         this.#delete.read(bytes, start, end);
         return this.checkDeleteRange(this.#delete);
-      case OpKind.Txn:
-        return this.#checkTxn(bytes, start, end, depth + 1);
       default:
         return null;
     }

@@ -15,6 +15,11 @@ import {
   decodeUser,
   encodeRaftConfChange,
   encodeInternalRaftRequest,
+  encodeTxnRequest,
+  OpKind,
+  RequestField,
+  TxnTag,
+  writeVarint,
   type RaftConfChangeInit,
   type InternalRaftRequestInit,
   type RequestOpInit,
@@ -424,4 +429,20 @@ test("a member whose peer URL has megabytes of escaped characters is added", asy
   const peerURLs = [`http://${"<".repeat(4 << 20)}${"1".repeat(1 << 20)}e:1`];
   const context = formatMember(member(1n, { peerURLs }));
   assert.ok(confChange(harness, { nodeId: 1n, context }).members[0]!.peerURLs[0] === peerURLs[0]);
+});
+
+test("applies the deepest transaction that an etcd member with a high --max-txn-ops can propose", async () => {
+  const harness = await Harness.open();
+  harness.applyAsFollower({ authUserAdd: { name: "root", options: { noPassword: true } } });
+  harness.applyAsFollower({ authUserGrantRole: { user: "root", role: "root" } });
+  harness.applyAsFollower({ authEnable: {} });
+  const wrap = (tag: number, inner: Uint8Array): Uint8Array => {
+    const head = Buffer.alloc(6, tag);
+    return Buffer.concat([head.subarray(0, writeVarint(inner.length, head, 1)), inner]);
+  };
+  let txn = encodeTxnRequest({ success: [putA] });
+  for (let depth = 1; depth < 4998; depth++) txn = wrap(TxnTag.Success, wrap(OpKind.Txn, txn));
+  const header = encodeInternalRaftRequest({ header: { ID: 1n, username: "root", authRevision: 9 } });
+  harness.applyEntries([Buffer.concat([wrap(RequestField.Txn * 8 + 2, txn), header])], [0]);
+  assert.equal(harness.store.currentRevision, 2);
 });

@@ -107,7 +107,7 @@ export class TxnWriter {
     const { counts } = this.#kv;
     const before = counts.ranges;
     counts.ranges += this.#path.compares;
-    const opError = this.#checkTxn(this.#path.start, this.#path.end, 0);
+    const opError = this.#checkTxn();
     const quotaError = this.#kv.checkPrefixQuotas();
     // etcd's metrics count the compares and checks as a separate read-only transaction.
     if (counts.ranges - before > 1) counts.txns++;
@@ -146,19 +146,27 @@ export class TxnWriter {
     if (this.#running === OpKind.Range) this.#running = OpKind.None;
   }
 
-  #checkTxn(start: number, end: number, depth: number): EtcdErrorClass | null {
-    const cursor = this.#cursors.at(depth);
+  /** Uses no recursion, because an etcd member can propose thousands of nested transactions. */
+  #checkTxn(): EtcdErrorClass | null {
+    const op = this.#op;
     const { bytes } = this.#path;
-    const branch = this.#path.taken[this.#pathAt++] ? TxnTag.Success : TxnTag.Failure;
-    for (cursor.reset(bytes, start, end); nextField(cursor, branch);) {
-      this.#op.read(bytes, cursor.start, cursor.end);
-      const error = this.#checkOp(bytes, depth);
+    this.#depth = -1;
+    this.#descend(this.#path.start, this.#path.end);
+    while (this.#depth >= 0) {
+      const cursor = this.#cursors.at(this.#depth);
+      if (!nextField(cursor, this.#branches[this.#depth]!)) {
+        this.#depth--;
+        continue;
+      }
+      op.read(bytes, cursor.start, cursor.end);
+      if (op.kind === OpKind.Txn) this.#descend(op.start, op.end);
+      const error = this.#checkOp(bytes);
       if (error !== null) return error;
     }
     return null;
   }
 
-  #checkOp(bytes: Uint8Array, depth: number): EtcdErrorClass | null {
+  #checkOp(bytes: Uint8Array): EtcdErrorClass | null {
     const { kind, start, end } = this.#op;
     switch (kind) {
       case OpKind.Range:
@@ -167,8 +175,6 @@ export class TxnWriter {
       case OpKind.Put:
         this.#put.read(bytes, start, end);
         return this.#checkPut();
-      case OpKind.Txn:
-        return this.#checkTxn(start, end, depth + 1);
       default:
         return null;
     }
@@ -180,12 +186,17 @@ export class TxnWriter {
     return error;
   }
 
-  #enter(start: number, end: number): void {
+  /** Moves to the first op of the branch that the next transaction takes. Returns true if that is its success branch. */
+  #descend(start: number, end: number): boolean {
     const depth = ++this.#depth;
     const succeeded = this.#path.taken[this.#pathAt++] === true;
     this.#branches[depth] = succeeded ? TxnTag.Success : TxnTag.Failure;
     this.#cursors.at(depth).reset(this.#path.bytes, start, end);
-    if (this.#at === noResponse || !succeeded) return;
+    return succeeded;
+  }
+
+  #enter(start: number, end: number): void {
+    if (!this.#descend(start, end) || this.#at === noResponse) return;
     this.#writer.ensure(this.#at + 2);
     this.#writer.bytes[this.#at++] = succeededTag;
     this.#writer.bytes[this.#at++] = 1;
