@@ -22,11 +22,18 @@ export type IntegerType = keyof typeof bounds;
 export function integerOf(text: string, type: IntegerType): bigint | undefined {
   const match = numberParts.exec(text);
   if (!match || (match[4] === "" && match[0].length === text.length)) return undefined;
-  const digits = integerDigits(match[2]!, (match[3] ?? "").replace(/0+$/, ""), match[4]);
+  const digits = integerDigits(match[2]!, withoutTrailingZeros(match[3] ?? ""), match[4]);
   if (digits === undefined) return undefined;
   const value = BigInt(match[1]! + digits);
   const [lowest, highest] = bounds[type];
   return value < lowest || value > highest ? undefined : value;
+}
+
+/** The pattern `/0+$/` would take quadratic time on a long run of zeros that another digit follows. */
+function withoutTrailingZeros(digits: string): string {
+  let end = digits.length;
+  while (digits[end - 1] === "0") end--;
+  return digits.slice(0, end);
 }
 
 /**

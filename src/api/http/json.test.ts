@@ -128,3 +128,8 @@ test("quotes bytes as Go does", () => {
   assert.equal(quoteBytes(Buffer.from('a"\u200b\u{e0001}\n')), '"a\\"\\u200b\\U000e0001\\n"');
   assert.equal(quoteBytes(Buffer.from([0xff, 0xc3])), '"\\xff\\xc3"');
 });
+
+test("rejects a fraction with megabytes of zeros, which a quadratic search would not finish", () => {
+  const body = Buffer.from(`{"limit":1.${"0".repeat(2 << 20)}1}`);
+  assert.throws(() => decodeJson(RangeRequestDescriptor, body), /invalid value for int64 field limit/);
+});

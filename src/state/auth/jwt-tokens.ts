@@ -60,19 +60,20 @@ function encode(value: unknown): string {
   return Buffer.from(JSON.stringify(value)).toString("base64url");
 }
 
+/** `JSON.parse` turns a number beyond the range of a double into an infinity. etcd rejects such a token. */
+function rejectInfinity(_name: string, value: unknown): unknown {
+  if (value === Infinity || value === -Infinity) throw new RangeError("a number is out of range");
+  return value;
+}
+
 function decode(segment: string): Record<string, unknown> | null {
   if (!/^[A-Za-z0-9_-]*$/.test(segment)) return null;
   try {
-    const value = JSON.parse(Buffer.from(segment, "base64url").toString()) as unknown;
+    const value = JSON.parse(Buffer.from(segment, "base64url").toString(), rejectInfinity) as unknown;
     return typeof value === "object" ? (value as Record<string, unknown> | null) : null;
   } catch {
     return null;
   }
-}
-
-/** `JSON.parse` turns a number beyond the range of a double into an infinity. etcd rejects such a token. */
-function isNumber(claim: unknown): claim is number {
-  return Number.isFinite(claim);
 }
 
 /**
@@ -180,8 +181,8 @@ export class JwtTokens implements Tokens {
 
   #ownerOf(claims: Record<string, unknown>): Claims | null {
     const { username: user, revision, exp = 0, nbf = 0 } = claims;
-    if (typeof user !== "string" || !isNumber(revision) || !isNumber(exp) || !isNumber(nbf)) return null;
-    if (timeMsOf(nbf) > this.#wallMs()) return null;
+    if (typeof user !== "string" || typeof revision !== "number") return null;
+    if (typeof exp !== "number" || typeof nbf !== "number" || timeMsOf(nbf) > this.#wallMs()) return null;
     return { user, revision: revisionOf(revision), expiresAtMs: exp === 0 ? Infinity : timeMsOf(exp) };
   }
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { generateKeyPairSync } from "node:crypto";
+import { createHmac, generateKeyPairSync } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -10,6 +10,7 @@ import { JwtKeyError } from "./jwt-keys.js";
 import { JwtTokens } from "./jwt-tokens.js";
 import { openTokens } from "./open-tokens.js";
 import { SimpleTokens } from "./simple-tokens.js";
+import { zeroRevision } from "./tokens.js";
 
 const dir = temporaryDirOf({ after });
 
@@ -109,4 +110,29 @@ test("rejects invalid --auth-token values as etcd does", () => {
   assert.throws(() => open(`jwt,sign-method=EdDSA,priv-key=${priv},pub-key=${pub}`), /don't match/);
   assert.throws(() => open(`jwt,sign-method=RS256,priv-key=${priv}`), JwtKeyError);
   assert.equal(open("").find("x"), null);
+});
+
+test("converts the numeric claims of an external issuer as etcd does", () => {
+  const options = { signMethod: "HS256", publicKey: new Uint8Array(0), privateKey: Buffer.from("secret"), ttlMs: 1 };
+  const tokens = new JwtTokens(options, () => 1_000_500, silentLogger);
+  const revisionOf = (claims: string): number | undefined => {
+    const parts = ['{"alg":"HS256"}', `{"username":"a",${claims}}`];
+    const text = parts.map((part) => Buffer.from(part).toString("base64url")).join(".");
+    return tokens.find(`${text}.${createHmac("sha256", "secret").update(text).digest("base64url")}`)?.revision;
+  };
+  const highest = Number.MAX_SAFE_INTEGER;
+  const cases: Readonly<Record<string, number | undefined>> = {
+    '"revision":18446744073709551615': highest,
+    '"revision":-1': highest,
+    '"revision":1e308': highest,
+    '"revision":1e999': undefined,
+    '"revision":2.5': 2,
+    '"revision":0': zeroRevision,
+    '"revision":2,"exp":0': 2,
+    '"revision":2,"exp":1000.9': undefined,
+    '"revision":2,"exp":1e19': undefined,
+    '"revision":2,"nbf":1000.9': 2,
+    '"revision":2,"nbf":1001': undefined,
+  };
+  for (const [claims, revision] of Object.entries(cases)) assert.equal(revisionOf(claims), revision, claims);
 });

@@ -39,3 +39,10 @@ test("rejects invalid peer URLs", () => {
   ])
     assert.equal(parsePeerUrls(["http://ok:1", url]), null, url);
 });
+
+test("trims the whitespace that Go trims, in linear time", () => {
+  assert.deepEqual(parsePeerUrls(["\u0085\u3000http://a:1\u00a0\n"]), ["http://a:1"]);
+  assert.equal(parsePeerUrls(["\ufeffhttp://a:1"]), null);
+  // A quadratic search would not finish.
+  assert.equal(parsePeerUrls([`http://a${" ".repeat(2 << 20)}b:1`]), null);
+});
