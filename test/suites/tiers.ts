@@ -10,7 +10,16 @@ const inDirectory = (directory: string, names: readonly string[]): string[] =>
 /** Files that contain only extended tests, as paths without `.test.ts`. */
 export const extendedFiles: readonly string[] = [
   // Comparisons with etcd, its tools or its Go libraries.
-  ...inDirectory("test/conformance", ["auth", "cluster", "compaction", "conformance", "lease", "membership", "watch"]),
+  ...inDirectory("test/conformance", [
+    "auth",
+    "boundaries",
+    "cluster",
+    "compaction",
+    "conformance",
+    "lease",
+    "membership",
+    "watch",
+  ]),
   ...inDirectory("test/fuzz", ["json", "proto", "txn"]),
   ...inDirectory("test/gateway", ["node-http", "side-by-side"]),
   ...inDirectory("test/e2e/cluster", ["migrate-page", "migration", "mixed", "read-retry", "switch-binaries"]),

@@ -1,6 +1,6 @@
 // This probe is an ordinary user of clientv3. It runs a fixed scenario of calls against one endpoint and prints what
 // the library returned, one line per step, omitting values that vary between runs. The test runs it against etcd and
-// etcd-ts and compares the output. The scenario "calls" is instead driven by a test of a cluster.
+// etcd-ts and compares the output. The scenarios "calls" and "round-trips" are instead driven by tests of a cluster.
 //
 // Usage: probe SCENARIO ENDPOINT[,ENDPOINT...]
 package main
@@ -24,6 +24,7 @@ var scenarios = map[string]func(context.Context, *clientv3.Client){
 	"restarts":    restartsScenario,
 	"naming":      namingScenario,
 	"calls":       callsScenario,
+	"round-trips": roundTripsScenario,
 }
 
 // The test kills a program that runs longer than five minutes and then loses its output, so time out before that.

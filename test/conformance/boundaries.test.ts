@@ -1,0 +1,121 @@
+/**
+ * Sends every field of every RPC, and every token claim, with its boundary values (see boundaries/). No member may exit.
+ *
+ * A round runs three tests with one seed. MINUTES=n repeats rounds with consecutive seeds for that long, and sends all
+ * cases in each instead of a sample. To repeat a round of such a run, pass its seed as SEED, with MINUTES=0.
+ */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { ours } from "../e2e/data-dir/harness.js";
+import { chooseSeed, clientv3Program, Cluster, etcdBinaries, Member } from "../support/index.js";
+import { newSeed, optionsWithFixedIds, stableLeaderFlags, waitForStorageVersion } from "../support/index.js";
+import { differenceOf, isExtension, separatesServers, stopsEtcd } from "./boundaries/etcd-rules.js";
+import { Clientv3Load } from "./boundaries/load.js";
+import { Round, type RoundOptions } from "./boundaries/round.js";
+import { checkSurvival, contentsOf, waitForBackup } from "./boundaries/survival.js";
+
+const minutes = process.env["MINUTES"];
+const cache = await etcdBinaries();
+const clientv3 = await clientv3Program();
+const skip = cache.kind === "skipped" ? cache.reason : clientv3 === null && "Go is missing";
+const etcd = cache.kind === "ready" ? [cache.binaries.etcd] : [];
+
+/** A low --max-request-bytes keeps the cases at the size limits cheap. One in four long rounds uses the default. */
+function optionsOf(seed: number): RoundOptions {
+  if (minutes === undefined) return { seed, pairs: 500, stride: 13, sizeLimitStride: 13, requestBytesMax: 96 << 10 };
+  if (seed % 4 === 0) return { seed, pairs: 1000, stride: 1, sizeLimitStride: 17, requestBytesMax: 1536 << 10 };
+  return { seed, pairs: 1000, stride: 1, sizeLimitStride: 1, requestBytesMax: 96 << 10 };
+}
+
+async function compareWithEtcd(round: Round): Promise<void> {
+  const members = await Promise.all(
+    [etcd, ours].map(async (command, i) => {
+      const member = Member.launch(await optionsWithFixedIds(command, join(round.dir, String(i)), round.flags));
+      round.atEnd(() => member.kill());
+      await member.ready();
+      await waitForStorageVersion(member.port);
+      return member;
+    }),
+  );
+  const sessions = await Promise.all(members.map(({ port }) => round.openSession([port])));
+  const differences: string[] = [];
+  await round.run(sessions, members, async (step) => {
+    const request = sessions[1]!.requestOf(step);
+    if (isExtension(step) || separatesServers(step, request)) return;
+    if (stopsEtcd(step, request)) return assert.notEqual((await sessions[1]!.send(step)).code, 0);
+    const [expected, actual] = await Promise.all(sessions.map((session) => session.send(step)));
+    const difference = differenceOf(step, expected!, actual!);
+    if (difference !== null) differences.push(step.label + difference);
+  });
+  assert.ok(differences.length === 0, `${differences.length} differences:\n${differences.slice(0, 12).join("\n")}`);
+  const [expected, actual] = await Promise.all(members.map(({ port }) => contentsOf(port)));
+  assert.ok(isDeepStrictEqual(actual, expected), "the stores differ");
+}
+
+/**
+ * Starts a cluster whose first member runs etcd-ts, is the leader and makes a backup. That member also audits every call
+ * and logs it as slow, so that the values reach the code that formats them.
+ */
+async function startCluster(round: Round, others: readonly (readonly string[])[]): Promise<Cluster> {
+  const flags = [...round.flags, ...stableLeaderFlags, "--snapshot-count=200", "--snapshot-catchup-entries=100"];
+  const leaderFlags = [
+    `--backup-to=${join(round.dir, "backup")}`,
+    `--audit-log=${join(round.dir, "audit.log")}`,
+    "--warning-apply-duration=1ns",
+    "--warning-unary-request-duration=1ns",
+  ];
+  const cluster = await Cluster.start([ours, ...others], flags, {
+    founderFlags: (_, index) => (index === 0 ? leaderFlags : []),
+  });
+  round.atEnd(() => cluster.stop());
+  await cluster.moveLeader(cluster.members[0]!);
+  for (const { clientPort } of cluster.members) await waitForStorageVersion(clientPort);
+  await waitForBackup(cluster.members[0]!);
+  return cluster;
+}
+
+const processesOf = ({ members }: Cluster): Member[] => members.map(({ member }) => member!);
+
+async function sendThroughEtcd(round: Round): Promise<void> {
+  const cluster = await startCluster(round, [etcd]);
+  // A quarter of the requests go to etcd-ts, whose entries must not stop etcd either.
+  const session = await round.openSession([1, 1, 1, 0].map((i) => cluster.members[i]!.clientPort));
+  await round.run([session], processesOf(cluster), async (step) => {
+    if (!isExtension(step) && !stopsEtcd(step, session.requestOf(step))) await session.send(step);
+  });
+  await checkSurvival({ cluster, leader: cluster.members[0]!, backupDir: join(round.dir, "backup"), etcd });
+}
+
+async function sendDuringLoad(round: Round, t: TestContext): Promise<void> {
+  const cluster = await startCluster(round, [ours, ours]);
+  const ports = cluster.members.map(({ clientPort }) => clientPort);
+  const session = await round.openSession(ports);
+  const load = new Clientv3Load(clientv3!, ports);
+  round.atEnd(() => load.close());
+  await round.run([session], processesOf(cluster), async (step) => {
+    load.overlap(step);
+    await session.send(step);
+  });
+  await load.close();
+  assert.deepEqual(load.failures, []);
+  assert.ok(load.roundTrips > 0);
+  t.diagnostic(`clientv3 wrote and read back ${load.roundTrips} values`);
+  assert.deepEqual(cluster.divergenceLines, []);
+  await checkSurvival({ cluster, leader: cluster.members[0]!, backupDir: join(round.dir, "backup"), etcd });
+}
+
+const scenarios = {
+  "boundary values get etcd's responses": compareWithEtcd,
+  "boundary values sent through an etcd member are applied alike, and the store survives": sendThroughEtcd,
+  "three members serve clientv3 during boundary values, and the store survives": sendDuringLoad,
+};
+
+const endMs = performance.now() + Number(minutes ?? 0) * 60_000;
+let seed = minutes === undefined ? chooseSeed() : newSeed();
+do {
+  const options = optionsOf(seed++);
+  for (const [name, scenario] of Object.entries(scenarios))
+    await test(`${name} (seed ${options.seed})`, { skip }, (t) => scenario(new Round(t, options), t));
+} while (performance.now() < endMs && skip === false);

@@ -1,0 +1,107 @@
+/** Checks that the store which a round has left survives every way in which it is copied or reloaded. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { asMember, etcdutl, ours, succeed } from "../../e2e/data-dir/harness.js";
+import { callOn, GrpcClient, Member, optionsWithFixedIds, readMetric, until } from "../../support/index.js";
+import type { Cluster, ClusterMember, Json } from "../../support/index.js";
+import { listOf } from "./session.js";
+
+/** Returns the hash of the keys' history, and all users, roles and lease TTLs. */
+export async function contentsOf(port: number): Promise<Json> {
+  const client = new GrpcClient(port);
+  try {
+    // The first call is linearizable, so the member has applied every write when it responds.
+    const { users = [] } = await callOn(client, "Auth/UserList", {});
+    const { roles = [] } = await callOn(client, "Auth/RoleList", {});
+    const { hash = 0 } = await callOn(client, "Maintenance/HashKV", {});
+    const { leases } = await callOn(client, "Lease/LeaseLeases", {});
+    const details: Json[] = [];
+    for (const name of users as string[]) details.push((await callOn(client, "Auth/UserGet", { name }))["roles"] ?? []);
+    for (const role of roles as string[]) details.push((await callOn(client, "Auth/RoleGet", { role }))["perm"] ?? []);
+    // Each server chooses its own ID for a lease that was requested without one.
+    const ttls: string[] = [];
+    for (const lease of listOf(leases))
+      ttls.push(String((await callOn(client, "Lease/LeaseTimeToLive", lease))["grantedTTL"]));
+    return { hash, users, roles, details, ttls: ttls.toSorted() };
+  } finally {
+    client.close();
+  }
+}
+
+/** Waits until the backup that `leader` makes holds every write so far. */
+export async function waitForBackup(leader: ClusterMember): Promise<void> {
+  const nowSeconds = Date.now() / 1000;
+  const isStored = async (): Promise<boolean> =>
+    (await readMetric(leader.clientPort, "etcd_backup_restorable_timestamp_seconds")) > nowSeconds;
+  await until(isStored, "the backup is current");
+}
+
+interface SurvivalOptions {
+  readonly cluster: Cluster;
+  /** The etcd-ts member that leads the cluster and makes the backup. */
+  readonly leader: ClusterMember;
+  readonly backupDir: string;
+  /** The command that starts etcd. */
+  readonly etcd: readonly string[];
+}
+
+/** Runs a backup replay, a restart, a conversion in both directions, and snapshot transfers in all three formats. */
+export async function checkSurvival({ cluster, leader, backupDir, etcd }: SurvivalOptions): Promise<void> {
+  const expected = await contentsOf(leader.clientPort);
+  const checkContents = async (port: number, after: string): Promise<void> =>
+    assert.ok(isDeepStrictEqual(await contentsOf(port), expected), `the contents differ after ${after}`);
+  const check = async (changed: ClusterMember, after: string): Promise<void> => {
+    await cluster.leader();
+    await changed.callWithRetry("Auth/AuthStatus");
+    await checkContents(changed.clientPort, after);
+    await waitForEqualStores(cluster, after);
+  };
+  await check(leader, "the round");
+
+  await waitForBackup(leader);
+  const dataDir = join(backupDir, "..", "restored");
+  await succeed(etcdutl, "snapshot", "restore", backupDir, `--data-dir=${dataDir}`, ...asMember);
+  const restored = await Member.start(await optionsWithFixedIds(ours, dataDir));
+  cluster.onStop(() => restored.signal("SIGKILL"));
+  await checkContents(restored.port, "a backup replay");
+  await restored.kill();
+
+  await leader.call("Maintenance/Defragment");
+  await leader.member!.kill();
+  await leader.relaunch().ready();
+  await check(leader, "a defragmentation and a restart");
+
+  const joinFromSnapshot = async (command: readonly string[], from: ClusterMember, what: string): Promise<void> => {
+    await cluster.moveLeader(from);
+    const added = await cluster.add(command);
+    await added.member!.waitForLog("received and saved database snapshot");
+    await check(added, what);
+  };
+  await joinFromSnapshot(ours, leader, "a snapshot between etcd-ts members");
+  await joinFromSnapshot(etcd, leader, "a snapshot for etcd");
+
+  await leader.member!.stop();
+  await succeed(etcdutl, "convert", "--to=etcd", `--data-dir=${leader.dataDir}`);
+  await leader.launch(etcd, `${leader.name}=${leader.peerUrl}`).ready();
+  await check(leader, "a conversion to etcd");
+  const other = cluster.members.find((each) => each !== leader)!;
+  if (other.member!.options.command === etcd) await joinFromSnapshot(ours, other, "a snapshot from etcd");
+
+  await leader.member!.stop();
+  await leader.launch(ours, `${leader.name}=${leader.peerUrl}`).ready();
+  await check(leader, "a conversion from etcd");
+}
+
+/** Waits until all members have the same Hash, which covers every bucket byte for byte. */
+async function waitForEqualStores({ members }: Cluster, after: string): Promise<void> {
+  let hashes: readonly Json[] = [];
+  const areEqual = async (): Promise<boolean> => {
+    hashes = await Promise.all(members.map(async (each) => (await storeHashOf(each)) ?? 0));
+    return new Set(hashes).size === 1;
+  };
+  await until(areEqual, () => `equal hashes after ${after}: ${JSON.stringify(hashes)}`);
+}
+
+const storeHashOf = async (member: ClusterMember): Promise<Json | undefined> =>
+  (await member.callWithRetry("Maintenance/Hash"))["hash"];
