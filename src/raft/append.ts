@@ -66,6 +66,10 @@ export function handleHeartbeat(raft: Raft, m: Message): StepResult {
   raft.replicatedIndex = Math.min(m.index, m.commit);
   const response = blankMessage(MessageType.HeartbeatResp, raft.id, m.from, raft.term);
   response.context = m.context;
+  if (raft.reportsReceived) {
+    response.index = raft.log.lastIndex;
+    response.logTerm = raft.log.lastTerm;
+  }
   raft.messages.push(response);
   return "ok";
 }

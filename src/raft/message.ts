@@ -54,9 +54,12 @@ export interface Message {
   readonly to: bigint;
   readonly from: bigint;
   readonly term: number;
-  /** App: the term at `index`. Vote: the last entry's term. Rejection: the term at `rejectHint`. */
+  /** App, HeartbeatResp: the term at `index`. Vote: the last entry's term. Rejection: the term at `rejectHint`. */
   readonly logTerm: number;
-  /** App: the entry before `entries`. Vote: the last entry. AppResp: the last matching entry. */
+  /**
+   * App: the entry before `entries`. Vote: the last entry. AppResp: the last matching entry.
+   * HeartbeatResp: the last received entry, or 0.
+   */
   readonly index: number;
   /** Consecutive batches. In Prop, ReadIndex and ReadIndexResp they have no log position, so term and index are 0. */
   readonly entries: readonly EntryBatch[];

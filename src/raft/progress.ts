@@ -36,7 +36,7 @@ export class Progress {
   msgAppFlowPaused = false;
   isLearner = false;
   readonly inflights: Inflights;
-  /** The index at which the logs are assumed to match after `skipProbe`, until the state changes. */
+  /** The index at which the logs are assumed to match after `skipProbe` or `noteReceived`, until the state changes. */
   #assumedMatch = 0;
 
   constructor(fields: { id: bigint; next: number; inflightMessagesMax: number; inflightBytesMax: number }) {
@@ -80,6 +80,18 @@ export class Progress {
   skipProbe(): void {
     this.#enter(ProgressState.Replicate);
     this.#assumedMatch = this.next - 1;
+  }
+
+  /**
+   * Records that the follower holds this log up to `index`, but perhaps only in memory. That frees the window and ends
+   * probing. It never counts toward a quorum.
+   */
+  noteReceived(index: number): void {
+    if (this.state === ProgressState.Snapshot) return;
+    if (this.state === ProgressState.Probe) this.becomeReplicate();
+    this.#assumedMatch = Math.max(this.#assumedMatch, index);
+    this.next = Math.max(this.next, index + 1);
+    this.inflights.freeTo(index);
   }
 
   becomeSnapshot(index: number): void {

@@ -84,6 +84,8 @@ export class Raft {
   confIndex = 0;
   /** The index of this follower's last acknowledgment in the current term, or 0. */
   acknowledgedIndex = 0;
+  /** See `RawNode.setReportsReceived`. */
+  reportsReceived = false;
   /** See `RawNode.replicatedIndex`. */
   replicatedIndex = 0;
   /** Approximate payload bytes in this leader's log that are not applied yet. */

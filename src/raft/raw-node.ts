@@ -259,6 +259,14 @@ export class RawNode {
     this.#raft.log.appliesAhead = appliesAhead;
   }
 
+  /**
+   * Sets whether a follower's heartbeat responses state its last entry, even if that is not durable. The leader then
+   * keeps sending entries instead of waiting for acknowledgments, so the host must have memory for more.
+   */
+  setReportsReceived(reportsReceived: boolean): void {
+    this.#raft.reportsReceived = reportsReceived;
+  }
+
   /** Discards the log up to `index`, which must be applied and durable. */
   compact(index: number): void {
     this.#raft.log.compact(index);

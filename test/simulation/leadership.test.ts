@@ -107,6 +107,16 @@ for (const [what, fault] of [...faults, ["takes 300 ms", { ...slowDisk, member: 
   });
 }
 
+test("a follower whose disk hangs keeps serving after the leader's window of unacknowledged appends is full", async () => {
+  const limits = { maxSizePerMessage: 1 << 20, maxInflightMessages: 8, maxApplyingSize: 64 << 20 };
+  const member = (await run(3, [])).notes.find(({ kind }) => kind === "leader")!.member === "m0" ? 1 : 0;
+  const trace = await run(3, [{ kind: "hungDisk", atMs: faultMs, member, forMs: 20_000 }], { limits });
+  const calls = callsOf(trace, [faultMs, faultMs + 20_000], "");
+  assert.ok(calls.length >= 200);
+  assert.deepEqual([...new Set(calls.map(({ outcome }) => outcome))], ["ok"]);
+  assert.equal(leaders(trace).length, 1);
+});
+
 test("the leader does not change if all disks are equally slow", async () => {
   for (const syncMs of [60, 300]) {
     const trace = await run(

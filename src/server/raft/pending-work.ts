@@ -6,6 +6,7 @@
  * Memory is bounded by what Raft issues. It does not grow while a disk hangs, because a response equal to one that is
  * still pending is dropped (a leader sends a lagging follower an empty append with every heartbeat).
  */
+import { Fifo } from "../../platform/base/index.js";
 import type { Message } from "../../raft/index.js";
 
 interface Work {
@@ -19,7 +20,7 @@ interface Work {
 }
 
 export class PendingWork {
-  readonly #work: Work[] = [];
+  readonly #work = new Fifo<Work>();
 
   /** Number of WAL appends or apply batches in flight. */
   get count(): number {
@@ -28,12 +29,14 @@ export class PendingWork {
 
   /** Number of responses waiting for delivery. */
   get responses(): number {
-    return this.#work.reduce((sum, { responses }) => sum + responses.length, 0);
+    let sum = 0;
+    for (let i = 0; i < this.#work.length; i++) sum += this.#work.at(i)!.responses.length;
+    return sum;
   }
 
   /** Start time of the oldest WAL append or apply batch in flight, or null if there is none. */
   get oldestMs(): number | null {
-    return this.#work[0]?.startMs ?? null;
+    return this.#work.first?.startMs ?? null;
   }
 
   /**
@@ -41,7 +44,7 @@ export class PendingWork {
    * has completed.
    */
   holdUntil(until: number, responses: readonly Message[], startMs: number): void {
-    const last = this.#work.at(-1);
+    const last = this.#work.last;
     if (last === undefined || last.until !== until) {
       this.#work.push({ until, responses, startMs });
       return;
@@ -58,9 +61,10 @@ export class PendingWork {
    */
   complete(until: number, deliver: (response: Message) => void): void {
     const work = this.#work;
-    while (work.length > 0 && work[0]!.until <= until) {
+    while (work.first !== undefined && work.first.until <= until) {
+      const { responses } = work.first;
       // Remove the item first, because `deliver` may add new ones.
-      const { responses } = work.shift()!;
+      work.dropFirst();
       for (let i = 0; i < responses.length; i++) deliver(responses[i]!);
     }
   }

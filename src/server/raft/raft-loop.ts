@@ -52,6 +52,9 @@ const pendingBytesMax = bufferBytes(64 << 20);
 /** The same for a follower's entries, which come from the backlogs of all members. */
 const backlogBytesMax = 4 * memoryBudget().backlogBytesMax;
 
+/** Estimated memory of a pending WAL write, in addition to its entries. */
+const pendingWriteBytes = 1024;
+
 /** One WAL append. */
 interface LogWork {
   readonly batches: readonly EntryBatch[];
@@ -113,8 +116,6 @@ export interface RaftLoopOptions {
   /** Both are notified of each batch passed to the apply thread. */
   readonly backups?: { committed(batch: EntryBatch): void } | undefined;
   readonly history?: { add(batch: EntryBatch): void };
-  /** Whether to apply committed entries without waiting for a slow WAL. */
-  readonly appliesAhead?: boolean;
   readonly listener: RaftListener;
   readonly logger: Logger;
   readonly nowMs: () => number;
@@ -261,7 +262,9 @@ export class RaftLoop {
     if (this.#pumping) return;
     this.#pumping = true;
     const isWalBehind = this.#node.commitIndex > this.#node.stableIndex;
-    this.#node.setAppliesAhead(isWalBehind && this.#options.appliesAhead === true && this.isWalSlow);
+    const isAhead = isWalBehind && this.isWalSlow;
+    this.#node.setAppliesAhead(isAhead);
+    this.#node.setReportsReceived(isAhead && this.#hasMemoryForMore);
     while (this.#node.hasReady()) {
       const ready = this.#node.ready();
       if (ready.softState !== null) this.#softStateChanged(ready.softState);
@@ -275,6 +278,11 @@ export class RaftLoop {
     // Raft counts a snapshot as stable before its WAL record is durable.
     if (this.#commitLimit !== Infinity && this.#installs.length === 0) this.#followWal();
     if (!this.allDurable) this.#updateWalQuiet();
+  }
+
+  /** Whether more entries fit in memory next to those that wait for the WAL or the apply thread. */
+  get #hasMemoryForMore(): boolean {
+    return this.#unapplied.bytes + this.#appends.count * pendingWriteBytes < pendingBytesMax;
   }
 
   /** Keeps the database from committing entries that the WAL lacks. Those still count toward the memory limit. */

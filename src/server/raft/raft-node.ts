@@ -69,7 +69,6 @@ export function makeRaftLoop(
       node,
       truncation,
       snapshots,
-      appliesAhead: config.autoWithdraw,
       logger: logger.named("raft"),
     },
     { ...hardState, commit: Math.max(hardState.commit, ready.consistentIndex) },
