@@ -76,6 +76,7 @@ class TestMember implements PeerHandler {
       timeoutMs: 60_000,
       workTimeoutMs: 180_000,
       idleTimeoutMs: 60_000,
+      silenceMs: 60_000,
       logger: { ...silentLogger, debug: (text) => this.lines.add(text), info: (text) => this.lines.add(text) },
       registry: new Registry(),
     });

@@ -12,13 +12,13 @@ import { CallerCheck } from "./caller-check.js";
 import { OwnRequests } from "./caller-proof.js";
 import { PeerMetrics } from "./metrics.js";
 import type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
-import { identityHeaders, extensionHeaders, type LocalMember } from "./peer-client.js";
+import { identityHeaders, extensionHeaders, relayToHeader, type LocalMember } from "./peer-client.js";
 import type { PeerAddress } from "./peer-address.js";
 import { PeerAgent, PeerDialer } from "./peer-dialer.js";
 import { PeerServer, type PeerStreams } from "./peer-server.js";
 import { PeerTls } from "./peer-tls.js";
 import { callPeer, confirmAt, fetchStore, type PeerRpcOptions } from "./peer-rpc-client.js";
-import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerRpcResponse, PeerTopic } from "./peer-rpc.js";
 import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
 import { keepAlivesPerTimeout } from "./stream-reader.js";
@@ -35,6 +35,8 @@ interface HttpNetworkOptions {
   readonly workTimeoutMs: number;
   /** The value of --raft-read-timeout. */
   readonly idleTimeoutMs: number;
+  /** Time without a heartbeat response after which a leader looks for a relay. */
+  readonly silenceMs: number;
   readonly logger: Logger;
   readonly registry: Registry;
   /** TLS certificates for https:// URLs. */
@@ -50,6 +52,8 @@ interface HttpNetworkOptions {
 const nonMembersMax = 16;
 /** Maximum number of connections to one peer for requests other than Raft messages. */
 const requestConnectionsMax = 128;
+/** The peer RPCs that follow the route of Raft messages. A follower needs them to serve its clients. */
+const relayedTopics: ReadonlySet<PeerTopic> = new Set(["renewLease", "leaseTimeToLive"]);
 
 export class HttpNetwork implements PeerNetwork, PeerStreams {
   readonly #options: HttpNetworkOptions;
@@ -143,8 +147,29 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     void callWhenResolved(this.#trySendSnapshot(message, file), done);
   }
 
-  sendRequest<T extends PeerTopic>({ peerURLs }: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
-    void callWhenResolved(callPeer(peerURLs, request, this.#rpcOptions), done);
+  sendRequest<T extends PeerTopic>(member: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
+    const peer = relayedTopics.has(request.topic) ? this.#peers.get(member.id) : undefined;
+    if (peer === undefined) return void callWhenResolved(callPeer(member.peerURLs, request, this.#rpcOptions), done);
+    const relay = peer.relay === null ? undefined : this.#peers.get(peer.relay);
+    const options = this.#rpcOptions;
+    const headers = { ...options.headers, ...(relay && { [relayToHeader]: memberIdText(member.id) }) };
+    const finish = (response: PeerRpcResponse<T>): void => {
+      if (peer.pathListeners.delete(retry)) done(response);
+    };
+    const retry = (): void => finish(null);
+    peer.pathListeners.add(retry);
+    void callWhenResolved(callPeer(relay?.urls ?? member.peerURLs, request, { ...options, headers }), finish);
+  }
+
+  relayRequest<T extends PeerTopic>(to: bigint, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
+    void callWhenResolved(callPeer(this.#peers.get(to)?.urls ?? [], request, this.#rpcOptions), done);
+  }
+
+  posted(message: Message): void {
+    const sender = this.#peers.get(message.from);
+    if (sender === undefined) this.#received.push(message);
+    else sender.receive(message);
+    this.#deliver();
   }
 
   fetchStore({ peerURLs }: Member, localId: bigint): Promise<SnapshotBytes | null> {
@@ -227,7 +252,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   #add(id: bigint, peerUrls: readonly string[], isNonMember: boolean): void {
     // A membership change may still be applied during shutdown.
     if (this.#isClosed) return;
-    const { logger, idleTimeoutMs } = this.#options;
+    const { logger, idleTimeoutMs, silenceMs, workTimeoutMs } = this.#options;
     const local = this.#local!;
     this.#peers.get(id)?.stop();
     const fields = {
@@ -240,6 +265,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       id,
       peerUrls,
       handler: this.#member!,
+      peers: this.#peers,
       onMessage: (message) => this.#received.push(message),
       sockets: this.#sockets,
       dialer: this.#dialer,
@@ -247,6 +273,8 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       logger,
       metrics: this.#metrics,
       idleTimeoutMs,
+      silenceMs,
+      workTimeoutMs,
       isNonMember,
     });
     this.#peers.set(id, peer);

@@ -47,6 +47,8 @@ export async function listenToPeers(
     timeoutMs: 1000 + electionTimeout,
     workTimeoutMs: 5000 + 2 * electionTimeout,
     idleTimeoutMs: raftReadTimeout,
+    // A relay is then found before the follower starts an election.
+    silenceMs: electionTimeout / 2,
     logger,
     registry,
     tls,

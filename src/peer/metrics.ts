@@ -9,6 +9,7 @@ export class PeerMetrics {
   readonly receivedBytes;
   readonly sentFailures;
   readonly receivedFailures;
+  readonly relayed;
   readonly roundTrips;
   readonly snapshotsSent;
   readonly snapshotsSending;
@@ -26,6 +27,7 @@ export class PeerMetrics {
     this.receivedBytes = registry.counterVector("etcd_network_peer_received_bytes_total");
     this.sentFailures = registry.counterVector("etcd_network_peer_sent_failures_total");
     this.receivedFailures = registry.counterVector("etcd_network_peer_received_failures_total");
+    this.relayed = registry.gaugeVector("etcd_network_peer_relayed");
     this.roundTrips = registry.histogramVector("etcd_network_peer_round_trip_time_seconds");
     this.snapshotsSent = registry.counterVector("etcd_network_snapshot_send_success");
     this.snapshotsSending = registry.gaugeVector("etcd_network_snapshot_send_inflights_total");

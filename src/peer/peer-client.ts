@@ -25,12 +25,19 @@ export const minClusterVersion = "3.0.0";
 export const minClusterVersionOfTenants = "99.0.0";
 
 /**
- * Headers that etcd-ts adds to its requests and responses to advertise its extensions: tenant settings and LMDB
- * snapshots. Each has its own header, because earlier etcd-ts versions compare the first header's value exactly.
+ * Headers that etcd-ts adds to its requests and responses to advertise its extensions: tenant settings, LMDB
+ * snapshots and relaying. Each has its own header, because earlier etcd-ts versions compare the first header's value exactly.
  */
-export const extensionHeaders = { "X-Etcd-Ts": "tenants", "X-Etcd-Ts-Snapshot": "lmdb" } as const;
+export const extensionHeaders = {
+  "X-Etcd-Ts": "tenants",
+  "X-Etcd-Ts-Snapshot": "lmdb",
+  "X-Etcd-Ts-Relay": "1",
+} as const;
 export const advertisesTenants = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts"] === "tenants";
 export const advertisesLmdb = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-snapshot"] === "lmdb";
+export const advertisesRelay = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-relay"] === "1";
+/** The header that asks a peer to pass a lease request on to the member with this ID. */
+export const relayToHeader = "x-etcd-ts-relay-to";
 
 /** The identity of the local member, as sent with its requests. */
 export interface LocalMember {
@@ -91,6 +98,10 @@ export class PeerUrls {
     if (urls.join() === this.#urls.join()) return;
     this.#urls = urls;
     this.#picked = 0;
+  }
+
+  get all(): readonly string[] {
+    return this.#urls;
   }
 
   get picked(): string {

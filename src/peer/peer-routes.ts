@@ -65,14 +65,18 @@ const protobufBody = (body: Uint8Array): PeerResponse => ({ status: 200, type: "
  */
 const isA = (error: EtcdError, kind: EtcdErrorClass): boolean => error instanceof kind;
 
-function callHandler<T extends PeerTopic>(
-  member: PeerHandler,
-  request: PeerRpcRequest<T>,
-): Promise<PeerRpcResponse<T>> {
+export type RpcHandler = Pick<PeerHandler, "handleRequest">;
+
+function callHandler<T extends PeerTopic>(member: RpcHandler, request: PeerRpcRequest<T>): Promise<PeerRpcResponse<T>> {
   return new Promise((resolve) => member.handleRequest(request, resolve));
 }
 
-type Route = (member: PeerHandler, request: IncomingMessage, callers: CallerCheck) => Promise<PeerResponse>;
+type Route = (
+  member: PeerHandler,
+  request: IncomingMessage,
+  callers: CallerCheck,
+  leases: RpcHandler,
+) => Promise<PeerResponse>;
 
 async function members(member: PeerHandler): Promise<PeerResponse> {
   const result = await callHandler(member, { topic: "members" });
@@ -182,7 +186,7 @@ async function replaceMember(
   return { status: 200, body: String(result.value) };
 }
 
-async function renewLease(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+async function renewLease(member: RpcHandler, request: IncomingMessage): Promise<PeerResponse> {
   const id = BigInt.asUintN(64, decodeLeaseKeepAliveRequest(await wholeBody(request, bodyBytesMax)).ID);
   const result = await callHandler(member, { topic: "renewLease", id });
   if (result === null) return errorResponse(400, words.notPrimary);
@@ -191,7 +195,7 @@ async function renewLease(member: PeerHandler, request: IncomingMessage): Promis
   return protobufBody(encodeLeaseKeepAliveResponse({ ID: BigInt.asIntN(64, id), TTL: result.value }));
 }
 
-async function leaseTimeToLive(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+async function leaseTimeToLive(member: RpcHandler, request: IncomingMessage): Promise<PeerResponse> {
   const ttlRequest = decodeLeaseInternalRequest(await wholeBody(request, bodyBytesMax)).LeaseTimeToLiveRequest;
   const id = ttlRequest?.ID ?? 0n;
   const rpc = { topic: "leaseTimeToLive", id: BigInt.asUintN(64, id), withKeys: ttlRequest?.keys ?? false } as const;
@@ -217,8 +221,8 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/members/maintenance": ["GET", maintenance],
   "/members/promote/": ["POST", promote],
   "/members/replace": ["POST", replaceMember],
-  "/leases": ["POST", renewLease],
-  "/leases/internal": ["POST", leaseTimeToLive],
+  "/leases": ["POST", (_member, request, _callers, leases) => renewLease(leases, request)],
+  "/leases/internal": ["POST", (_member, request, _callers, leases) => leaseTimeToLive(leases, request)],
 };
 
 /** etcd has no such routes, so they exist only for callers that identify as etcd-ts. */
@@ -229,11 +233,12 @@ const extensionPaths: ReadonlySet<string> = new Set([
   "/members/maintenance",
 ]);
 
-/** Routes and handles a peer RPC. Never rejects. */
+/** Routes and handles a peer RPC. `leases` handles those about leases. Never rejects. */
 export async function handlePeerRpc(
   member: PeerHandler,
   request: IncomingMessage,
   callers: CallerCheck,
+  leases: RpcHandler,
 ): Promise<PeerResponse> {
   const path = pathOf(request);
   const found = routes[path.startsWith("/members/promote/") ? "/members/promote/" : path];
@@ -241,7 +246,7 @@ export async function handlePeerRpc(
   const [method, route] = found;
   if (request.method !== method) return methodNotAllowed(method);
   try {
-    return await route(member, request, callers);
+    return await route(member, request, callers, leases);
   } catch (error) {
     if (error instanceof BodyTooLargeError) return errorResponse(413, error.message);
     return errorResponse(400, "error unmarshalling request");

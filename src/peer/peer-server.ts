@@ -19,9 +19,11 @@ import type { PeerHandler } from "./network.js";
 import type { PeerAddress } from "./peer-address.js";
 import {
   advertisesLmdb,
+  advertisesRelay,
   historyHeader,
   historyHeaders,
   httpHead,
+  relayToHeader,
   reportHeader,
   idOf,
   minClusterVersion,
@@ -39,8 +41,9 @@ import {
   pathNotFound,
   unconfirmedCaller,
   type PeerResponse,
+  type RpcHandler,
 } from "./peer-routes.js";
-import { founderPath, type Founder } from "./peer-rpc.js";
+import { founderPath, type Founder, type PeerRpcCallback, type PeerRpcRequest, type PeerTopic } from "./peer-rpc.js";
 import type { PeerTls } from "./peer-tls.js";
 import {
   clusterMismatch,
@@ -69,6 +72,10 @@ export interface PeerStreams {
   readonly requiresTenants: boolean;
   /** Called when a peer opens a stream to receive this member's messages. */
   attachStream(from: bigint, kind: StreamKind, request: StreamRequest): void;
+  /** Called with a Raft message for this member that has arrived in a POST request. */
+  posted(message: Message): void;
+  /** Passes a peer's request on to member `to`, which that peer cannot reach. */
+  relayRequest<T extends PeerTopic>(to: bigint, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void;
   /** Called when a sender, which may not be a known member yet, advertises its peer URLs. */
   notePeerUrls(from: bigint, peerUrls: readonly string[]): void;
 }
@@ -168,13 +175,20 @@ export class PeerServer {
             ? await this.#raft(member, path, request, httpResponse)
             : path === "/members/snapshot" && advertisesTenants(request.headers)
               ? await this.#sendStore(member, request, httpResponse)
-              : await handlePeerRpc(member, request, this.#options.callers);
+              : await handlePeerRpc(member, request, this.#options.callers, this.#leaseHandler(member, request));
       if (response !== null) respond(httpResponse, response, member);
     } catch (error) {
       // The peer disconnected in the middle of its request.
       this.#options.logger.warn("failed to read Raft message", { error: (error as Error).message });
       httpResponse.destroy();
     }
+  }
+
+  /** Returns the handler of a lease request: this member, or the leader to which the sender wants it relayed. */
+  #leaseHandler(member: PeerHandler, { headers }: IncomingMessage): RpcHandler {
+    const to = idOf(headers[relayToHeader]);
+    if (to === null) return member;
+    return { handleRequest: (request, done) => this.#options.streams.relayRequest(to, request, done) };
   }
 
   /** Handles a request under /raft. Returns null if the response has already been started, as for a stream. */
@@ -273,6 +287,7 @@ export class PeerServer {
     return {
       isChunked,
       acceptsLmdb: advertisesLmdb(headers),
+      relays: advertisesRelay(headers),
       accept: (listener) => {
         const stream = sockets.open(listener);
         stream.write(head, head.length);
@@ -323,7 +338,7 @@ export class PeerServer {
     metrics.receivedBytes.with(fromLabel(message.from)).inc(body.length);
     const rejection = this.#checkAddressing(member, message);
     if (rejection !== null) return rejection;
-    member.receive([message]);
+    this.#options.streams.posted(message);
     return { status: 204, body: "" };
   }
 

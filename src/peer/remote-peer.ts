@@ -1,7 +1,9 @@
 /**
  * The connections to one peer: the streams, and the pipeline for when no stream is open. Each side dials the streams on
- * which it receives. There are two in each direction, one for MsgApp and one for all other messages.
+ * which it receives. There are two in each direction, one for MsgApp and one for all other messages. While these
+ * connections are broken, messages may take the streams of another peer instead (route.ts).
  */
+import { randomInt } from "node:crypto";
 import type { Agent } from "node:http";
 import type { Logger } from "../platform/base/index.js";
 import { createLoopTimer, type PeerSockets } from "../platform/native/index.js";
@@ -11,11 +13,13 @@ import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
 import { CommitIndexCoalescer, withCommitCanWait } from "./commit-index-coalescer.js";
 import { advertisesTenants, identityHeaders, PeerUrls, reportHeader, type LocalMember } from "./peer-client.js";
+import { ProposalFilter, ProposalSender } from "./numbered-proposals.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import { historyMismatch } from "./peer-error-texts.js";
 import { PeerStatus } from "./peer-status.js";
 import { Pipeline, RemovedError } from "./pipeline.js";
 import { Prober } from "./prober.js";
+import { Route, type Path } from "./route.js";
 import { StreamKind, streamNames } from "./stream-codec.js";
 import { StreamReader } from "./stream-reader.js";
 import { StreamWriter, type StreamRequest } from "./stream-writer.js";
@@ -25,7 +29,9 @@ interface RemotePeerOptions {
   readonly id: bigint;
   readonly peerUrls: readonly string[];
   readonly handler: PeerHandler;
-  /** Receives the messages from the peer's streams. */
+  /** All peers by ID, including this one. */
+  readonly peers: ReadonlyMap<bigint, RemotePeer>;
+  /** Receives the messages for this member. */
   readonly onMessage: (message: Message) => void;
   readonly sockets: PeerSockets;
   readonly dialer: PeerDialer;
@@ -35,6 +41,10 @@ interface RemotePeerOptions {
   readonly metrics: PeerMetrics;
   /** The value of --raft-read-timeout: the inactivity after which a connection is considered dead. */
   readonly idleTimeoutMs: number;
+  /** Time without a heartbeat response after which a leader looks for a relay. */
+  readonly silenceMs: number;
+  /** Time after which no call waits for a proposal any longer. */
+  readonly workTimeoutMs: number;
   /**
    * Whether the peer is not a known member yet. Such a peer is reachable through the pipeline only, without streams or
    * probes.
@@ -58,7 +68,17 @@ export class RemotePeer {
   readonly #others: StreamWriter;
   readonly #readers: readonly StreamReader[];
   readonly #prober: Prober | null;
+  readonly #route: Route;
+  /** The result of `Route.path` when it was last acted on. */
+  #path: Path = null;
+  /** Callbacks of the requests that must be retried if the path changes. */
+  readonly pathListeners = new Set<() => void>();
+  readonly #proposals: ProposalSender;
+  readonly #proposalFilter = new ProposalFilter(randomInt(1, 2 ** 48));
+  /** Whether proposals may have been lost with a connection, so that the next heartbeat must cause a resend. */
+  #mustResend = false;
   #advertisesLmdb = false;
+  #advertisesRelay = false;
   /**
    * Whether the peer runs etcd-ts, and a stream from it has opened since the last call of `PeerHandler.peerExited`. An
    * etcd member is never reported, because a report can be false. An etcd leader that has only lost its peers confirms
@@ -68,7 +88,7 @@ export class RemotePeer {
   /** Time of the last ECONNREFUSED from the peer's port. */
   #refusedAtMs = Number.NEGATIVE_INFINITY;
   readonly #commitCoalescer = new CommitIndexCoalescer((append) => {
-    this.#route(append);
+    this.#transmit(append);
     this.flush();
   }, createLoopTimer);
 
@@ -76,6 +96,13 @@ export class RemotePeer {
     const { id, local, logger, metrics, peerUrls, dialer, idleTimeoutMs, isNonMember } = options;
     this.#options = options;
     this.#urls = new PeerUrls(peerUrls, dialer);
+    this.#route = new Route({
+      silenceMs: options.silenceMs,
+      candidates: () =>
+        [...options.peers].filter(([, peer]) => peer !== this && peer.#canRelay).map(([other]) => other),
+      nowMs: () => performance.now(),
+    });
+    this.#proposals = new ProposalSender(options.workTimeoutMs);
     this.#status = new PeerStatus({
       localId: local.memberId,
       id,
@@ -105,6 +132,14 @@ export class RemotePeer {
     return this.#isExcluded ? null : this.#status.activeSince;
   }
 
+  /** The ID of the member through which this peer is reached, or null if it is reached directly. */
+  get relay(): Path {
+    return this.#path;
+  }
+  get urls(): readonly string[] {
+    return this.#urls.all;
+  }
+
   setUrls(urls: readonly string[]): void {
     this.#urls.set(urls);
   }
@@ -120,6 +155,8 @@ export class RemotePeer {
   /** Called when the peer opens a stream to receive this member's messages. */
   attach(kind: StreamKind, request: StreamRequest): void {
     this.#advertisesLmdb = request.acceptsLmdb;
+    this.#advertisesRelay = request.relays;
+    this.#mustResend ||= kind === StreamKind.Message && this.#path === null;
     (kind === StreamKind.MsgApp ? this.#appends : this.#others).attach(request);
   }
 
@@ -129,21 +166,107 @@ export class RemotePeer {
     if (type === MessageType.App && this.#commitCoalescer.tryHold(message)) return;
     // The follower cannot serve the read until it knows that the read's index is committed.
     if (type === MessageType.ReadIndexResp) this.#commitCoalescer.release();
-    this.#route(message);
+    if (type === MessageType.Heartbeat) this.#sendHeartbeat(message);
+    else if (type === MessageType.HeartbeatResp)
+      for (const path of this.#route.responsePaths()) this.#transmit(message, path);
+    else if (type === MessageType.Prop && message.from === this.#options.local.memberId)
+      this.#transmit(this.#proposals.number(message, performance.now()));
+    else this.#transmit(message);
+  }
+
+  #sendHeartbeat(heartbeat: Message): void {
+    const paths = this.#route.heartbeatPaths();
+    this.#followRoute();
+    const confirming = this.#proposalFilter.confirmIn(heartbeat);
+    const message = this.#route.isLinkBroken ? { ...confirming, reject: true } : confirming;
+    // A direct heartbeat may reach an etcd member.
+    for (const path of paths) this.#transmit(path !== null || this.#advertisesRelay ? message : heartbeat, path);
+  }
+
+  /** Handles a message that has arrived on a connection with this peer. */
+  receive(message: Message): void {
+    if (this.#isExcluded) return;
+    const { id, local, peers } = this.#options;
+    const { from, to } = message;
+    if (to !== local.memberId) return void peers.get(to)?.forward(message);
+    // Raft itself forwards some messages under their original sender's ID, even back to that sender.
+    if (from === id || from === local.memberId) return this.#accept(message, null);
+    const sender = peers.get(from);
+    if (sender !== undefined && !sender.#isExcluded) sender.#accept(message, id);
+  }
+
+  /** Handles a message for this member that this peer has sent on `path`. */
+  #accept(message: Message, path: Path): void {
+    const { type, term } = message;
+    if (type === MessageType.App || type === MessageType.Heartbeat) this.#proposals.noteTerm(term);
+    if (type === MessageType.Heartbeat) this.#proposals.noteHeartbeat(message, performance.now());
+    if (type === MessageType.Heartbeat || type === MessageType.HeartbeatResp) {
+      this.#route.received(message, path);
+      this.#followRoute();
+    }
+    if (type === MessageType.Heartbeat && this.#mustResend) this.#resendProposals();
+    this.#commitCoalescer.noteReceived(message);
+    const accepted = type === MessageType.Prop ? this.#proposalFilter.accept(message) : message;
+    if (accepted !== null) this.#options.onMessage(accepted);
+  }
+
+  /** Adopts the route's current path. Whatever was sent on the previous one may be lost. */
+  #followRoute(): void {
+    const { path } = this.#route;
+    if (path === this.#path) return;
+    const { id, logger, metrics, handler } = this.#options;
+    const fields = { "remote-peer-id": memberIdText(id) };
+    if (path === null) logger.info("stopped relaying messages to a peer", fields);
+    else logger.warn("cannot reach a peer directly; relaying messages", { ...fields, "relay-id": memberIdText(path) });
+    metrics.relayed.with(toLabel(id)).set(path === null ? 0 : 1);
+    this.#path = path;
+    this.#mustResend = true;
+    // Raft may be in the middle of sending.
+    queueMicrotask(() => {
+      handler.unreachable(id);
+      for (const retry of this.pathListeners) retry();
+    });
+  }
+
+  #resendProposals(): void {
+    this.#mustResend = false;
+    for (const proposal of this.#proposals.unconfirmed) this.#transmit(proposal);
+    this.flush();
+  }
+
+  get #canRelay(): boolean {
+    return this.#advertisesRelay && this.#others.isOpen && !this.#isExcluded;
+  }
+
+  /**
+   * Sends this peer a message that is for, or from, a third member. Returns false, and drops the message, if the peer
+   * does not support that or cannot take it now.
+   */
+  forward(message: Message): boolean {
+    const stream = message.type === MessageType.App ? this.#appends : this.#others;
+    if (!this.#canRelay || !stream.add(message, true)) return false;
+    stream.flush();
+    return true;
   }
 
   /** See `PeerNetwork.acknowledgeWhenDurable`. */
   acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean {
+    if (this.#path !== null) return false;
     if (!this.#others.add(canCommitWait ? withCommitCanWait(acknowledgment) : acknowledgment)) return false;
     this.#others.flush(walToken);
     return true;
   }
 
-  #route(message: Message): void {
+  #transmit(message: Message, path = this.#path): void {
     if (this.#isExcluded) return;
+    if (path !== null) {
+      const isSent = this.#options.peers.get(path)?.forward(message) === true;
+      if (!isSent && path === this.#path) this.#dropped(message);
+      return;
+    }
     const isAppend = message.type === MessageType.App && this.#appends.isOpen;
     const transport = isAppend ? this.#appends : this.#others.isOpen ? this.#others : this.#pipeline;
-    if (!transport.add(message)) this.#dropped(message);
+    if (!transport.add(message) && this.#path === null) this.#dropped(message);
   }
 
   flush(): void {
@@ -153,6 +276,7 @@ export class RemotePeer {
 
   /** Sends link heartbeats and closes silent streams. Must be called `keepAlivesPerTimeout` times per read timeout. */
   keepAlive(): void {
+    this.#followRoute();
     this.#appends.keepAlive();
     this.#others.keepAlive();
     for (const reader of this.#readers) reader.keepAlive();
@@ -187,6 +311,7 @@ export class RemotePeer {
     this.#others.stop();
     this.#pipeline.stop();
     this.#status.stop();
+    if (this.#path !== null) this.#options.metrics.relayed.with(toLabel(this.#options.id)).set(0);
   }
 
   get #isExcluded(): boolean {
@@ -215,7 +340,7 @@ export class RemotePeer {
       },
       lost: (unsent) => {
         logger.warn("lost TCP streaming connection with remote peer", fields);
-        if (unsent) handler.unreachable(id);
+        if (unsent && this.#path === null) handler.unreachable(id);
         this.#checkExited();
       },
       sent: (bytes) => sentBytes.inc(bytes),
@@ -223,7 +348,7 @@ export class RemotePeer {
   }
 
   #reader(kind: StreamKind): StreamReader {
-    const { id, local, logger, metrics, handler, sockets, onMessage } = this.#options;
+    const { id, local, logger, metrics, handler, sockets } = this.#options;
     const receivedBytes = metrics.receivedBytes.with(fromLabel(id));
     return new StreamReader({
       kind,
@@ -233,11 +358,7 @@ export class RemotePeer {
       status: this.#status,
       sockets,
       logger,
-      onMessage: (message) => {
-        if (this.#isExcluded) return;
-        this.#commitCoalescer.noteReceived(message);
-        onMessage(message);
-      },
+      onMessage: (message) => this.receive(message),
       received: (bytes) => receivedBytes.inc(bytes),
       removed: () => handler.removed(),
       opened: ({ headers }) => (this.#mayReportExit = advertisesTenants(headers)),
@@ -255,6 +376,7 @@ export class RemotePeer {
    * as pipeline POST requests.
    */
   #checkExited(): void {
+    if (this.#route.path !== null) return;
     if (!this.#mayReportExit || performance.now() - this.#refusedAtMs > connRefusedValidMs) return;
     if ([...this.#readers, this.#appends, this.#others].some(({ isOpen }) => isOpen)) return;
     this.#mayReportExit = false;
@@ -270,7 +392,8 @@ export class RemotePeer {
     }
     this.#failed("write", "pipeline", error);
     metrics.sentFailures.with(toLabel(id)).inc();
-    handler.unreachable(message.to);
+    this.#mustResend ||= message.type === MessageType.Prop;
+    if (this.#path === null) handler.unreachable(message.to);
   }
 
   #failed(action: string, source: string, error: Error): void {

@@ -85,14 +85,15 @@ export class StreamEncoder {
     output.end += frame.length;
   }
 
-  add(m: Message): void {
+  /** Encodes a message. A relayed one is always complete, because its sender or recipient is not the stream's. */
+  add(m: Message, isRelayed = false): void {
     const { output } = this;
     const into = output.reserve(1 + 2 * numberBytes + messageBytesMax(m));
     if (this.#kind === StreamKind.Message) {
       output.end = this.#writeMessage(m, into, output.end);
       return;
     }
-    const continues = m.index === this.#index && m.logTerm === this.#term && m.logTerm === m.term;
+    const continues = !isRelayed && m.index === this.#index && m.logTerm === this.#term && m.logTerm === m.term;
     this.#term = m.term;
     this.#index = lastIndexOf(m);
     into[output.end] = continues ? Frame.AppEntries : Frame.MsgApp;

@@ -10,6 +10,8 @@ import { chunkHeadBytes } from "./chunk-buffer.js";
 import { StreamEncoder, type StreamKind } from "./stream-codec.js";
 
 const waitingBytesMax = 32 << 20;
+/** The same for relayed messages. It is lower, so that they never displace this peer's own. */
+const relayedBytesMax = 8 << 20;
 
 /** A peer's request to open a stream, which has passed all checks. */
 export interface StreamRequest {
@@ -22,6 +24,8 @@ export interface StreamRequest {
   readonly isChunked: boolean;
   /** Whether the peer accepts an LMDB file as a snapshot. */
   readonly acceptsLmdb: boolean;
+  /** Whether the peer relays messages, and accepts relayed ones. */
+  readonly relays: boolean;
 }
 
 interface StreamWriterHooks {
@@ -70,10 +74,11 @@ export class StreamWriter {
   }
 
   /** Buffers a message. Returns false, and drops it, if there is no connection or the peer is reading too slowly. */
-  add(message: Message): boolean {
+  add(message: Message, isRelayed = false): boolean {
     const encoder = this.#encoder;
-    if (this.#socket === null || this.#socket.unsentBytes + encoder.output.length > waitingBytesMax) return false;
-    encoder.add(message);
+    const bytesMax = isRelayed ? relayedBytesMax : waitingBytesMax;
+    if (this.#socket === null || this.#socket.unsentBytes + encoder.output.length > bytesMax) return false;
+    encoder.add(message, isRelayed);
     return true;
   }
 

@@ -299,6 +299,11 @@ export const definitions = {
     help: "The total number of receive failures from peers.",
     labels: ["From"],
   },
+  etcd_network_peer_relayed: {
+    kind: "gauge",
+    help: "1 if messages to this peer pass through another member because the direct link is broken, 0 otherwise.",
+    labels: ["To"],
+  },
   etcd_network_peer_round_trip_time_seconds: {
     kind: "histogram",
     help: "Round-Trip-Time histogram between peers",
@@ -492,6 +497,11 @@ export const definitions = {
   etcd_server_stale_snapshots_total: {
     kind: "counter",
     help: "The total number of snapshots for clients that may be stale, because this member could not reach a quorum.",
+  },
+  etcd_server_storage_degraded: {
+    kind: "gauge",
+    help: "1 if this member's storage has this problem, 0 otherwise. The member may still serve all requests.",
+    labels: ["reason"],
   },
   etcd_server_version: {
     kind: "gauge",

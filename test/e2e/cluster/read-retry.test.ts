@@ -18,6 +18,7 @@ class ScriptedFollower {
     peerUrls: [],
     timeoutMs: 60_000,
     workTimeoutMs: 60_000,
+    silenceMs: 60_000,
     idleTimeoutMs: 5000,
     logger: silentLogger,
     registry: new Registry(),

@@ -1,0 +1,125 @@
+/**
+ * Lets a follower send its proposals to the leader again after a connection has failed. Raft would append a duplicated
+ * proposal twice, so the follower numbers them, and the leader accepts each number once.
+ *
+ * The numbers travel in fields that Raft does not use in these messages, and that etcd ignores:
+ *
+ *   MsgHeartbeat   logTerm: the session     rejectHint: the lowest number that the leader still expects
+ *   MsgProp        logTerm: the session     index: the number     commit: the lowest number that the follower retains
+ *
+ * A session is a random ID of one `ProposalFilter`. A leader that has restarted does not know what it accepted before,
+ * and therefore drops the proposals of other sessions.
+ *
+ * Thread: main. Has no I/O or timers. Invariant: a numbered proposal is accepted at most once.
+ */
+import { bufferBytes, Fifo } from "../platform/base/index.js";
+import type { Message } from "../raft/index.js";
+
+/** Limits on the proposals that a follower retains. Beyond them, the oldest can no longer be resent. */
+const retainedMax = 1 << 16;
+const retainedBytesMax = bufferBytes(64 << 20);
+
+interface Retained {
+  readonly proposal: Message;
+  readonly bytes: number;
+  readonly sentMs: number;
+}
+
+/** The follower's side: numbers proposals, and retains them until the leader confirms that they have arrived. */
+export class ProposalSender {
+  readonly #retained = new Fifo<Retained>();
+  readonly #timeoutMs: number;
+  #retainedBytes = 0;
+  /** The leader's session, or 0 if it has none, as etcd members do not. */
+  #session = 0;
+  #term = 0;
+  #next = 0;
+
+  /** `timeoutMs` is the time after which no call waits for a proposal any longer. */
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** The proposals that may not have arrived. */
+  get unconfirmed(): Message[] {
+    return Array.from({ length: this.#retained.length }, (_, i) => this.#retained.at(i)!.proposal);
+  }
+
+  /** Returns the message to send for a proposal of this member. */
+  number(proposal: Message, nowMs: number): Message {
+    if (this.#session === 0) return proposal;
+    const bytes = proposal.entries.reduce((sum, batch) => sum + batch.bytes.length, 0);
+    this.#dropWhile(() => this.#retained.length >= retainedMax || this.#retainedBytes + bytes > retainedBytesMax);
+    const index = this.#next++;
+    const commit = this.#retained.first?.proposal.index ?? index;
+    const numbered = { ...proposal, logTerm: this.#session, index, commit };
+    this.#retained.push({ proposal: numbered, bytes, sentMs: nowMs });
+    this.#retainedBytes += bytes;
+    return numbered;
+  }
+
+  /** Must be called with the term of each append and heartbeat from the peer, before Raft receives that message. */
+  noteTerm(term: number): void {
+    if (term <= this.#term) return;
+    this.#term = term;
+    // The peer may have restarted and been elected again. Its first append precedes its first heartbeat.
+    this.#startSession(0);
+  }
+
+  /** Must be called for each heartbeat from the peer, after `noteTerm`. */
+  noteHeartbeat({ term, logTerm: session, rejectHint: expected }: Message, nowMs: number): void {
+    if (term < this.#term || session === 0) return;
+    if (session !== this.#session) {
+      this.#startSession(session);
+      // Skip the numbers that this member may have used before it restarted.
+      this.#next = Math.max(this.#next, expected + 2 * retainedMax);
+    }
+    this.#dropWhile(({ proposal, sentMs }) => proposal.index < expected || nowMs - sentMs > this.#timeoutMs);
+  }
+
+  #startSession(session: number): void {
+    this.#session = session;
+    this.#dropWhile(() => true);
+  }
+
+  #dropWhile(shouldDrop: (oldest: Retained) => boolean): void {
+    for (let oldest = this.#retained.first; oldest !== undefined && shouldDrop(oldest); oldest = this.#retained.first) {
+      this.#retainedBytes -= oldest.bytes;
+      this.#retained.dropFirst();
+    }
+  }
+}
+
+/** The leader's side: drops the duplicates among one follower's proposals. */
+export class ProposalFilter {
+  readonly #session: number;
+  /** Every lower number has been accepted, or will not be. */
+  #expected = 0;
+  /** The accepted numbers above `#expected`. */
+  readonly #accepted = new Set<number>();
+
+  /** `session` must be positive, and differ from that of every earlier filter for this follower. */
+  constructor(session: number) {
+    this.#session = session;
+  }
+
+  /** Returns a heartbeat that tells the follower which proposals have arrived. */
+  confirmIn(heartbeat: Message): Message {
+    return { ...heartbeat, logTerm: this.#session, rejectHint: this.#expected };
+  }
+
+  /** Returns the proposal without its number, or null if it must be dropped. */
+  accept(proposal: Message): Message | null {
+    const { logTerm: session, index: number, commit: retainedFrom } = proposal;
+    if (session === 0) return proposal;
+    if (session !== this.#session || number < this.#expected || this.#accepted.has(number)) return null;
+    if (number - retainedFrom >= retainedMax) return null;
+    this.#accepted.add(number);
+    if (retainedFrom > this.#expected) {
+      this.#expected = retainedFrom;
+      for (const earlier of this.#accepted) if (earlier < retainedFrom) this.#accepted.delete(earlier);
+    }
+    while (this.#accepted.delete(this.#expected)) this.#expected++;
+    return { ...proposal, logTerm: 0, index: 0, commit: 0 };
+  }
+}

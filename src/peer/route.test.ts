@@ -1,0 +1,76 @@
+/** Tests the paths that a leader and a follower agree on while directed links between members fail. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { message, MessageType } from "../raft/index.js";
+import { Route, type Path } from "./route.js";
+
+const heartbeatMs = 100;
+const silenceMs = 500;
+
+/** Member 1 leads, and member 2 follows. Members 3 and 4 can relay. */
+class Pair {
+  /** The broken links, such as "12" for that from member 1 to member 2. */
+  cuts: string[] = [];
+  #now = 0;
+  readonly #leader = new Route({ silenceMs, candidates: () => [3n, 4n], nowMs: () => this.#now });
+  readonly #follower = new Route({ silenceMs, candidates: () => [3n, 4n], nowMs: () => this.#now });
+
+  #works(from: number, to: number, path: Path): boolean {
+    const links = path === null ? [`${from}${to}`] : [`${from}${path}`, `${path}${to}`];
+    return !links.some((link) => this.cuts.includes(link));
+  }
+
+  /** Exchanges heartbeats for so long, and returns the distinct pairs of paths that the two members chose. */
+  run(milliseconds: number): string[] {
+    const chosen = new Set<string>();
+    for (const end = this.#now + milliseconds; this.#now < end; this.#now += heartbeatMs) {
+      for (const path of this.#leader.heartbeatPaths()) if (this.#works(1, 2, path)) this.#deliverHeartbeat(path);
+      chosen.add(`${this.#leader.path ?? "direct"} ${this.#follower.path ?? "direct"}`);
+    }
+    return [...chosen];
+  }
+
+  #deliverHeartbeat(path: Path): void {
+    const reject = this.#leader.isLinkBroken;
+    this.#follower.received(message({ type: MessageType.Heartbeat, from: 1n, to: 2n, reject }), path);
+    const response = message({ type: MessageType.HeartbeatResp, from: 2n, to: 1n });
+    for (const back of this.#follower.responsePaths())
+      if (this.#works(2, 1, back)) this.#leader.received(response, back);
+  }
+}
+
+for (const [cuts, relay] of [
+  [["12", "21"], 3],
+  [["12"], 3],
+  [["21"], 3],
+  [["12", "21", "32"], 4],
+  [["12", "21", "23"], 4],
+  [["21", "31"], 4],
+] as const) {
+  test(`with the links ${cuts.join(", ")} broken, both members use relay ${relay} until the links are repaired`, () => {
+    const pair = new Pair();
+    assert.deepEqual(pair.run(1000), ["direct direct"]);
+    pair.cuts = [...cuts];
+    assert.deepEqual(pair.run(silenceMs), ["direct direct"]);
+    pair.run(silenceMs + 3 * heartbeatMs);
+    assert.deepEqual(pair.run(10_000), [`${relay} ${relay}`]);
+    pair.cuts = [];
+    pair.run(heartbeatMs);
+    assert.deepEqual(pair.run(10_000), ["direct direct"]);
+  });
+}
+
+test("both members move to another relay when theirs fails", () => {
+  const pair = new Pair();
+  pair.cuts = ["12", "21"];
+  assert.equal(pair.run(2000).at(-1), "3 3");
+  pair.cuts.push("13", "31", "23", "32");
+  pair.run(silenceMs + 2 * heartbeatMs);
+  assert.deepEqual(pair.run(10_000), ["4 4"]);
+});
+
+test("the leader chooses no relay for a follower that is down", () => {
+  const pair = new Pair();
+  pair.cuts = ["12", "32", "42"];
+  assert.deepEqual(pair.run(10_000), ["direct direct"]);
+});
