@@ -78,6 +78,7 @@ async function openLoop(toMainFull: { value: boolean } = { value: false }): Prom
     store: harness.store,
     backend: harness.backend,
     leaseEvents: harness.leaseEvents,
+    publishRevision: () => {},
     authorizer: harness.authorizer,
     replies: harness.replies,
     fromMain: inbox,

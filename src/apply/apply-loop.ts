@@ -56,6 +56,8 @@ interface ApplyLoopOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly leaseEvents: LeaseEvents;
+  /** Makes the current revision visible to the main thread. */
+  readonly publishRevision: () => void;
   readonly authorizer: Pick<Authorizer, "addCaller">;
   readonly installer: Pick<SnapshotInstaller, "install">;
   readonly replies: ReplyBatchWriter;
@@ -265,7 +267,8 @@ export class ApplyLoop {
    * events up to that index.
    */
   #publishApplied(): void {
-    const { applier, calls, leaseEvents, toMain } = this.#options;
+    const { applier, calls, leaseEvents, toMain, publishRevision } = this.#options;
+    publishRevision();
     leaseEvents.send(toMain);
     leaseEvents.setAppliedBefore(applier.appliedIndex);
     calls.applied(applier.appliedIndex);

@@ -166,7 +166,13 @@ export class ApplyThread {
 
   private constructor(init: ApplyInit, given: ApplyDependencies, opened: OpenedState) {
     const leaseEvents = new LeaseEvents();
-    const dependencies = withLeaseEventsFirst(given, leaseEvents);
+    const publishRevision = (): void => {
+      if (init.revisionCell !== undefined) Atomics.store(init.revisionCell, 0, BigInt(opened.store.currentRevision));
+    };
+    const dependencies = withPublishingFirst(given, () => {
+      publishRevision();
+      leaseEvents.send(given.toMain);
+    });
     const { warningApplyDurationMs, clusterId, methods } = init;
     const { post, schedule, reply, fromMain, toMain } = dependencies;
     const { store, leases, backend, metrics } = opened;
@@ -236,6 +242,7 @@ export class ApplyThread {
       store,
       backend,
       leaseEvents,
+      publishRevision,
       authorizer,
       installer,
       replies,
@@ -467,13 +474,13 @@ function newApplier(
 }
 
 /**
- * Returns dependencies that send the buffered lease events before any response. Responses also leave in the middle of
- * a batch of entries, and right after a snapshot has replaced the leases.
+ * Returns dependencies that publish the lease events and the revision to the main thread before any response.
+ * Responses also leave in the middle of a batch of entries, and right after a snapshot has replaced the leases.
  */
-function withLeaseEventsFirst(dependencies: ApplyDependencies, leaseEvents: LeaseEvents): ApplyDependencies {
-  const { toMain, reply, replyInBulk = reply } = dependencies;
+function withPublishingFirst(dependencies: ApplyDependencies, publish: () => void): ApplyDependencies {
+  const { reply, replyInBulk = reply } = dependencies;
   const afterEvents = (send: typeof reply) => (bytes: Uint8Array, length: number) => {
-    leaseEvents.send(toMain);
+    publish();
     send(bytes, length);
   };
   return { ...dependencies, reply: afterEvents(reply), replyInBulk: afterEvents(replyInBulk) };

@@ -73,11 +73,15 @@ export class MemberCalls {
   #woken = false;
   /** Whether the member has stopped accepting calls. */
   #stopping = false;
-  #errors: { readonly callId: number; readonly error: EtcdError }[] = [];
-  /** Collects the errors that `MemberCore` sends to clients. */
+  readonly #unsent: Reply[] = [];
+  /** Collects the replies that the main thread sends to clients. */
   readonly replies = {
-    error: (callId: number, error: EtcdError): void => void this.#errors.push({ callId, error }),
-    flush: (): void => this.#flushErrors(),
+    error: (callId: number, { code, message }: EtcdError): void => this.replies.status(callId, code, message),
+    status: (callId: number, code: number, text: string): void =>
+      void this.#unsent.push({ callId, kind: ReplyKind.End, code, text, message: nothing }),
+    message: (callId: number, message: Uint8Array): void =>
+      void this.#unsent.push({ callId, kind: ReplyKind.Message, code: 0, text: "", message }),
+    flush: (): void => this.replied(this.#unsent.splice(0)),
   };
 
   constructor(member: SimulatedMember, main: Thread) {
@@ -236,10 +240,6 @@ export class MemberCalls {
     else if (kind === CallKind.Cancel) this.#leaseService!.cancel(callId);
   }
 
-  #flushErrors(): void {
-    for (const { callId, error } of this.#errors.splice(0)) this.#fail(callId, error);
-  }
-
   #fail(callId: number, { code, message: text }: EtcdError): void {
     this.#deliver({ callId, kind: ReplyKind.End, code, text, message: nothing });
   }
@@ -262,7 +262,7 @@ export class MemberCalls {
     this.#forgetStream(callId);
   }
 
-  /** Delivers replies from the apply thread. */
+  /** Delivers replies to their clients. */
   replied(replies: readonly Reply[]): void {
     for (const reply of replies) this.#deliver(reply);
   }

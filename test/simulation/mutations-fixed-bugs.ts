@@ -15,7 +15,7 @@ export const fixedBugMutations: readonly Mutation[] = [
   {
     name: "responses overtake their lease events",
     rule: "the main thread has a lease's events before any client sees them",
-    edits: [edit("apply/apply-thread", "leaseEvents.send(toMain);", "")],
+    edits: [edit("apply/apply-thread", "leaseEvents.send(given.toMain);", "")],
   },
   {
     name: "watch events overtake their lease events",

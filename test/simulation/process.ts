@@ -216,7 +216,7 @@ export class MemberProcess {
     apply.onEntries = (callIds, batch) => this.#onEntriesSent(batch, callIds);
     this.#apply = apply;
     this.#applyThread = await ApplyThread.start(
-      { ...this.#applyInit(), mark },
+      { ...this.#applyInit(), mark, revisionCell: apply.revisionCell },
       {
         post,
         fromMain: toApply,

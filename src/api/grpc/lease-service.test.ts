@@ -36,8 +36,8 @@ class Harness {
   readonly service: LeaseService;
 
   constructor() {
-    const replies = { error: (_callId: number, error: EtcdError) => this.events.push(error.message) };
-    const fakeCore = { leases: this.leases, requests: { calls: { flush: () => {} } } };
+    const replies = { error: (_callId: number, error: EtcdError) => this.events.push(error.message), flush: () => {} };
+    const fakeCore = { leases: this.leases };
     const core = Object.defineProperty(fakeCore, "isLeader", { get: () => this.isLeader });
     // The fake has only the parts of the server that the service uses.
     this.service = new LeaseService({ core, replies } as unknown as EtcdServer);

@@ -1,10 +1,10 @@
 /**
- * The main thread's part of etcdserverpb.Lease. Grants and revokes are proposed to Raft. The other calls consult the
- * lease clock and are then passed to the apply thread, which sends the response.
+ * The main thread's part of etcdserverpb.Lease. Grants and revokes are proposed to Raft. The other calls are served
+ * by the `LeaseKeeper`.
  *
- * A keepalive stream gets its responses in request order, unless the apply thread's mailbox is full. A request for a
- * lease that is being revoked waits until the revocation is applied, and one for an unknown lease waits until the
- * lease's absence is confirmed. Later requests on the stream wait too. A follower forwards renewals to the leader.
+ * A keepalive stream gets its responses in request order. A request for a lease that is being revoked waits until the
+ * revocation is applied, and one for an unknown lease waits until the lease's absence is confirmed. Later requests on
+ * the stream wait too. A follower forwards renewals to the leader.
  * Thread: main.
  */
 import { Fifo } from "../../platform/base/index.js";
@@ -201,7 +201,7 @@ export class LeaseService implements LeaseListener {
       core.leases.sendRenewalResponse(callId, low, high, result.ttl);
       this.#dropFirst(stream);
       this.#drainQueue(callId, stream);
-      core.requests.calls.flush();
+      this.#server.replies.flush();
     });
     if (!isDone) stream.cancelForward = cancelForward;
   }

@@ -7,25 +7,21 @@
  *
  *   u32 op, u32 operand, u32 idLow, u32 idHigh, f64 number, then bytes
  *
- *   KeepAlive   Respond to one request of the stream with the lease's TTL, or 0 if it does not exist.
- *   End         End the stream with the status code `operand` and the text in `bytes`.
+ *   EndWatch    End the watch stream so that its client can resume it on another member.
  *   TimeToLive  operand 1: include the keys. number: milliseconds left on the lease clock, NaN if unknown there.
  *   Leases      number: sequence number of a copy of the lease clock. operand 1: `bytes` hold that copy (all IDs,
  *               little-endian, then their f64 expiry times). operand 0: an earlier call carried the copy.
- *   Head        Respond with a header, followed by the other fields in `bytes`. operand 1: keep the stream open.
+ *   Head        Respond with a header, followed by the other fields in `bytes`.
  *   Barrier     No client call. Post `number` to the main thread's port, after all earlier events.
  *   Keys        No client call. Post the lease's keys to the main thread's port, with `number` as the token.
  *   Permission  No client call. Post whether the record's caller has the `Permission` in `operand`, with `number`
  *               as the token.
- *
- * All responses of a stream go through the apply thread, so that they stay in order.
  */
 import { callHeaderBytes, CallKind } from "../../platform/native/index.js";
 
 export const internalCallMethod = 0xffff;
 export const InternalOp = {
-  KeepAlive: 1,
-  End: 2,
+  EndWatch: 2,
   TimeToLive: 3,
   Leases: 4,
   Head: 5,
@@ -100,7 +96,7 @@ export class InternalCallWriter {
 
 /** Decodes one internal call in place. */
 export class InternalCallReader {
-  op: InternalOp = InternalOp.KeepAlive;
+  op: InternalOp = InternalOp.Barrier;
   operand = 0;
   idLow = 0;
   idHigh = 0;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOf } from "../../platform/base/index.js";
-import { decodeLeaseKeepAliveResponse, decodeLeaseTimeToLiveResponse } from "../../proto/index.js";
+import { decodeLeaseTimeToLiveResponse } from "../../proto/index.js";
 import { InternalCallWriter, InternalOp } from "./internal-calls.js";
 import { Harness } from "../harness.test-support.js";
 
@@ -21,18 +21,6 @@ async function harnessWithLease(): Promise<
     return reply!.message;
   };
 }
-
-test("a keepalive returns the lease's TTL, or 0 for an unknown lease", async () => {
-  const send = await harnessWithLease();
-  const responses = [7, 8].map((id) => decodeLeaseKeepAliveResponse(send(InternalOp.KeepAlive, 0, id, 0)));
-  assert.deepEqual(
-    responses.map(({ ID, TTL }) => [ID, TTL]),
-    [
-      [7n, 60],
-      [8n, 0],
-    ],
-  );
-});
 
 test("TimeToLive returns the remaining whole seconds, the granted TTL, and the keys if requested", async () => {
   const send = await harnessWithLease();

@@ -54,14 +54,6 @@ export class LeaseResponder {
     const call = this.#call;
     call.read(bytes, start, end);
     switch (call.op) {
-      case InternalOp.KeepAlive:
-        this.#keepAlive(callId);
-        break;
-      case InternalOp.End: {
-        const text = Buffer.from(bytes.buffer, bytes.byteOffset + call.tailStart, call.tailEnd - call.tailStart);
-        this.#options.replies.status(callId, call.operand, text.toString());
-        break;
-      }
       case InternalOp.TimeToLive:
         this.#timeToLive(callId);
         break;
@@ -77,8 +69,9 @@ export class LeaseResponder {
       case InternalOp.Keys:
         this.#keyLists?.enqueueForMain(call.number, call.idLow, call.idHigh);
         break;
+      case InternalOp.EndWatch:
       case InternalOp.Permission:
-        // `Calls` handles this operation, because it knows the caller.
+        // `Calls` handles these operations.
         break;
     }
   }
@@ -86,7 +79,7 @@ export class LeaseResponder {
   /** Responds to a grant with the ID and TTL of the lease, which must exist. */
   respondGranted(callId: number, low: number, high: number): void {
     const { replies, leases } = this.#options;
-    let at = this.#begin(callId, ReplyKind.MessageAndEnd);
+    let at = this.#begin(callId);
     at = this.#writeId(low, high, at);
     at = this.#writeSeconds(0x18, leases.ttlOf(low, high), at);
     replies.finish(at);
@@ -94,22 +87,13 @@ export class LeaseResponder {
 
   /** Responds with only a header. */
   respondHeaderOnly(callId: number): void {
-    this.#options.replies.finish(this.#begin(callId, ReplyKind.MessageAndEnd));
-  }
-
-  #keepAlive(callId: number): void {
-    const { replies, leases } = this.#options;
-    const { idLow, idHigh } = this.#call;
-    let at = this.#begin(callId, ReplyKind.Message);
-    at = this.#writeId(idLow, idHigh, at);
-    if (leases.has(idLow, idHigh)) at = this.#writeSeconds(0x18, leases.ttlOf(idLow, idHigh), at);
-    replies.finish(at);
+    this.#options.replies.finish(this.#begin(callId));
   }
 
   #timeToLive(callId: number): void {
     const { replies, leases } = this.#options;
     const { idLow, idHigh, number: milliseconds, operand } = this.#call;
-    let at = this.#begin(callId, ReplyKind.MessageAndEnd);
+    let at = this.#begin(callId);
     at = this.#writeId(idLow, idHigh, at);
     if (!leases.has(idLow, idHigh)) {
       replies.bytes[at++] = 0x18;
@@ -140,16 +124,16 @@ export class LeaseResponder {
 
   #head(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { replies } = this.#options;
-    const at = this.#begin(callId, this.#call.operand === 1 ? ReplyKind.Message : ReplyKind.MessageAndEnd);
+    const at = this.#begin(callId);
     replies.ensure(at + end - start);
     replies.bytes.set(bytes.subarray(start, end), at);
     replies.finish(at + end - start);
   }
 
   /** Starts a reply and writes its header. Reserves space for three more fields. */
-  #begin(callId: number, kind: ReplyKind): number {
+  #begin(callId: number): number {
     const { replies, header, store } = this.#options;
-    const at = replies.begin(callId, kind, headerBytesMax + 3 * fieldBytesMax);
+    const at = replies.begin(callId, ReplyKind.MessageAndEnd, headerBytesMax + 3 * fieldBytesMax);
     this.#start = at;
     return header.write(store.currentRevision, replies.bytes, at);
   }

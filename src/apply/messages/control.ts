@@ -55,6 +55,8 @@ export interface ApplyInit {
   /** --compaction-batch-limit and --compaction-sleep-interval. etcd's defaults apply if 0 or unset. */
   compactionBatchLimit?: number;
   compactionSleepMs?: number;
+  /** Shared memory in which the store's revision is published, for responses that the main thread writes. */
+  revisionCell?: BigInt64Array;
   /** Shared memory of the `AlarmBoard`, which health checks read. */
   alarmBoard?: SharedArrayBuffer | undefined;
   /** --max-request-bytes, which is also the target size of a RangeStream message. */

@@ -3,7 +3,6 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { InternalOp } from "../../apply/index.js";
 import { ErrTimeout } from "../../proto/errors/index.js";
 import { LeaseHarness, peer } from "./lease-harness.test-support.js";
 
@@ -27,7 +26,7 @@ test("the leader checkpoints the remaining TTL of long leases, and a renewal fir
   ]);
   harness.event(7, checkpoint, 0);
   assert.deepEqual(results, [true]);
-  assert.deepEqual(harness.calls.at(-1), { callId: 5, minAppliedIndex: 0, op: InternalOp.KeepAlive, id: 7, number: 0 });
+  assert.match(harness.renewals.at(-1)!, /^call 5: lease 7 for /);
   assert.equal(harness.keeper.renewedCount, 1);
   harness.advance(300_100);
   assert.deepEqual(harness.checkpoints, [[7, 700]]);

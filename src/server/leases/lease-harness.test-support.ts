@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { copyOf, SeededPrng } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { callHeaderBytes, CallBatchReader } from "../../platform/native/index.js";
-import { decodeLeaseCheckpointRequest } from "../../proto/index.js";
+import { decodeLeaseCheckpointRequest, decodeLeaseKeepAliveResponse } from "../../proto/index.js";
 import type { BarrierDone } from "../requests/barriers.js";
 import { LeaderCalls } from "../requests/leader-calls.js";
 import { FakePeers } from "../cluster/fake-peers.test-support.js";
@@ -33,18 +33,10 @@ export class LeaseHarness {
   /** Proposed lease checkpoints as [lease ID, remaining TTL]. */
   readonly checkpoints: [number, number][] = [];
   readonly calls: Call[] = [];
+  /** Descriptions of the responses on keepalive streams. */
+  readonly renewals: string[] = [];
   /** Calls that were submitted as linearizable reads. */
   readonly linearizableCalls: Call[] = [];
-  /** Stream messages that the main thread has sent itself. */
-  readonly messages: Uint8Array[] = [];
-  readonly apply = {
-    blocked: false,
-    progress: { revision: 3 },
-    poll: () => {
-      this.onNextPoll?.();
-      this.onNextPoll = null;
-    },
-  };
   readonly failed: { callId: number; text: string }[] = [];
   /**
    * Run once when the `LeaseKeeper` next polls the apply thread, to simulate lease events that have been sent but not
@@ -104,7 +96,11 @@ export class LeaseHarness {
       raft: this.#raft,
       leaderCalls: this.leaderCalls,
       network: this.network,
-      barriers: { linearizable: (done) => void this.barriers.push(done) },
+      identity: { clusterId: 9n, memberId: 1n },
+      barriers: {
+        linearizable: (done) => void this.barriers.push(done),
+        applied: (done) => void this.barriers.push(done),
+      },
       requests: {
         calls: this.#applyCalls,
         readLinearizable: (record, _start, length) => this.#recordCalls(this.linearizableCalls, -1, record, length),
@@ -123,11 +119,20 @@ export class LeaseHarness {
         },
         flush: () => {},
       },
-      identity: { clusterId: 1n, memberId: 2n },
-      apply: this.apply,
+      apply: {
+        revision: 42,
+        poll: () => {
+          this.onNextPoll?.();
+          this.onNextPoll = null;
+        },
+      },
       replies: {
         error: (callId, error) => void this.failed.push({ callId, text: error.message }),
-        message: (_callId, message) => void this.messages.push(message),
+        message: (callId, message) => {
+          const { header, ID, TTL } = decodeLeaseKeepAliveResponse(message);
+          this.renewals.push(`call ${callId}: lease ${ID} for ${TTL} s at revision ${header?.revision}`);
+        },
+        status: (callId, code) => void this.renewals.push(`call ${callId}: status ${code}`),
         flush: () => {},
       },
     });

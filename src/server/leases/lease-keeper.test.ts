@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalOp } from "../../apply/index.js";
 import { ErrTimeout } from "../../proto/errors/index.js";
-import { decodeLeaseKeepAliveResponse } from "../../proto/index.js";
 import { LeaseHarness, peer } from "./lease-harness.test-support.js";
 
 test("proposes one revoke for an expired lease and counts it once applied", () => {
@@ -85,26 +84,7 @@ test("expires a lease under sustained load, once all calls that arrived before i
   assert.equal(harness.proposed.length, 1);
 });
 
-test("responds to successful renewals without the apply thread while its mailbox is full", () => {
-  const harness = new LeaseHarness();
-  harness.event(1, 20);
-  harness.apply.blocked = true;
-  assert.ok(harness.keeper.keepAlive(5, 1, 0));
-  harness.keeper.sendRenewalResponse(5, 2, 0, 30);
-  harness.keeper.sendRenewalResponse(5, 3, 0, 0);
-  harness.flush();
-  const responses = harness.messages.map((message) => decodeLeaseKeepAliveResponse(message));
-  assert.deepEqual(
-    responses.map(({ header, ID, TTL }) => [header?.revision, ID, TTL]),
-    [
-      [3, 1n, 20],
-      [3, 2n, 30],
-    ],
-  );
-  assert.equal(harness.calls.length, 1, "the end of a lease must not overtake earlier responses");
-});
-
-test("sends keepalive responses through the apply thread in stream order", () => {
+test("responds to renewals in stream order, without the apply thread", () => {
   const harness = new LeaseHarness();
   harness.event(1, 20);
   harness.event(2, 20);
@@ -112,30 +92,29 @@ test("sends keepalive responses through the apply thread in stream order", () =>
   assert.ok(harness.keeper.keepAlive(5, 1, 0));
   harness.keeper.endStream(5, 0, "");
   harness.flush();
-  assert.deepEqual(
-    harness.calls.map(({ op, minAppliedIndex, id }) => [op, minAppliedIndex, id]),
-    [
-      [InternalOp.KeepAlive, 0, 2],
-      [InternalOp.KeepAlive, 0, 1],
-      [InternalOp.End, 0, 0],
-    ],
-  );
+  assert.deepEqual(harness.calls, []);
+  assert.deepEqual(harness.renewals, [
+    "call 5: lease 2 for 20 s at revision 42",
+    "call 5: lease 1 for 20 s at revision 42",
+    "call 5: status 0",
+  ]);
 });
 
 test("without FastLeaseKeepAlive, responses and the end of a stream wait for the commit index to be applied", () => {
   const harness = new LeaseHarness({ renewsFast: false });
   harness.event(1, 20);
-  harness.commit = 17;
   assert.ok(harness.keeper.keepAlive(5, 1, 0));
   harness.keeper.endStream(5, 0, "");
-  harness.flush();
-  assert.deepEqual(
-    harness.calls.map(({ op, minAppliedIndex }) => [op, minAppliedIndex]),
-    [
-      [InternalOp.KeepAlive, 17],
-      [InternalOp.End, 17],
-    ],
-  );
+  assert.deepEqual(harness.renewals, []);
+  for (const done of harness.barriers.splice(0)) done(null);
+  assert.deepEqual(harness.renewals, ["call 5: lease 1 for 20 s at revision 42", "call 5: status 0"]);
+});
+
+test("does not confirm a lease whose revoke the apply thread has already acknowledged", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 20);
+  harness.onNextPoll = () => harness.event(1, 0);
+  assert.equal(harness.keeper.keepAlive(5, 1, 0), false);
 });
 
 test("extends a lease applied after promotion only if a previous leader granted it", () => {
@@ -173,7 +152,7 @@ test("reports an unknown lease as missing only after a barrier that started afte
   harness.onNextPoll = () => harness.event(1, 20);
   harness.barriers[0]!(null);
   assert.deepEqual(responses, [true]);
-  assert.deepEqual([harness.calls[0]!.id, harness.keeper.renewedCount], [1, 1]);
+  assert.deepEqual([harness.renewals, harness.keeper.renewedCount], [["call 5: lease 1 for 20 s at revision 42"], 1]);
   // This request arrived while the first ReadIndex was already in flight.
   retry = () => harness.keeper.keepAlive(6, 2, 0);
   assert.equal(harness.barriers.length, 2);
@@ -181,7 +160,7 @@ test("reports an unknown lease as missing only after a barrier that started afte
   assert.deepEqual(responses, [true, false]);
   harness.barriers[2]!(null);
   assert.deepEqual(responses, [true, false, true]);
-  assert.deepEqual([harness.calls[1]!.id, harness.calls[1]!.op], [2, InternalOp.KeepAlive]);
+  assert.equal(harness.renewals[1], "call 6: lease 2 for 0 s at revision 42");
   assert.equal(retry(), false, "it may have been granted since");
   assert.equal(harness.barriers.length, 4);
 });
@@ -209,7 +188,7 @@ test("polls for unread lease events before treating a lease as unknown", () => {
   harness.onNextPoll = () => harness.event(4, 20);
   harness.timeToLive(6, 4, 0, true);
   harness.flush();
-  assert.equal(Math.round(harness.calls[1]!.number), 20_000);
+  assert.equal(Math.round(harness.calls[0]!.number), 20_000);
 });
 
 test("a new leader reads all pending lease events when its catch-up barrier completes", () => {
@@ -234,9 +213,9 @@ test("a keepalive for a lease that is being revoked waits for the revoke", () =>
   };
   assert.equal(harness.keeper.keepAlive(5, 1, 0), false);
   harness.event(1, 0);
-  assert.deepEqual([notifications, harness.calls.length], [1, 0]);
+  assert.deepEqual([notifications, harness.renewals.length], [1, 0]);
   harness.barriers[0]!(null);
-  assert.deepEqual([notifications, harness.calls.length], [2, 1]);
+  assert.deepEqual([notifications, harness.renewals.length], [2, 1]);
 });
 
 test("a non-leader expires no leases, and its calls wait for a leader until they time out", () => {
@@ -282,6 +261,7 @@ test("a follower forwards renewals and TTL requests to the leader, and retries u
   pending.pop()!.respond({ value: 30 });
   assert.deepEqual(responses, [{ ttl: 20 }]);
   harness.keeper.sendRenewalResponse(3, 5, 1, 20);
+  assert.deepEqual(harness.renewals, ["call 3: lease 4294967301 for 20 s at revision 42"]);
   harness.timeToLive(6, 5, 1, true);
   pending.pop()!.respond({ value: { ttl: 7, grantedTtl: 20, keys: [Buffer.from("k")] } });
   harness.timeToLive(7, 5, 1, true);
@@ -289,7 +269,6 @@ test("a follower forwards renewals and TTL requests to the leader, and retries u
   assert.deepEqual(
     harness.calls.map(({ callId, op, minAppliedIndex }) => [callId, op, minAppliedIndex]),
     [
-      [3, InternalOp.Head, 0],
       [6, InternalOp.Head, 0],
       [7, InternalOp.Head, 0],
     ],

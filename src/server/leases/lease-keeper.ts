@@ -1,9 +1,8 @@
 /**
  * The leader's side of leases. Feeds the lease clock (the table of lease expiry times) with events from the apply
- * thread, proposes revokes for expired leases, and handles the lease RPCs that need the clock. The apply thread writes
- * every response, because it knows the revision and the state at that revision. The main thread forwards each call to
- * it together with the local clock's reading or, on a follower, the leader's response. Only while its mailbox is full
- * does the main thread respond to renewals.
+ * thread, proposes revokes for expired leases, and handles the lease RPCs that need the clock. This thread responds to
+ * renewals itself, so that they never wait for a busy or blocked apply thread. The apply thread responds to the other
+ * calls, because it knows the leases' keys; it is given the local clock's reading or the leader's response.
  *
  * Thread: main. Invariants:
  * - A revoke is proposed in the same event loop turn that checks leadership, so a revoke decided by a previous leader
@@ -31,7 +30,7 @@ import type { Barriers } from "../requests/barriers.js";
 import { UnconfirmedLeaseLookups } from "./unconfirmed-lease-lookups.js";
 import { UnreadCalls } from "./unread-calls.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
-import type { ErrorSink, Replies } from "../requests/replies.js";
+import type { StreamSink } from "../requests/replies.js";
 import type { Requests } from "../requests/requests.js";
 
 /**
@@ -66,24 +65,21 @@ interface LeaseKeeperOptions {
   readonly checkpointIntervalMs: number;
   /** The FastLeaseKeepAlive feature gate: respond to a renewal without waiting for committed entries to be applied. */
   readonly renewsFast: boolean;
-  readonly identity: { readonly clusterId: bigint; readonly memberId: bigint };
   readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "isTransferring" | "lastIndex" | "term">;
+  readonly identity: { readonly clusterId: bigint; readonly memberId: bigint };
   readonly requests: Pick<
     Requests,
     "calls" | "confirmLeadership" | "flush" | "enqueueInternal" | "proposeInternal" | "readLinearizable"
   >;
-  readonly barriers: Pick<Barriers, "linearizable">;
+  readonly barriers: Pick<Barriers, "applied" | "linearizable">;
   readonly leaderCalls: LeaderCalls;
   readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly apply: {
-    /** Whether the apply thread's mailbox is full. */
-    readonly blocked: boolean;
-    readonly progress: { readonly revision: number };
     /** Processes the lease events that the apply thread has sent so far. */
     poll?(): void;
+    readonly revision: number;
   };
-  /** Simulated members, whose mailbox is never full, cannot send messages. */
-  readonly replies: ErrorSink & Partial<Pick<Replies, "message">>;
+  readonly replies: StreamSink;
   readonly nowMs: () => number;
   readonly prng: Prng;
 }
@@ -260,33 +256,21 @@ export class LeaseKeeper {
    * lease could not be renewed yet; the caller must retry after `leasesChanged`.
    */
   keepAlive(callId: number, low: number, high: number): boolean {
+    // The apply thread may already have acknowledged the lease's revoke.
+    this.pollEvents();
     const ttl = this.renew(low, high);
-    if (ttl === null) return false;
-    if (this.#respondIfBlocked(callId, low, high, ttl)) return true;
-    this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.KeepAlive, 0, low, high, 0);
-    return true;
+    if (ttl !== null) this.sendRenewalResponse(callId, low, high, ttl);
+    return ttl !== null;
   }
 
   /**
-   * Responds to a successful renewal at once if the apply thread's mailbox is full, and returns whether it did. A client
-   * gives up its lease if it gets no response within the TTL.
+   * Runs `respond` for a keepalive stream. Without FastLeaseKeepAlive, it first waits until the committed entries are
+   * applied, which keeps the responses in order.
    */
-  #respondIfBlocked(callId: number, low: number, high: number, ttl: number): boolean {
-    const { apply, identity, raft, renewsFast, replies } = this.#options;
-    if (!apply.blocked || !renewsFast || ttl === 0 || replies.message === undefined) return false;
-    const { clusterId, memberId } = identity;
-    const header = { clusterId, memberId, revision: apply.progress.revision, raftTerm: raft.term };
-    replies.message(callId, encodeLeaseKeepAliveResponse({ header, ID: signedLeaseIdOf(low, high), TTL: ttl }));
-    replies.flush();
-    return true;
-  }
-
-  /**
-   * Index that must be applied before any response on a keepalive stream is sent. Using it for all keeps them in order.
-   */
-  get #renewalIndex(): number {
-    const { raft, renewsFast } = this.#options;
-    return renewsFast ? 0 : raft.commitIndex;
+  #respondOnStream(callId: number, respond: () => void): void {
+    const { renewsFast, barriers, replies } = this.#options;
+    if (renewsFast) return respond();
+    barriers.applied((error) => (error === null ? respond() : replies.error(callId, error)));
   }
 
   /**
@@ -352,16 +336,19 @@ export class LeaseKeeper {
     return () => void leaderCalls.end(call);
   }
 
-  /** Responds to one request of a keepalive stream with the TTL that the leader returned. */
+  /** Responds to one request of a keepalive stream. */
   sendRenewalResponse(callId: number, low: number, high: number, ttl: number): void {
-    if (this.#respondIfBlocked(callId, low, high, ttl)) return;
-    const message = encodeLeaseKeepAliveResponse({ ID: signedLeaseIdOf(low, high), TTL: ttl });
-    this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.Head, 1, 0, 0, 0, message);
+    const { identity, raft, apply, replies } = this.#options;
+    this.#respondOnStream(callId, () => {
+      const { clusterId, memberId } = identity;
+      const header = { clusterId, memberId, revision: apply.revision, raftTerm: raft.term };
+      replies.message(callId, encodeLeaseKeepAliveResponse({ header, ID: signedLeaseIdOf(low, high), TTL: ttl }));
+    });
   }
 
   /** Ends a keepalive stream after its pending responses have been sent. */
   endStream(callId: number, code: number, text: string): void {
-    this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.End, code, 0, 0, 0, Buffer.from(text));
+    this.#respondOnStream(callId, () => this.#options.replies.status(callId, code, text));
   }
 
   timeToLive(ttlCall: TimeToLiveCall): void {
@@ -491,6 +478,7 @@ export class LeaseKeeper {
   #notifyListeners(): void {
     for (const listener of this.#listeners) listener.leasesChanged();
     this.#options.requests.calls.flush();
+    this.#options.replies.flush();
   }
 
   #revokeExpired(): void {

@@ -43,7 +43,7 @@ export class PeerLeases implements LeaseListener {
 
   renew({ id }: PeerRpcRequest<"renewLease">, done: PeerRpcCallback<"renewLease">): void {
     const { leases } = this.#options;
-    // This response does not pass through the apply thread, which may already have acknowledged the lease's revoke.
+    // The apply thread may already have acknowledged the lease's revoke.
     leases.pollEvents();
     this.#runOrDefer(done, () => {
       const ttl = leases.renew(lowOf(id), highOf(id));

@@ -14,12 +14,14 @@ import type { LowDiskMark } from "../disk/low-disk-mark.js";
 import type { Applier, LogWriter } from "../raft/raft-loop.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { CallerTable } from "../requests/callers.js";
-import type { ErrorSink } from "../requests/replies.js";
+import type { StreamSink } from "../requests/replies.js";
 import type { FatalHandler } from "./server-dependencies.js";
 
 /** The interface to the apply thread that a member uses. */
 interface MemberApply extends Applier, CallerTable {
   readonly progress: Readonly<ApplyProgress>;
+  /** See `ApplyChannel.revision`. */
+  readonly revision: number;
   /** Sends call-batch records to the apply thread, which responds once the header's `minAppliedIndex` is applied. */
   calls(header: CallsHeader, records: Uint8Array, length: number): void;
   /** Processes the lease events that the apply thread has sent so far. */
@@ -47,7 +49,7 @@ export interface MemberDependencies {
   readonly snapshots: MemberSnapshots;
   /** Source of hashes for corruption checks. If omitted, the checks are disabled. */
   readonly hashes?: MemberHashes;
-  readonly replies: ErrorSink;
+  readonly replies: StreamSink;
   readonly logger: Logger;
   /** The apply thread's current alarms, readable before its event arrives on the message port. */
   readonly alarmBoard?: Pick<AlarmBoard, "read"> | undefined;

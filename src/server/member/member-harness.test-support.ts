@@ -54,6 +54,7 @@ export class MemberHarness {
       },
       apply: {
         blocked: false,
+        revision: 1,
         progress: this.progress,
         entries: (batch, callIds) => void this.sentToApply.push({ batch, callIds: [...callIds] }),
         wake: () => {},
@@ -70,7 +71,12 @@ export class MemberHarness {
         keep: () => assert.fail("unexpected snapshot"),
         drop: () => assert.fail("unexpected snapshot"),
       },
-      replies: { error: (callId, error) => void this.failed.set(callId, error), flush: () => {} },
+      replies: {
+        error: (callId, error) => void this.failed.set(callId, error),
+        message: () => {},
+        status: () => {},
+        flush: () => {},
+      },
       logger: silentLogger,
       prng: new SeededPrng(3),
       nowMs: () => this.now,

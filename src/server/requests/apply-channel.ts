@@ -35,6 +35,8 @@ export interface ApplyChannelHooks {
 
 export class ApplyChannel {
   readonly progress: ApplyProgress = emptyProgress();
+  /** Memory that is shared with the apply thread, which must be given it as `ApplyInit.revisionCell`. */
+  readonly revisionCell = new BigInt64Array(new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT));
   /** Called with the call IDs of each batch of entries sent to the apply thread. */
   onEntries: ((callIds: Uint32Array, batch: EntryBatch) => void) | null = null;
   readonly #toApply: Mailboxes["toApply"];
@@ -50,6 +52,11 @@ export class ApplyChannel {
     this.#toMain = toMain;
     this.#hooks = hooks;
     toMain.onWake(() => this.#received());
+  }
+
+  /** The store's revision. Unlike that in `progress`, it is never older than a response that a client has seen. */
+  get revision(): number {
+    return Number(Atomics.load(this.revisionCell, 0));
   }
 
   /** Whether messages are being held because the mailbox is full. */

@@ -88,7 +88,12 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
     this.#jobs = jobs;
     this.#toApply = toApply;
     this.#toMain = toMain;
-    const task: ApplyInit = { ...init, toApply: this.#toApply.handle, toMain: this.#toMain.handle };
+    const task: ApplyInit = {
+      ...init,
+      revisionCell: this.revisionCell,
+      toApply: this.#toApply.handle,
+      toMain: this.#toMain.handle,
+    };
     const { worker, start } = acquireThread("apply/apply.worker.js", "apply");
     this.#worker = worker;
     this.#worker.on("message", (message: FromApply | RebuildRequest | ProfileResponse) => this.#onMessage(message));
