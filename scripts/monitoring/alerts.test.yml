@@ -74,6 +74,27 @@ tests:
             exp_annotations:
               summary: "1 has withdrawn from service: disk-full"
               description: "Its clients use the other members. Repair it before another member fails."
+  - interval: 30s
+    input_series:
+      - { series: 'etcd_server_storage_degraded{job="etcd-a",instance="1",reason="wal-stalled"}', values: "0x9 1x20" }
+      - { series: 'etcd_network_peer_relayed{job="etcd-a",instance="1",To="b"}', values: "0x9 1x20" }
+    alert_rule_test:
+      - { alertname: EtcdStorageDegraded, eval_time: 5m }
+      - { alertname: EtcdPeerLinkBroken, eval_time: 5m }
+      - alertname: EtcdStorageDegraded
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a, instance: "1", reason: wal-stalled }
+            exp_annotations:
+              summary: "The storage of 1 is degraded: wal-stalled"
+              description: "Its clients may not notice yet. Repair its disk before another member fails."
+      - alertname: EtcdPeerLinkBroken
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a, instance: "1", To: b }
+            exp_annotations:
+              summary: "1 reaches member b only through another member"
+              description: "Repair the network between their peer URLs before another member fails."
   # The diverged member is not scraped, but its peer reports it.
   - interval: 1m
     input_series:

@@ -24,7 +24,7 @@ import type { FromApply } from "./messages/control.js";
 import type { Defragmenter } from "./maintenance/defragmenter.js";
 import { Hashes } from "./maintenance/hashes.js";
 import { LeaseResponder } from "./leases/lease-responder.js";
-import { internalCallMethod } from "./leases/internal-calls.js";
+import { InternalOp, internalCallMethod } from "./leases/internal-calls.js";
 import { LeaseKeyLists } from "./leases/lease-key-lists.js";
 import { LeaseLists } from "./leases/lease-lists.js";
 import { Permissions } from "./leases/permissions.js";
@@ -359,7 +359,8 @@ export class Calls {
     const { authorizer, replies } = this.#options;
     if (authorizer.isEnabled) authorizer.setCaller(caller);
     if (method === internalCallMethod) {
-      if (!this.#permissions.handleQuery(caller, bytes, messageStart, messageEnd))
+      if (bytes[messageStart] === InternalOp.EndWatch) this.#options.watches.endResumably(callId);
+      else if (!this.#permissions.handleQuery(caller, bytes, messageStart, messageEnd))
         this.#leases.respond(callId, header.raftTerm, bytes, messageStart, messageEnd);
       return;
     }

@@ -42,6 +42,8 @@ const notTriggered = new Set([
   "EtcdPrefixContained",
   "EtcdAlarm",
   "EtcdMemberWithdrawn",
+  "EtcdStorageDegraded",
+  "EtcdPeerLinkBroken",
   "EtcdMembersDiverged",
   "EtcdApplyBehind",
   "EtcdMemberBehind",

@@ -26,6 +26,7 @@ export const extensionMetrics: readonly string[] = [
   "etcd_divergence_quarantined",
   "etcd_divergence_verified_index",
   "etcd_server_stale_snapshots_total",
+  "etcd_server_storage_degraded",
   "etcd_server_withdrawn",
   "etcd_disk_space_low",
 ];

@@ -47,7 +47,7 @@ async function mountDisk(t: TestContext) {
   return { disk, mount, directory, start };
 }
 
-test("/health and /readyz fail while the backend cannot commit, and recover with it", async (t) => {
+test("/health and /readyz fail once a backend that cannot commit holds up writes, and recover with it", async (t) => {
   const fixture = await mountDisk(t);
   if (fixture === null) return;
   const { disk, mount, directory, start } = fixture;
@@ -65,17 +65,24 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
   disk.freeze();
   await callAt(member.port, "KV/Put", { key: base64("key") });
   await member.waitForLog("backend commits are not completing");
+  assert.ok(await isHealthy(), "the member serves from memory");
+  const value = Buffer.alloc(1 << 20).toString("base64");
+  const fill = async (): Promise<void> => {
+    for (let i = 0; i < 100; i++) await callAt(member.port, "KV/Put", { key: base64("large"), value });
+  };
+  const filled = fill().catch(() => {});
   await until(async () => !(await isHealthy()), "/health fails");
   assert.match(await get("/health"), /^503 .*"STORAGE STALLED:backend commits are not completing"/);
   assert.match(await get("/readyz"), /^503 \[-\]storage_progress failed/);
-  assert.match(await get("/health?exclude=storage_progress"), /^200 /);
+  assert.match(await get("/health?exclude=storage_progress&serializable=true"), /^200 /);
   assert.equal(await get("/livez"), "200 ok");
   assert.match(
-    JSON.stringify(await callAt(member.port, "KV/Range", { key: base64("key") })),
+    JSON.stringify(await callAt(member.port, "KV/Range", { key: base64("key"), serializable: true })),
     new RegExp(base64("key")),
   );
 
   disk.thaw();
+  await filled;
   await until(isHealthy, "the member is healthy again");
   assert.equal(await get("/readyz"), "200 ok");
 });

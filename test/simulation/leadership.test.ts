@@ -71,7 +71,7 @@ for (const [what, fault] of faults) {
     const [first, second, ...others] = leaders(trace);
     assert.ok(second !== undefined && second.name !== first!.name, "another member is leader");
     const tookMs = second.atMs - faultMs;
-    assert.ok(tookMs > 2 * electionMs && tookMs < 4 * electionMs, `after ${tookMs} ms`);
+    assert.ok(tookMs > electionMs && tookMs < 2 * electionMs, `after ${tookMs} ms`);
     assert.deepEqual(others, [], "the new leader remains leader");
     // From then on, every call to the other members succeeds.
     const calls = callsOf(trace, [second.atMs + 500, faultMs + 20_000], first!.name);
@@ -86,13 +86,8 @@ test("in a two-member cluster, a leader whose disk hangs stays leader, since its
 });
 
 test("a short disk stall does not trigger a leadership transfer", async () => {
-  for (const [forMs, autoWithdraw] of [
-    [700, true],
-    [1500, false],
-  ] as const) {
-    const trace = await run(3, [{ kind: "hungDisk", atMs: faultMs, member: leader, forMs }], { autoWithdraw });
-    assert.equal(leaders(trace).length, 1);
-  }
+  const trace = await run(3, [{ kind: "hungDisk", atMs: faultMs, member: leader, forMs: 700 }]);
+  assert.equal(leaders(trace).length, 1);
 });
 
 const slowDisk = { kind: "slowDisk", atMs: faultMs, forMs: 20_000, syncMs: 300, flushMs: 300 } as const;

@@ -68,7 +68,7 @@ export function isServedWhileDiverged(
 /** The calls that act on the member that receives them. */
 const maintenancePaths = /\/(Defragment|MoveLeader|Drain|Undrain)$/;
 
-/** Returns true if a withdrawn member serves the current call, instead of sending the client to another member. */
+/** Returns true if the current call concerns this member, or needs no peer, so that its client has no reason to move. */
 export function isServedWhileWithdrawn(record: CallBatchReader): boolean {
   const { path } = servedMethods[record.method]!;
   return (

@@ -3,7 +3,7 @@
  *
  *   tracing (call-observer.ts) → admission (admission.ts) → authentication (call-authorizer.ts) → handler (router.ts)
  *
- * A member that is out of service first sends the call to another member if it can (redirector.ts).
+ * A member that is out of service also asks the client to make its next calls elsewhere (redirector.ts).
  *
  * Key-value handlers also apply rate limits (call-throttle.ts). A stage that cannot decide yet holds the call
  * (held-calls.ts). A call resumed after waiting for its token or rate limit passes the checks again, because the member's
@@ -15,7 +15,7 @@
 import { bufferBytes, type Logger } from "../../platform/base/index.js";
 import type { Metric, Value } from "../../platform/metrics/index.js";
 import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js";
-import { ErrDiverged, ErrTooManyRequests, ErrWithdrawn } from "../../proto/errors/index.js";
+import { ErrDiverged, ErrTooManyRequests } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
 import { LoadAccounts } from "../load/load-accounts.js";
@@ -28,7 +28,7 @@ import { Connections, logRejectedClient } from "./connections.js";
 import { HandedOverCalls } from "./handed-over-calls.js";
 import { type HeldCall, HeldCalls } from "./held-calls.js";
 import { Identities, type NoteUser } from "./identities.js";
-import { handshakeDelayMs, pinnedMsMax, Redirector, type ServiceState } from "./redirector.js";
+import { Redirector } from "./redirector.js";
 import { Router } from "./router.js";
 import { WriteQueue } from "./write-queue.js";
 
@@ -81,7 +81,6 @@ export class Dispatcher {
   /** Null with --load-accounting=false. */
   readonly #load: LoadAccounts | null;
   #isWakeScheduled = false;
-  #moveStreamsTimer: NodeJS.Timeout | undefined;
 
   constructor(server: EtcdServer, source: CallSource, options: DispatcherOptions) {
     const { core, tokens } = server;
@@ -114,14 +113,6 @@ export class Dispatcher {
       resume: (calls) => this.#resume(calls, () => this.#startCall(unthrottled)),
     });
     this.#handedOver = handedOver;
-    this.#redirector = new Redirector({
-      connections,
-      held,
-      resume: (calls) => this.#resume(calls, () => this.#startOrRedirect()),
-      nowMs: () => performance.now(),
-      // Calls that have arrived in the meantime are dispatched before an immediate runs.
-      after: (milliseconds, run) => void setTimeout(() => setImmediate(run), milliseconds).unref(),
-    });
     const load = server.config.loadAccounting
       ? new LoadAccounts({ identities, leases: core.leases, nowMs: () => performance.now() })
       : null;
@@ -137,6 +128,7 @@ export class Dispatcher {
       stopsOnDefragment,
       logger,
     });
+    this.#redirector = new Redirector(server, source, this.#router);
   }
 
   /** Called when the edge has records, or when the server can accept calls again after backpressure. */
@@ -153,19 +145,8 @@ export class Dispatcher {
 
   /** Called when the member's state has changed. */
   stateChanged(): void {
-    const previous = this.#redirector.state;
-    const state = serviceStateOf(this.#server);
-    if (state !== previous) {
-      this.#redirector.state = state;
-      this.#source.setHandshakeDelay(state === "serving" ? 0 : handshakeDelayMs);
-      if (state === "impaired" || state === "late" || (state === "standby" && previous === "serving"))
-        this.#router.moveStreams();
-      clearInterval(this.#moveStreamsTimer);
-      // A late member admits the watches of pinned clients, which may gain another endpoint at any time.
-      if (state === "late") this.#moveStreamsTimer = setInterval(() => this.#router.moveStreams(), pinnedMsMax).unref();
-    }
+    this.#redirector.stateChanged();
     this.#router.setDiverged(this.#server.core.isDiverged);
-    this.#router.setWithdrawn(this.#server.core.withdrawal.reason);
   }
 
   /** Called when the HTTP thread has finished a call that was handed over to it. */
@@ -208,7 +189,8 @@ export class Dispatcher {
     if (!this.#held.isEmpty && this.#held.enqueueIfHeld(record)) return this.#enforceHeldLimit();
     switch (record.kind) {
       case CallKind.Call:
-        return this.#startOrRedirect();
+        this.#redirector.started(record);
+        return this.#startCall(this.#throttle);
       case CallKind.Message:
         if (this.#authorizer.identifyOrHold(this.#deliverAfterTokenWait)) this.#router.deliver();
         return;
@@ -216,11 +198,9 @@ export class Dispatcher {
         return this.#writes.remove(record.callId) ? undefined : this.#router.deliver();
       case CallKind.Connect:
         this.#load?.connected(record);
-        this.#redirector.opened(record);
         return this.#connections.opened(record);
       case CallKind.Disconnect:
         this.#load?.disconnected(record.connectionId);
-        this.#redirector.closed(record.connectionId);
         return this.#connections.closed(record.connectionId);
       case CallKind.Slow:
         return this.#observer.finished(record);
@@ -231,14 +211,6 @@ export class Dispatcher {
       default:
         return this.#router.deliver();
     }
-  }
-
-  #startOrRedirect(): void {
-    const { record } = this.#call;
-    const verdict = this.#redirector.check(record);
-    if (verdict === "admit") this.#startCall(this.#throttle);
-    else if (verdict === "refuse") this.#server.replies.refuse(record.callId);
-    else if (verdict === "fail") this.#call.fail(new ErrWithdrawn());
   }
 
   #startCall(throttle: Throttle): void {
@@ -292,11 +264,4 @@ export class Dispatcher {
     this.#held.drop(callId);
     this.#router.failStream(callId, method, new ErrTooManyRequests());
   }
-}
-
-function serviceStateOf({ core: { isDiverged, withdrawal }, config }: EtcdServer): ServiceState {
-  if (isDiverged && config.autoWithdraw) return "diverged";
-  if (withdrawal.reason === null) return "serving";
-  if (withdrawal.canServe) return "standby";
-  return withdrawal.reason === "lagging" ? "late" : "impaired";
 }

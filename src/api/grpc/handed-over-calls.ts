@@ -36,7 +36,7 @@ export class HandedOverCalls {
    */
   start(record: CallBatchReader): EtcdError | null {
     const { callId: id, method, connectionId, bytes, messageStart, messageEnd } = record;
-    const { request } = servedMethods[method]!;
+    const { request, serverStreams } = servedMethods[method]!;
     const text = validate(request, bytes, messageStart, messageEnd);
     if (text !== undefined) return unmarshalError(method, text);
     const size = callBytes + messageCopies * (messageEnd - messageStart);
@@ -44,7 +44,7 @@ export class HandedOverCalls {
     this.#calls.set(id, size);
     this.#bytes += size;
     const message = copyOf(bytes, messageStart, messageEnd);
-    const flags = record.flags & (CallFlag.Gateway | CallFlag.Redirectable);
+    const flags = (record.flags & CallFlag.Gateway) | (serverStreams ? 0 : CallFlag.Waiter);
     const call: ConcurrencyCall = {
       id,
       method,

@@ -1,166 +1,73 @@
 /**
- * Sends the clients of a withdrawn or diverged member to their other endpoints. See docs/withdrawal.md.
+ * Moves the clients of a withdrawn, drained or diverged member to their other endpoints. See docs/withdrawal.md.
  *
- * A call is refused before it is processed, and its connection is closed. gRPC then retries the call once, even a
- * write, on any connection that is ready. The edge delays the handshake of new connections, so the retry returns here
- * only if the client has no other endpoint. Such a client is called pinned, and its new connection is admitted.
+ * It does not try to find out whether a client has another endpoint. The connection of a call gets a graceful GOAWAY,
+ * and the call is handled as usual. New connections wait for their handshake, so a client that has a choice uses another
+ * member in the meantime, and one that has none is served after the wait.
  *
  * Thread: main.
  */
-import { CallFlag, crc32c, gatewayCallBit, MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
+import { gatewayCallBit, type CallBatchReader } from "../../platform/native/index.js";
+import { requestTimeoutMs, type EtcdServer } from "../../server/index.js";
 import { isServedWhileWithdrawn } from "./admission.js";
-import type { Connections } from "./connections.js";
-import type { HeldCall, HeldCalls } from "./held-calls.js";
-import { methodIndex } from "./methods.js";
-import { type Attempt, RefusedCalls } from "./refused-calls.js";
+import type { Router } from "./router.js";
 
-/** A withdrawn member is "standby" if it works, "late" if it only responds late, and "impaired" if it does not work. */
-export type ServiceState = "serving" | "standby" | "late" | "impaired" | "diverged";
+/** Time for which a new connection waits. One call per wait still reaches this member. */
+const handshakeDelayMs = {
+  serving: 0,
+  degraded: 0,
+  /** This exceeds the time for which gRPC clients wait for one address before they try the next. */
+  drained: 300,
+  /** This is below etcdctl's dial timeout, so that an operator can still inspect the member. */
+  withdrawn: 1000,
+  stale: 1000,
+} as const;
 
-/** What to do with a new call. "fail" ends it with an error after which clients retry reads and watches. */
-type Verdict = "admit" | "refuse" | "fail" | "held";
-
-/** It exceeds the time that this project's clients wait for one endpoint before they try the next. */
-export const handshakeDelayMs = 250;
-/**
- * Time after a connection opens within which retries are expected. It is shorter where mistaking a client for a pinned
- * one costs that client a request.
- */
-const retryWindowMs = { sick: handshakeDelayMs + 250, other: handshakeDelayMs + 1500 } as const;
-/**
- * Time for which the first calls of a connection wait for a retry among them. A pinned client sends its retries and
- * its queued calls in any order, and some of the latter have lost their retry to the closing of the last connection.
- */
-const holdMs = 25;
-/** A member that cannot serve checks this often whether a pinned client has gained another endpoint. */
-export const pinnedMsMax = 3000;
-/** Largest request that grpc-go keeps for a retry: 256 KiB, including the message prefix. */
-const retriedBytesMax = (256 << 10) - 5;
-
-const watchMethod = methodIndex("/etcdserverpb.Watch/Watch");
-const rangeMethod = methodIndex("/etcdserverpb.KV/Range");
-
-/** A connection that was opened while the member was out of service. */
-interface NewConnection {
-  readonly openedMs: number;
-  /** When the last certain retry arrived. */
-  pinnedMs: number;
-  hasPossibleRetry: boolean;
-  /** The calls that wait for `holdMs`, or null once that time has passed. */
-  waiting: HeldCall[] | null;
-}
-
-interface RedirectorOptions {
-  readonly connections: Pick<Connections, "of">;
-  readonly held: HeldCalls;
-  /** Dispatches held calls again. */
-  readonly resume: (calls: readonly HeldCall[]) => void;
-  /** Returns the milliseconds since the process started. */
-  readonly nowMs: () => number;
-  readonly after: (milliseconds: number, run: () => void) => void;
+interface Edge {
+  setHandshakeDelay(milliseconds: number): void;
 }
 
 export class Redirector {
-  readonly #options: RedirectorOptions;
-  readonly #refused = new RefusedCalls();
-  readonly #connections = new Map<number, NewConnection>();
-  #state: ServiceState = "serving";
+  readonly #server: EtcdServer;
+  readonly #edge: Edge;
+  readonly #router: Pick<Router, "endWatches" | "setWithdrawn">;
+  #delayMs = 0;
+  #endWatchesTimer: NodeJS.Timeout | null = null;
 
-  constructor(options: RedirectorOptions) {
-    this.#options = options;
+  constructor(server: EtcdServer, edge: Edge, router: Pick<Router, "endWatches" | "setWithdrawn">) {
+    this.#server = server;
+    this.#edge = edge;
+    this.#router = router;
   }
 
-  get state(): ServiceState {
-    return this.#state;
-  }
-  set state(state: ServiceState) {
-    this.#state = state;
-    if (state !== "serving") return;
-    this.#refused.clear();
-    this.#connections.clear();
-  }
-
-  /** Handles a Connect record. */
-  opened(record: CallBatchReader): void {
-    if (this.#state === "serving") return;
-    const openedMs = this.#arrivalMs(record);
-    this.#connections.set(record.connectionId, { openedMs, pinnedMs: -Infinity, hasPossibleRetry: false, waiting: [] });
+  /** Called when the member's state has changed. */
+  stateChanged(): void {
+    const { core, config } = this.#server;
+    const { state } = core.withdrawal.health;
+    const delayMs = handshakeDelayMs[core.isDiverged && config.autoWithdraw ? "withdrawn" : state];
+    if (delayMs !== this.#delayMs) this.#edge.setHandshakeDelay(delayMs);
+    this.#delayMs = delayMs;
+    // A client that checks health fails all of its calls if its only endpoint is not serving.
+    this.#router.setWithdrawn(state === "stale" || state === "drained");
+    if (state === "stale") return this.#keepEndingWatches();
+    if (this.#endWatchesTimer !== null) clearInterval(this.#endWatchesTimer);
+    this.#endWatchesTimer = null;
   }
 
-  closed(connectionId: number): void {
-    this.#connections.delete(connectionId);
+  /** Must be called for each new call, before anything responds to it. */
+  started(record: CallBatchReader): void {
+    if (this.#delayMs === 0 || record.callId >= gatewayCallBit) return;
+    if (this.#server.core.isDiverged || !isServedWhileWithdrawn(record)) this.#server.replies.goAway(record.callId);
   }
 
-  /** Decides about a new call. */
-  check(record: CallBatchReader): Verdict {
-    if (this.#state === "serving" || !this.#isMovable(record)) return "admit";
-    const connection = this.#connections.get(record.connectionId);
-    if (connection !== undefined && this.#isPinned(connection)) return this.#admitPinned(record);
-    const attempt = this.#attemptOf(record);
-    const verdict = connection === undefined ? "refuse" : this.#checkForRetry(record, attempt, connection);
-    if (verdict !== "refuse") return verdict;
-    // The call of a pinned client would expire during the handshake.
-    if (this.#state === "standby" && attempt.timeoutMs < 2 * handshakeDelayMs) return "admit";
-    this.#refused.add(attempt);
-    return "refuse";
-  }
-
-  #isMovable(record: CallBatchReader): boolean {
-    if ((record.flags & CallFlag.Redirectable) === 0 || record.callId >= gatewayCallBit) return false;
-    if (record.messageEnd - record.messageStart > retriedBytesMax) return false;
-    return (this.#state === "diverged" && record.method === rangeMethod) || !isServedWhileWithdrawn(record);
-  }
-
-  #isPinned({ pinnedMs, hasPossibleRetry }: NewConnection): boolean {
-    return this.#state === "standby" ? hasPossibleRetry : this.#options.nowMs() - pinnedMs < pinnedMsMax;
-  }
-
-  /** A watch on an impaired member would stay silent, even after its client has gained another endpoint. */
-  #admitPinned({ method }: CallBatchReader): Verdict {
-    return this.#state === "impaired" && method === watchMethod ? "fail" : "admit";
-  }
-
-  #checkForRetry(record: CallBatchReader, attempt: Attempt, connection: NewConnection): Verdict {
-    const isImpaired = this.#state === "impaired";
-    const windowMs = retryWindowMs[isImpaired || this.#state === "late" ? "sick" : "other"];
-    if (attempt.arrivalMs - connection.openedMs > windowMs) return "refuse";
-    const match = this.#refused.take(attempt);
-    if (match === "none") return this.#hold(record, connection);
-    connection.hasPossibleRetry = true;
-    if (match === "certain") connection.pinnedMs = attempt.arrivalMs;
-    // This may be a client that polls through several endpoints, whose read would hang here.
-    else if (isImpaired && record.method === rangeMethod) return "fail";
-    return this.#admitPinned(record);
-  }
-
-  #hold(record: CallBatchReader, connection: NewConnection): Verdict {
-    const { held, after, resume } = this.#options;
-    const { waiting } = connection;
-    if (waiting === null || held.isHalfFull) return "refuse";
-    if (waiting.length === 0) {
-      after(holdMs, () => {
-        connection.waiting = null;
-        resume(waiting);
-      });
-    }
-    waiting.push(held.hold(record));
-    return "held";
-  }
-
-  #attemptOf(record: CallBatchReader): Attempt {
-    const { connectionId, method, bytes, messageStart, messageEnd } = record;
-    const host = this.#options.connections.of(connectionId).address.replace(/:\d+$/, "");
-    const timeout = record.metadata(MetadataTag.Timeout);
-    return {
-      fingerprint: `${host} ${method} ${crc32c(0, bytes.subarray(messageStart, messageEnd))}`,
-      arrivalMs: this.#arrivalMs(record),
-      timeoutMs: timeout === undefined ? Infinity : Buffer.from(timeout).readUInt32LE(),
-    };
-  }
-
-  /** Converts the record's arrival time, which wraps around, to the clock of `nowMs`. */
-  #arrivalMs({ arrival }: CallBatchReader): number {
-    const nowMs = this.#options.nowMs();
-    return nowMs - ((nowMs * 1000 - arrival) | 0) / 1000;
+  /**
+   * Ends the watches now and periodically. New ones are accepted in between, because a client with no other endpoint
+   * could miss a compacted revision if it had no watch open when the member catches up.
+   */
+  #keepEndingWatches(): void {
+    if (this.#endWatchesTimer !== null) return;
+    const end = (): void => this.#router.endWatches();
+    this.#endWatchesTimer = setInterval(end, requestTimeoutMs(this.#server.config)).unref();
+    end();
   }
 }

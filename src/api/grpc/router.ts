@@ -61,7 +61,7 @@ import {
   UsageRequestDescriptor,
   validate,
 } from "../../proto/index.js";
-import { type EtcdServer, Permission } from "../../server/index.js";
+import { type EtcdServer, InternalOp, Permission } from "../../server/index.js";
 import type { LoadAccounts } from "../load/load-accounts.js";
 import { AuthService } from "./auth-service.js";
 import type { CallAuthorizer } from "./call-authorizer.js";
@@ -124,7 +124,7 @@ export class Router {
   readonly #logger: Logger;
   readonly #leaderStreams: LeaderStreams;
   /** The open watch and keepalive streams, by call ID. */
-  readonly #streams = new Map<number, { readonly method: number; readonly isRedirectable: boolean }>();
+  readonly #streams = new Map<number, { readonly method: number; readonly flags: number }>();
   /** Indexed by method number. */
   readonly #handlers: readonly Handler[];
   /** Indexed by method number. Null if the apply thread owns the method's calls. */
@@ -258,21 +258,30 @@ export class Router {
       for (const [callId, { method }] of this.#streams) this.failStream(callId, method, new ErrDiverged());
   }
 
-  /** Updates the health status. `reason` is null if the member is in service. */
-  setWithdrawn(reason: string | null): void {
-    this.#health.setReason("the member is withdrawn", reason !== null);
+  /** Updates the health status. */
+  setWithdrawn(isWithdrawn: boolean): void {
+    this.#health.setReason("the member is withdrawn", isWithdrawn);
   }
 
   /**
-   * Ends the streams that clients can resume on another member. Clients do not resume lock and election calls by
-   * themselves, so the watches with which the HTTP thread serves those continue as long as the member works.
+   * Ends the open watches so that their clients resume them elsewhere. The watches of waiting lock and campaign calls
+   * continue, because clients do not repeat those calls by themselves.
    */
-  moveStreams(): void {
-    const { canServe, reason } = this.#server.core.withdrawal;
-    const deliversEvents = canServe || reason === "lagging";
-    const error = new ErrWithdrawn();
-    for (const [callId, { method, isRedirectable }] of this.#streams)
-      if (isRedirectable && (callId < gatewayCallBit || !deliversEvents)) this.failStream(callId, method, error);
+  endWatches(): void {
+    const { core, replies, config } = this.#server;
+    const watches = [...this.#streams].filter(
+      ([, { method, flags }]) => method === watchMethod && (flags & CallFlag.Waiter) === 0,
+    );
+    for (const [callId] of watches) if (callId < gatewayCallBit) replies.goAway(callId);
+    replies.flush();
+    for (const [callId] of watches) core.requests.calls.add(0, callId, InternalOp.EndWatch, 0, 0, 0, 0);
+    core.requests.calls.flush();
+    // The apply thread may itself be blocked by the disk.
+    const failRemaining = (): void => {
+      for (const [callId, stream] of watches)
+        if (this.#streams.get(callId) === stream) this.failStream(callId, watchMethod, new ErrWithdrawn());
+    };
+    setTimeout(failRemaining, config.electionTimeout).unref();
   }
 
   /** Fails a stream. Its owner sees this as a client cancellation. */
@@ -308,7 +317,7 @@ export class Router {
 
   #openStream(): void {
     const { callId, method, flags } = this.#call.record;
-    this.#streams.set(callId, { method, isRedirectable: (flags & CallFlag.Redirectable) !== 0 });
+    this.#streams.set(callId, { method, flags });
     this.#trackLeaderRequirement();
     this.#identities.opened(this.#call.record);
   }

@@ -12,7 +12,7 @@ import type { Logger } from "../../platform/base/index.js";
 import { registry } from "../../platform/metrics/index.js";
 import { EtcdError, GrpcCode, toStatus } from "../../proto/errors/index.js";
 import { SnapshotFreshness, snapshotFreshnessRequest } from "../../proto/index.js";
-import type { EtcdServer } from "../../server/index.js";
+import { hasWithdrawn, type EtcdServer } from "../../server/index.js";
 
 /** Maximum wait for a quorum. It outlasts a default election, and fits in etcdctl's usual timeout of 5 s. */
 const quorumWaitMsMax = 3000;
@@ -56,7 +56,7 @@ export class SnapshotCatchUp {
         milliseconds,
         flush().then(() => true),
       );
-    if (withdrawal.reason !== null && (withdrawal.reason !== "drained" || !withdrawal.canServe)) {
+    if (hasWithdrawn(withdrawal.health)) {
       const caughtUp = new Promise<boolean>((resolve) =>
         cluster.barriers.linearizable((error) => resolve(error === null)),
       );

@@ -4,7 +4,7 @@
  */
 import { assert } from "../../platform/base/index.js";
 import type { ConcurrencyClient } from "../../client/concurrency/index.js";
-import { ErrContextCanceled, ErrRequestTooLarge, ErrWithdrawn, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { ErrContextCanceled, ErrRequestTooLarge, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeDeleteRangeResponse,
   decodeLeaseGrantResponse,
@@ -109,7 +109,6 @@ export class MemberClient implements ConcurrencyClient {
     try {
       return await this.#calls.start(this.#call(name, this.#checkSize(message))).reply;
     } catch (error) {
-      if (error instanceof ErrWithdrawn) throw error;
       throw error instanceof EtcdError ? new EtcdError(GrpcCode.Unknown, error.message) : error;
     }
   }

@@ -12,7 +12,13 @@
  *
  * Thread: apply.
  */
-import { ErrCompacted, ErrTooManyRequests, grpcCodeNames, unmarshalMessageError } from "../../proto/errors/index.js";
+import {
+  ErrCompacted,
+  ErrTooManyRequests,
+  ErrWithdrawn,
+  grpcCodeNames,
+  unmarshalMessageError,
+} from "../../proto/errors/index.js";
 import { CallKind, ReplyBatchWriter, type CallBatchReader } from "../../platform/native/index.js";
 import { decodeWatchRequest, validate, WatchRequestDescriptor, type WatchCreateRequest } from "../../proto/index.js";
 import { CatchUps } from "./catch-ups.js";
@@ -188,6 +194,21 @@ export class Watches {
   cancel(callId: number): void {
     const stream = this.#streams.get(callId);
     if (stream !== undefined) this.#close(stream);
+  }
+
+  /**
+   * Ends a stream with a status after which clients resume it. A client resumes after the last revision that it has been
+   * told of, which may have been compacted if the watched keys rarely change. Each synced watcher therefore gets a
+   * progress notification first.
+   */
+  endResumably(callId: number): void {
+    const stream = this.#streams.get(callId);
+    if (stream === undefined) return;
+    const revision = this.#options.store.currentRevision;
+    for (const watcher of stream.watchers.all())
+      if (this.#synced.has(watcher))
+        this.#responses.sendControl(stream, { revision, watchId: this.#watchers.id(watcher) });
+    this.#end(stream, new ErrWithdrawn());
   }
 
   /**

@@ -224,7 +224,7 @@ export class Channel {
     const { attempt, endpoint } = failure;
     const { attemptsMax, pauseMsMax, repeatsInvalidToken } = this.#options.retry;
     const error = withOwnDeadline(failure.error, deadline);
-    // A withdrawn member refuses the first attempt as a matter of course.
+    // A connection that is being closed refuses the first attempt as a matter of course.
     const isRefused = attempt === 0 && link !== undefined && isUnavailable(error) && wasUnsent(error);
     if (!isRefused) this.#options.onFailure?.({ ...failure, error });
     if (link !== undefined && link === this.#current && this.#shouldLeave(link, error, options)) this.failOver();

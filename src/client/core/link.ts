@@ -19,7 +19,6 @@ interface Metadata {
 }
 
 const apiVersion = "3.7";
-/** The prefix "grpc-" tells a withdrawn member that this client retries a refused call. */
 const userAgent = "grpc-etcd-ts";
 
 export function metadataOf(

@@ -371,12 +371,12 @@ export const options = {
   "auto-withdraw": boolean({
     section: "clustering",
     default: true,
-    help: "Work around a slow disk, and send clients to the other members while this one is sick and a quorum is healthy. (etcd-ts extension)",
+    help: "Move clients to the other members while this one cannot respond and they can. (etcd-ts extension)",
   }),
   "withdraw-when-isolated": boolean({
     section: "clustering",
     default: false,
-    help: "Also send clients away while no peer responds, although the whole cluster may be down. (etcd-ts extension)",
+    help: "Also move clients away, and end their watches, while no peer responds, although the whole cluster may be down. (etcd-ts extension)",
   }),
   "divergence-check": boolean({
     section: "clustering",

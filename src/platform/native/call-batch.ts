@@ -74,8 +74,8 @@ export const CallFlag = {
   Root: 8,
   /** The call is traced: a Slow record reports its completion regardless of its duration. */
   Traced: 16,
-  /** The client is a gRPC library, which retries a refused call, and it has waited for the connection's handshake. */
-  Redirectable: 32,
+  /** The call is made on behalf of a Lock or Campaign call. Never set by the edge. */
+  Waiter: 32,
 } as const;
 
 /** Tags of a record's metadata. */
@@ -100,8 +100,6 @@ export const MetadataTag = {
   TraceParent: 9,
   /** On a call with a token. See `CallBatchReader.tokenNumber`. */
   TokenNumber: 10,
-  /** On a call with a deadline, while handshakes are delayed: the timeout in milliseconds, as a u32. */
-  Timeout: 11,
   /** With load accounting, samples and the calls of client streams have this, and all tags of their connection. */
   UserAgent: 12,
   /** On a connection, with load accounting: the certificate's common name, even if it does not identify a user. */
@@ -198,9 +196,6 @@ export class CallBatchReader {
   }
   get connectionId(): number {
     return this.#view.getUint32(this.#start + 20, true);
-  }
-  get arrival(): number {
-    return this.#view.getUint32(this.#start + 24, true);
   }
   /** The caller's identity. It is stored in the record, so it is forwarded with it. */
   get caller(): number {

@@ -256,7 +256,10 @@ export class Edge {
     this.#native.setSlowAfter(milliseconds);
   }
 
-  /** Delays the SETTINGS frame of new HTTP/2 connections, unless the client sends a request without waiting for it. */
+  /**
+   * Delays the SETTINGS frame of new HTTP/2 connections, unless the client sends a request without waiting for it.
+   * A delay of 0 also ends the wait of earlier connections.
+   */
   setHandshakeDelay(milliseconds: number): void {
     this.#native.setHandshakeDelay(milliseconds);
   }

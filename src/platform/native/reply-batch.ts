@@ -29,8 +29,8 @@ export const ReplyKind = {
   Part: 4,
   /** The final part of such a message. */
   LastPart: 5,
-  /** Resets an unprocessed call with REFUSED_STREAM and closes its connection gracefully. Not for the JSON gateway. */
-  Refuse: 6,
+  /** Starts a graceful shutdown of the call's connection. The call continues. Not for the JSON gateway. */
+  GoAway: 6,
   /** Belongs to a connection between the edge and the HTTP thread, and not to a call. See `EdgeChannels`. */
   Channel: 7,
 } as const;

@@ -28,7 +28,7 @@ class Harness {
   /** The alarms that the apply thread has written to the alarm board. */
   active: number[] = [noSpace, corrupt];
   readonly disk = new DiskSpace({ querySpace: () => new Promise(() => {}), flushedIndex: () => 0, failed: () => {} });
-  readonly withdrawal = { reason: null as "disk-full" | null, isUndecided: false };
+  readonly withdrawal = { hasQuorumWithSpace: false as boolean | null };
   readonly guard: SpaceGuard;
   /** Calls that failed with an error. */
   readonly failed: MemberHarness["failed"];
@@ -163,7 +163,7 @@ test("on a full disk, rejects requests that need space even before the alarm is 
   assert.equal(harness.exceeds(RequestField.Put, put(1)), false);
 });
 
-test("a low disk raises the alarm only while the member cannot withdraw", () => {
+test("a low disk raises the alarm only while no quorum has space", () => {
   const { guard, disk, withdrawal, diskStates } = new Harness("0", 0);
   const stateAfter = (change: typeof withdrawal): boolean[] => {
     Object.assign(withdrawal, change);
@@ -171,9 +171,9 @@ test("a low disk raises the alarm only while the member cannot withdraw", () => 
     guard.tick();
     return [diskStates.at(-1)!.low, guard.dropsEntries];
   };
-  assert.deepEqual(stateAfter({ reason: null, isUndecided: true }), [false, false]);
-  assert.deepEqual(stateAfter({ reason: "disk-full", isUndecided: false }), [false, true]);
-  assert.deepEqual(stateAfter({ reason: null, isUndecided: false }), [true, false]);
-  assert.deepEqual(stateAfter({ reason: "disk-full", isUndecided: false }), [false, true]);
+  assert.deepEqual(stateAfter({ hasQuorumWithSpace: null }), [false, false]);
+  assert.deepEqual(stateAfter({ hasQuorumWithSpace: true }), [false, true]);
+  assert.deepEqual(stateAfter({ hasQuorumWithSpace: false }), [true, false]);
+  assert.deepEqual(stateAfter({ hasQuorumWithSpace: true }), [false, true]);
   assert.ok(diskStates.at(-1)!.isRaised, "it clears the alarm although it has not seen it applied");
 });

@@ -17,7 +17,7 @@ import type { DiskSpace } from "./disk-space.js";
 type Dependencies = Pick<
   MemberDependencies,
   "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk"
-> & { readonly withdrawal: Pick<Withdrawal, "reason" | "isUndecided"> };
+> & { readonly withdrawal: Pick<Withdrawal, "hasQuorumWithSpace"> };
 
 /** How often a member clears an alarm that it may have raised while it could not apply entries. */
 const blindClearsMax = 10;
@@ -67,14 +67,13 @@ export class SpaceGuard {
   get dropsEntries(): boolean {
     if (this.#disk?.isLow !== true) return false;
     // It must still apply the entry that clears its alarm.
-    if (this.#dependencies.withdrawal.reason === "disk-full" && !this.#isReportedRaised) return true;
+    if (this.#dependencies.withdrawal.hasQuorumWithSpace === true && !this.#isReportedRaised) return true;
     return this.#hasWithdrawn && this.#disk.isExhausted;
   }
 
   /** Whether the disk is low, and the cluster cannot do without this member. */
   get #needsAlarm(): boolean {
-    const { withdrawal } = this.#dependencies;
-    return this.#disk?.isLow === true && withdrawal.reason !== "disk-full" && !withdrawal.isUndecided;
+    return this.#disk?.isLow === true && this.#dependencies.withdrawal.hasQuorumWithSpace === false;
   }
 
   /** Called when a change to the alarms has been applied. */
@@ -88,7 +87,7 @@ export class SpaceGuard {
    * active.
    */
   tick(): void {
-    const isWithdrawn = this.#dependencies.withdrawal.reason === "disk-full";
+    const isWithdrawn = this.#disk?.isLow === true && this.#dependencies.withdrawal.hasQuorumWithSpace === true;
     this.#hasWithdrawn = this.#disk?.isLow === true && (this.#hasWithdrawn || isWithdrawn);
     if (this.#needsAlarm !== this.#neededAlarm) this.#updateDiskAlarm();
     if (this.#pendingRejections.length > 0) this.#rejectDueCalls(isWithdrawn ? Infinity : this.#dependencies.nowMs());
@@ -129,7 +128,8 @@ export class SpaceGuard {
     const disk = this.#disk;
     // The reserve covers the writes that arrive before the peers have responded.
     const isDiskLow =
-      disk?.admitWrite(end - start) === false && (!this.#dependencies.withdrawal.isUndecided || disk.isExhausted);
+      disk?.admitWrite(end - start) === false &&
+      (this.#dependencies.withdrawal.hasQuorumWithSpace !== null || disk.isExhausted);
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
     // `#updateDiskAlarm` proposes the alarm for a low disk.

@@ -6,16 +6,17 @@ import { CommitMonitor } from "./commit-monitor.js";
 const backendStall = "backend commits are not completing";
 
 class Harness {
-  readonly raft = { commitIndex: 10, isInstalling: false, allDurable: true, durableToken: 1 };
+  readonly raft = { commitIndex: 10, lastIndex: 10, isInstalling: false, allDurable: true, durableToken: 1 };
   readonly progress = { flushedIndex: 10 };
+  readonly symptoms = { condition: { laggingFor: 1 } };
   readonly monitor: CommitMonitor;
   changes = 0;
 
   constructor(backendBatchInterval = 100) {
     const config = { heartbeatInterval: 100, electionTimeout: 1000, backendBatchInterval };
-    const { raft, progress } = this;
+    const { raft, progress, symptoms } = this;
     const stateChanged = (): void => void this.changes++;
-    this.monitor = new CommitMonitor({ config, raft, progress, logger: silentLogger, stateChanged });
+    this.monitor = new CommitMonitor({ config, raft, progress, symptoms, logger: silentLogger, stateChanged });
   }
 
   /** Advances time, and returns the stall. */
@@ -81,4 +82,15 @@ test("reports a stalled WAL, which keeps entries from ever reaching the backend"
   harness.raft.allDurable = false;
   for (let i = 0; i < 10; i++, harness.raft.durableToken++) assert.equal(harness.after(6), undefined);
   assert.equal(harness.after(8), "WAL writes are not completing");
+});
+
+test("does not report a stall while the member still applies writes from memory", () => {
+  const harness = new Harness();
+  harness.symptoms.condition.laggingFor = 0;
+  harness.raft.allDurable = false;
+  assert.equal(harness.after(60), undefined);
+  harness.raft.lastIndex++;
+  assert.equal(harness.after(2), "WAL writes are not completing");
+  harness.raft.commitIndex++;
+  assert.equal(harness.after(0.1), undefined);
 });

@@ -1,7 +1,7 @@
 /**
  * Detects storage that has stopped making progress, for /health and /readyz. Reads are served from memory and keep
- * succeeding during such a stall. The monitor only compares indexes, so it does not depend on the cause, nor on the
- * thread that hangs.
+ * succeeding during such a stall, so the checks' own reads would not notice that writes hang. The monitor only compares
+ * indexes, so it does not depend on the cause, nor on the thread that hangs.
  * Thread: main.
  */
 import type { Logger } from "../../platform/base/index.js";
@@ -14,8 +14,9 @@ const graceMs = { defragmenting: 60_000, installing: 600_000 };
 
 interface CommitMonitorOptions {
   readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout" | "backendBatchInterval">;
-  readonly raft: Pick<RaftLoop, "commitIndex" | "isInstalling" | "allDurable" | "durableToken">;
+  readonly raft: Pick<RaftLoop, "commitIndex" | "lastIndex" | "isInstalling" | "allDurable" | "durableToken">;
   readonly progress: { readonly flushedIndex: number };
+  readonly symptoms: { readonly condition: { readonly laggingFor: number } };
   readonly logger: Logger;
   /** Called when `stall` changes. */
   readonly stateChanged: () => void;
@@ -34,11 +35,14 @@ export class StallClock {
 }
 
 export class CommitMonitor {
-  /** Describes the stall; undefined while storage is idle or making progress. */
+  /** Describes a stall that keeps this member from serving writes; undefined if there is none. */
   stall: string | undefined;
+  /** The same for any stall, even one that the member works around from memory. */
+  #loggedStall: string | undefined;
   readonly #options: CommitMonitorOptions;
   readonly #backend = new StallClock();
   readonly #wal = new StallClock();
+  readonly #commits = new StallClock();
   #isDefragmenting = false;
   #graceMs = 0;
 
@@ -52,14 +56,20 @@ export class CommitMonitor {
 
   /** Must be called once per heartbeat interval. */
   tick(): void {
-    const { config, raft, progress } = this.#options;
+    const { config, raft, progress, symptoms, stateChanged } = this.#options;
     this.#backend.tick(config.heartbeatInterval, progress.flushedIndex, raft.commitIndex > progress.flushedIndex);
     this.#wal.tick(config.heartbeatInterval, raft.durableToken, !raft.allDurable);
+    this.#commits.tick(config.heartbeatInterval, raft.commitIndex, raft.lastIndex > raft.commitIndex);
     // The grace lasts until the next commit, which comes only after the operation has ended.
     if (this.#backend.stalledMs === 0) this.#graceMs = 0;
     if (this.#isDefragmenting) this.#graceMs = Math.max(this.#graceMs, graceMs.defragmenting);
     if (raft.isInstalling) this.#graceMs = graceMs.installing;
-    this.#report(this.#findStall());
+    this.#log(this.#findStall());
+    const areWritesStuck = this.#commits.stalledMs > config.electionTimeout || symptoms.condition.laggingFor >= 1;
+    const stall = areWritesStuck ? this.#loggedStall : undefined;
+    if (stall === this.stall) return;
+    this.stall = stall;
+    stateChanged();
   }
 
   #findStall(): string | undefined {
@@ -67,18 +77,17 @@ export class CommitMonitor {
     const limitMs = requestTimeoutMs(config);
     if (this.#wal.stalledMs > limitMs) return "WAL writes are not completing";
     // A stall that has been reported ends with a commit, not with the start of a defragmentation.
-    const extraMs = config.backendBatchInterval + (this.stall === undefined ? this.#graceMs : 0);
+    const extraMs = config.backendBatchInterval + (this.#loggedStall === undefined ? this.#graceMs : 0);
     const isStalled = this.#backend.stalledMs > limitMs + extraMs;
     return isStalled ? "backend commits are not completing" : undefined;
   }
 
-  #report(stall: string | undefined): void {
-    if (stall === this.stall) return;
-    const { raft, progress, logger, stateChanged } = this.#options;
+  #log(stall: string | undefined): void {
+    if (stall === this.#loggedStall) return;
+    const { raft, progress, logger } = this.#options;
     const fields = { "commit-index": raft.commitIndex, "backend-index": progress.flushedIndex };
     if (stall === undefined) logger.info("storage is making progress again", fields);
     else logger.warn("storage has stalled", { reason: stall, ...fields });
-    this.stall = stall;
-    stateChanged();
+    this.#loggedStall = stall;
   }
 }

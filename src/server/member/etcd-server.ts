@@ -274,7 +274,12 @@ export class EtcdServer {
     this.tokens = tokens;
     this.passwords = new Passwords(jobs, this.config.bcryptCost);
     this.snapshots = parts.snapshots;
-    this.commitMonitor = new CommitMonitor({ ...dependencies, raft: core.raft, progress: storage.apply.progress });
+    this.commitMonitor = new CommitMonitor({
+      ...dependencies,
+      raft: core.raft,
+      symptoms: core.symptoms,
+      progress: storage.apply.progress,
+    });
     defragmentations.subscribe(this.commitMonitor);
     this.#ticker = new Ticker({
       intervalMs: this.config.heartbeatInterval,

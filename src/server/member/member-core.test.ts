@@ -190,6 +190,8 @@ test("without a leader, holds proposals and reads up to a limit, rejects further
   requests.readLinearizable(read.bytes, 0, read.length);
   requests.flush();
   for (let callId = 100; callId < 164; callId++) assert.equal(harness.propose(callId, large), null);
+  assert.equal(requests.blocked, true, "requests that add data wait");
+  for (let callId = 200; callId < 264; callId++) assert.equal(harness.propose(callId, large), null);
   assert.equal(harness.propose(164)?.message, "etcdserver: too many requests");
   const record = callRecord(9, 0, large);
   for (let i = 0; i < 64; i++) requests.readLinearizable(record, 0, record.length);
@@ -197,7 +199,7 @@ test("without a leader, holds proposals and reads up to a limit, rejects further
   requests.readLinearizable(record, 0, record.length);
   assert.equal(harness.failed.get(9)?.message, "etcdserver: too many requests");
   harness.failed.clear();
-  assert.equal(requests.blocked, false, "calls that need no leader are still served");
+  assert.equal(requests.isSaturated, false, "calls that need no leader are still served");
   harness.now += 6999;
   harness.core.tick();
   assert.equal(harness.failed.size, 0);

@@ -39,7 +39,7 @@ import { Waiters } from "../requests/waiters.js";
 import { AutoCompaction } from "../maintenance/auto-compaction.js";
 import { PeerSurvey } from "../withdrawal/peer-survey.js";
 import { Symptoms } from "../withdrawal/symptoms.js";
-import { Withdrawal, withdrawalPeriodMs } from "../withdrawal/withdrawal.js";
+import { Withdrawal } from "../withdrawal/withdrawal.js";
 import type { MemberCounters, MemberState, MemberDependencies } from "./member-dependencies.js";
 
 /** Default interval between checkpoints of a lease. */
@@ -74,7 +74,7 @@ export class MemberCore implements RaftListener {
   readonly corruption: CorruptionChecks | null;
   /** Takes the member out of service while it is sick. */
   readonly withdrawal: Withdrawal;
-  readonly #symptoms: Symptoms;
+  readonly symptoms: Symptoms;
   readonly #orphanedAlarms: OrphanedAlarms;
   readonly #publisher: Publisher;
   readonly #autoCompaction: AutoCompaction | null;
@@ -114,10 +114,10 @@ export class MemberCore implements RaftListener {
     this.leases.restore(ready.leases);
     this.peerLeases = new PeerLeases({ leases: this.leases, raft, requests });
     this.#publisher = new Publisher(parts, ready.clusterVersion);
-    const symptoms = new Symptoms({ ...parts, barriers, periodMs: withdrawalPeriodMs(config) });
+    const symptoms = new Symptoms({ ...parts, barriers });
     const survey = new PeerSurvey({ ...parts, view });
     const withdrawal = new Withdrawal({ ...parts, symptoms, survey, view, barriers, publisher: this.#publisher });
-    this.#symptoms = symptoms;
+    this.symptoms = symptoms;
     this.withdrawal = withdrawal;
     this.space = new SpaceGuard({ ...dependencies, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);
     this.#orphanedAlarms = new OrphanedAlarms({ ...parts, view, space: this.space }, ready.term);
@@ -223,7 +223,7 @@ export class MemberCore implements RaftListener {
     const dropsEntries = this.raft.isBacklogged || this.#dependencies.garbage?.isPaused === true;
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i]!;
-      if (message.from === this.leader) this.#symptoms.leaderHeard();
+      if (message.from === this.leader) this.symptoms.leaderHeard();
       // Without a rejection, the leader does not keep resending entries for which there is no space.
       if (message.type === MessageType.App && this.space.dropsEntries) continue;
       if (!dropsEntries || message.type !== MessageType.App || message.entries.length === 0) this.step(message);
@@ -331,7 +331,7 @@ export class MemberCore implements RaftListener {
       isCorrupt: space.isCorrupt || this.#isDiverged,
     });
     this.corruption?.tick(now);
-    this.#symptoms.tick();
+    this.symptoms.tick();
     if (!this.#isQuarantined) this.withdrawal.tick();
     space.tick();
     this.#orphanedAlarms.check(now);

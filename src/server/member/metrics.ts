@@ -6,7 +6,7 @@ import { featureGateStates } from "../../platform/config/index.js";
 import { registry, type Registry } from "../../platform/metrics/index.js";
 import { memberIdText, serverVersionText } from "../../state/membership/index.js";
 import { none } from "../../raft/index.js";
-import { withdrawalReasons } from "../withdrawal/withdrawal.js";
+import { storageProblems, withdrawalReasons } from "../withdrawal/health.js";
 import type { EtcdServer } from "./etcd-server.js";
 
 /** Metrics of etcd's v2 store and gRPC proxy, which etcd's server exports but never changes. */
@@ -37,7 +37,10 @@ export function addServerMetrics(server: EtcdServer): void {
 
 function addWithdrawalMetrics(to: Registry, { core }: EtcdServer): void {
   const withdrawn = to.gaugeVector("etcd_server_withdrawn");
+  const degraded = to.gaugeVector("etcd_server_storage_degraded");
   to.onCollect(() => {
+    const { storage } = core.symptoms.condition;
+    for (const reason of storageProblems) degraded.with({ reason }).set(Number(reason === storage));
     for (const reason of withdrawalReasons) withdrawn.with({ reason }).set(Number(reason === core.withdrawal.reason));
   });
 }

@@ -165,7 +165,6 @@ export class RaftLoop {
   /** Duration of the last WAL write, and the time at which it completed. */
   #lastWriteMs = 0;
   #lastDurableMs = 0;
-  /** Index of the last entry passed to the apply thread. */
   #applyingIndex = 0;
   #commitLimit = Infinity;
   #pumping = false;
@@ -192,6 +191,10 @@ export class RaftLoop {
   /** Index of the last entry known to be committed. */
   get commitIndex(): number {
     return this.#commitIndex;
+  }
+  /** Index of the last entry that was passed to the apply thread. */
+  get applyingIndex(): number {
+    return this.#applyingIndex;
   }
   get lastIndex(): number {
     return this.#node.lastIndex;

@@ -6,7 +6,7 @@
  *
  * Thread: main. Reads are rejected while more than `waitingBytesMax` bytes are waiting.
  */
-import { bufferBytes, copyOf } from "../../platform/base/index.js";
+import { bufferBytes } from "../../platform/base/index.js";
 import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { CallBatchReader, RecordBuffer } from "../../platform/native/index.js";
 import { encodeReadContext, type RawNode } from "../../raft/index.js";
@@ -144,22 +144,6 @@ export class ReadIndexQueue {
   /** Whether a ReadIndex is in flight. */
   get isWaiting(): boolean {
     return this.#isInFlight;
-  }
-
-  /** Fails the reads of all clients. Barriers and confirmations keep waiting. */
-  failCalls(reason: EtcdErrorClass): void {
-    const reader = this.#reader;
-    for (const group of [this.#inFlightGroup, this.#nextGroup]) {
-      group.copy();
-      const { arrivalMs } = group;
-      const records = copyOf(group.bytes, 0, group.length);
-      group.clear();
-      this.#reject(records, 0, records.length, reason);
-      for (reader.reset(records, records.length); reader.next();)
-        if (reader.callId === 0) group.append(records, reader.recordStart, reader.recordEnd);
-      group.copy();
-      if (!group.isEmpty) group.arrivalMs = arrivalMs;
-    }
   }
 
   /** Resends the in-flight ReadIndex, which may have been dropped before a new leader's election or first commit. */

@@ -13,7 +13,13 @@ export interface ErrorSink {
   flush(): void;
 }
 
-export class Replies implements ErrorSink {
+/** Also receives the messages and the status of the streams that the main thread serves. */
+export interface StreamSink extends ErrorSink {
+  message(callId: number, message: Uint8Array): void;
+  status(callId: number, code: number, text: string): void;
+}
+
+export class Replies implements StreamSink {
   readonly #writer = new ReplyBatchWriter();
 
   error(callId: number, error: EtcdError): void {
@@ -25,9 +31,9 @@ export class Replies implements ErrorSink {
     this.#writer.status(callId, code, text);
   }
 
-  /** Makes the client retry a call that has not been processed on another connection. */
-  refuse(callId: number): void {
-    this.#writer.finish(this.#writer.begin(callId, ReplyKind.Refuse, 0));
+  /** Asks the client of a call to make its next calls on a new connection. The call itself continues. */
+  goAway(callId: number): void {
+    this.#writer.finish(this.#writer.begin(callId, ReplyKind.GoAway, 0));
   }
 
   /** Sends the response to a unary call. */

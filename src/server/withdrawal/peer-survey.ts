@@ -14,7 +14,7 @@ export class PeerStatus {
   health: PeerHealth | "unreachable" | null = null;
   /** When the peer last completed a linearizable read. */
   workingMs = -Infinity;
-  /** When the peer last responded without reporting a full disk or a withdrawal, which may be for a full disk. */
+  /** When the peer last responded without reporting a full disk. */
   hadSpaceMs = -Infinity;
   respondedMs = -Infinity;
 }
@@ -70,7 +70,7 @@ export class PeerSurvey {
       this.#asking.delete(member.id);
       if (response === null || "error" in response) return record("unreachable");
       status.respondedMs = sentMs;
-      status.hadSpaceMs = response.value === "full" || response.value === "withdrawn" ? -Infinity : sentMs;
+      status.hadSpaceMs = response.value === "full" ? -Infinity : sentMs;
       if (response.value !== null) record(response.value);
       else if (!this.#reading.has(member.id)) this.#read(member, record);
     });

@@ -1,29 +1,30 @@
 /**
- * Observes whether this member can serve requests promptly. A healthy member sends no messages for that. Time is counted
- * in ticks, so that a suspended process does not find itself sick when it resumes.
+ * Observes the member's storage, its contact with the leader, and how far it lags. A healthy member sends no messages
+ * for that. Time is counted in ticks, so that a suspended process does not find itself sick when it resumes.
  *
  * Thread: main.
  */
 import type { ApplyProgress } from "../../apply/index.js";
+import { Fifo } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
-import { none } from "../../raft/index.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import { StallClock } from "../member/commit-monitor.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
+import type { Condition, StorageProblem } from "./health.js";
 
-export type Symptom = "disk-full" | "cut-off" | "wal-stalled" | "database-stalled" | "lagging";
+/** Returns the unit of all durations of withdrawal. */
+export const withdrawalPeriodMs = ({ electionTimeout }: Pick<Config, "electionTimeout">): number =>
+  Math.max(1000, electionTimeout);
 
-/** The database may make no progress for this many periods. Its commits are large, and no request waits for them. */
-const databasePeriods = 3;
-/** Number of periods for which a leader's disk must be the slower one before it counts as slow. */
-const slowDiskPeriods = 3;
+/** Periods after which each storage problem is reported. Database commits are large, and no request waits for them. */
+const periods = { wal: 1, database: 3, slowDisk: 3 } as const;
+/** Maximum number of commit indexes that are remembered with their time. */
+const commitsMax = 256;
 
 interface SymptomsOptions {
-  readonly config: Pick<Config, "heartbeatInterval" | "backendBatchInterval">;
-  /** How long a problem must last to be a symptom. */
-  readonly periodMs: number;
+  readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout" | "backendBatchInterval">;
   readonly raft: RaftLoop;
   readonly requests: Pick<Requests, "reads">;
   readonly barriers: Pick<Barriers, "applied">;
@@ -33,46 +34,43 @@ interface SymptomsOptions {
 
 export class Symptoms {
   readonly #options: SymptomsOptions;
+  readonly #periodMs: number;
   readonly #leader = new StallClock();
   readonly #read = new StallClock();
   readonly #wal = new StallClock();
   readonly #database = new StallClock();
   readonly #apply = new StallClock();
-  /** An index that was committed in the cluster when `#apply` last restarted. */
-  #awaitedIndex = 0;
+  readonly #space = new StallClock();
+  /** Committed indexes that are not known to be applied, each with the time at which it was first seen. */
+  readonly #commits = new Fifo<{ index: number; readonly seenMs: number }>();
   /** The highest index that the apply thread has confirmed on request. */
   #confirmedIndex = 0;
   #isConfirming = false;
   #leaderMessages = 0;
   #slowDiskMs = 0;
+  #clockMs = 0;
 
   constructor(options: SymptomsOptions) {
     this.#options = options;
+    this.#periodMs = withdrawalPeriodMs(options.config);
   }
 
-  /** The most fundamental problem that has lasted for a whole period, or null. */
-  get current(): Symptom | null {
-    return this.#lasting(this.#options.periodMs);
+  get condition(): Condition {
+    const storage = this.#storage;
+    const storageMs =
+      storage === null ? 0 : Math.max(this.#space.stalledMs, this.#wal.stalledMs, this.#databaseStalledMs);
+    return {
+      storage,
+      storageFor: storageMs / this.#periodMs,
+      cutOffFor: Math.max(this.#leader.stalledMs, this.#read.stalledMs) / this.#periodMs,
+      laggingFor: this.#lagMs / this.#periodMs,
+      frozenFor: this.#apply.stalledMs / this.#periodMs,
+    };
   }
 
-  /** The problem that has lasted for half a period, or null. */
-  get emerging(): Symptom | null {
-    return this.#lasting(this.#options.periodMs / 2);
-  }
-
-  /** Whether the WAL, the database or the apply thread shows the first signs of a problem. */
-  get isStorageSlow(): boolean {
-    return this.#wal.stalledMs >= this.#options.periodMs / 5 || (this.emerging ?? "cut-off") !== "cut-off";
-  }
-
-  /** Whether requests succeed. They do with a stalled disk, for as long as the changes fit in memory. */
-  get canServe(): boolean {
-    return this.current !== "disk-full" && this.current !== "cut-off" && this.#apply.stalledMs < this.#options.periodMs;
-  }
-
-  /** Whether this member leads, and its WAL has long been much slower than those of a quorum of its peers. */
-  get isSlowLeader(): boolean {
-    return this.#slowDiskMs >= slowDiskPeriods * this.#options.periodMs;
+  /** Whether the WAL shows the first signs of a problem. */
+  get isWalSlow(): boolean {
+    return this.#wal.stalledMs >= this.#periodMs / 5;
   }
 
   /** Called for each message from the leader. */
@@ -82,35 +80,53 @@ export class Symptoms {
 
   /** Must be called once per heartbeat interval. */
   tick(): void {
-    const { config, raft, requests, apply } = this.#options;
+    const { config, raft, requests, apply, disk } = this.#options;
     const tickMs = config.heartbeatInterval;
     const { flushedIndex } = apply.progress;
+    this.#clockMs += tickMs;
     this.#leader.tick(tickMs, this.#leaderMessages, !raft.isLeader);
-    this.#read.tick(tickMs, requests.reads.confirmedCount, requests.reads.isWaiting && raft.leader !== none);
+    this.#read.tick(tickMs, requests.reads.confirmedCount, requests.reads.isWaiting);
     this.#wal.tick(tickMs, raft.durableToken, !raft.allDurable);
     this.#database.tick(tickMs, flushedIndex, raft.commitIndex > flushedIndex);
-    this.#tickApply(tickMs);
+    this.#space.tick(tickMs, 0, disk?.isLow === true);
+    this.#tickLag(tickMs);
     this.#tickSlowDisk(tickMs);
   }
 
-  #lasting(durationMs: number): Symptom | null {
-    const { config, disk, periodMs } = this.#options;
-    if (disk?.isLow === true) return "disk-full";
-    if (Math.max(this.#leader.stalledMs, this.#read.stalledMs) >= durationMs) return "cut-off";
-    if (this.#wal.stalledMs >= durationMs) return "wal-stalled";
-    const databaseMs = durationMs + (databasePeriods - 1) * periodMs + config.backendBatchInterval;
-    if (this.#database.stalledMs >= databaseMs) return "database-stalled";
-    return this.#apply.stalledMs >= durationMs ? "lagging" : null;
+  get #storage(): StorageProblem | null {
+    if (this.#space.stalledMs > 0) return "disk-full";
+    if (this.#wal.stalledMs >= periods.wal * this.#periodMs) return "wal-stalled";
+    if (this.#databaseStalledMs >= periods.database * this.#periodMs) return "database-stalled";
+    return this.#slowDiskMs >= periods.slowDisk * this.#periodMs ? "slow-disk" : null;
   }
 
-  #tickApply(tickMs: number): void {
-    const { raft, requests, apply, barriers, periodMs } = this.#options;
-    const index = this.#awaitedIndex;
-    const isBehind = Math.max(apply.progress.appliedIndex, this.#confirmedIndex) < index;
-    if (!isBehind) this.#awaitedIndex = Math.max(raft.commitIndex, requests.reads.confirmedIndex);
-    this.#apply.tick(tickMs, this.#awaitedIndex, isBehind);
-    if (this.#apply.stalledMs < periodMs / 4 || this.#isConfirming) return;
-    // The apply thread reports its progress lazily, so the index may already be applied.
+  get #databaseStalledMs(): number {
+    return this.#database.stalledMs - this.#options.config.backendBatchInterval;
+  }
+
+  get #lagMs(): number {
+    return this.#clockMs - (this.#commits.first?.seenMs ?? this.#clockMs);
+  }
+
+  #tickLag(tickMs: number): void {
+    const { raft, requests, apply } = this.#options;
+    const commits = this.#commits;
+    // A follower that has stopped storing entries learns of later commits only through its reads.
+    const index = Math.max(raft.commitIndex, requests.reads.confirmedIndex);
+    if (commits.length >= commitsMax) commits.last!.index = index;
+    else if (index !== commits.last?.index) commits.push({ index, seenMs: this.#clockMs });
+    const appliedIndex = Math.max(apply.progress.appliedIndex, this.#confirmedIndex);
+    while (commits.first !== undefined && commits.first.index <= appliedIndex) commits.dropFirst();
+    this.#apply.tick(tickMs, appliedIndex, commits.length > 0);
+    // The apply thread reports its progress lazily, and not at all while the disk is stalled.
+    if (commits.length > 0 && (this.#lagMs >= this.#periodMs / 4 || this.#storage !== null)) this.#confirm();
+  }
+
+  /** Asks the apply thread to confirm the newest index that it has been given, or else the oldest that it lacks. */
+  #confirm(): void {
+    if (this.#isConfirming) return;
+    const { raft, barriers } = this.#options;
+    const index = Math.max(raft.applyingIndex, this.#commits.first!.index);
     this.#isConfirming = true;
     barriers.applied((error) => {
       this.#isConfirming = false;
@@ -126,7 +142,9 @@ export class Symptoms {
     const { raft } = this.#options;
     const committed = raft.commitIndex - raft.node.stableIndex;
     const isSlower = committed > 3 * (raft.lastIndex - raft.commitIndex);
-    if (!raft.isLeader || !raft.isWalSlow) this.#slowDiskMs = 0;
-    else if (!raft.allDurable) this.#slowDiskMs = Math.max(0, this.#slowDiskMs + (isSlower ? tickMs : -tickMs));
+    // An idle WAL shows nothing new, so the verdict fades slowly.
+    const change = raft.allDurable ? -tickMs / 10 : isSlower ? tickMs : -tickMs;
+    const limitMs = (periods.slowDisk + 1) * this.#periodMs;
+    this.#slowDiskMs = raft.isWalSlow ? Math.min(limitMs, Math.max(0, this.#slowDiskMs + change)) : 0;
   }
 }

@@ -3,10 +3,22 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng, silentLogger } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
+import { ErrTimeout } from "../../proto/errors/index.js";
 import { FakePeers } from "../cluster/fake-peers.test-support.js";
+import type { Condition } from "./health.js";
 import { PeerSurvey } from "./peer-survey.js";
-import type { Symptom } from "./symptoms.js";
 import { Withdrawal } from "./withdrawal.js";
+
+const sound: Condition = { storage: null, storageFor: 0, cutOffFor: 0, laggingFor: 0, frozenFor: 0 };
+const conditions = {
+  sound,
+  slow: { ...sound, storage: "slow-disk" },
+  stalled: { ...sound, storage: "wal-stalled", storageFor: 5 },
+  outOfMemory: { ...sound, storage: "wal-stalled", storageFor: 5, laggingFor: 1, frozenFor: 1 },
+  full: { ...sound, storage: "disk-full", storageFor: 5 },
+  lagging: { ...sound, laggingFor: 5 },
+  cutOff: { ...sound, cutOffFor: 5 },
+} as const;
 
 class Members {
   now = 0;
@@ -32,13 +44,7 @@ class Members {
       status: () => ({ progress: voters.map(({ id }) => ({ id, match: 1 })) }),
       transferLeader: (id: bigint) => (this.leader = Number(id)),
     };
-    this.symptoms = voters.map(() => ({
-      current: null as Symptom | null,
-      emerging: null as Symptom | null,
-      canServe: true,
-      isStorageSlow: false,
-      isSlowLeader: false,
-    }));
+    this.symptoms = voters.map(() => ({ condition: sound, isWalSlow: false }));
     this.all = voters.map((self, i) => {
       const view = { voters, others: voters.filter((each) => each !== self) };
       return new Withdrawal({
@@ -54,8 +60,8 @@ class Members {
             return leader() === i;
           },
         },
-        requests: { reads: { failCalls: () => {} } as never, flush: () => {}, confirmLeadership: () => {} },
-        barriers: { linearizable: (done) => done(null) },
+        requests: { reads: {} as never, flush: () => {}, confirmLeadership: () => {} },
+        barriers: { linearizable: (done) => done(this.#canRead(i) ? null : new ErrTimeout()) },
         publisher: { isPublished: true },
         logger: silentLogger,
         stateChanged: () => {},
@@ -72,12 +78,13 @@ class Members {
     });
   }
 
-  set(member: number, symptom: Symptom | null): this {
-    Object.assign(this.symptoms[member]!, {
-      current: symptom,
-      emerging: symptom,
-      isStorageSlow: (symptom ?? "cut-off") !== "cut-off",
-    });
+  #canRead(member: number): boolean {
+    const { cutOffFor, laggingFor } = this.symptoms[member]!.condition;
+    return cutOffFor + laggingFor === 0;
+  }
+
+  set(member: number, condition: keyof typeof conditions): this {
+    this.symptoms[member]!.condition = conditions[condition];
     return this;
   }
 
@@ -91,39 +98,45 @@ class Members {
 
 const noneWithdrawn = [null, null, null];
 
-test("a sick leader withdraws and hands over, and stays away longer after each relapse", () => {
+test("a leader with a stalled disk hands over, and withdraws only while it cannot apply entries", () => {
   const members = new Members(3);
-  for (const seconds of [5, 10, 20, 40, 80, 80]) {
-    assert.deepEqual(members.set(0, "wal-stalled").after(0.5), ["wal-stalled", null, null]);
-    assert.equal(members.set(0, null).after(seconds - 0.5)[0], "wal-stalled");
-    assert.deepEqual(members.after(1), noneWithdrawn);
-  }
-  assert.equal(members.leader, 1);
-});
-
-test("no member withdraws if all are sick, even in turns", () => {
-  const members = new Members(3).set(0, "lagging").set(1, "lagging").set(2, "lagging");
-  for (let turn = 0; turn < 20; turn++) {
-    assert.deepEqual(members.after(1), noneWithdrawn);
-    for (const i of [0, 1, 2]) members.set(i, i === turn % 3 ? "wal-stalled" : null);
+  assert.deepEqual([members.set(0, "stalled").after(60), members.leader], [noneWithdrawn, 1]);
+  for (let relapse = 0; relapse < 3; relapse++) {
+    assert.deepEqual(members.set(0, "outOfMemory").after(0.1), ["wal-stalled", null, null]);
+    assert.deepEqual(members.set(0, "stalled").after(0.1), noneWithdrawn);
   }
 });
 
-test("a withdrawn member returns when the others no longer form a healthy quorum", () => {
+test("a leader with a stalled disk stays if its successor could not be elected without its vote", () => {
+  const members = new Members(3).set(0, "stalled");
+  members.cuts.add("02").add("12");
+  members.after(10);
+  assert.equal(members.leader, 0);
+});
+
+test("equally slow members do not take turns as the leader", () => {
+  const members = new Members(3);
+  for (let turn = 0; turn < 60; turn++) {
+    for (const i of [0, 1, 2]) members.set(i, turn === 0 || i === turn % 3 ? "stalled" : "sound");
+    for (const i of [2, 1]) members.all[i]!.tick();
+    assert.deepEqual([members.after(1), members.leader], [noneWithdrawn, 0]);
+  }
+});
+
+test("a withdrawn member returns when no peer works any longer", () => {
   const members = new Members(3).set(2, "lagging");
-  members.after(1);
-  assert.deepEqual(members.set(1, "lagging").after(1), [null, null, "lagging"]);
-  assert.deepEqual(members.after(3), noneWithdrawn);
+  assert.deepEqual(members.after(1), [null, null, "lagging"]);
+  assert.deepEqual(members.set(0, "lagging").set(1, "lagging").after(3), noneWithdrawn);
 });
 
-test("a majority never withdraws, under random symptoms and drains", () => {
+test("a majority is never drained, under random symptoms and drains", () => {
   const prng = new SeededPrng(1);
   for (const count of [1, 2, 3, 4, 5]) {
     const members = new Members(count);
     let peak = 0;
     for (let step = 0; step < 3000; step++) {
       const i = prng.below(count);
-      members.set(i, (["wal-stalled", "cut-off", "disk-full"] as const)[prng.below(12)] ?? null);
+      members.set(i, (["stalled", "slow", "full"] as const)[prng.below(12)] ?? "sound");
       if (prng.below(20) === 0) members.all[i]!.drain(() => {});
       else members.all[i]!.undrain();
       peak = Math.max(peak, members.after(prng.below(10) / 10).filter((reason) => reason !== null).length);
@@ -137,14 +150,13 @@ test("one peer is evidence enough for a member that is cut off, also if that pee
     const members = new Members(3);
     members.cuts.add("02");
     if (isEtcd) members.etcdMembers.add(1);
-    assert.deepEqual(members.set(2, "wal-stalled").after(1), noneWithdrawn);
-    assert.deepEqual(members.set(2, "cut-off").after(1), [null, null, "cut-off"]);
+    assert.deepEqual(members.set(2, "cutOff").after(1), [null, null, "cut-off"]);
   }
 });
 
 test("an isolated member withdraws only with --withdraw-when-isolated, and never with --auto-withdraw=false", () => {
   const reasonWith = (...flags: string[]): unknown => {
-    const members = new Members(3, flags).set(2, "cut-off");
+    const members = new Members(3, flags).set(2, "cutOff");
     members.cuts.add("02").add("12");
     return members.after(2)[2];
   };
@@ -161,25 +173,17 @@ test("a slow leader hands over to a member that is not drained, and stays in ser
     members.after(1);
   }
   assert.deepEqual(results, [undefined, "etcdserver: unhealthy cluster"]);
-  members.symptoms[0]!.isSlowLeader = true;
-  assert.deepEqual([members.after(1), members.leader], [[null, "drained", null], 2]);
+  assert.deepEqual([members.set(0, "slow").after(1), members.leader], [[null, "drained", null], 2]);
 });
 
-test("a full member stays withdrawn while a quorum has space, even if that quorum is briefly slow", () => {
-  const members = new Members(3).set(2, "disk-full").set(1, "lagging");
-  assert.deepEqual(members.after(5), [null, null, "disk-full"]);
-  assert.deepEqual(members.set(1, "disk-full").after(0.5), noneWithdrawn);
-});
-
-test("a full leader hands over to a sick peer, and returns if the others stay sick", () => {
-  const members = new Members(3).set(0, "disk-full").set(1, "lagging").set(2, "lagging");
-  assert.deepEqual([members.after(2), members.leader], [["disk-full", null, null], 1]);
-  assert.deepEqual(members.after(10), noneWithdrawn);
-});
-
-test("two full members do not count on each other when a third of five fails", () => {
-  const members = new Members(5).set(3, "disk-full").set(4, "disk-full");
-  assert.deepEqual(members.after(2).slice(3), ["disk-full", "disk-full"]);
-  members.cuts.add("23").add("24");
-  assert.deepEqual(members.after(4).slice(3), [null, null]);
+test("a full member learns whether a quorum of the other voters has space", () => {
+  const members = new Members(5).set(3, "full").set(4, "full").set(1, "lagging");
+  const verdict = (): boolean | null => members.all[4]!.hasQuorumWithSpace;
+  assert.equal(verdict(), null);
+  members.after(10);
+  assert.equal(verdict(), true);
+  members.cuts.add("24");
+  members.after(3);
+  assert.equal(verdict(), false);
+  assert.equal(new Members(1).all[0]!.hasQuorumWithSpace, false);
 });

@@ -1,4 +1,4 @@
-/** Tests that a real kube-apiserver and clientv3's lease renewals leave a sick member. LONG=1 injects more faults. */
+/** Tests that a real kube-apiserver and clientv3's lease renewals are unharmed by a sick member. LONG=1 injects more faults. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { CertificateAuthority } from "../../../src/platform/tls/authority.test-support.js";
@@ -22,67 +22,72 @@ interface Named {
 }
 
 const skip = await volatileDiskSkip();
-const { cutOff, isolated, stalledFollower, stalledDatabase, stalledLeader } = sicknesses;
-const injected =
-  process.env["LONG"] === "1"
-    ? [cutOff, stalledLeader, isolated, stalledFollower, stalledDatabase]
-    : [cutOff, stalledLeader];
+const { cutOff, stalledFollower, stalledDatabase, stalledLeader } = sicknesses;
+const relayed = 'etcd_network_peer_relayed\\{To="\\w+"\\}';
+const degraded = (reason: string): string => `etcd_server_storage_degraded\\{reason="${reason}"\\}`;
+/** Each fault, with the metric that shows that the member has noticed it. */
+const injected = [
+  [cutOff, relayed],
+  [stalledLeader, degraded("wal-stalled")],
+  [stalledFollower, degraded("wal-stalled")],
+  [stalledDatabase, degraded("database-stalled")],
+] as const;
 const configMaps = "namespaces/default/configmaps";
-const watchStreams = "etcd_debugging_mvcc_watch_stream_total";
 
 const readiness = async ({ clientPort }: ClusterMember): Promise<string> =>
   (await fetch(`http://127.0.0.1:${clientPort}/readyz/in_service`)).text();
 
-extendedTest("a kube-apiserver with three endpoints and mutual TLS works around a sick member", async (t) => {
-  if (skip) return t.skip(skip);
-  const dir = temporaryDirOf(t);
-  const authority = new CertificateAuthority(dir);
-  const { certFile, keyFile } = authority.issue("etcd");
-  const urls = (await freePorts(3)).map((port) => `https://127.0.0.1:${port}`);
-  const tls = [
-    `--cert-file=${certFile}`,
-    `--key-file=${keyFile}`,
-    `--trusted-ca-file=${authority.certFile}`,
-    "--client-cert-auth",
-  ];
-  const machines = await SickCluster.start(ourCommand(), [...tls, "--withdraw-when-isolated"], {
-    founderFlags: ({ clientPort }, i) => [`--listen-client-urls=http://127.0.0.1:${clientPort},${urls[i]}`],
-  });
-  t.after(() => machines.stop());
-  const apiserver = await KubeApiserver.start(dir, urls, [
-    `--etcd-cafile=${authority.certFile}`,
-    `--etcd-certfile=${certFile}`,
-    `--etcd-keyfile=${keyFile}`,
-  ]);
-  t.after(() => apiserver.stop());
-  const watched = await apiserver.watch<Named>(configMaps);
-  const created: string[] = [];
-  const namesOf = (objects: readonly Named[]): string[] => objects.map(({ metadata }) => metadata.name);
+extendedTest(
+  "a kube-apiserver with mutual TLS works through a sick member, even if that is its only endpoint",
+  async (t) => {
+    if (skip) return t.skip(skip);
+    const dir = temporaryDirOf(t);
+    const authority = new CertificateAuthority(dir);
+    const { certFile, keyFile } = authority.issue("etcd");
+    const urls = (await freePorts(3)).map((port) => `https://127.0.0.1:${port}`);
+    const tls = [
+      `--cert-file=${certFile}`,
+      `--key-file=${keyFile}`,
+      `--trusted-ca-file=${authority.certFile}`,
+      "--client-cert-auth",
+    ];
+    const machines = await SickCluster.start(ourCommand(), tls, {
+      founderFlags: ({ clientPort }, i) => [`--listen-client-urls=http://127.0.0.1:${clientPort},${urls[i]}`],
+    });
+    t.after(() => machines.stop());
+    const apiserver = await KubeApiserver.start(dir, urls.slice(0, 1), [
+      `--etcd-cafile=${authority.certFile}`,
+      `--etcd-certfile=${certFile}`,
+      `--etcd-keyfile=${keyFile}`,
+    ]);
+    t.after(() => apiserver.stop());
+    const watched = await apiserver.watch<Named>(configMaps);
+    const created: string[] = [];
+    const namesOf = (objects: readonly Named[]): string[] => objects.map(({ metadata }) => metadata.name);
 
-  for (const [i, sickness] of injected.entries()) {
-    const { members } = machines.cluster;
-    const [sick, other] = [members[i % 3]!, members[(i + 1) % 3]!];
-    assert.ok((await readMetric(sick.clientPort, watchStreams)) > 0);
-    await machines.inject(sick, sickness);
-    // A stalled disk is noticed only when there is something to write.
-    await other.callWithRetry("Lease/LeaseGrant", { TTL: "3600" });
-    await until(async () => (await readiness(sick)).includes("withdrawn"), sickness.title);
-    await metricBecomes(sick.clientPort, watchStreams, 0);
-    await metricBecomes(sick.clientPort, "etcd_server_is_leader", 0);
-    await other.callWithRetry("Lease/LeaseGrant", { TTL: "3600" });
-    for (let count = 0; count < 30; count++) {
-      const name = `map-${1000 + created.length}`;
-      await apiserver.call("POST", configMaps, { metadata: { name } });
-      created.push(name);
-      assert.notEqual(await apiserver.call("GET", `${configMaps}/${name}`), null);
+    const [sick, other] = machines.cluster.members as [ClusterMember, ClusterMember];
+    for (const [sickness, metric] of process.env["LONG"] === "1" ? injected : injected.slice(0, 2)) {
+      await machines.inject(sick, sickness);
+      // A stalled disk is noticed only when there is something to write.
+      await other.callWithRetry("Lease/LeaseGrant", { TTL: "3600" });
+      await metricBecomes(sick.clientPort, metric, 1);
+      await metricBecomes(sick.clientPort, "etcd_server_is_leader", 0);
+      await other.callWithRetry("Lease/LeaseGrant", { TTL: "3600" });
+      for (let count = 0; count < 30; count++) {
+        const name = `map-${1000 + created.length}`;
+        await apiserver.call("POST", configMaps, { metadata: { name } });
+        created.push(name);
+        assert.notEqual(await apiserver.call("GET", `${configMaps}/${name}`), null);
+      }
+      assert.deepEqual(namesOf((await apiserver.call<{ items: Named[] }>("GET", configMaps))!.items), created);
+      await until(() => watched.length >= created.length, "the watch keeps up");
+      assert.deepEqual(namesOf(watched), created);
+      assert.match(await readiness(sick), /^ok/);
+      await machines.repair(sick);
+      await metricBecomes(sick.clientPort, metric, 0);
     }
-    assert.deepEqual(namesOf((await apiserver.call<{ items: Named[] }>("GET", configMaps))!.items), created);
-    await until(() => watched.length >= created.length, "the watch keeps up");
-    assert.deepEqual(namesOf(watched), created);
-    await machines.repair(sick);
-    await until(async () => (await readiness(sick)).startsWith("ok"), "the member returns");
-  }
-});
+  },
+);
 
 etcdTest("clientv3 keeps a lease whose renewals went through a member that is now cut off", async (t, { etcdctl }) => {
   if (skip) return t.skip(skip);

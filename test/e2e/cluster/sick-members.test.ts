@@ -41,22 +41,30 @@ async function start(
 const withdrawn = ({ clientPort }: ClusterMember, reason: string): Promise<void> =>
   metricBecomes(clientPort, `etcd_server_withdrawn\\{reason="${reason}"\\}`, 1);
 
+const degraded = ({ clientPort }: ClusterMember, reason: string): Promise<void> =>
+  metricBecomes(clientPort, `etcd_server_storage_degraded\\{reason="${reason}"\\}`, 1);
+
 interface Fault {
   readonly reason: string;
+  /** Whether the member keeps serving from memory. */
+  readonly isDegraded?: boolean;
   readonly inject: () => void;
   readonly repair: () => void;
   readonly library: ClientLibrary;
 }
 
 /** Injects a fault into the first member under load. The client's watch must keep up before the fault is repaired. */
-async function survive(cluster: Cluster, { reason, inject, repair, library }: Fault): Promise<void> {
+async function survive(
+  cluster: Cluster,
+  { reason, isDegraded = false, inject, repair, library }: Fault,
+): Promise<void> {
   const [sick, other] = cluster.members as [ClusterMember, ClusterMember];
   const checker = new ConsistencyChecker(cluster, { seed: 1, workers: 8, pauseMsMax: 20, library });
   await checker.load.progress(20, "before the fault");
   // The first scrape creates a socket in the data directory.
   await metricBecomes(sick.clientPort, "etcd_server_has_leader", 1);
   inject();
-  await withdrawn(sick, reason);
+  await (isDegraded ? degraded : withdrawn)(sick, reason);
   await checker.load.progress(100, "during the fault");
   const { header } = await other.callWithRetry("KV/Range", put);
   await until(() => library.watchedRevision >= Number((header as { revision: string }).revision), "the watch keeps up");
@@ -86,7 +94,7 @@ for (const [directory, reason] of [
   ["wal", "wal-stalled"],
   ["snap", "database-stalled"],
 ] as const) {
-  etcdTest(`a member withdraws as ${reason} next to an etcd member`, async (t, { etcd }) => {
+  etcdTest(`clients keep working while a member is ${reason} next to an etcd member`, async (t, { etcd }) => {
     const disks: (FreezableDisk | string)[] = [];
     const prepare = async ({ dataDir }: ClusterMember): Promise<void> => {
       if (disks.length > 0) return;
@@ -100,7 +108,9 @@ for (const [directory, reason] of [
     if (typeof disk !== "object") return t.skip(disk);
     cluster.onStop(() => disk.unmount());
     const library = new Clientv3Calls((await clientv3Program())!, portsOf(cluster));
-    await survive(cluster, { reason, inject: () => disk.freeze(), repair: () => disk.thaw(), library });
+    // A frozen file system also blocks the apply thread, if it holds the database.
+    const isDegraded = reason === "wal-stalled";
+    await survive(cluster, { reason, isDegraded, inject: () => disk.freeze(), repair: () => disk.thaw(), library });
   });
 }
 
@@ -124,9 +134,12 @@ etcdTest(
 );
 
 test("doctor names the reason for a withdrawal", async (t) => {
-  const [, sick] = await start(t, [ours, ours, ours], [], { hasSmallDisk: true });
+  const [, sick, other] = await start(t, [ours, ours, ours], [], { hasSmallDisk: true });
   if (sick.disk === null) return t.skip("cannot mount a disk on this machine");
   sick.disk.setFreeSpace(1);
+  await degraded(sick, "disk-full");
+  await until(async () => (await other.status())["leader"] !== (await sick.id()), "another member leads");
+  await other.callWithRetry("KV/Put", put);
   await withdrawn(sick, "disk-full");
   const { stdout } = await runOwnEtcdctl(["doctor", endpointFlag(sick)]);
   assert.match(stdout, new RegExp(`${sick.name}: disk-full\\s+Fix: Free space`));

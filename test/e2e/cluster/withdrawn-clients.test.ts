@@ -9,10 +9,12 @@ import { ErrWithdrawn } from "../../../src/proto/errors/index.js";
 import {
   decodeHealthCheckResponse,
   decodePutResponse,
+  decodeWatchResponse,
   encodeDrainRequest,
   encodeLeaderRequest,
   encodeLockRequest,
   encodePutRequest,
+  encodeWatchRequest,
 } from "../../../src/proto/index.js";
 import {
   base64,
@@ -142,40 +144,51 @@ test("the library, etcdctl and the proxy leave a drained member, unless it is th
   for (const endpoint of [{ clientPort }, a])
     assert.match((await etcdctl([endpoint], "lease", "keep-alive", "--once", lease)).stdout, /keepalived/);
   await Promise.all(Array.from({ length: 50 }, (_, i) => library.put(`${i}`, "")));
-  assert.deepEqual(
-    [await put(moving), await put(proxied), await put(pinned)],
-    [await b.id(), await b.id(), await a.id()],
-  );
+  for (const client of [moving, proxied]) await until(async () => (await put(client)) === (await b.id()), "it moves");
+  assert.equal(await put(pinned), await a.id());
   for (const watch of watches) assert.ok((await watch.next()).value!.events.length > 0);
-  await metricBecomes(a.clientPort, watchStreams, 1);
+  assert.equal((await etcdctl([a], "get", "key", "--stream")).stdout, "key\n\n");
   for (const members of [[a], [a, b]]) {
     const { stdout, stderr } = await etcdctl(members, "put", "key", "value", "-w", "fields");
     assert.deepEqual([/MemberID" : (\d+)/.exec(stdout)?.[1], stderr], [await members.at(-1)!.id(), ""]);
-    assert.equal((await etcdctl(members, "get", "key", "--stream")).stdout, "key\nvalue\n");
   }
 });
 
-test("a member that is cut off ends lock waits, and still serves its status, data and snapshot", async (t) => {
+test("a stale member ends watches after a progress notification, and still serves its status, data and snapshot", async (t) => {
   const network = new FaultyNetwork();
   const [a, b, c] = await start(t, ["--withdraw-when-isolated"], { network });
   await a.callWithRetry("KV/Put", { key: base64("key/owner") });
   const client = clientOf(t, a);
-  const lock = assert.rejects(client.call("/v3lockpb.Lock/Lock", encodeLockRequest({ name: key })), ErrWithdrawn);
+  const lock = client.call("/v3lockpb.Lock/Lock", encodeLockRequest({ name: key }));
   const leaders = client.serverStream("/v3electionpb.Election/Observe", encodeLeaderRequest({ name: key }));
   await leaders.next();
-  await metricBecomes(a.clientPort, watchStreams, 2);
+  const quiet = await client.open("/etcdserverpb.Watch/Watch");
+  quiet.send(encodeWatchRequest({ requestUnion: { case: "createRequest", value: { key: Buffer.from("quiet") } } }));
+  const responses = quiet.messages();
+  await responses.next();
+  const body = JSON.stringify({ create_request: { key: base64("quiet") } });
+  const gateway = await fetch(`http://${endpointOf(a)}/v3/watch`, { method: "POST", body });
+  await metricBecomes(a.clientPort, watchStreams, 4);
+  const revision = await a.put("other", "");
   for (const { peerUrl } of [b, c]) {
     network.cut(a.peerUrl, peerUrl);
     network.cut(peerUrl, a.peerUrl);
   }
-  await lock;
+  assert.equal(String(decodeWatchResponse((await responses.next()).value!).header?.revision), revision);
+  await assert.rejects(responses.next(), ErrWithdrawn);
   await assert.rejects(leaders.next(), ErrWithdrawn);
+  assert.match(await gateway.text(), /member has withdrawn from service/);
   assert.equal(await put(clientOf(t, a, b)), await b.id());
   for (const line of ["endpoint status", "endpoint hashkv", "get key --consistency=s", "defrag"])
     assert.equal((await etcdctl([a], ...line.split(" "))).code, 0, line);
   const { code, stderr } = await etcdctl([a], "snapshot", "save", `${a.dataDir}.db`);
   assert.match(stderr, /Warning: the snapshot may be stale/);
   assert.equal(code, 0);
+
+  network.heal();
+  await until(async () => (await get(a, "/readyz")) === "200 ok", "the member returns");
+  await b.call("KV/DeleteRange", { key: base64("key/owner") });
+  assert.ok((await lock).length > 0, "the waiting lock call was not ended");
 });
 
 etcdTest("clientv3 fails no put during a drain, with one endpoint or three", async (t, real) => {
@@ -219,9 +232,10 @@ etcdTest("clientv3 fails no put during a drain, with one endpoint or three", asy
     await progress();
     await drain(a);
     await progress();
-    const before = await servedPuts();
+    const [servedBefore, sentBefore] = [await servedPuts(), load.sent];
     await progress();
-    assert.equal((await servedPuts()) > before, members.length === 1);
+    const share = ((await servedPuts()) - servedBefore) / (load.sent - sentBefore);
+    assert.ok(members.length === 1 ? share > 0.5 : share < 0.1, `the drained member served ${share} of the puts`);
     load.isRunning = false;
     await Promise.all(workers);
     assert.equal(client.acknowledgedWrites, load.sent);

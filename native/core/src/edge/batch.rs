@@ -22,7 +22,6 @@ pub mod call_flag {
     pub const GATEWAY: u8 = 2;
     pub const BAD_CLIENT_API_VERSION: u8 = 4;
     pub const TRACED: u8 = 16;
-    pub const REDIRECTABLE: u8 = 32;
 }
 
 /// Length to which user agents and certificate names are truncated for load accounting.
@@ -40,7 +39,6 @@ pub mod tag {
     pub const DNS_NAMES: u8 = 8;
     pub const TRACE_PARENT: u8 = 9;
     pub const TOKEN_NUMBER: u8 = 10;
-    pub const TIMEOUT: u8 = 11;
     pub const USER_AGENT: u8 = 12;
     pub const CERTIFICATE_NAME: u8 = 13;
     pub const CERTIFICATE_EXPIRY: u8 = 14;
@@ -54,7 +52,7 @@ pub mod reply_kind {
     /// A part of a message that contains only complete protobuf fields. More parts follow.
     pub const PART: u8 = 4;
     pub const LAST_PART: u8 = 5;
-    pub const REFUSE: u8 = 6;
+    pub const GO_AWAY: u8 = 6;
     /// Belongs to a connection to the HTTP server, and not to a call. See `channel.rs`.
     pub const CHANNEL: u8 = 7;
 }

@@ -159,6 +159,7 @@ impl Shared {
 
     pub fn set_handshake_delay(&self, microseconds: u64) {
         self.handshake_delay.store(microseconds, Ordering::Relaxed);
+        self.wake();
     }
 
     pub fn handshake_delay(&self) -> u64 {

@@ -78,6 +78,20 @@ groups:
           summary: "{{ $labels.instance }} has withdrawn from service: {{ $labels.reason }}"
           description: "Its clients use the other members. Repair it before another member fails."
 
+      - alert: EtcdStorageDegraded
+        expr: avg_over_time(etcd_server_storage_degraded{job=~".*etcd.*"}[2m]) > 0.5
+        labels: { severity: warning }
+        annotations:
+          summary: "The storage of {{ $labels.instance }} is degraded: {{ $labels.reason }}"
+          description: "Its clients may not notice yet. Repair its disk before another member fails."
+
+      - alert: EtcdPeerLinkBroken
+        expr: avg_over_time(etcd_network_peer_relayed{job=~".*etcd.*"}[2m]) > 0.5
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches member {{ $labels.To }} only through another member"
+          description: "Repair the network between their peer URLs before another member fails."
+
       - alert: EtcdMembersDiverged
         expr: max by (job) (etcd_divergence_detected{job=~".*etcd.*"} + etcd_divergence_peers{job=~".*etcd.*"}) > 0
         labels: { severity: critical }
@@ -196,7 +210,6 @@ groups:
           sum by (job, instance) (rate(grpc_server_handled_total{job=~".*etcd.*",
           grpc_code=~"Unavailable|Internal|DataLoss|DeadlineExceeded|ResourceExhausted"}[5m]))
           / sum by (job, instance) (rate(grpc_server_handled_total{job=~".*etcd.*"}[5m])) > 0.05
-          unless on (job, instance) max_over_time(etcd_server_withdrawn{reason="drained"}[5m]) == 1
         for: 5m
         labels: { severity: warning }
         annotations:

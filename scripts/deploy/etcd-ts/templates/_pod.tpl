@@ -13,7 +13,6 @@
 - --rejoin-after-loss
 - --wait-for-peers
 - --check-membership
-- --withdraw-when-isolated
 - --contain-growth
 {{- /* Several members may be rejoining. Every member must have the same limit. */}}
 - --max-learners=4

@@ -26,6 +26,7 @@ export const findingIds = [
   "member-not-examined",
   "member-unreachable",
   "member-withdrawn",
+  "member-degraded",
   "missing-compaction",
   "near-quota",
   "no-quorum",

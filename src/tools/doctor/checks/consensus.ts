@@ -138,11 +138,34 @@ const withdrawalFixes: Readonly<Record<string, string>> = {
   isolated: "Check that the other members are running, and the network between the peer URLs.",
   "wal-stalled": "Check the disk that holds its WAL.",
   "database-stalled": "Check the disk that holds its data directory.",
+  "slow-disk": "Check the disk that holds its WAL.",
 };
+
+/** Reports the problems that a member works around, so that its clients do not notice them yet. */
+function checkDegradation({ name, metrics }: MemberState, notes: Notes): void {
+  const labelsOf = (metric: string, label: string): string[] =>
+    (metrics.value?.series(metric) ?? []).filter(({ value }) => value === 1).map(({ labels }) => labels[label] ?? "");
+  const problems = [
+    ...labelsOf("etcd_server_storage_degraded", "reason").map((reason) => [reason, withdrawalFixes[reason]]),
+    ...labelsOf("etcd_network_peer_relayed", "To").map((peer) => [
+      `reaches member ${peer} only through another member`,
+      "Check the network between their peer URLs.",
+    ]),
+  ];
+  for (const [problem, fix = "Check its disk."] of problems) {
+    notes.report({
+      id: "member-degraded",
+      severity: "warning",
+      summary: "A member is working around a fault",
+      evidence: [`${name}: ${problem}`],
+      fix: `${fix} Until then, stop no other member.`,
+    });
+  }
+}
 
 function checkWithdrawal(member: MemberState, notes: Notes): void {
   const reason = withdrawalOf(member);
-  if (reason === undefined) return;
+  if (reason === undefined) return checkDegradation(member, notes);
   notes.report({
     id: "member-withdrawn",
     severity: "warning",

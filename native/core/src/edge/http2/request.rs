@@ -230,19 +230,6 @@ impl Connection {
             call.flags |= call_flag::TRACED;
             put_metadata(&mut call.metadata, tag::TRACE_PARENT, &head.trace_parent);
         }
-        if head.has_grpc_user_agent && self.handshake_at.is_none() {
-            call.flags |= call_flag::REDIRECTABLE;
-        }
-        if context.handshake_delay > 0
-            && let Some(nanoseconds) = timeout
-        {
-            let milliseconds = u32::try_from(nanoseconds / 1_000_000).unwrap_or(u32::MAX);
-            put_metadata(
-                &mut call.metadata,
-                tag::TIMEOUT,
-                &milliseconds.to_le_bytes(),
-            );
-        }
         if !self.has_user_agent && context.load.is_some() {
             self.has_user_agent = true;
             let agent = load_samples::head(&head.user_agent, NAME_BYTES_MAX);

@@ -33,8 +33,8 @@ impl Connection {
         if reply.kind == reply_kind::PART {
             return buffer_part(call, reply);
         }
-        if reply.kind == reply_kind::REFUSE {
-            return self.refuse(id, context);
+        if reply.kind == reply_kind::GO_AWAY {
+            return self.start_shutdown(context);
         }
         let message = if reply.kind == reply_kind::END {
             &[]

@@ -292,7 +292,7 @@ impl Server {
     /// Schedules a write for each connection whose delay has passed.
     fn resume_handshakes(&mut self) {
         while let Some(&(at, slot)) = self.delayed_handshakes.front()
-            && at <= self.context.now
+            && (at <= self.context.now || self.context.handshake_delay == 0)
         {
             self.delayed_handshakes.pop_front();
             self.mark_dirty(slot);

@@ -145,6 +145,9 @@ impl Server {
     /// to send more, it gets another `CANCEL`, because the first one may have overtaken the call while the call was
     /// queued.
     fn handle_late_reply(&mut self, record: &ReplyRecord<'_>) {
+        if record.kind == reply_kind::GO_AWAY {
+            return;
+        }
         if record.expects_more() {
             self.context.put_late_cancel_record(record.call_id);
         }

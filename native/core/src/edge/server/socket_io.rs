@@ -374,7 +374,7 @@ impl Server {
         client.dirty = false;
         let step = match &mut client.state {
             ClientState::Http2(connection) => {
-                if connection.delays_handshake(self.context.now) {
+                if connection.delays_handshake(&self.context) {
                     return;
                 }
                 let (socket, full) = (&mut client.socket, &mut client.full);

@@ -23,7 +23,6 @@ pub struct RequestHead {
     pub hosts: u32,
     pub require_leader: Option<bool>,
     pub gateway: bool,
-    pub has_grpc_user_agent: bool,
     /// Whether the headers violate HTTP/2's rules.
     pub malformed: bool,
     pub token_source: TokenSource,
@@ -74,7 +73,6 @@ impl RequestHead {
             hosts: 0,
             require_leader: None,
             gateway: false,
-            has_grpc_user_agent: false,
             malformed: false,
             token_source: TokenSource::Nothing,
             has_client_version: false,
@@ -111,7 +109,6 @@ impl RequestHead {
         self.hosts = 0;
         self.require_leader = None;
         self.gateway = false;
-        self.has_grpc_user_agent = false;
         self.malformed = false;
         self.token_source = TokenSource::Nothing;
         self.has_client_version = false;
@@ -171,10 +168,7 @@ impl RequestHead {
                 self.require_leader.get_or_insert(required);
             }
             Field::Gateway => self.gateway = true,
-            Field::GrpcUserAgent | Field::OtherUserAgent => {
-                self.has_grpc_user_agent |= matches!(field, Field::GrpcUserAgent);
-                set(&mut self.user_agent, value);
-            }
+            Field::UserAgent => set(&mut self.user_agent, value),
             Field::Token => self.token(TokenSource::Token, value),
             Field::Authorization => self.token(TokenSource::Authorization, value),
             Field::ClientApiVersion if !self.has_client_version => {

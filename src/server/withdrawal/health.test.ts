@@ -1,0 +1,50 @@
+/** Tests the policy for a sick member as a table. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { nextHealth, type Health, type Observations } from "./health.js";
+
+const sound: Observations = {
+  storage: null,
+  storageFor: 0,
+  cutOffFor: 0,
+  laggingFor: 0,
+  frozenFor: 0,
+  peers: "working",
+  isDrained: false,
+  mayWithdraw: true,
+  mayWithdrawIsolated: false,
+};
+const stalled = { storage: "wal-stalled", storageFor: 60 } as const;
+const isolated = { peers: "silent", mayWithdrawIsolated: true } as const;
+
+const textOf = (health: Health): string => Object.values(health).join(" ");
+
+/** Each row has the observations, and the next state of a serving member and of a withdrawn one. */
+const table: readonly (readonly [Partial<Observations>, string, string?])[] = [
+  [{}, "serving"],
+  [stalled, "degraded wal-stalled"],
+  [{ storage: "disk-full", storageFor: 60 }, "degraded disk-full"],
+  [{ ...stalled, laggingFor: 0.2 }, "withdrawn wal-stalled"],
+  [{ ...stalled, storageFor: 2, laggingFor: 0.5 }, "degraded wal-stalled"],
+  [{ ...stalled, laggingFor: 7, frozenFor: 7 }, "stale wal-stalled"],
+  [{ ...stalled, laggingFor: 7, frozenFor: 7, peers: "failing" }, "degraded wal-stalled"],
+  [{ ...stalled, laggingFor: 7, frozenFor: 7, mayWithdraw: false }, "degraded wal-stalled"],
+  [{ laggingFor: 0.9 }, "serving"],
+  [{ laggingFor: 2.9 }, "serving", "withdrawn lagging"],
+  [{ laggingFor: 60, storage: "slow-disk" }, "withdrawn lagging"],
+  [{ cutOffFor: 2.9 }, "serving", "withdrawn cut-off"],
+  [{ cutOffFor: 3 }, "withdrawn cut-off"],
+  [{ cutOffFor: 7 }, "stale cut-off"],
+  [{ cutOffFor: 60, peers: "silent" }, "serving"],
+  [{ ...isolated, cutOffFor: 3 }, "withdrawn isolated"],
+  [{ ...isolated, cutOffFor: 60, peers: "failing" }, "serving"],
+  [{ ...stalled, isDrained: true }, "drained drained"],
+  [{ isDrained: true, cutOffFor: 7 }, "stale cut-off"],
+];
+
+for (const [seen, fromServing, fromWithdrawn = fromServing] of table) {
+  test(`${JSON.stringify(seen)} leads to ${fromServing}`, () => {
+    assert.equal(textOf(nextHealth({ state: "serving" }, { ...sound, ...seen })), fromServing);
+    assert.equal(textOf(nextHealth({ state: "withdrawn", reason: "lagging" }, { ...sound, ...seen })), fromWithdrawn);
+  });
+}
