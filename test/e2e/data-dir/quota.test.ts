@@ -57,7 +57,7 @@ test("large values still raise NOSPACE at the quota", async (t) => {
   );
 });
 
-etcdTest("large values fit after replication, a snapshot from etcd, and a conversion", async (t, { etcd }) => {
+etcdTest("large values fit after replication, snapshots from either server, and a conversion", async (t, { etcd }) => {
   const shortLog = ["--snapshot-count=5", "--snapshot-catchup-entries=2"];
   const cluster = await Cluster.start([[etcd], [etcd], [etcd]], [...flags, ...shortLog]);
   t.after(() => cluster.stop());
@@ -78,4 +78,10 @@ etcdTest("large values fit after replication, a snapshot from etcd, and a conver
   await succeed(etcdutl, "convert", `--data-dir=${leader.dataDir}`);
   await leader.launch(ours, "", "new").ready();
   await assertWritable(leader.clientPort);
+  const lagging = (await cluster.leader()) === b ? a! : b!;
+  await lagging.member!.stop();
+  for (let i = 0; i < 30; i++) await assertWritable(leader.clientPort);
+  await lagging.relaunch().waitForLog("applied snapshot");
+  await lagging.member!.ready();
+  await assertWritable(lagging.clientPort);
 });
