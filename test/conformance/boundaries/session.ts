@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
 import { gatewayRoutes } from "../../../src/api/http/index.js";
 import { methods, type MethodDescriptor } from "../../../src/proto/index.js";
-import { base64, decodeMessage, encodeMessage, frame, GrpcClient, hangMs } from "../../support/index.js";
+import { base64, decodeMessage, encodeMessage, frame, GrpcClient, hangMs, until } from "../../support/index.js";
 import type { Json, JsonObject } from "../../support/index.js";
 import { fixtureLease, longTtl, type Context } from "./cases.js";
 import { jsonOf, wireOf, type Fields } from "./message.js";
@@ -47,13 +47,19 @@ export const methodOf = (name: string): MethodDescriptor => methods.find(({ path
 
 export const listOf = (value: Json | undefined): readonly JsonObject[] => (value ?? []) as readonly JsonObject[];
 
+const changesMembers = ({ name }: MethodDescriptor): boolean => /^Member(?!List)/.test(name);
+/** As in etcd, a membership change gets no response if it reaches the leader before the previous one is applied there. */
+const memberChangeMs = 5000;
+
 /**
- * Returns whether a call may get no response at all, in etcd too: an observer of an election without a leader, or a watch
- * whose JSON is invalid. Such a call is canceled after `silenceMs`.
+ * Returns the time after which a call that may rightly get no response is canceled, or null for other calls. In etcd too,
+ * an observer of an election without a leader gets none, and neither does a watch whose JSON is invalid.
  */
-const maySilence = ({ method: { name }, usesJson }: Step): boolean =>
-  name === "Observe" || (name === "Watch" && usesJson);
-const silenceMs = 30;
+function silenceMsOf({ method, usesJson }: Step): number | null {
+  if (changesMembers(method)) return memberChangeMs;
+  return method.name === "Observe" || (method.name === "Watch" && usesJson) ? 30 : null;
+}
+
 /** The outcome of a call that was canceled. */
 export const noOutcome: Outcome = { code: -1, message: "", body: {} };
 
@@ -107,15 +113,19 @@ export class Session {
   async send(step: Step): Promise<Outcome> {
     const headers = step.token === undefined ? this.#headers : { authorization: step.token(this.#authRevision) };
     const sent = step.usesJson ? this.#sendJson(step, headers) : this.#sendGrpc(step, headers);
-    const outcome = await (maySilence(step) ? sent.catch(() => noOutcome) : sent);
+    const outcome = await (silenceMsOf(step) === null ? sent : sent.catch(() => noOutcome));
     if (outcome.code === 0) await this.#undo(step, outcome);
+    else if (outcome === noOutcome && changesMembers(step.method)) await this.#resetMembers();
     return outcome;
   }
 
   /** Disables authentication, and removes the learner and the leases that could expire soon. */
   async finish(): Promise<void> {
     await this.setAuth(false);
-    await this.#call("Cluster/MemberRemove", { ID: String(this.#learnerId) });
+    await until(async () => {
+      await this.#call("Cluster/MemberRemove", { ID: String(this.#learnerId) });
+      return (await this.#memberIds()).length === this.#founders.length;
+    }, "the learner is removed");
     for (const lease of listOf((await this.#mustCall("Lease/LeaseLeases", {}))["leases"]))
       await this.#revokeIfShort(lease);
   }
@@ -133,7 +143,7 @@ export class Session {
     const { path, request, response, serverStreams } = step.method;
     const messages = [wireOf(this.requestOf(step))];
     if (path.endsWith("Watch/Watch")) messages.push(encodeMessage(request.name, lastWatch));
-    const guardMs = maySilence(step) ? silenceMs : hangMs;
+    const guardMs = silenceMsOf(step) ?? hangMs;
     const call = { path, headers, guardMs, body: Buffer.concat(messages.map((message) => frame(message))) };
     const client = this.#clients[step.serial % this.#clients.length]!;
     const reply = await client.raw({ ...call, ...(serverStreams && { messagesMax: 1 }) });
@@ -159,7 +169,7 @@ export class Session {
       headers,
       // A server may close the connection of a stream.
       agent: serverStreams ? false : this.#agent,
-      signal: AbortSignal.timeout(maySilence(step) ? silenceMs : hangMs),
+      signal: AbortSignal.timeout(silenceMsOf(step) ?? hangMs),
     });
     request.on("error", () => {});
     request.end(jsonOf(this.requestOf(step)) + (name === "Watch" ? JSON.stringify(lastWatch) : ""), "latin1");
@@ -173,7 +183,8 @@ export class Session {
   async #call(name: string, request: JsonObject): Promise<Outcome> {
     const method = methodOf(name);
     const message = encodeMessage(method.request.name, request);
-    const reply = await this.#clients[0]!.unary(method.path, message, this.#headers);
+    const timeout = changesMembers(method) ? { "grpc-timeout": `${memberChangeMs}m` } : {};
+    const reply = await this.#clients[0]!.unary(method.path, message, { ...this.#headers, ...timeout });
     const [first] = reply.messages;
     return {
       code: reply.status,
@@ -233,13 +244,20 @@ export class Session {
 
   /** Leaves the initial members and one learner, which never starts. */
   async #resetMembers(): Promise<void> {
-    const added = (await this.#memberIds()).filter((id) => !this.#founders.includes(id));
-    const learnerId = String(this.#learnerId);
-    for (const ID of added) if (ID !== learnerId) await this.#mustCall("Cluster/MemberRemove", { ID });
-    if (added.includes(learnerId)) return;
+    await until(async () => {
+      const added = (await this.#memberIds()).filter((id) => !this.#founders.includes(id));
+      const extra = added.find((id) => id !== String(this.#learnerId));
+      if (extra !== undefined) await this.#call("Cluster/MemberRemove", { ID: extra });
+      else if (added.length === 0) await this.#addLearner();
+      else return true;
+      return false;
+    }, "the members are reset");
+  }
+
+  async #addLearner(): Promise<void> {
     const peerURLs = [`${this.#options.peerUrl}?learner${this.#learnersAdded++}`];
-    const { member } = await this.#mustCall("Cluster/MemberAdd", { peerURLs, isLearner: true });
-    this.#learnerId = BigInt(String((member as JsonObject)["ID"]));
+    const { code, body } = await this.#call("Cluster/MemberAdd", { peerURLs, isLearner: true });
+    if (code === 0) this.#learnerId = BigInt(String((body["member"] as JsonObject)["ID"]));
   }
 
   /** Deactivates NOSPACE and CORRUPT. Alarms of unknown types stay in the store. */

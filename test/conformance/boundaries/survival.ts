@@ -74,7 +74,10 @@ export async function checkSurvival({ cluster, leader, backupDir, etcd }: Surviv
 
   const joinFromSnapshot = async (command: readonly string[], from: ClusterMember, what: string): Promise<void> => {
     await cluster.moveLeader(from);
-    const added = await cluster.add(command);
+    // etcd updates its applied index only with the first entry after a snapshot. If the snapshot is beyond entry 5,000,
+    // it rejects its own startup request until then. Listing the alarms appends an entry.
+    const entries = setInterval(() => void from.call("Maintenance/Alarm").catch(() => {}), 500);
+    const added = await cluster.add(command).finally(() => clearInterval(entries));
     await added.member!.waitForLog("received and saved database snapshot");
     await check(added, what);
   };
