@@ -110,6 +110,15 @@ test("without FastLeaseKeepAlive, responses and the end of a stream wait for the
   assert.deepEqual(harness.renewals, ["call 5: lease 1 for 20 s at revision 42", "call 5: status 0"]);
 });
 
+test("without FastLeaseKeepAlive, a renewal reports a lease as gone if its revoke was already committed", () => {
+  const harness = new LeaseHarness({ renewsFast: false });
+  harness.event(1, 20);
+  assert.ok(harness.keeper.keepAlive(5, 1, 0));
+  harness.onNextPoll = () => harness.event(1, 0);
+  harness.barriers.pop()!(null);
+  assert.deepEqual(harness.renewals, ["call 5: lease 1 for 0 s at revision 42"]);
+});
+
 test("does not confirm a lease whose revoke the apply thread has already acknowledged", () => {
   const harness = new LeaseHarness();
   harness.event(1, 20);

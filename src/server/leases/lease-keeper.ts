@@ -259,8 +259,13 @@ export class LeaseKeeper {
     // The apply thread may already have acknowledged the lease's revoke.
     this.pollEvents();
     const ttl = this.renew(low, high);
-    if (ttl !== null) this.sendRenewalResponse(callId, low, high, ttl);
-    return ttl !== null;
+    if (ttl === null) return false;
+    this.#respondOnStream(callId, () => {
+      // The entries that were waited for may include the lease's revoke.
+      if (!this.#options.renewsFast) this.pollEvents();
+      this.#writeRenewal(callId, low, high, this.#clock.ttlOf(low, high));
+    });
+    return true;
   }
 
   /**
@@ -336,14 +341,16 @@ export class LeaseKeeper {
     return () => void leaderCalls.end(call);
   }
 
-  /** Responds to one request of a keepalive stream. */
+  /** Responds to one request of a keepalive stream with the TTL that the leader returned. */
   sendRenewalResponse(callId: number, low: number, high: number, ttl: number): void {
+    this.#respondOnStream(callId, () => this.#writeRenewal(callId, low, high, ttl));
+  }
+
+  #writeRenewal(callId: number, low: number, high: number, ttl: number): void {
     const { identity, raft, apply, replies } = this.#options;
-    this.#respondOnStream(callId, () => {
-      const { clusterId, memberId } = identity;
-      const header = { clusterId, memberId, revision: apply.revision, raftTerm: raft.term };
-      replies.message(callId, encodeLeaseKeepAliveResponse({ header, ID: signedLeaseIdOf(low, high), TTL: ttl }));
-    });
+    const { clusterId, memberId } = identity;
+    const header = { clusterId, memberId, revision: apply.revision, raftTerm: raft.term };
+    replies.message(callId, encodeLeaseKeepAliveResponse({ header, ID: signedLeaseIdOf(low, high), TTL: ttl }));
   }
 
   /** Ends a keepalive stream after its pending responses have been sent. */
