@@ -46,6 +46,7 @@ export function handleAppend(raft: Raft, m: Message): StepResult {
 function rejectAppend(raft: Raft, m: Message): void {
   const { log } = raft;
   const rejectHint = log.findConflictByTerm(Math.min(m.index, log.lastIndex), m.logTerm);
+  raft.hasRejectedAppend = true;
   raft.logger.debug("rejected append", { index: m.index, logTerm: m.logTerm, hint: rejectHint });
   raft.sendAfterAppend({
     type: MessageType.AppResp,
@@ -69,7 +70,10 @@ export function handleHeartbeat(raft: Raft, m: Message): StepResult {
   if (raft.reportsReceived) {
     response.index = raft.log.lastIndex;
     response.logTerm = raft.log.lastTerm;
+    // The rejection itself waits for the WAL.
+    response.reject = raft.hasRejectedAppend;
   }
+  raft.hasRejectedAppend = false;
   raft.messages.push(response);
   return "ok";
 }

@@ -128,7 +128,7 @@ function handleHeartbeatResponse(raft: Raft, member: Progress, m: Message): Step
   if (position < 0) return "invalidMessage";
   member.recentActive = true;
   member.msgAppFlowPaused = false;
-  if (m.index > member.match && raft.log.matches(m.index, m.logTerm)) member.noteReceived(m.index);
+  if (m.index > member.match && raft.log.matches(m.index, m.logTerm)) member.noteReceived(m.index, m.reject);
   // This resends lost probes, and detects a window whose appends were all lost.
   if (member.match < raft.log.lastIndex || member.state === ProgressState.Probe) {
     maybeSendAppend(raft, member, true);

@@ -109,3 +109,14 @@ test("a skipped probe assumes no match, and is made up for after a rejection", (
   assert.ok(member.maybeDecrementTo(99, 90));
   assert.equal(member.next, 91);
 });
+
+test("entries that a follower has only received free the window, and are sent again after a gap", () => {
+  const progress = new Progress({ id: 2n, next: 1, inflightMessagesMax: 2, inflightBytesMax: Infinity });
+  progress.noteReceived(4, false);
+  for (let i = 0; i < 2; i++) progress.sentEntries(1, 0);
+  assert.deepEqual([progress.next, progress.inflights.full], [7, true]);
+  progress.noteReceived(5, false);
+  assert.deepEqual([progress.match, progress.next, progress.inflights.full], [0, 7, false]);
+  progress.noteReceived(5, true);
+  assert.deepEqual([progress.match, progress.next], [0, 6]);
+});

@@ -84,11 +84,11 @@ export class Progress {
 
   /**
    * Records that the follower holds this log up to `index`, but perhaps only in memory. That frees the window and ends
-   * probing. It never counts toward a quorum.
+   * probing. It never counts toward a quorum. With `hasGap`, later appends were lost and are sent again.
    */
-  noteReceived(index: number): void {
+  noteReceived(index: number, hasGap: boolean): void {
     if (this.state === ProgressState.Snapshot) return;
-    if (this.state === ProgressState.Probe) this.becomeReplicate();
+    if (this.state === ProgressState.Probe || hasGap) this.becomeReplicate();
     this.#assumedMatch = Math.max(this.#assumedMatch, index);
     this.next = Math.max(this.next, index + 1);
     this.inflights.freeTo(index);

@@ -86,6 +86,8 @@ export class Raft {
   acknowledgedIndex = 0;
   /** See `RawNode.setReportsReceived`. */
   reportsReceived = false;
+  /** Whether this follower has rejected an append since its last heartbeat response. */
+  hasRejectedAppend = false;
   /** See `RawNode.replicatedIndex`. */
   replicatedIndex = 0;
   /** Approximate payload bytes in this leader's log that are not applied yet. */

@@ -193,6 +193,28 @@ test("each tick retries the messages that are held for a full mailbox, even with
   assert.equal(harness.applyWakes, before + 2);
 });
 
+test("a follower with a stalled WAL reports what it has received, and a gap, in its heartbeat responses", () => {
+  const harness = startFollower();
+  const report = (): unknown[] => {
+    harness.receive({ type: MessageType.Heartbeat, commit: 3 });
+    const { index, logTerm, reject } = harness.sent.at(-1)!;
+    return [index, logTerm, reject];
+  };
+  harness.receiveEntry();
+  assert.deepEqual(report(), [0, 0, false]);
+  harness.now += 30;
+  harness.receiveCommit();
+  assert.deepEqual(report(), [4, 2, false]);
+  harness.receive({ type: MessageType.App, index: 9, logTerm: 2 });
+  assert.deepEqual(
+    [report(), report()],
+    [
+      [4, 2, true],
+      [4, 2, false],
+    ],
+  );
+});
+
 test("a follower applies committed entries ahead of a slow WAL, and keeps its database from committing them", () => {
   const harness = startFollower();
   harness.receiveEntry();
