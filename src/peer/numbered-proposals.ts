@@ -45,6 +45,11 @@ export class ProposalSender {
     return Array.from({ length: this.#retained.length }, (_, i) => this.#retained.at(i)!.proposal);
   }
 
+  /** When the oldest of those was first sent, or Infinity if there is none. */
+  get oldestSentMs(): number {
+    return this.#retained.first?.sentMs ?? Infinity;
+  }
+
   /** Returns the message to send for a proposal of this member. */
   number(proposal: Message, nowMs: number): Message {
     if (this.#session === 0) return proposal;

@@ -77,6 +77,7 @@ export class RemotePeer {
   readonly #proposalFilter = new ProposalFilter(randomInt(1, 2 ** 48));
   /** Whether proposals may have been lost with a connection, so that the next heartbeat must cause a resend. */
   #mustResend = false;
+  #resentMs = -Infinity;
   #advertisesLmdb = false;
   #advertisesRelay = false;
   /**
@@ -204,7 +205,7 @@ export class RemotePeer {
       this.#route.received(message, path);
       this.#followRoute();
     }
-    if (type === MessageType.Heartbeat && this.#mustResend) this.#resendProposals();
+    if (type === MessageType.Heartbeat) this.#resendProposalsIfDue();
     this.#commitCoalescer.noteReceived(message);
     const accepted = type === MessageType.Prop ? this.#proposalFilter.accept(message) : message;
     if (accepted !== null) this.#options.onMessage(accepted);
@@ -228,9 +229,14 @@ export class RemotePeer {
     });
   }
 
-  #resendProposals(): void {
+  #resendProposalsIfDue(): void {
+    const now = performance.now();
+    // A relay drops what it cannot pass on, without telling the sender.
+    const isOverdue = now - Math.max(this.#proposals.oldestSentMs, this.#resentMs) > this.#options.silenceMs;
+    if (!this.#mustResend && !(this.#path !== null && isOverdue)) return;
     this.#mustResend = false;
-    for (const proposal of this.#proposals.unconfirmed) this.#transmit(proposal);
+    this.#resentMs = now;
+    for (const proposal of this.#proposals.unconfirmed) if (!this.#transmit(proposal)) break;
     this.flush();
   }
 
@@ -257,16 +263,15 @@ export class RemotePeer {
     return true;
   }
 
-  #transmit(message: Message, path = this.#path): void {
-    if (this.#isExcluded) return;
-    if (path !== null) {
-      const isSent = this.#options.peers.get(path)?.forward(message) === true;
-      if (!isSent && path === this.#path) this.#dropped(message);
-      return;
-    }
+  /** Queues a message on a path. Returns false if it was dropped. */
+  #transmit(message: Message, path = this.#path): boolean {
+    if (this.#isExcluded) return false;
     const isAppend = message.type === MessageType.App && this.#appends.isOpen;
     const transport = isAppend ? this.#appends : this.#others.isOpen ? this.#others : this.#pipeline;
-    if (!transport.add(message) && this.#path === null) this.#dropped(message);
+    const isSent = path === null ? transport.add(message) : this.#options.peers.get(path)?.forward(message) === true;
+    // The other paths only carry heartbeats that test them.
+    if (!isSent && path === this.#path) this.#dropped(message);
+    return isSent;
   }
 
   flush(): void {

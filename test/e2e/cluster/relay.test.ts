@@ -20,7 +20,7 @@ const relayed = 'etcd_network_peer_relayed\\{To="\\w+"\\}';
 for (const direction of ["both directions", "the leader's direction", "the follower's direction"] as const) {
   test(`a follower serves every call exactly once while its link to the leader is broken in ${direction}`, async (t) => {
     const network = new FaultyNetwork();
-    const cluster = await Cluster.start([ours, ours, ours], ["--election-timeout=2000"], { network });
+    const cluster = await Cluster.start([ours, ours, ours], ["--election-timeout=3000"], { network });
     t.after(() => cluster.stop());
     const leader = await cluster.leader();
     const follower = cluster.members.find((member) => member !== leader) as ClusterMember;
@@ -50,6 +50,10 @@ for (const direction of ["both directions", "the leader's direction", "the follo
     assert.match(await etcdctl(`lease keep-alive --once ${lease}`), /keepalived with TTL\(3600\)/);
     await metricBecomes(follower.clientPort, relayed, 1);
     await progress();
+    // This burst exceeds the buffer for relayed messages.
+    const large = { key: Buffer.from("large"), value: Buffer.alloc(1 << 20) };
+    if (direction === "both directions")
+      await Promise.all(Array.from({ length: 24 }, () => client.invoke(kvRpc.Put, large)));
     assert.match(await etcdctl(`lease timetolive ${lease}`), /granted with TTL\(3600s\)/);
     assert.match(await etcdctl("doctor"), /only through another member/);
     assert.ok((await fetch(`http://${endpoint}/readyz`)).ok);
