@@ -157,7 +157,8 @@ export class ApplyLoop {
     const isFarBehind = applier.appliedIndex - this.#progress.appliedIndex >= progressEntries;
     const isNewTerm = applier.appliedTerm !== this.#reportedTerm;
     const hasWatchingChanged = watches.streams > 0 !== this.#progress.watchStreams > 0;
-    if (isFarBehind || isNewTerm || hasWatchingChanged || this.#progressDue) this.reportProgress();
+    const hasFilled = backend.isFull && !this.#progress.isBackendFull;
+    if (isFarBehind || isNewTerm || hasWatchingChanged || hasFilled || this.#progressDue) this.reportProgress();
     if (backend.isFull && !this.#full) this.#waitForCapacity();
     const hasEntries = this.#suspended || (this.#canApply && this.#queued.length > 0);
     if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork) this.wake();
@@ -294,6 +295,7 @@ export class ApplyLoop {
     progress.dbSizeInUse = sizes.inUse;
     progress.watchStreams = watches.streams;
     progress.keyIndexBytes = store.indexUsedBytes;
+    progress.isBackendFull = backend.isFull;
     writeProgress(this.#progressView, progress);
     // If the main thread's mailbox is full, the next loop iteration retries.
     this.#progressDue = !toMain.send(this.#progressBytes, progressMessageBytes);

@@ -58,10 +58,10 @@ export interface Founder {
 }
 
 /**
- * Response of GET /members/health. "healthy" and "slow" follow a linearizable read; "slow" means that the member's storage
- * has recently been slow. "full" is about its disk.
+ * Response of GET /members/health. The first three follow a linearizable read. "slow" means that the member's storage
+ * has recently been slow, and "stalled" that it cannot write its WAL now. "full" is about its disk.
  */
-export const peerHealths = ["healthy", "slow", "sick", "full", "withdrawn"] as const;
+export const peerHealths = ["healthy", "slow", "stalled", "sick", "full", "withdrawn"] as const;
 export type PeerHealth = (typeof peerHealths)[number];
 
 /** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */

@@ -77,10 +77,10 @@ async function startWithDisk(t: TestContext) {
 test("a learner catches up before a snapshot, and fails the call while its WAL is stalled", async (t) => {
   const { cluster, mount, disk } = await startWithDisk(t);
   if (typeof disk === "string") return t.skip(disk);
-  const learner = await cluster.addLearner([...ours, "--auto-withdraw=false", `--wal-dir=${join(mount, "wal")}`]);
+  const learner = await cluster.addLearner([...ours, `--wal-dir=${join(mount, "wal")}`]);
   disk.freeze();
   await cluster.members[0]!.call("KV/Put", { key: base64("key") });
-  assert.match((await save(etcdctl, learner)).stderr, /Error: .*has not caught up with the cluster/);
+  assert.match((await save(etcdctl, learner)).stderr, /Error: .*cannot commit its database/);
   assert.equal(existsSync(fileOf(learner)), false);
   disk.thaw();
   assert.doesNotMatch((await save(etcdctl, learner)).stderr, /warn|error/i);
@@ -102,7 +102,9 @@ test("a member that has withdrawn because its disk hangs sends its last committe
   symlinkSync(`${mount}.lock`, readerTable);
   await learner.relaunch().ready();
   disk.freeze();
-  await cluster.members[0]!.call("KV/Put", { key: base64("key") });
+  const value = Buffer.alloc(1 << 20).toString("base64");
+  // The learner's memory for changes is a small part of its volume.
+  for (let i = 0; i < 16; i++) await cluster.members[0]!.call("KV/Put", { key: base64("key"), value });
   await learner.member!.waitForLog("withdrew from service");
   assert.match((await save(etcdctl, learner)).stderr, /Warning: the snapshot may be stale/);
   assert.equal(await savedRevision(learner), 4);

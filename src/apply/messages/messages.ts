@@ -16,7 +16,7 @@
  *     u32 kind = 7, u32 0, f64 index
  *   PROGRESS apply → main: only the newest matters, so older ones may be lost
  *     u32 kind = 3, u32 0, then f64 each: appliedIndex, flushedIndex, revision, compactRevision,
- *     dbSize, dbSizeInUse, watchStreams, keyIndexBytes
+ *     dbSize, dbSizeInUse, watchStreams, keyIndexBytes, isBackendFull
  *   LEASES   apply → main: see `lease-events.ts`
  *
  * Thread: encoders run on the sending thread. Each reuses its own buffer and allocates no object per record.
@@ -42,7 +42,7 @@ const callsHeaderBytes = 48;
 const installBytes = 24;
 const limitBytes = 16;
 const callerHeaderBytes = 24;
-export const progressMessageBytes = 72;
+export const progressMessageBytes = 80;
 const bufferBytesMin = 1 << 16;
 
 /** The main thread's Raft state at the time it forwards calls. */
@@ -305,6 +305,8 @@ export interface ApplyProgress {
   watchStreams: number;
   /** Memory that the key index uses. */
   keyIndexBytes: number;
+  /** Whether no entry can be applied until the backend has flushed. */
+  isBackendFull: boolean;
 }
 
 /** Returns the initial progress, before anything is applied. */
@@ -318,6 +320,7 @@ export function emptyProgress(): ApplyProgress {
     dbSizeInUse: 0,
     watchStreams: 0,
     keyIndexBytes: 0,
+    isBackendFull: false,
   };
 }
 
@@ -333,6 +336,7 @@ export function writeProgress(into: DataView, progress: ApplyProgress): number {
   into.setFloat64(48, progress.dbSizeInUse, true);
   into.setFloat64(56, progress.watchStreams, true);
   into.setFloat64(64, progress.keyIndexBytes, true);
+  into.setFloat64(72, Number(progress.isBackendFull), true);
   return progressMessageBytes;
 }
 
@@ -348,4 +352,5 @@ export function readProgress(from: DataView, start: number, into: ApplyProgress)
   into.dbSizeInUse = from.getFloat64(start + 48, true);
   into.watchStreams = from.getFloat64(start + 56, true);
   into.keyIndexBytes = from.getFloat64(start + 64, true);
+  into.isBackendFull = from.getFloat64(start + 72, true) !== 0;
 }

@@ -267,7 +267,7 @@ export class RaftLoop {
     const isWalBehind = this.#node.commitIndex > this.#node.stableIndex;
     const isAhead = isWalBehind && this.isWalSlow;
     this.#node.setAppliesAhead(isAhead);
-    this.#node.setReportsReceived(isAhead && this.#hasMemoryForMore);
+    this.#node.setReportsReceived(isAhead && this.hasMemoryForMore);
     while (this.#node.hasReady()) {
       const ready = this.#node.ready();
       if (ready.softState !== null) this.#softStateChanged(ready.softState);
@@ -284,7 +284,7 @@ export class RaftLoop {
   }
 
   /** Whether more entries fit in memory next to those that wait for the WAL or the apply thread. */
-  get #hasMemoryForMore(): boolean {
+  get hasMemoryForMore(): boolean {
     return this.#unapplied.bytes + this.#appends.count * pendingWriteBytes < pendingBytesMax;
   }
 

@@ -29,6 +29,8 @@ export interface Condition {
   readonly storage: StorageProblem | null;
   /** For how long the disk has been full or stalled. */
   readonly storageFor: number;
+  /** Whether the memory for changes that wait for the disk is used up. */
+  readonly isOutOfMemory: boolean;
   /** For how long the member has had no contact with a leader. */
   readonly cutOffFor: number;
   /** For how long the oldest committed entry that is not applied has been waiting. */
@@ -40,6 +42,10 @@ export interface Condition {
 export interface Observations extends Condition {
   /** "working" if a peer has just completed a linearizable read, and "silent" if no peer responds at all. */
   readonly peers: "working" | "failing" | "silent";
+  /** For how long `peers` has been "working". */
+  readonly peersWorkingFor: number;
+  /** Whether the member rejects writes because its disk is full, while a quorum stores them without it. */
+  readonly isBypassed: boolean;
   readonly isDrained: boolean;
   /** --auto-withdraw and --withdraw-when-isolated. */
   readonly mayWithdraw: boolean;
@@ -54,8 +60,6 @@ const limits = {
   stale: 7,
   /** A withdrawn member returns when it is this close to the cluster again. */
   recovered: 1,
-  /** A member whose disk has been stuck for `withdraw` periods and that lags this much has used up its memory. */
-  outOfMemory: 0.2,
 } as const;
 
 export const withdrawalReasons = [
@@ -73,19 +77,29 @@ export const hasWithdrawn = ({ state }: Health): boolean => state === "withdrawn
 export function nextHealth(current: Health, seen: Observations): Health {
   const reason = inabilityOf(seen, hasWithdrawn(current) ? limits.recovered : limits.withdraw);
   if (reason !== null) {
-    const isStale = Math.max(seen.cutOffFor, seen.frozenFor) >= limits.stale;
+    const isStale = Math.max(cutOffFor(seen), seen.frozenFor) >= limits.stale;
     return { state: isStale ? "stale" : "withdrawn", reason };
   }
   if (seen.isDrained) return { state: "drained", reason: "drained" };
   return seen.storage === null ? { state: "serving" } : { state: "degraded", reason: seen.storage };
 }
 
+/**
+ * Returns for how long the member is known to have missed changes. When a partition heals, a peer can respond before the
+ * Raft connections have recovered, so the time before that response does not count.
+ */
+function cutOffFor(seen: Observations): number {
+  return seen.peers === "working" ? Math.min(seen.cutOffFor, seen.peersWorkingFor) : seen.cutOffFor;
+}
+
 /** Returns why clients are better off with another member, or null if they are not, or if that is not known. */
 function inabilityOf(seen: Observations, limit: number): Inability | null {
-  const { peers, storage } = seen;
+  const { peers, storage, laggingFor } = seen;
   if (!seen.mayWithdraw || peers === "failing") return null;
-  if (peers === "silent") return seen.mayWithdrawIsolated && seen.cutOffFor >= limit ? "isolated" : null;
-  if (seen.cutOffFor >= limit) return "cut-off";
-  if (seen.laggingFor < (seen.storageFor >= limits.withdraw ? limits.outOfMemory : limit)) return null;
+  if (peers === "silent") return seen.mayWithdrawIsolated && cutOffFor(seen) >= limit ? "isolated" : null;
+  if (cutOffFor(seen) >= limit) return "cut-off";
+  // A disk that has been stuck for this long will not make room at any moment, so there is no reason to wait again.
+  const isStuck = seen.storageFor >= limits.withdraw && (seen.isBypassed || (seen.isOutOfMemory && laggingFor > 0));
+  if (!isStuck && laggingFor < limit) return null;
   return storage === null || storage === "slow-disk" ? "lagging" : storage;
 }

@@ -14,7 +14,7 @@ export class PeerStatus {
   health: PeerHealth | "unreachable" | null = null;
   /** When the peer last completed a linearizable read. */
   workingMs = -Infinity;
-  /** When the peer last responded without reporting a full disk. */
+  /** When the peer last showed that it can store entries. */
   hadSpaceMs = -Infinity;
   respondedMs = -Infinity;
 }
@@ -62,7 +62,9 @@ export class PeerSurvey {
     const [status, sentMs] = [this.statusOf(member.id), nowMs()];
     const record = (health: PeerHealth | "unreachable"): void => {
       status.health = health;
-      if (health === "healthy" || health === "slow") status.workingMs = sentMs;
+      if (health === "healthy" || health === "slow" || health === "stalled") status.workingMs = sentMs;
+      if (health === "healthy" || health === "slow" || health === "withdrawn") status.hadSpaceMs = sentMs;
+      else if (health === "full") status.hadSpaceMs = -Infinity;
     };
     this.#statuses.set(member.id, status);
     this.#asking.add(member.id);
@@ -70,7 +72,6 @@ export class PeerSurvey {
       this.#asking.delete(member.id);
       if (response === null || "error" in response) return record("unreachable");
       status.respondedMs = sentMs;
-      status.hadSpaceMs = response.value === "full" ? -Infinity : sentMs;
       if (response.value !== null) record(response.value);
       else if (!this.#reading.has(member.id)) this.#read(member, record);
     });

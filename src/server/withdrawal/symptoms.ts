@@ -1,6 +1,6 @@
 /**
- * Observes the member's storage, its contact with the leader, and how far it lags. A healthy member sends no messages
- * for that. Time is counted in ticks, so that a suspended process does not find itself sick when it resumes.
+ * Observes the member's storage, its contact with the leader, and how far it lags. A member that may lag
+ * makes a ReadIndex request to find out. Time is counted in ticks, so that a suspended process does not find itself sick when it resumes.
  *
  * Thread: main.
  */
@@ -18,15 +18,18 @@ import type { Condition, StorageProblem } from "./health.js";
 export const withdrawalPeriodMs = ({ electionTimeout }: Pick<Config, "electionTimeout">): number =>
   Math.max(1000, electionTimeout);
 
-/** Periods after which each storage problem is reported. Database commits are large, and no request waits for them. */
-const periods = { wal: 1, database: 3, slowDisk: 3 } as const;
+/**
+ * Periods after which each storage problem is reported, and after which a follower with watches checks that it misses
+ * nothing. Database commits are large, and no request waits for them.
+ */
+const periods = { wal: 1, database: 3, slowDisk: 3, quiet: 2 } as const;
 /** Maximum number of commit indexes that are remembered with their time. */
 const commitsMax = 256;
 
 interface SymptomsOptions {
   readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout" | "backendBatchInterval">;
   readonly raft: RaftLoop;
-  readonly requests: Pick<Requests, "reads">;
+  readonly requests: Pick<Requests, "reads" | "confirmLeadership">;
   readonly barriers: Pick<Barriers, "applied">;
   readonly apply: { readonly progress: Readonly<ApplyProgress> };
   readonly disk?: Pick<DiskSpace, "isLow">;
@@ -40,6 +43,7 @@ export class Symptoms {
   readonly #wal = new StallClock();
   readonly #database = new StallClock();
   readonly #apply = new StallClock();
+  readonly #quiet = new StallClock();
   readonly #space = new StallClock();
   /** Committed indexes that are not known to be applied, each with the time at which it was first seen. */
   readonly #commits = new Fifo<{ index: number; readonly seenMs: number }>();
@@ -56,12 +60,14 @@ export class Symptoms {
   }
 
   get condition(): Condition {
+    const { apply, raft } = this.#options;
     const storage = this.#storage;
     const storageMs =
       storage === null ? 0 : Math.max(this.#space.stalledMs, this.#wal.stalledMs, this.#databaseStalledMs);
     return {
       storage,
       storageFor: storageMs / this.#periodMs,
+      isOutOfMemory: apply.progress.isBackendFull || !raft.hasMemoryForMore,
       cutOffFor: Math.max(this.#leader.stalledMs, this.#read.stalledMs) / this.#periodMs,
       laggingFor: this.#lagMs / this.#periodMs,
       frozenFor: this.#apply.stalledMs / this.#periodMs,
@@ -91,6 +97,11 @@ export class Symptoms {
     this.#space.tick(tickMs, 0, disk?.isLow === true);
     this.#tickLag(tickMs);
     this.#tickSlowDisk(tickMs);
+    this.#quiet.tick(tickMs, raft.commitIndex + requests.reads.confirmedCount, apply.progress.watchStreams > 0);
+    const mayBeBehind = this.#storage !== null || this.#lagMs >= this.#periodMs / 2;
+    // Heartbeats do not tell a follower that it misses entries, so its watches could stay silent without it knowing.
+    const isTooQuiet = !raft.isLeader && this.#quiet.stalledMs >= periods.quiet * this.#periodMs;
+    if ((mayBeBehind || isTooQuiet) && !requests.reads.isWaiting) requests.confirmLeadership(() => {});
   }
 
   get #storage(): StorageProblem | null {

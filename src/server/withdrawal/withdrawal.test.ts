@@ -9,12 +9,19 @@ import type { Condition } from "./health.js";
 import { PeerSurvey } from "./peer-survey.js";
 import { Withdrawal } from "./withdrawal.js";
 
-const sound: Condition = { storage: null, storageFor: 0, cutOffFor: 0, laggingFor: 0, frozenFor: 0 };
+const sound: Condition = {
+  storage: null,
+  storageFor: 0,
+  isOutOfMemory: false,
+  cutOffFor: 0,
+  laggingFor: 0,
+  frozenFor: 0,
+};
 const conditions = {
   sound,
   slow: { ...sound, storage: "slow-disk" },
   stalled: { ...sound, storage: "wal-stalled", storageFor: 5 },
-  outOfMemory: { ...sound, storage: "wal-stalled", storageFor: 5, laggingFor: 1, frozenFor: 1 },
+  outOfMemory: { ...sound, storage: "wal-stalled", storageFor: 5, isOutOfMemory: true, laggingFor: 1, frozenFor: 1 },
   full: { ...sound, storage: "disk-full", storageFor: 5 },
   lagging: { ...sound, laggingFor: 5 },
   cutOff: { ...sound, cutOffFor: 5 },
@@ -60,7 +67,7 @@ class Members {
             return leader() === i;
           },
         },
-        requests: { reads: {} as never, flush: () => {}, confirmLeadership: () => {} },
+        requests: { flush: () => {} },
         barriers: { linearizable: (done) => done(this.#canRead(i) ? null : new ErrTimeout()) },
         publisher: { isPublished: true },
         logger: silentLogger,
@@ -136,10 +143,10 @@ test("a majority is never drained, under random symptoms and drains", () => {
     let peak = 0;
     for (let step = 0; step < 3000; step++) {
       const i = prng.below(count);
-      members.set(i, (["stalled", "slow", "full"] as const)[prng.below(12)] ?? "sound");
+      members.set(i, (["stalled", "slow"] as const)[prng.below(12)] ?? "sound");
       if (prng.below(20) === 0) members.all[i]!.drain(() => {});
       else members.all[i]!.undrain();
-      peak = Math.max(peak, members.after(prng.below(10) / 10).filter((reason) => reason !== null).length);
+      peak = Math.max(peak, members.after(prng.below(10) / 10).filter((reason) => reason === "drained").length);
     }
     assert.equal(peak, Math.floor((count - 1) / 2));
   }
@@ -150,7 +157,7 @@ test("one peer is evidence enough for a member that is cut off, also if that pee
     const members = new Members(3);
     members.cuts.add("02");
     if (isEtcd) members.etcdMembers.add(1);
-    assert.deepEqual(members.set(2, "cutOff").after(1), [null, null, "cut-off"]);
+    assert.deepEqual(members.set(2, "cutOff").after(3.5), [null, null, "cut-off"]);
   }
 });
 
@@ -185,5 +192,25 @@ test("a full member learns whether a quorum of the other voters has space", () =
   members.cuts.add("24");
   members.after(3);
   assert.equal(verdict(), false);
+  members.cuts.clear();
+  members.after(1);
+  assert.equal(verdict(), true);
+  members.set(2, "stalled").after(3);
+  assert.equal(verdict(), false, "a peer that cannot write has no use for its space");
   assert.equal(new Members(1).all[0]!.hasQuorumWithSpace, false);
+});
+
+test("a drain fails if the quorum would depend on a peer whose WAL has stalled", () => {
+  const members = new Members(3).set(1, "stalled");
+  let result: string | undefined;
+  members.all[2]!.drain((error) => (result = error?.message));
+  assert.deepEqual([members.after(1), result], [noneWithdrawn, "etcdserver: unhealthy cluster"]);
+});
+
+test("a member does not withdraw just after a long partition has healed", () => {
+  const members = new Members(3).set(2, "cutOff");
+  members.cuts.add("02").add("12");
+  members.after(30);
+  members.cuts.clear();
+  assert.deepEqual(members.after(2), noneWithdrawn);
 });

@@ -39,7 +39,7 @@ interface WithdrawalOptions {
   readonly survey: PeerSurvey;
   readonly view: Pick<ClusterView, "voters">;
   readonly raft: Pick<RaftLoop, "isLeader" | "node">;
-  readonly requests: Pick<Requests, "reads" | "flush" | "confirmLeadership">;
+  readonly requests: Pick<Requests, "flush">;
   readonly barriers: Pick<Barriers, "linearizable">;
   readonly publisher: { readonly isPublished: boolean };
   readonly logger: Logger;
@@ -57,6 +57,8 @@ export class Withdrawal {
   /** When the current survey began, or Infinity if there is none. */
   #surveyMs = Infinity;
   #polledMs = -Infinity;
+  /** Since when a peer has been known to work, or Infinity if none is. */
+  #peersWorkingMs = Infinity;
   #slowMs = -Infinity;
   #transferMs = -Infinity;
 
@@ -99,25 +101,24 @@ export class Withdrawal {
   /** Responds to a peer's survey. A member proves with a linearizable read that it follows a working quorum. */
   reportHealth(done: (health: PeerHealth) => void): void {
     const { symptoms, publisher, barriers } = this.#options;
-    if (symptoms.condition.storage === "disk-full") return done("full");
-    if (this.reason !== null || this.#drain !== null) return done("withdrawn");
-    if (!publisher.isPublished) return done("sick");
-    barriers.linearizable((error) =>
-      done(error !== null ? "sick" : this.#isWithin(periods.recovery, this.#slowMs) ? "slow" : "healthy"),
-    );
+    const { storage } = symptoms.condition;
+    if (storage === "disk-full") return done("full");
+    const isStalled = storage === "wal-stalled";
+    if (!publisher.isPublished || (isStalled && hasWithdrawn(this.#health))) return done("sick");
+    if (!isStalled && (this.reason !== null || this.#drain !== null)) return done("withdrawn");
+    const health = isStalled ? "stalled" : this.#isWithin(periods.recovery, this.#slowMs) ? "slow" : "healthy";
+    barriers.linearizable((error) => done(error === null ? health : "sick"));
   }
 
   /** Must be called once per heartbeat interval, after `Symptoms.tick`. */
   tick(): void {
-    const { symptoms, raft, requests, nowMs } = this.#options;
+    const { symptoms, raft, nowMs } = this.#options;
     const { condition } = symptoms;
     const isBehind = condition.laggingFor >= periods.suspicion || condition.storage !== null;
     const isDraining = this.#drain !== null || (this.#isDrained && raft.isLeader);
     if (isBehind || symptoms.isWalSlow) this.#slowMs = nowMs();
     if (isBehind || isDraining || condition.cutOffFor >= periods.suspicion) this.#poll();
     else if (this.#surveyMs !== Infinity) this.#endSurvey();
-    // Without clients, only its own reads show a member how far the cluster is ahead.
-    if (isBehind && !requests.reads.isWaiting) requests.confirmLeadership(() => {});
     if (this.#drain !== null) this.#continueDrain(this.#drain.startMs, condition);
     this.#update(condition);
     if (raft.isLeader) this.#handOverIfSick(condition);
@@ -156,11 +157,15 @@ export class Withdrawal {
   }
 
   #update(condition: Condition): void {
-    const { config, publisher, logger, stateChanged } = this.#options;
+    const { config, publisher, logger, nowMs, stateChanged } = this.#options;
     const previous = this.#health;
+    const peers = this.#surveyMs === Infinity ? "failing" : this.#peers;
+    this.#peersWorkingMs = peers === "working" ? Math.min(this.#peersWorkingMs, nowMs()) : Infinity;
     const health = nextHealth(previous, {
       ...condition,
-      peers: this.#surveyMs === Infinity ? "failing" : this.#peers,
+      peers,
+      peersWorkingFor: Math.max(0, nowMs() - this.#peersWorkingMs) / this.#periodMs,
+      isBypassed: condition.storage === "disk-full" && this.hasQuorumWithSpace === true,
       isDrained: this.#isDrained,
       // A member that is still starting has no clients.
       mayWithdraw: config.autoWithdraw && publisher.isPublished,
@@ -184,7 +189,7 @@ export class Withdrawal {
     this.#isDrained ||= working.length >= this.#quorum;
     this.#update(condition);
     if (this.#isDrained && !raft.isLeader) return this.#endDrain(null);
-    const possible = voters.filter(({ health }) => health !== "withdrawn" && health !== "unreachable");
+    const possible = voters.filter(({ health }) => !["withdrawn", "stalled", "unreachable"].includes(health ?? ""));
     if (possible.length >= this.#quorum && this.#isWithin(periods.drain, startMs)) return;
     this.#endDrain(this.#isDrained ? new ErrTimeoutLeaderTransfer() : new ErrUnhealthy());
     this.#isDrained = false;

@@ -177,6 +177,18 @@ export const consensusScenarios: readonly Scenario[] = [
     },
   },
   {
+    name: "a follower's link to the leader is broken",
+    cures: ["member-degraded"],
+    isExtension: true,
+    async run(it) {
+      const network = new FaultyNetwork();
+      const members = await it.start(3, [], { network });
+      const leader = await it.cluster.leader();
+      network.cut(leader.peerUrl, members.find((member) => member !== leader)!.peerUrl);
+      await it.cure({ "member-degraded": /only through another member/ }, () => network.heal());
+    },
+  },
+  {
     name: "a drained member",
     cures: ["member-withdrawn"],
     isExtension: true,

@@ -130,15 +130,15 @@ export const storageScenarios: readonly Scenario[] = [
   },
   {
     name: "one disk is full, and then another member stops",
-    cures: ["member-degraded", "quorum-needs-full-member"],
+    cures: ["member-withdrawn", "quorum-needs-full-member"],
     isExtension: true,
     async run(it) {
       const [{ disk, name }, b, c] = await it.start(3, [], { hasSmallDisk: true });
       if (disk === null) return it.skip("cannot mount a disk on this machine");
       disk.setFreeSpace(1);
-      await it.cure({ "member-degraded": /disk-full\nFree space/ }, () => disk.resize(1000));
+      await it.cure({ "member-withdrawn": /disk-full\nFree space/ }, () => disk.resize(1000));
       disk.setFreeSpace(1);
-      await it.diagnosis((findings) => findings.some(({ id }) => id === "member-degraded"));
+      await it.diagnosis((findings) => findings.some(({ id }) => id === "member-withdrawn"));
       await fill(b, 3, 5e6);
       await c.member!.kill();
       await it.cure(
