@@ -61,6 +61,15 @@ describe("a volatile disk", { skip: await volatileDiskSkip() }, () => {
     assert.deepEqual(await survivors(), { a: `n${original.slice(1)}` });
   });
 
+  test("rejects a write that exceeds its free space, until a file is deleted", async () => {
+    await disk.configure({ freeBytes: 8192 });
+    fs.writeFileSync(path("b"), Buffer.alloc(4096));
+    assert.equal(fs.statfsSync(dir.path).bavail, 1);
+    assert.throws(() => fs.appendFileSync(path("b"), Buffer.alloc(8192)), { code: "ENOSPC" });
+    fs.unlinkSync(path("a"));
+    fs.appendFileSync(path("b"), Buffer.alloc(8192));
+  });
+
   test("a sync that a power loss interrupts never succeeds", async () => {
     await disk.arm({ at: /^write a$/, skip: 1, counted: /./, survival: nothingSurvives });
     const rejected = assert.rejects(fs.promises.appendFile(path("a"), "new", { flush: true }), { code: "EIO" });

@@ -16,6 +16,8 @@ export interface DiskSettings {
   readonly ignoredSyncs?: RegExp | undefined;
   /** Syncs of these paths hang until the settings change. */
   readonly stalledSyncs?: RegExp;
+  /** Shrinks the disk so that this much space is free now. Writes that need more fail. Default: it never fills up. */
+  readonly freeBytes?: number;
 }
 
 /** The probabilities with which each unsynced change survives a power loss. */

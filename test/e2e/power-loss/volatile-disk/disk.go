@@ -13,6 +13,9 @@ type settings struct {
 	SyncMsMin, SyncMsMax int
 	IgnoredSyncs         *regexp.Regexp
 	StalledSyncs         *regexp.Regexp
+	FreeBytes            *int
+	// The space that files may occupy, if FreeBytes is set.
+	capacityBytes int
 }
 
 type survival struct {
@@ -43,6 +46,30 @@ type disk struct {
 	survivor *tree
 	// Closed when the processes that used the disk have been killed.
 	abandoned chan struct{}
+}
+
+func (d *disk) configure(s settings) {
+	d.settings = s
+	if s.FreeBytes != nil {
+		d.capacityBytes = d.tree.usedBytes() + *s.FreeBytes
+	}
+}
+
+func (d *disk) freeBytes() int {
+	if d.FreeBytes == nil {
+		return unlimitedFreeBytes
+	}
+	return max(0, d.capacityBytes-d.tree.usedBytes())
+}
+
+// allocate reserves space for a file's contents up to the offset end. It returns false if the disk is too full.
+func (d *disk) allocate(file *inode, end int) bool {
+	needed := wholeBlocks(end) - file.allocatedBytes
+	if needed > 0 && needed > d.freeBytes() {
+		return false
+	}
+	file.allocatedBytes += max(0, needed)
+	return true
 }
 
 // observe cuts the power if the trigger was waiting for this operation, such as "write member/snap/db".

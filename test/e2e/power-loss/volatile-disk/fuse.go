@@ -13,8 +13,8 @@ import (
 
 const (
 	blockBytes = 4096
-	// The reported free space is constant, because the disk never fills up.
-	freeBytes = 4 << 30
+	// The free space that a disk without a limit reports.
+	unlimitedFreeBytes = 4 << 30
 )
 
 // volumeBytes is the reported size of the volume.
@@ -74,8 +74,10 @@ func (n *node) add(ctx context.Context, name string, target *inode, out *fuse.En
 }
 
 func (n *node) Statfs(_ context.Context, out *fuse.StatfsOut) syscall.Errno {
+	defer lock()()
+	free := uint64(n.disk.freeBytes() / blockBytes)
 	out.Bsize, out.Frsize, out.NameLen = blockBytes, blockBytes, 255
-	out.Blocks, out.Bfree, out.Bavail = volumeBytes/blockBytes, freeBytes/blockBytes, freeBytes/blockBytes
+	out.Blocks, out.Bfree, out.Bavail = volumeBytes/blockBytes, free, free
 	return 0
 }
 
@@ -175,6 +177,9 @@ func (n *node) Read(_ context.Context, _ fs.FileHandle, buffer []byte, offset in
 
 func (n *node) Write(_ context.Context, file fs.FileHandle, data []byte, offset int64) (uint32, syscall.Errno) {
 	defer lock()()
+	if !n.disk.allocate(n.inode, int(offset)+len(data)) {
+		return 0, syscall.ENOSPC
+	}
 	change := n.inode.write(int(offset), data)
 	if h := file.(*handle); h.isSynchronous {
 		h.writes = append(h.writes, change)
@@ -187,6 +192,9 @@ func (n *node) Allocate(_ context.Context, _ fs.FileHandle, offset, size uint64,
 	defer lock()()
 	if mode != 0 {
 		return syscall.EOPNOTSUPP
+	}
+	if !n.disk.allocate(n.inode, int(offset+size)) {
+		return syscall.ENOSPC
 	}
 	n.inode.resize(max(len(n.inode.data), int(offset+size)))
 	n.disk.observe("resize " + n.pathOf(""))

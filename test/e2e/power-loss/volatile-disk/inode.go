@@ -16,6 +16,8 @@ type inode struct {
 	links  uint32
 
 	data, durableData contents
+	// The space that the file occupies. Only a hole at its end occupies none.
+	allocatedBytes int
 	// The changes that turn durableData into data, oldest first.
 	changes []*dataChange
 
@@ -61,7 +63,12 @@ func (n *inode) write(offset int, data []byte) *dataChange {
 	return change
 }
 
+func wholeBlocks(bytes int) int {
+	return (bytes + blockBytes - 1) / blockBytes * blockBytes
+}
+
 func (n *inode) resize(size int) {
+	n.allocatedBytes = min(n.allocatedBytes, wholeBlocks(size))
 	n.data.resize(size)
 	n.changes = append(n.changes, &dataChange{offset: size})
 }

@@ -39,7 +39,7 @@ func (d *disk) execute(c command) {
 	defer changed.Broadcast()
 	switch {
 	case c.Configure != nil:
-		d.settings = *c.Configure
+		d.configure(*c.Configure)
 	case c.Arm != nil:
 		d.trigger = c.Arm
 	case c.Cut != nil:

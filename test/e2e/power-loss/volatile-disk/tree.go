@@ -42,6 +42,19 @@ func (t *tree) newInode(mode uint32) *inode {
 	return &inode{number: t.inodes, mode: mode, entries: map[string]*inode{}, durableEntries: map[string]*inode{}}
 }
 
+// usedBytes returns the space that the files with a name occupy.
+func (t *tree) usedBytes() (bytes int) {
+	seen := map[*inode]bool{}
+	for pending := []*inode{t.root}; len(pending) > 0; pending = pending[1:] {
+		if n := pending[0]; !seen[n] {
+			seen[n] = true
+			bytes += n.allocatedBytes
+			pending = slices.AppendSeq(pending, maps.Values(n.entries))
+		}
+	}
+	return bytes
+}
+
 func setEntry(entries map[string]*inode, name string, target *inode) {
 	if target == nil {
 		delete(entries, name)
@@ -106,6 +119,7 @@ func (t *tree) afterPowerLoss(random *rand.Rand, odds survival) (*tree, loss) {
 	var fill func(from, to *inode)
 	fill = func(from, to *inode) {
 		to.data = from.survivingData(random, odds.Sectors, &lost)
+		to.allocatedBytes = min(from.allocatedBytes, wholeBlocks(len(to.data)))
 		for _, name := range slices.Sorted(maps.Keys(from.durableEntries)) {
 			child := from.durableEntries[name]
 			if copies[child] == nil {
