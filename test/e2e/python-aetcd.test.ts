@@ -9,11 +9,11 @@ import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { etcdBinaries, Member, ourCommand, packageRoot, pythonWith } from "../support/index.js";
 import { startPair, type PairMember } from "./pair.js";
+import { aetcdPackages } from "./python/packages.js";
 
 const cache = await etcdBinaries();
 const ours = ourCommand();
 const skip = cache.kind === "skipped" ? cache.reason : false;
-const packages = ["aetcd==1.0.0", "grpcio==1.85.3", "protobuf==7.36.2", "typing_extensions==4.16.0"];
 
 const runProbe = async (python: string, server: PairMember): Promise<string[]> => {
   let { member } = server;
@@ -48,7 +48,7 @@ const runProbe = async (python: string, server: PairMember): Promise<string[]> =
 
 test("aetcd: keys, transactions, watches, leases, locks, and a kill -9", { skip }, async (t) => {
   if (cache.kind === "skipped") return;
-  const environment = await pythonWith(packages);
+  const environment = await pythonWith(aetcdPackages);
   if (environment.kind === "skipped") {
     t.skip(environment.reason);
     return;

@@ -23,6 +23,7 @@ export const extendedFiles: readonly string[] = [
   ...inDirectory("test/fuzz", ["json", "proto", "txn"]),
   ...inDirectory("test/gateway", ["node-http", "side-by-side"]),
   ...inDirectory("test/e2e/cluster", ["migrate-page", "migration", "mixed", "read-retry", "switch-binaries"]),
+  "test/e2e/comparison/under-faults",
   "test/e2e/data-dir/with-etcd",
   ...inDirectory("test/e2e", [
     "bolt",

@@ -95,14 +95,19 @@ export class KubeApiserver {
 
   /** Watches a collection. Returns an array that receives the object of each event. The watch is never resumed. */
   async watch<T>(path: string): Promise<readonly T[]> {
-    const response = await this.#request("GET", `${path}?watch=true`, "");
-    if (response.statusCode !== 200) throw new Error(`watch ${path}: ${await text(response)}`);
     const objects: T[] = [];
-    createInterface(response)
+    createInterface(await this.watchStream(path))
       .on("line", (line) => objects.push((JSON.parse(line) as { object: T }).object))
       // The connection is reset when the server stops.
       .on("error", () => {});
     return objects;
+  }
+
+  /** Watches a collection. Returns the response, which has one JSON event per line. */
+  async watchStream(path: string): Promise<IncomingMessage> {
+    const response = await this.#request("GET", `${path}?watch=true`, "");
+    if (response.statusCode !== 200) throw new Error(`watch ${path}: ${await text(response)}`);
+    return response;
   }
 
   /** Returns the server's metrics in Prometheus's text format. */

@@ -208,6 +208,10 @@ export class Member {
     return this.#child.pid ?? 0;
   }
 
+  get hasExited(): boolean {
+    return this.#exit !== null;
+  }
+
   get port(): number {
     return this.options.clientPort;
   }

@@ -1,5 +1,7 @@
 /** A cluster of three in which one member's disk or network can be made slow, stalled or partitioned. */
-import { FaultyNetwork, type Cluster, type ClusterMember } from "../../support/index.js";
+import { randomBytes } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import { base64, FaultyNetwork, type Cluster, type ClusterMember, type JsonObject } from "../../support/index.js";
 import { VolatileCluster } from "../power-loss/volatile-cluster.js";
 import type { DiskSettings } from "../power-loss/volatile-disk.js";
 
@@ -25,6 +27,23 @@ export const sicknesses = {
   cutOff: { title: "follower cannot reach the leader", cutFrom: "leader" },
   isolated: { title: "follower is isolated", cutFrom: "all" },
 } as const satisfies Record<string, Sickness>;
+
+/** Number of writes of 1 MiB in a burst. They exceed a WAL segment, and the 64 MiB for a stalled disk's changes. */
+const burstWrites = 80;
+const burstWriters = 4;
+
+/** Spreads large writes over `durationMs`, or longer if the cluster is slow. A write that fails is not repeated. */
+export async function writeBurst(put: (request: JsonObject) => Promise<unknown>, durationMs: number): Promise<void> {
+  const value = randomBytes(1 << 20).toString("base64");
+  const startMs = performance.now();
+  const writer = async (first: number): Promise<void> => {
+    for (let i = first; i < burstWrites; i += burstWriters) {
+      await delay(Math.max(0, startMs + (i * durationMs) / burstWrites - performance.now()));
+      await put({ key: base64(`burst/${i}`), value }).catch(() => {});
+    }
+  };
+  await Promise.all(Array.from({ length: burstWriters }, (_, first) => writer(first)));
+}
 
 export class SickCluster {
   readonly cluster: Cluster;
@@ -54,16 +73,29 @@ export class SickCluster {
     const peers = this.cluster.members.filter((each) => each !== member);
     const leader = isLeader ? member : peers[0]!;
     await this.cluster.moveLeader(leader);
-    await this.#machines.diskOf(member).configure(disk);
-    for (const { peerUrl } of cutFrom === undefined ? [] : { leader: [leader], all: peers }[cutFrom]) {
+    await this.configureDisk(member, disk);
+    if (cutFrom !== undefined) this.cut(member, { leader: [leader], all: peers }[cutFrom]);
+  }
+
+  configureDisk(member: ClusterMember, settings: DiskSettings): Promise<void> {
+    return this.#machines.diskOf(member).configure(settings);
+  }
+
+  /** Blocks the traffic between `member` and `peers`, in both directions. */
+  cut(member: ClusterMember, peers: readonly ClusterMember[]): void {
+    for (const { peerUrl } of peers) {
       this.#network.cut(member.peerUrl, peerUrl);
       this.#network.cut(peerUrl, member.peerUrl);
     }
   }
 
-  async repair(member: ClusterMember): Promise<void> {
+  healNetwork(): void {
     this.#network.heal();
-    await this.#machines.diskOf(member).configure({});
+  }
+
+  async repair(member: ClusterMember): Promise<void> {
+    this.healNetwork();
+    await this.configureDisk(member, {});
   }
 
   stop(): Promise<void> {

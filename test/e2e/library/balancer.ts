@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
-import type { TestContext } from "node:test";
 import { debianDaemon, freePorts, Member, temporaryDir, until } from "../../support/index.js";
 
 export const balancerNames = ["nginx", "haproxy"] as const;
@@ -35,7 +34,7 @@ ${backends.map((backend, i) => `  server member${i} ${backend} proto h2\n`).join
 
 /** Returns the endpoint of a balancer that sends calls to the backends in turn, until the test ends. A backend may have options. */
 export async function startBalancer(
-  t: TestContext,
+  t: { after(cleanup: () => Promise<unknown>): void },
   name: BalancerName,
   backends: readonly string[],
   rules = "",

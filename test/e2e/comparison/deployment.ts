@@ -1,0 +1,253 @@
+/** Three members of one server, with the clients and proxies of a schedule, and a writer of the watched keys. */
+import assert from "node:assert/strict";
+import { dirname } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import {
+  base64,
+  callAt,
+  ourCommand,
+  until,
+  type ClusterMember,
+  type JsonObject,
+  type Member,
+} from "../../support/index.js";
+import { SickCluster } from "../cluster/sick-cluster.js";
+import { callTimeoutMs, leaseTtlMs, outcomeOf, silentKeys, type Write } from "./outcome.js";
+import { Probe } from "./probe.js";
+import { startProxy, type Command } from "./programs.js";
+import { clientName, type Schedule } from "./schedule.js";
+import type { Result } from "./verdict.js";
+
+/** The keys hold ConfigMaps, so that kube-apiserver can read and watch them like the other clients. */
+const keyOf = (name: "busy" | "quiet"): string => `/registry/configmaps/default/${name}`;
+const password = "secret";
+
+/** The flags of the Helm chart, which include those of the Debian package. */
+const packagedFlags = [
+  "--rejoin-after-loss",
+  "--wait-for-peers",
+  "--check-membership",
+  "--contain-growth",
+  "--max-learners=4",
+  "--auto-maintenance",
+];
+
+const revisionOf = ({ header }: JsonObject): number => Number((header as JsonObject)["revision"]);
+
+export class Deployment {
+  readonly server: "ours" | "etcd";
+  readonly #schedule: Schedule;
+  readonly #etcd: string;
+  readonly #cleanups: (() => Promise<unknown>)[] = [];
+  readonly #probes: Probe[] = [];
+  /** Every process that a member has had. */
+  readonly #processes: Member[] = [];
+  readonly #failedMembers = new Set<ClusterMember>();
+  #machines: SickCluster | undefined;
+  #headers: Record<string, string> = {};
+  #writes: Write[] = [];
+  #locks: readonly string[] = [];
+  #startMs = 0;
+
+  /** `etcd` is the path of etcd's program, which is also the gRPC proxy of both clusters. */
+  constructor(server: "ours" | "etcd", schedule: Schedule, etcd: string) {
+    this.server = server;
+    this.#schedule = schedule;
+    this.#etcd = etcd;
+  }
+
+  get machines(): SickCluster {
+    return this.#machines!;
+  }
+
+  get members(): readonly ClusterMember[] {
+    return this.machines.cluster.members;
+  }
+
+  /** The flags with which etcdctl is authorized. */
+  get userFlags(): readonly string[] {
+    return this.#schedule.hasPasswords ? [`--user=root:${password}`] : [];
+  }
+
+  get logOutput(): string {
+    return this.#processes.map(({ port, log }) => `Member on port ${port}\n${log.join("\n")}\n`).join("\n");
+  }
+
+  /** Registers a function for `stop` to call. */
+  after(cleanup: () => Promise<unknown>): void {
+    this.#cleanups.unshift(cleanup);
+  }
+
+  async stop(): Promise<void> {
+    for (const cleanup of this.#cleanups) await cleanup();
+  }
+
+  async startMembers(): Promise<void> {
+    const { leader, hasPasswords, isPackaged } = this.#schedule;
+    const isOurs = this.server === "ours";
+    const flags = [...(hasPasswords ? ["--bcrypt-cost=4"] : []), ...(isOurs && isPackaged ? packagedFlags : [])];
+    this.#machines = await SickCluster.start(isOurs ? ourCommand() : [this.#etcd], flags);
+    this.after(() => this.machines.stop());
+    for (const member of this.members) this.#supervise(member);
+    await this.machines.cluster.moveLeader(this.members[leader]!);
+    if (!hasPasswords) return;
+    await this.call("Auth/UserAdd", { name: "root", password });
+    await this.call("Auth/UserGrantRole", { user: "root", role: "root" });
+    await this.call("Auth/AuthEnable", {});
+    this.#headers = { token: String((await this.call("Auth/Authenticate", { name: "root", password }))["token"]) };
+  }
+
+  /** Starts the clients, given the command of each one's adapter, and waits until their watches deliver events. */
+  async startClients(commands: readonly Command[]): Promise<void> {
+    // The clients start their leases only when the slow kube-apiserver no longer competes for the processors.
+    for (const isApiserver of [true, false]) {
+      for (const [i, { library }] of this.#schedule.clients.entries())
+        if ((library === "apiserver") === isApiserver) this.#probes[i] = await this.#startClient(i, commands[i]!);
+      await this.#untilEachClient("is ready", ({ isReady }) => isReady);
+    }
+    const delivers = ({ history }: Probe): boolean =>
+      history.endedWatches.length > 0 || new Set([...history.events.values()].map(({ key }) => key)).size === 2;
+    await this.#untilEachClient("receives events", delivers, async () => {
+      await Promise.all([this.write("busy"), this.write("quiet")]);
+      await delay(200);
+    });
+  }
+
+  /**
+   * Starts the period that is compared. It first compacts the history, so that a watch of the quiet key can resume
+   * only if it has been told of later revisions. Returns what has disturbed the start, as on a busy machine.
+   */
+  async begin(): Promise<string[]> {
+    await this.#untilEachClient("completes calls", ({ history: { calls } }) =>
+      calls.some(({ response, error }) => (response ?? error) !== undefined),
+    );
+    await this.call("KV/Compact", { revision: String(this.#writes.at(-1)!.revision) });
+    const { leader, header } = await this.call("Maintenance/Status", {}, this.members[this.#schedule.leader]);
+    this.#locks = await this.#lockKeys();
+    const problems = this.#probes.flatMap(({ history, settings }, i) => {
+      const client = this.#schedule.clients[i]!;
+      const hasLock = settings.LOCK === "" || this.#locks.some((key) => key.includes(settings.LOCK));
+      const errors = history.calls.flatMap(({ error }) => error ?? []).slice(0, 1);
+      const losses = [
+        ...errors,
+        ...history.lostLeases,
+        ...history.endedWatches.map(({ reason }) => `a watch ended: ${reason}`),
+      ];
+      return [...losses, ...(hasLock ? [] : ["the lock is gone"])].map((loss) => `${clientName(client)}: ${loss}`);
+    });
+    if (leader !== (header as JsonObject)["member_id"]) problems.push("the leader has changed");
+    return problems.map((problem) => `${this.server}: ${problem}`);
+  }
+
+  markStart(): void {
+    this.#writes = [];
+    this.#startMs = performance.now();
+  }
+
+  /** Calls the member that has no fault, or another one. */
+  call(path: string, request: JsonObject, member = this.members[2]!): Promise<JsonObject> {
+    return callAt(member.clientPort, path, request, { ...this.#headers, "grpc-timeout": "30S" });
+  }
+
+  /** Writes a watched key, and returns whether the write was acknowledged. */
+  async write(name: "busy" | "quiet"): Promise<boolean> {
+    const key = keyOf(name);
+    const metadata = { name, namespace: "default", uid: name };
+    const value = JSON.stringify({ apiVersion: "v1", kind: "ConfigMap", metadata });
+    const response = await this.call("KV/Put", { key: base64(key), value: base64(value) }).catch(() => null);
+    if (response !== null) this.#writes.push({ key, revision: revisionOf(response), atMs: performance.now() });
+    return response !== null;
+  }
+
+  /** Makes each client send one call. */
+  callClients(): void {
+    for (const probe of this.#probes) probe.call();
+  }
+
+  /** Starts a member again if its process has exited. */
+  revive(member: ClusterMember): void {
+    if (!member.member!.hasExited) return;
+    member.relaunch();
+    this.#supervise(member);
+  }
+
+  /** Returns the members that do not serve. It restarts those that have exited, as a service manager would. */
+  async unreadyMembers(): Promise<ClusterMember[]> {
+    const isReady = async (member: ClusterMember): Promise<boolean> => {
+      this.revive(member);
+      const url = `http://127.0.0.1:${member.clientPort}/readyz/linearizable_read`;
+      return fetch(url, { signal: AbortSignal.timeout(callTimeoutMs) }).then(
+        async (response) => (await response.text(), response.ok),
+        () => false,
+      );
+    };
+    const ready = await Promise.all(this.members.map(isReady));
+    return this.members.filter((_, i) => !ready[i]);
+  }
+
+  /** Whether every call has completed, and every open watch has delivered the last write. */
+  get isSettled(): boolean {
+    const sinceMs = performance.now() - callTimeoutMs;
+    return this.#probes.every(
+      ({ history }) =>
+        silentKeys(history, this.#writes).length === 0 &&
+        history.calls.every(({ sentMs, response, error }) => (response ?? error) !== undefined || sentMs < sinceMs),
+    );
+  }
+
+  async result(): Promise<Result> {
+    const period = { startMs: this.#startMs, endMs: performance.now(), writes: [...this.#writes] };
+    const kept = await this.#lockKeys();
+    const outcomes = this.#probes.map(({ isReady, history, settings }) => {
+      assert.ok(isReady);
+      const hasLostLock =
+        settings.LOCK !== "" && this.#locks.some((key) => key.includes(settings.LOCK) && !kept.includes(key));
+      return outcomeOf(history, period, keyOf("busy"), hasLostLock);
+    });
+    return { outcomes, failedMembers: new Set([...(await this.unreadyMembers()), ...this.#failedMembers]).size };
+  }
+
+  async #untilEachClient(what: string, isDone: (probe: Probe) => boolean, step?: () => Promise<void>): Promise<void> {
+    const pending = (): string[] =>
+      this.#probes.flatMap((probe, i) => (isDone(probe) ? [] : [clientName(this.#schedule.clients[i]!)]));
+    await until(
+      async () => (await step?.(), pending().length === 0),
+      () => `${pending().join(", ")} ${what} on ${this.server}`,
+    );
+  }
+
+  async #startClient(index: number, command: Command): Promise<Probe> {
+    const client = this.#schedule.clients[index]!;
+    const directory = dirname(this.members[0]!.dataDir);
+    const endpoints = client.members.map((i) => `127.0.0.1:${this.members[i]!.clientPort}`);
+    const proxy = client.proxy && (await startProxy(this, client.proxy, endpoints, { etcd: this.#etcd, directory }));
+    // etcd's gRPC proxy renews leases without the client's token, which both servers reject.
+    const canHoldLock =
+      client.library !== "apiserver" && !(client.proxy === "grpc-proxy" && this.#schedule.hasPasswords);
+    const probe = new Probe(command, {
+      ENDPOINTS: proxy ?? endpoints.join(),
+      PASSWORD: this.#schedule.hasPasswords ? password : "",
+      BUSY_KEY: keyOf("busy"),
+      QUIET_KEY: keyOf("quiet"),
+      OWN_KEY: `own/${index}`,
+      LOCK: canHoldLock ? `locks/${index}-lock` : "",
+      TTL_SECONDS: String(leaseTtlMs / 1000),
+      TIMEOUT_SECONDS: String(callTimeoutMs / 1000),
+      DIRECTORY: directory,
+    });
+    this.after(() => probe.stop());
+    return probe;
+  }
+
+  async #lockKeys(): Promise<string[]> {
+    const { kvs } = await this.call("KV/Range", { key: base64("locks/"), range_end: base64("locks0") });
+    return (kvs as JsonObject[]).map(({ key }) => Buffer.from(String(key), "base64").toString());
+  }
+
+  #supervise(member: ClusterMember): void {
+    this.#processes.push(member.member!);
+    void member.member!.exited.then(({ code, signal }) => {
+      if (code !== 0 && signal !== "SIGKILL" && signal !== "SIGTERM") this.#failedMembers.add(member);
+    });
+  }
+}

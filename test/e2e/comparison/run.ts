@@ -1,0 +1,79 @@
+/** Runs a schedule once. Both clusters go through each phase together, so that a busy machine affects them alike. */
+import { mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { patience, until } from "../../support/index.js";
+import { Deployment } from "./deployment.js";
+import { runFault } from "./faults.js";
+import { leaseTtlMs } from "./outcome.js";
+import type { Programs } from "./programs.js";
+import type { Schedule } from "./schedule.js";
+import { callIntervalMs, type Run } from "./verdict.js";
+
+const warmUpMs = 2000;
+const writeIntervalMs = 250;
+/** Time after which a member that does not serve has failed. */
+const recoveryMsMax = 60_000 * patience;
+/** Time after which a watch that does not deliver a write is silent. */
+const deliveryMsMax = 15_000 * patience;
+
+/** Waits until `condition` is true, or `msMax` have passed. */
+async function within(msMax: number, condition: () => boolean | Promise<boolean>): Promise<void> {
+  for (const endMs = performance.now() + msMax; !(await condition()) && performance.now() < endMs;) await delay(200);
+}
+
+/** Runs a phase on each deployment. It waits for both even if one fails, so that nothing starts after the cleanup. */
+async function onEach<T>(both: readonly Deployment[], phase: (each: Deployment) => Promise<T>): Promise<T[]> {
+  const started = both.map(phase);
+  await Promise.allSettled(started);
+  return Promise.all(started);
+}
+
+/** Runs the faults under load. If the start was disturbed, it injects none and returns the reasons. */
+async function runLoad(schedule: Schedule, both: readonly Deployment[]): Promise<string[]> {
+  const timers = both.flatMap((each) => [
+    setInterval(() => each.callClients(), callIntervalMs(schedule)),
+    setInterval(() => void each.write("busy"), writeIntervalMs),
+  ]);
+  try {
+    await delay(warmUpMs);
+    const problems = (await onEach(both, (each) => each.begin())).flat();
+    if (problems.length > 0) return problems;
+    for (const each of both) each.markStart();
+    await onEach(both, (each) => Promise.all(schedule.faults.map((fault) => runFault(each, fault, schedule.leader))));
+    await onEach(both, (each) => within(recoveryMsMax, async () => (await each.unreadyMembers()).length === 0));
+    // A lease whose renewals have stopped expires in this time.
+    await delay(leaseTtlMs);
+    return [];
+  } finally {
+    for (const timer of timers) clearInterval(timer);
+  }
+}
+
+/** Returns a description instead if the start was disturbed. The members' log output goes to `logDirectory`. */
+export async function runSchedule(
+  schedule: Schedule,
+  { etcd, adapters }: Programs,
+  logDirectory?: string,
+): Promise<Run | string> {
+  const both = (["ours", "etcd"] as const).map((server) => new Deployment(server, schedule, etcd));
+  try {
+    await onEach(both, (each) => each.startMembers());
+    await onEach(both, (each) => each.startClients(adapters));
+    const problems = await runLoad(schedule, both);
+    if (problems.length > 0) return problems.join("; ");
+    const results = await onEach(both, async (each) => {
+      for (const name of ["busy", "quiet"] as const)
+        await until(() => each.write(name), `${each.server} accepts writes`);
+      await within(deliveryMsMax, () => each.isSettled);
+      return each.result();
+    });
+    return { ours: results[0]!, etcd: results[1]! };
+  } finally {
+    await onEach(both, (each) => each.stop());
+    if (logDirectory !== undefined) {
+      await mkdir(logDirectory, { recursive: true });
+      await onEach(both, (each) => writeFile(join(logDirectory, `${each.server}.log`), each.logOutput));
+    }
+  }
+}

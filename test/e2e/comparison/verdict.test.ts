@@ -1,0 +1,153 @@
+/** Tests the comparison's schedules, figures and verdicts on constructed histories. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { outcomeOf, type CallRecord, type History, type Outcome } from "./outcome.js";
+import { clientName, scheduleOf, type ClientPlan, type Schedule, type ScheduledFault } from "./schedule.js";
+import { differencesOf, verdictOf, type Difference } from "./verdict.js";
+
+const period = {
+  startMs: 1000,
+  endMs: 20_000,
+  writes: [
+    { key: "busy", revision: 5, atMs: 2000 },
+    { key: "busy", revision: 7, atMs: 3000 },
+    { key: "quiet", revision: 9, atMs: 4000 },
+  ],
+};
+
+function measure(history: Partial<History>): Outcome {
+  const events = new Map(period.writes.map(({ key, revision, atMs }) => [revision, { key, atMs }]));
+  return outcomeOf({ calls: [], events, endedWatches: [], lostLeases: [], ...history }, period, "busy", false);
+}
+
+const call = (method: "put" | "get", sentMs: number, atMs?: number, revision = 7): CallRecord => ({
+  method,
+  sentMs,
+  ...(atMs !== undefined && { response: { atMs, revision } }),
+});
+
+test("an outage lasts until a call of the same kind succeeds, or until the end", () => {
+  const calls = [call("put", 500), call("put", 2000), call("get", 2500, 2600), call("put", 5000, 5100)];
+  const { failedCalls, outageMs } = measure({ calls });
+  assert.deepEqual([failedCalls, outageMs], [1, 3100]);
+  assert.equal(measure({ calls: [...calls, call("get", 6000)] }).outageMs, 14_000);
+});
+
+test("a read is stale only if it misses a write that was acknowledged before it was sent", () => {
+  assert.equal(measure({ calls: [call("get", 2900, 3500, 5), call("put", 3100, 3200, 0)] }).staleReads, 0);
+  assert.equal(measure({ calls: [call("get", 3100, 3200, 5)] }).staleReads, 1);
+});
+
+test("a missing event makes a watch silent, unless it has ended or has skipped the event", () => {
+  const figures = (history: Partial<History>): number[] => {
+    const { silentWatches, endedWatches, skippedEvents, watchDelayMs } = measure(history);
+    return [silentWatches, endedWatches, skippedEvents, watchDelayMs];
+  };
+  const events = new Map([5, 7].map((revision) => [revision, { key: "busy", atMs: 3500 }]));
+  assert.deepEqual(figures({}), [0, 0, 0, 0]);
+  assert.deepEqual(figures({ events }), [1, 0, 0, 16_000]);
+  assert.deepEqual(figures({ events, endedWatches: [{ key: "quiet", atMs: 3000, reason: "" }] }), [0, 1, 0, 1500]);
+  events.delete(5);
+  assert.deepEqual(figures({ events }), [1, 0, 1, 18_000]);
+});
+
+const timing = { startMs: 0, durationMs: 9000 };
+const pause: ScheduledFault = { kind: "pause", member: 0, ...timing };
+
+interface Comparison {
+  readonly client?: ClientPlan;
+  readonly faults?: readonly ScheduledFault[];
+  /** The outcome of a second client, a clientv3 with one endpoint, on both servers. */
+  readonly pinned?: Partial<Outcome>;
+}
+
+function compare(ours: Partial<Outcome>, etcd: Partial<Outcome>, given: Comparison = {}): Difference[] {
+  const { client = { library: "python", members: [0] }, faults = [pause], pinned = {} } = given;
+  const clients = [client, { library: "clientv3", members: [0] } as const];
+  const schedule: Schedule = { ...scheduleOf(1), leader: 0, faults, clients };
+  const result = (outcome: Partial<Outcome>) => ({
+    outcomes: [outcome, pinned].map((each) => ({ ...measure({}), ...each })),
+    failedMembers: 0,
+  });
+  return differencesOf(schedule, { ours: result(ours), etcd: result(etcd) });
+}
+
+const kindOf = (...runs: Difference[][]): string => verdictOf(runs).kind;
+
+test("durations and failed calls have an allowance, except that no call may fail if none did on etcd", () => {
+  for (const [name, etcd, limit] of [
+    ["outageMs", 4000, 7000],
+    ["watchDelayMs", 0, 2000],
+    ["failedCalls", 20, 35],
+    ["failedCalls", 0, 0],
+    ["lostLeases", 0, 0],
+    ["lostLocks", 0, 0],
+    ["endedWatches", 1, 1],
+    ["silentWatches", 0, 0],
+  ] as const) {
+    assert.deepEqual(compare({ [name]: limit }, { [name]: etcd }), []);
+    const subjects = compare({ [name]: limit + 1 }, { [name]: etcd }).map(({ subject }) => subject);
+    assert.deepEqual(subjects, [`python to m0: ${name}`]);
+  }
+});
+
+test("a difference fails a schedule only if the same one occurs in three runs", () => {
+  const [calls, lease] = [compare({ failedCalls: 1 }, {}), compare({ lostLeases: 1 }, {})];
+  assert.equal(kindOf([]), "passed");
+  assert.equal(kindOf(calls, calls), "undecided");
+  assert.equal(kindOf(calls, lease), "passed");
+  assert.equal(kindOf(calls, calls, []), "passed");
+  assert.deepEqual(verdictOf([[...calls, ...lease], calls, calls]), { kind: "failed", differences: calls });
+});
+
+test("a stale read, a skipped event, a failed member or a call that a drain fails needs no second run", () => {
+  assert.equal(kindOf(compare({ staleReads: 1 }, { staleReads: 1 })), "failed");
+  assert.equal(kindOf(compare({ failedCalls: 1 }, {}), compare({ skippedEvents: 1 }, {})), "failed");
+  const [ours, etcd] = [1, 0].map((failedMembers) => ({ outcomes: [], failedMembers }));
+  assert.equal(kindOf(differencesOf({ ...scheduleOf(1), clients: [] }, { ours: ours!, etcd: etcd! })), "failed");
+  const faults = [{ ...pause, kind: "drain" } as const];
+  assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults })), "failed");
+  assert.equal(kindOf(compare({ failedCalls: 1 }, { failedCalls: 5 }, { faults })), "undecided");
+});
+
+test("only streams that a client places at random are compared with those of another client", () => {
+  const pinned = { watchDelayMs: 9000, failedCalls: 9 };
+  const count = (client: ClientPlan): number => compare(pinned, {}, { client, pinned }).length;
+  assert.equal(count({ library: "etcd3", members: [0, 1, 2] }), 1);
+  assert.equal(count({ library: "etcd3", members: [0] }), 2);
+  assert.equal(count({ library: "clientv3", members: [0, 1, 2] }), 2);
+});
+
+test("an ended watch is allowed only if a stale member ended it, and the client never resumes watches", () => {
+  const ended = (afterMs: number, reason: string, given?: Comparison): string =>
+    kindOf(compare({ endedWatches: 1, watchEnds: [{ afterMs, reason }] }, {}, given));
+  const withdrawn = "etcdserver: member has withdrawn from service";
+  assert.equal(ended(7500, withdrawn), "passed");
+  assert.equal(ended(6000, withdrawn), "undecided");
+  assert.equal(ended(7500, "required revision has been compacted"), "undecided");
+  assert.equal(ended(7500, withdrawn, { client: { library: "clientv3", members: [1] } }), "undecided");
+});
+
+test("a lost lease is allowed only if the leader had no quorum for almost as long as the lease had left", () => {
+  const faults = [pause, { ...pause, member: 1 } as const];
+  assert.equal(kindOf(compare({ lostLeases: 1 }, { outageMs: 6000 }, { faults })), "passed");
+  assert.equal(kindOf(compare({ lostLeases: 1 }, { outageMs: 4000 }, { faults })), "undecided");
+  assert.equal(kindOf(compare({ lostLeases: 1 }, { outageMs: 6000 })), "undecided");
+  assert.equal(kindOf(compare({ lostLeases: 1, lostLocks: 1 }, { outageMs: 6000 }, { faults })), "undecided");
+});
+
+test("the first 30 schedules have every fault and every client at least twice", () => {
+  const schedules = Array.from({ length: 30 }, (_, i) => scheduleOf(i + 1));
+  const repeated = (names: readonly string[]): number =>
+    new Set(names.filter((name, i) => names.indexOf(name) < i)).size;
+  const faults = schedules.flatMap((schedule) => schedule.faults);
+  assert.equal(repeated(faults.map(({ kind }) => kind)), 10);
+  const stalls = faults.filter(({ kind }) => kind === "stall").map(({ durationMs }) => durationMs);
+  assert.deepEqual([Math.min(...stalls), Math.max(...stalls)], [500, 30_000]);
+  const clients = schedules.flatMap(({ clients, hasPasswords }) =>
+    clients.map((client) => `${clientName(client).split(" ")[0]} ${hasPasswords}`),
+  );
+  // Seven libraries and three proxies, with and without passwords, except for kube-apiserver.
+  assert.equal(repeated(clients), 19);
+  assert.deepEqual(scheduleOf(30), schedules.at(-1));
+});

@@ -1,0 +1,129 @@
+/** Decides whether etcd-ts did worse than etcd in a schedule. All allowances and exceptions are in this file. */
+import { leaseTtlMs, measures, type Measure, type Outcome } from "./outcome.js";
+import { clientName, type ClientPlan, type Schedule } from "./schedule.js";
+
+/**
+ * The timing allowance. Two runs of the same server differ by up to one election, which takes 1 to 2 s at random, and
+ * by the clients' reconnection backoff, which grows with the outage and has a jitter of 20%. A duration may therefore
+ * exceed etcd's by 2 s plus a quarter, and the failed calls by those that are sent in 2 s plus a quarter. No call may
+ * fail if none failed on etcd, and the other counts have no allowance.
+ */
+const allowance = { ms: 2000, factor: 1.25 };
+
+/**
+ * Chance also decides whether a call is in flight when a fault starts, and whether an outage outlasts a lease. A
+ * difference therefore counts only if it recurs in this many runs of the schedule, unless it is decisive.
+ */
+export const runsMax = 3;
+
+/** What one server's cluster did in one run. */
+export interface Result {
+  /** In the order of the schedule's clients. */
+  readonly outcomes: readonly Outcome[];
+  /** Number of members that exited by themselves, or that did not serve again after the faults. */
+  readonly failedMembers: number;
+}
+
+export type Run = Readonly<Record<"ours" | "etcd", Result>>;
+
+export interface Difference {
+  /** The client and the measure. */
+  readonly subject: string;
+  readonly ours: number;
+  readonly etcd: number;
+  /** Whether timing cannot explain it. */
+  readonly isDecisive: boolean;
+  readonly exception: string | undefined;
+}
+
+interface Case {
+  readonly schedule: Schedule;
+  readonly client: ClientPlan;
+  readonly measure: Measure;
+  readonly ours: Outcome;
+  readonly etcd: Outcome;
+}
+
+export const isDrainOnly = ({ faults }: Schedule): boolean => faults.every(({ kind }) => kind === "drain");
+
+/** Returns the time between a client's calls. A drain must not fail any, so it is tested with more. */
+export const callIntervalMs = (schedule: Schedule): number => (isDrainOnly(schedule) ? 50 : 200);
+
+function canDepriveLeaderOfQuorum({ faults, leader }: Schedule): boolean {
+  const blocking = faults.filter(({ kind }) => !["burst", "drain", "low disk"].includes(kind));
+  const isLeaderIsolated = faults.some(({ kind, member }) => kind === "full partition" && member === leader);
+  return isLeaderIsolated || new Set(blocking.map(({ member }) => member)).size > 1;
+}
+
+/** The differences that docs/migrate.md documents. */
+const exceptions: Readonly<Record<string, (found: Case) => boolean>> = {
+  "a stale member ends a watch that the client does not resume": ({ client, measure, ours, etcd }) => {
+    const others = ours.watchEnds.filter(({ afterMs, reason }) => afterMs < 7000 || !reason.includes("withdrawn"));
+    const isResumed = !["python", "gateway"].includes(client.library);
+    return measure === "endedWatches" && !isResumed && others.length <= etcd.endedWatches;
+  },
+  // A lease has at least two thirds of its TTL left, and the client gives up at most 1.5 s earlier than on etcd.
+  "a leader without a quorum does not confirm renewals": ({ schedule, measure, ours, etcd }) =>
+    measure === "lostLeases" &&
+    ours.lostLocks <= etcd.lostLocks &&
+    canDepriveLeaderOfQuorum(schedule) &&
+    etcd.outageMs >= (2 / 3) * leaseTtlMs - 1500,
+};
+
+export const exceptionNames = Object.keys(exceptions);
+
+const safetyMeasures: readonly Measure[] = ["staleReads", "skippedEvents"];
+const streamMeasures: readonly Measure[] = ["lostLeases", "lostLocks", "endedWatches", "watchDelayMs"];
+
+/**
+ * Returns etcd's figure for a client. Most clients with several endpoints pick a member for each stream at random, and
+ * may be lucky on etcd only. Their streams are compared with the worst that a clientv3 on one member has experienced.
+ */
+function baseline({ schedule, client, measure, etcd }: Case, { outcomes }: Result): number {
+  const isDirect = ({ library, proxy }: ClientPlan): boolean => library === "clientv3" && proxy === undefined;
+  if (client.members.length === 1 || isDirect(client) || !streamMeasures.includes(measure)) return etcd[measure];
+  const pinned = outcomes.filter((_, i) => isDirect(schedule.clients[i]!) && schedule.clients[i]!.members.length === 1);
+  return Math.max(etcd[measure], ...pinned.map((outcome) => outcome[measure]));
+}
+
+function limitOf({ schedule, measure }: Case, etcd: number): number {
+  if (safetyMeasures.includes(measure)) return 0;
+  if (measure.endsWith("Ms")) return allowance.factor * etcd + allowance.ms;
+  if (measure !== "failedCalls") return etcd;
+  return etcd === 0 || isDrainOnly(schedule) ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
+}
+
+/** Returns the figures of a run in which etcd-ts exceeds the allowance. */
+export function differencesOf(schedule: Schedule, run: Run): Difference[] {
+  const differences = schedule.clients.flatMap((client, i) =>
+    measures.flatMap((measure): Difference[] => {
+      const found = { schedule, client, measure, ours: run.ours.outcomes[i]!, etcd: run.etcd.outcomes[i]! };
+      const [ours, etcd] = [found.ours[measure], baseline(found, run.etcd)];
+      if (ours <= limitOf(found, etcd)) return [];
+      // etcd has no drain, so its cluster shows whether the machine is too busy to serve every call.
+      const isCausedByDrain = measure === "failedCalls" && isDrainOnly(schedule) && etcd === 0;
+      const isDecisive = safetyMeasures.includes(measure) || isCausedByDrain;
+      const exception = exceptionNames.find((name) => exceptions[name]!(found));
+      return [{ subject: `${clientName(client)}: ${measure}`, ours, etcd, isDecisive, exception }];
+    }),
+  );
+  const [ours, etcd] = [run.ours.failedMembers, run.etcd.failedMembers];
+  if (ours > etcd) differences.push({ subject: "failedMembers", ours, etcd, isDecisive: true, exception: undefined });
+  return differences;
+}
+
+export type Verdict =
+  | { readonly kind: "passed" | "undecided" }
+  | { readonly kind: "failed"; readonly differences: readonly Difference[] };
+
+/** Takes the differences of each run so far. If the verdict is undecided, the schedule must run again. */
+export function verdictOf(runs: readonly (readonly Difference[])[]): Verdict {
+  const unexplained = runs.map((run) => run.filter(({ exception }) => exception === undefined));
+  const decisive = unexplained.flat().filter(({ isDecisive }) => isDecisive);
+  if (decisive.length > 0) return { kind: "failed", differences: decisive };
+  const recurring = unexplained[0]!.filter(({ subject }) =>
+    unexplained.every((run) => run.some((each) => each.subject === subject)),
+  );
+  if (recurring.length === 0) return { kind: "passed" };
+  return runs.length < runsMax ? { kind: "undecided" } : { kind: "failed", differences: recurring };
+}
