@@ -67,11 +67,23 @@ export function drawCurves(curves: readonly Curve[], caption: string): Map<strin
   return drawn;
 }
 
-/** Draws a pair of horizontal bars for each row. */
+interface PercentagePanel {
+  readonly title: string;
+  readonly rows: readonly { readonly title: string; readonly ours: number; readonly etcd: number }[];
+}
+
+/** Draws a pair of horizontal bars for each row of each panel. */
 export function drawPercentages(
-  rows: readonly { readonly title: string; readonly ours: number; readonly etcd: number }[],
-  { title, axisTitle, caption }: Readonly<Record<"title" | "axisTitle" | "caption", string>>,
+  percentages: readonly PercentagePanel[],
+  { axisTitle, caption }: Readonly<Record<"axisTitle" | "caption", string>>,
 ): string {
+  return svgDocument(
+    percentages.map((panel) => drawPercentagePanel(panel, axisTitle)),
+    caption,
+  );
+}
+
+function drawPercentagePanel({ title, rows }: PercentagePanel, axisTitle: string): string {
   const left = 140;
   const barHeight = 10;
   const drawn = rows.map((row, i) => {
@@ -86,7 +98,7 @@ export function drawPercentages(
     const label = `<text x="${left - 6}" y="${middle + 4}" text-anchor="end" fill="#444">${escapeText(row.title)}</text>`;
     return `${label}${bar("ours", middle - barHeight)}${bar("etcd", middle + 1)}`;
   });
-  return svgDocument([frame(title, axisTitle, drawn.join(""))], caption);
+  return frame(title, axisTitle, drawn.join(""));
 }
 
 function svgDocument(drawn: readonly string[], caption: string): string {

@@ -4,7 +4,7 @@ import { compare, type Report } from "../compare.js";
 import { emptyPipelineTables } from "../empty-pipeline/index.js";
 import type { BenchOptions } from "../options.js";
 import type { Selection } from "../selection.js";
-import { sickMemberRows } from "../sick-members/index.js";
+import { chartScenarios, sickMemberRows } from "../sick-members/index.js";
 import { autoMaintenanceRows, compressionRows, featureRows } from "./feature-tables.js";
 
 export interface Part {
@@ -80,6 +80,7 @@ export const detailedParts: readonly Part[] = [
   ]),
   comparison("failover", [cluster("failover-kill", "failover-pause", "failover-stop")]),
   feature("sick-members", 3, sickMemberRows),
+  feature("sick-members-chart", 1, (options) => sickMemberRows(options, chartScenarios)),
   comparison("fair-lists", [server("fair-lists")]),
   comparison("startup", [server("content", "wal")]),
   comparison("restart", [server("restart"), cluster("join")]),

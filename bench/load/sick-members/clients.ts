@@ -1,4 +1,4 @@
-/** The clients of the sick-member benchmark. Each has all three members as endpoints, and watches its own writes. */
+/** The clients of the sick-member benchmark. Each watches its own writes, and all but one know all three members. */
 import { dirname } from "node:path";
 import type { Call, ClientLibrary } from "../../../test/e2e/cluster/call.js";
 import { Clientv3Calls } from "../../../test/e2e/cluster/clientv3-calls.js";
@@ -14,6 +14,9 @@ export interface Client {
   read(key: string): Promise<unknown>;
   close(): Promise<void>;
 }
+
+/** The prefix of the keys that the clients write. It excludes the large values of a background writer from a watch. */
+export const keyPrefix = "load-";
 
 const portsOf = ({ members }: Cluster): number[] => members.map(({ clientPort }) => clientPort);
 
@@ -61,8 +64,12 @@ async function apiserverClient(cluster: Cluster): Promise<Client> {
   };
 }
 
+const clientv3 = async (ports: readonly number[]): Promise<Client> =>
+  libraryClient(new Clientv3Calls((await clientv3Program())!, ports, keyPrefix));
+
 export const clients = {
-  clientv3: async (cluster) => libraryClient(new Clientv3Calls((await clientv3Program())!, portsOf(cluster))),
+  clientv3: (cluster) => clientv3(portsOf(cluster)),
+  "clientv3, one endpoint": (cluster) => clientv3(portsOf(cluster).slice(0, 1)),
   "kube-apiserver": apiserverClient,
   "client library": (cluster) => Promise.resolve(libraryClient(new LibraryCalls(portsOf(cluster)))),
 } as const satisfies Record<string, (cluster: Cluster) => Promise<Client>>;

@@ -12,7 +12,7 @@ import { serverOrder } from "../scenario-runs.js";
 import { median } from "../statistics.js";
 import type { ServerKind } from "../summary.js";
 import { findImplementations, type Implementation } from "../system-under-test.js";
-import { clients } from "./clients.js";
+import { clients, keyPrefix } from "./clients.js";
 import { measureImpact, promptMsMax, recoveryMs, type Impact } from "./load.js";
 
 interface Scenario {
@@ -25,13 +25,29 @@ type Result = Scenario & Readonly<Record<ServerKind, Impact[]>>;
 const faultMs = 20_000;
 const warmUpMs = 2000;
 
-const scenarios: readonly Scenario[] = [
-  ...[{ title: "no fault" }, ...Object.values(sicknesses)].map(
-    (sickness) => ({ client: "clientv3", sickness }) as const,
+const { slowFollower, stalledFollower, outlastingStall, cutOff } = sicknesses;
+
+const scenariosOf = (client: Scenario["client"], ...faults: Sickness[]): Scenario[] =>
+  faults.map((sickness) => ({ client, sickness }));
+
+/** The panels of the chart, by title. */
+const panels = {
+  "Three endpoints": scenariosOf("clientv3", { title: "no fault" }, ...Object.values(sicknesses)),
+  "Only the sick member as endpoint": scenariosOf(
+    "clientv3, one endpoint",
+    slowFollower,
+    stalledFollower,
+    outlastingStall,
+    cutOff,
   ),
-  ...(["kube-apiserver", "client library"] as const).flatMap((client) =>
-    [sicknesses.stalledFollower, sicknesses.cutOff].map((sickness) => ({ client, sickness })),
-  ),
+};
+
+export const chartScenarios: readonly Scenario[] = Object.values(panels).flat();
+
+const allScenarios: readonly Scenario[] = [
+  ...chartScenarios,
+  ...scenariosOf("kube-apiserver", stalledFollower, cutOff),
+  ...scenariosOf("client library", stalledFollower, cutOff),
 ];
 
 /** Returns the member that has sent the most watch events, whose sickness costs the client most. */
@@ -48,9 +64,11 @@ async function run({ name, command }: Implementation, scenario: Scenario, scale:
   try {
     const client = await clients[scenario.client](machines.cluster);
     try {
-      await measureImpact(client, "warm-up", warmUpMs);
-      await machines.inject(await watchedMember(machines.cluster), scenario.sickness);
-      return await measureImpact(client, "fault", faultMs * scale);
+      await measureImpact(client, `${keyPrefix}warm-up`, warmUpMs);
+      const { sickness } = scenario;
+      const burst = sickness.burstMs === undefined ? {} : { burstMs: sickness.burstMs * scale };
+      await machines.inject(await watchedMember(machines.cluster), { ...sickness, ...burst });
+      return await measureImpact(client, `${keyPrefix}fault`, faultMs * scale);
     } finally {
       await client.close();
     }
@@ -77,18 +95,20 @@ function rowOf({ client, sickness, ours, etcd }: Result): string[] {
 
 function drawChart(results: readonly Result[]): string {
   const affected = (runs: readonly Impact[]): number => median(runs.map((impact) => impact.affected));
-  const bars = results
-    .filter(({ client }) => client === "clientv3")
-    .map(({ sickness, ours, etcd }) => ({ title: sickness.title, ours: affected(ours), etcd: affected(etcd) }));
-  return drawPercentages(bars, {
-    title: "One sick member of three",
+  const drawn = Object.entries(panels).map(([title, scenarios]) => ({
+    title,
+    rows: results
+      .filter(({ client }) => client === scenarios[0]!.client)
+      .map(({ sickness, ours, etcd }) => ({ title: sickness.title, ours: affected(ours), etcd: affected(etcd) })),
+  }));
+  return drawPercentages(drawn, {
     axisTitle: `requests that fail or take over ${promptMsMax} ms`,
-    caption: `clientv3 with three endpoints, in the first ${faultMs / 1000} s of the fault`,
+    caption: `clientv3 with one sick member of three, in the first ${faultMs / 1000} s of the fault`,
   });
 }
 
 /** Returns the results as a table, and draws them in bench/results/sick-members.svg. */
-export async function sickMemberRows(options: BenchOptions): Promise<Rows> {
+export async function sickMemberRows(options: BenchOptions, scenarios = allScenarios): Promise<Rows> {
   const { turns, scale } = options;
   const skip = await volatileDiskSkip();
   if (skip) throw new Error(skip);

@@ -30,8 +30,9 @@ type call struct {
 
 type object = map[string]any
 
-// callsScenario concurrently makes the calls that it reads from stdin, and watches all keys. It prints responses and
-// events as JSON lines for ../cluster/clientv3-calls.ts. It has no time limit, and stops at the end of its input.
+// callsScenario concurrently makes the calls that it reads from stdin, and watches the keys with the prefix
+// $WATCHED_PREFIX. It prints responses and events as JSON lines for ../cluster/clientv3-calls.ts. It has no time limit,
+// and stops at the end of its input.
 func callsScenario(_ context.Context, client *clientv3.Client) {
 	go printEvents(client)
 	for input := json.NewDecoder(os.Stdin); input.More(); {
@@ -51,7 +52,7 @@ func printObject(value object) {
 }
 
 func printEvents(client *clientv3.Client) {
-	for response := range client.Watch(client.Ctx(), "", clientv3.WithPrefix(), clientv3.WithRev(1), clientv3.WithPrevKV()) {
+	for response := range client.Watch(client.Ctx(), os.Getenv("WATCHED_PREFIX"), clientv3.WithPrefix(), clientv3.WithRev(1), clientv3.WithPrevKV()) {
 		if err := response.Err(); err != nil && client.Ctx().Err() == nil {
 			log.Fatal(err)
 		}

@@ -17,9 +17,12 @@ export class Clientv3Calls implements ClientLibrary {
   #hasExited = false;
 
   /** `program` is the result of `clientv3Program`. */
-  constructor(program: string, ports: readonly number[]) {
+  constructor(program: string, ports: readonly number[], watchedPrefix = "") {
     const endpoints = ports.map((port) => `127.0.0.1:${port}`).join();
-    this.#child = spawn(program, ["calls", endpoints], { stdio: ["pipe", "pipe", "inherit"], env: {} });
+    this.#child = spawn(program, ["calls", endpoints], {
+      stdio: ["pipe", "pipe", "inherit"],
+      env: { WATCHED_PREFIX: watchedPrefix },
+    });
     createInterface(this.#child.stdout).on("line", (line) => this.#receive(JSON.parse(line) as Output));
     this.#exited = once(this.#child, "close").then(() => {
       this.#hasExited = true;

@@ -11,6 +11,8 @@ export interface Sickness {
   readonly disk?: DiskSettings;
   /** The peers that the member cannot reach, in either direction. */
   readonly cutFrom?: "leader" | "all";
+  /** If set, large writes through the leader use up the member's memory for changes within this time. */
+  readonly burstMs?: number;
 }
 
 /** The size from which a member has its full buffers. */
@@ -24,6 +26,7 @@ export const sicknesses = {
   stalledFollower: { title: "follower's disk stalls", disk: stalled },
   stalledDatabase: { title: "follower's database stalls", disk: { stalledSyncs: /\/snap\// } },
   stalledLeader: { title: "leader's disk stalls", disk: stalled, isLeader: true },
+  outlastingStall: { title: "stall outlasts the memory budget", disk: stalled, burstMs: 6000 },
   cutOff: { title: "follower cannot reach the leader", cutFrom: "leader" },
   isolated: { title: "follower is isolated", cutFrom: "all" },
 } as const satisfies Record<string, Sickness>;
@@ -69,12 +72,14 @@ export class SickCluster {
   }
 
   /** Makes `member` the leader or a follower, as the sickness requires, and then injects it. */
-  async inject(member: ClusterMember, { isLeader = false, disk = {}, cutFrom }: Sickness): Promise<void> {
+  async inject(member: ClusterMember, { isLeader = false, disk = {}, cutFrom, burstMs }: Sickness): Promise<void> {
     const peers = this.cluster.members.filter((each) => each !== member);
     const leader = isLeader ? member : peers[0]!;
     await this.cluster.moveLeader(leader);
     await this.configureDisk(member, disk);
     if (cutFrom !== undefined) this.cut(member, { leader: [leader], all: peers }[cutFrom]);
+    // The writes continue in the background. After `stop` they fail at once.
+    if (burstMs !== undefined) void writeBurst((request) => leader.call("KV/Put", request), burstMs);
   }
 
   configureDisk(member: ClusterMember, settings: DiskSettings): Promise<void> {
