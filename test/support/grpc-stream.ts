@@ -84,7 +84,7 @@ export class GrpcStream {
 
   /** Whether more messages may arrive. */
   get isOpen(): boolean {
-    return !this.#stream.closed && !this.#stream.destroyed;
+    return this.#end === null && !this.#stream.closed && !this.#stream.destroyed;
   }
 
   get end(): { readonly status: number; readonly message: string } | null {

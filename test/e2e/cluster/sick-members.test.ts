@@ -65,7 +65,8 @@ async function survive(
   await metricBecomes(sick.clientPort, "etcd_server_has_leader", 1);
   inject();
   await (isDegraded ? degraded : withdrawn)(sick, reason);
-  await checker.load.progress(100, "during the fault");
+  // Each call that still reaches a withdrawn member occupies a worker until its timeout.
+  await checker.load.progress(isDegraded ? 100 : 20, "during the fault");
   const { header } = await other.callWithRetry("KV/Range", put);
   await until(() => library.watchedRevision >= Number((header as { revision: string }).revision), "the watch keeps up");
   assert.deepEqual((await other.callWithRetry("Maintenance/Alarm"))["alarms"] ?? [], []);
