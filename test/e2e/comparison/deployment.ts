@@ -1,5 +1,6 @@
 /** Three members of one server, with the clients and proxies of a schedule, and a writer of the watched keys. */
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import {
@@ -105,11 +106,17 @@ export class Deployment {
         if ((library === "apiserver") === isApiserver) this.#probes[i] = await this.#startClient(i, commands[i]!);
       await this.#untilEachClient("is ready", ({ isReady }) => isReady);
     }
-    const delivers = ({ history }: Probe): boolean =>
-      history.endedWatches.length > 0 || new Set([...history.events.values()].map(({ key }) => key)).size === 2;
+    const delivers = ({ isReady, history }: Probe): boolean =>
+      isReady && new Set([...history.events.values()].map(({ key }) => key)).size === 2;
     await this.#untilEachClient("receives events", delivers, async () => {
       await Promise.all([this.write("busy"), this.write("quiet")]);
       await delay(200);
+      // An etcd member can reject a watch whose token another member has just issued.
+      for (const [i, probe] of this.#probes.entries()) {
+        if (probe.history.endedWatches.length === 0) continue;
+        await probe.stop();
+        this.#probes[i] = await this.#startClient(i, commands[i]!);
+      }
     });
   }
 
@@ -230,7 +237,7 @@ export class Deployment {
       BUSY_KEY: keyOf("busy"),
       QUIET_KEY: keyOf("quiet"),
       OWN_KEY: `own/${index}`,
-      LOCK: canHoldLock ? `locks/${index}-lock` : "",
+      LOCK: canHoldLock ? `locks/${randomUUID()}` : "",
       TTL_SECONDS: String(leaseTtlMs / 1000),
       TIMEOUT_SECONDS: String(callTimeoutMs / 1000),
       DIRECTORY: directory,
