@@ -44,9 +44,10 @@ export class Probe {
   #isReady = false;
   #errors = "";
 
-  constructor([program, ...args]: readonly string[], settings: Settings) {
+  constructor(command: readonly string[], settings: Settings) {
     this.settings = settings;
-    this.#child = spawn(program!, args, { env: { ...process.env, ...settings } });
+    // A client that starts must not starve the members, or this process, which carries their peer traffic.
+    this.#child = spawn("nice", command, { env: { ...process.env, ...settings } });
     this.#exited = once(this.#child, "close");
     // The exit is reported by `isReady`.
     this.#child.stdin.on("error", () => {});
