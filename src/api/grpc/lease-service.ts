@@ -32,7 +32,9 @@ const grantIdTag = 0x10;
 const queuedRequestsMax = 1 << 19;
 
 /** A keepalive request with the two halves of its lease ID, or the end of the stream. */
-type QueuedRequest = { readonly low: number; readonly high: number } | { readonly end: EtcdError | null };
+type QueuedRequest =
+  | { readonly low: number; readonly high: number; readonly arrivedMs: number }
+  | { readonly end: EtcdError | null };
 
 interface Stream {
   /** The blocked request, followed by later ones. Empty if the stream is not blocked. */
@@ -109,7 +111,11 @@ export class LeaseService implements LeaseListener {
     const text = validate(LeaseKeepAliveRequestDescriptor, bytes, start, end);
     if (text !== undefined) return this.#handleRequest(callId, stream, { end: unmarshalMessageError(text) });
     const { ID } = decodeLeaseKeepAliveRequest(bytes, start, end);
-    this.#handleRequest(callId, stream, { low: lowOf(ID), high: highOf(ID) });
+    this.#handleRequest(callId, stream, {
+      low: lowOf(ID),
+      high: highOf(ID),
+      arrivedMs: this.#server.core.leases.nowMs,
+    });
   }
 
   /** Fails the stream, after responding to its earlier requests. */
@@ -158,7 +164,7 @@ export class LeaseService implements LeaseListener {
       return true;
     }
     if (stream.cancelForward !== null || !this.#server.core.isLeader) return false;
-    return leases.keepAlive(callId, request.low, request.high);
+    return leases.keepAlive(callId, request.low, request.high, request.arrivedMs);
   }
 
   leasesChanged(): void {

@@ -344,6 +344,27 @@ test("a partitioned leader renews for half an election timeout after requesting 
   assert.equal(renews(), false);
 });
 
+test("a confirmation that takes longer than it is valid serves the renewals that were waiting for it", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 20);
+  harness.isPartitioned = true;
+  harness.now += 5000;
+  const renews = (arrivedMs: number): boolean => harness.keeper.keepAlive(5, 1, 0, arrivedMs);
+  const firstMs = harness.now;
+  assert.equal(renews(firstMs), false);
+  harness.advance(700);
+  const secondMs = harness.now;
+  const results: boolean[] = [];
+  harness.onLeasesChanged = () => void results.push(renews(secondMs), renews(firstMs));
+  harness.confirmations.at(-1)!(true);
+  assert.deepEqual(results.splice(0), [false, true], "the second renewal needs a later confirmation");
+  harness.advance(700);
+  harness.confirmations.at(-1)!(true);
+  assert.deepEqual(results, [true, true]);
+  harness.now += 900;
+  assert.equal(renews(secondMs), false, "the confirmation is too old even for a renewal that has waited");
+});
+
 test("renewals that arrive in time succeed even if the quorum responds only after the leases' expiry", () => {
   const harness = new LeaseHarness();
   for (const id of [1, 2, 3]) harness.event(id, 5);

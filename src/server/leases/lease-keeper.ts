@@ -220,6 +220,10 @@ export class LeaseKeeper {
     this.#options.apply.poll?.();
   }
 
+  get nowMs(): number {
+    return this.#options.nowMs();
+  }
+
   /** Called when this member gains or loses leadership. */
   leadershipChanged(isLeader: boolean): void {
     this.#isCaughtUp = false;
@@ -255,10 +259,10 @@ export class LeaseKeeper {
    * Renews the lease and queues the response to one request of a keepalive stream. Leader only. Returns false if the
    * lease could not be renewed yet; the caller must retry after `leasesChanged`.
    */
-  keepAlive(callId: number, low: number, high: number): boolean {
+  keepAlive(callId: number, low: number, high: number, arrivedMs = this.nowMs): boolean {
     // The apply thread may already have acknowledged the lease's revoke.
     this.pollEvents();
-    const ttl = this.renew(low, high);
+    const ttl = this.renew(low, high, arrivedMs);
     if (ttl === null) return false;
     this.#respondOnStream(callId, () => {
       // The entries that were waited for may include the lease's revoke.
@@ -282,9 +286,10 @@ export class LeaseKeeper {
    * Renews a lease and returns its TTL in seconds, or 0 if it does not exist. Returns null if the caller must retry:
    * the lease is being revoked, it is unknown but a linearizable read has not yet shown that it does not exist, its
    * checkpointed remaining TTL must be cleared first, or no quorum has recently confirmed this member's leadership.
+   * A retry passes the `nowMs` of the first attempt as `arrivedMs`.
    */
-  renew(low: number, high: number): number | null {
-    if (!this.#checkLeadership()) return null;
+  renew(low: number, high: number, arrivedMs = this.nowMs): number | null {
+    if (!this.#checkLeadership(arrivedMs)) return null;
     let renewal = this.#clock.renew(low, high);
     if (renewal === Renewal.Unknown) {
       this.#options.apply.poll?.();
@@ -428,7 +433,7 @@ export class LeaseKeeper {
    * Returns whether a quorum has recently confirmed this member's leadership, and requests a new confirmation if
    * needed. A partitioned or paused leader does not learn that it has been replaced (Raft thesis §6.4.1).
    */
-  #checkLeadership(): boolean {
+  #checkLeadership(arrivedMs: number): boolean {
     const { nowMs, config, raft } = this.#options;
     if (!raft.isLeader) return false;
     if (!this.#isCaughtUp) {
@@ -441,8 +446,12 @@ export class LeaseKeeper {
     const validMs = confirmationValidTimeouts * config.electionTimeout;
     const now = nowMs();
     if (now - this.#confirmedMs > confirmationRefreshRatio * validMs) this.#confirmLeadership(now);
-    this.#isRenewalWaiting = now - this.#confirmedMs > validMs;
-    return !this.#isRenewalWaiting;
+    // A lease must last from the client's request, so the confirmation need only be valid when the renewal arrives.
+    // Otherwise none would succeed if the round trip to a quorum exceeded `validMs`. The credit for waiting is limited,
+    // because some clients count the TTL from the response.
+    const isConfirmed = Math.max(arrivedMs, now - config.electionTimeout) - this.#confirmedMs <= validMs;
+    this.#isRenewalWaiting ||= !isConfirmed;
+    return isConfirmed;
   }
 
   /**

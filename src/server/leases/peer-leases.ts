@@ -45,8 +45,9 @@ export class PeerLeases implements LeaseListener {
     const { leases } = this.#options;
     // The apply thread may already have acknowledged the lease's revoke.
     leases.pollEvents();
+    const arrivedMs = leases.nowMs;
     this.#runOrDefer(done, () => {
-      const ttl = leases.renew(lowOf(id), highOf(id));
+      const ttl = leases.renew(lowOf(id), highOf(id), arrivedMs);
       if (ttl !== null) done({ value: ttl === 0 ? null : ttl });
       return ttl !== null;
     });
