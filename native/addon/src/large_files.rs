@@ -68,3 +68,32 @@ impl Task for WriteThrough {
         Ok(())
     }
 }
+
+/// Reserves `bytes` of disk space after the end of a file. Resolves to false if the disk is full.
+#[napi(ts_return_type = "Promise<boolean>")]
+pub fn allocate_after_end(path: String, bytes: f64) -> AsyncTask<AllocateAfterEnd> {
+    AsyncTask::new(AllocateAfterEnd {
+        path,
+        bytes: bytes as u64,
+    })
+}
+
+/// The task behind `allocate_after_end`.
+pub struct AllocateAfterEnd {
+    path: String,
+    bytes: u64,
+}
+
+impl Task for AllocateAfterEnd {
+    type Output = bool;
+    type JsValue = bool;
+
+    fn compute(&mut self) -> Result<bool> {
+        large_files::allocate_after_end(self.path.as_ref(), self.bytes)
+            .map_err(|error| Error::from_reason(format!("fallocate {}: {error}", self.path)))
+    }
+
+    fn resolve(&mut self, _: Env, has_space: bool) -> Result<bool> {
+        Ok(has_space)
+    }
+}

@@ -104,6 +104,16 @@ impl WalRecovered {
     }
 }
 
+/// See `etcd_core::wal::Room`.
+#[napi(object)]
+pub struct WalRoom {
+    pub pending_bytes: f64,
+    pub current_bytes: f64,
+    pub spare_bytes: f64,
+    /// Infinity if no segment can be released.
+    pub releasable_index: f64,
+}
+
 /// Converts an error for JavaScript. Its message is a JSON object that includes the name of the error class.
 fn to_js(error: &WalError) -> Error {
     Error::from_reason(error_json(error))
@@ -308,6 +318,19 @@ impl WalHandle {
     #[napi]
     pub fn release(&self, index: f64) {
         self.wal.release(index as u64);
+    }
+
+    #[napi]
+    pub fn room(&self) -> WalRoom {
+        let room = self.wal.room();
+        WalRoom {
+            pending_bytes: room.pending_bytes as f64,
+            current_bytes: room.current_bytes as f64,
+            spare_bytes: room.spare_bytes as f64,
+            releasable_index: room
+                .releasable_index
+                .map_or(f64::INFINITY, |index| index as f64),
+        }
     }
 
     /// Copies the WAL's counters into `into`, in the layout of `etcd_core::wal::Stats::read`.

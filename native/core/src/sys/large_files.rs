@@ -1,4 +1,4 @@
-//! Releases large files, their mappings and their page cache incrementally.
+//! Reserves space for large files, and releases them, their mappings and their page cache incrementally.
 //!
 //! Releasing them all at once stalls other threads. The last close of a removed file frees all of its blocks, and the
 //! next WAL fsync waits for the file system's journal: 60 ms for 4 GB. Unmapping a file holds the address space lock,
@@ -125,6 +125,29 @@ pub fn write_through(fd: RawFd, bytes: u64, evicts: bool) -> io::Result<()> {
 #[cfg(not(target_os = "linux"))]
 pub fn write_through(_: RawFd, _: u64, _: bool) -> io::Result<()> {
     Ok(())
+}
+
+/// Allocates `bytes` after the end of a file without changing its size, so that the file can grow into them. Returns
+/// false if the disk is full. Does nothing on a file system that cannot do this.
+#[cfg(target_os = "linux")]
+pub fn allocate_after_end(path: &Path, bytes: u64) -> io::Result<bool> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    let (size, bytes) = (file.metadata()?.len().cast_signed(), bytes.cast_signed());
+    // SAFETY: the descriptor belongs to `file`, which outlives the call.
+    if unsafe { libc::fallocate(file.as_raw_fd(), libc::FALLOC_FL_KEEP_SIZE, size, bytes) } == 0 {
+        return Ok(true);
+    }
+    let error = io::Error::last_os_error();
+    match error.raw_os_error() {
+        Some(libc::ENOSPC | libc::EDQUOT) => Ok(false),
+        Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL | libc::EINTR) => Ok(true),
+        _ => Err(error),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn allocate_after_end(_: &Path, _: u64) -> io::Result<bool> {
+    Ok(true)
 }
 
 /// Unmaps a file on a background thread.

@@ -15,7 +15,7 @@ use super::preallocate::{self, Spares};
 use super::replay::Replay;
 use super::scan::{Scan, scan};
 use super::segment::{SegmentId, TEMPORARY_SUFFIX};
-use super::shared::{Notify, Observer, Options, Progress, Shared};
+use super::shared::{Notify, Observer, Options, Progress, Room, SEGMENT_BYTES_MIN, Shared};
 use super::stale::StaleList;
 use super::state::LogState;
 use super::stats::Stats;
@@ -165,6 +165,7 @@ impl Wal {
         guard: Box<dyn Send + Sync>,
     ) -> Result<Self, WalError> {
         shared.set_writer_idle(writer.offset, writer.current.size);
+        writer.report_releasable();
         let dir = shared.options.dir.clone();
         let spawn = |name: &str| thread::Builder::new().name(name.to_owned());
         let for_preallocator = shared.clone();
@@ -218,6 +219,11 @@ impl Wal {
     /// Returns the WAL's progress. Call it after each wake-up.
     pub fn poll(&self) -> Progress {
         self.shared.poll()
+    }
+
+    /// Returns how much more the WAL can store without new disk space. Never blocks on the disk.
+    pub fn room(&self) -> Room {
+        self.shared.room()
     }
 
     /// Returns the error that stopped the WAL, if any.
@@ -349,12 +355,15 @@ fn erase_stale(
     Ok(())
 }
 
-/// Opens the spare segments left by the previous run. Removes them instead if the segment size has changed.
+/// Opens the spare segments left by the previous run. Removes them instead if they are larger than a segment now is.
 fn open_spares(disk: &dyn Disk, options: &Options, scan: &mut Scan) -> Result<Spares, WalError> {
     let reusable = scan
         .spares
         .iter()
-        .take_while(|&&(_, size)| size == options.segment_bytes)
+        .take_while(|&&(_, size)| {
+            (SEGMENT_BYTES_MIN..=options.segment_bytes).contains(&size)
+                && size.is_multiple_of(BLOCK_BYTES as u64)
+        })
         .count();
     for (segment, _) in scan.spares.drain(reusable..).rev() {
         remove_files(disk, options, &[segment.file_name()])?;

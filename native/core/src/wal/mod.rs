@@ -51,5 +51,5 @@ pub use disk::{Access, Disk, DiskFile, OsDisk};
 pub use error::WalError;
 pub use log::{Recovered, Wal};
 pub use replay::Replay;
-pub use shared::{FLAG_FAILED, FLAG_SPACE_LOW, Notify, Observer, Options, Progress};
+pub use shared::{FLAG_FAILED, FLAG_SPACE_LOW, Notify, Observer, Options, Progress, Room};
 pub use stats::{BUCKETS, STATS_NUMBERS, Stats};

@@ -26,9 +26,10 @@ pub(crate) struct OpenSegment {
     pub checksums: Option<SectorChecksums>,
 }
 
-/// A full-size temporary file that was a segment, and still has its data.
+/// A temporary file that was a segment, and still has its data.
 pub(crate) struct Recycled {
     pub path: PathBuf,
+    pub size: u64,
     /// Without checksums, the file has to be zeroed.
     pub checksums: Option<SectorChecksums>,
 }

@@ -7,6 +7,9 @@
 //! Writing the zeros spares each later sync an update of the file system's metadata, but doubles the bytes written. So
 //! while batches are large, a new file is only allocated. If small batches follow, the writer fills the rest of such a
 //! segment itself. Unless batches are small, a recycled file is not zeroed at all (see `stale.rs`).
+//!
+//! On a nearly full disk, a spare may be smaller than usual. Two segments of any size can then take turns, as long as the
+//! caller releases the older one in time.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,13 +17,14 @@ use std::sync::Arc;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
+use super::codec::BLOCK_BYTES;
 use super::disk::{DiskFile, default_if_absent};
 use super::error::WalError;
 use super::new_segment::{
     Fill, OpenSegment, Recycled, SegmentPlan, create_segment, temporary_path,
 };
 use super::scan::UsedSegment;
-use super::shared::{FLAG_SPACE_LOW, Shared};
+use super::shared::{FLAG_SPACE_LOW, Room, SEGMENT_BYTES_MIN, Shared};
 use super::stale::StaleList;
 use crate::sync::{lock, wait};
 
@@ -32,6 +36,8 @@ const AVERAGED_BATCHES: f64 = 64.0;
 const POOL_MAX: usize = 4;
 /// Replaces `POOL_MAX` while batches are small, after `pool_expiry` and on close, because the space may be needed.
 const LIGHT_LOAD_POOL_MAX: usize = 1;
+/// If a segment of the full size does not fit on the disk, the size is divided by this.
+const SMALL_SEGMENT_DIVISOR: u64 = 8;
 
 /// State shared by the writer and the preallocation thread.
 #[derive(Default)]
@@ -44,6 +50,10 @@ pub(crate) struct Spares {
     no_space: Option<WalError>,
     /// Share of its segment that the writer has used.
     used_share: f64,
+    /// Unused bytes of the writer's segment.
+    rest_bytes: u64,
+    /// Highest entry index of the oldest segment before the writer's, if there is one.
+    pub releasable_index: Option<u64>,
     /// Moving average of the size of the writer's batches.
     batch_bytes_mean: f64,
     /// When the writer started or completed its last write. `None` during a write.
@@ -88,7 +98,21 @@ impl Shared {
     pub fn set_writer_idle(&self, offset: u64, size: u64) {
         let mut spares = lock(&self.spares);
         spares.used_share = offset as f64 / size as f64;
+        spares.rest_bytes = size - offset;
         spares.idle_since = Some(Instant::now());
+    }
+
+    /// See `Wal::room`.
+    pub fn room(&self) -> Room {
+        // Read first, so that a write that completes in between is counted twice instead of not at all.
+        let pending_bytes = self.pending_bytes();
+        let spares = lock(&self.spares);
+        Room {
+            pending_bytes,
+            current_bytes: spares.rest_bytes,
+            spare_bytes: spares.ready.front().map_or(0, |spare| spare.size),
+            releasable_index: spares.releasable_index,
+        }
     }
 
     /// Returns the next spare, waiting if it is still being prepared.
@@ -99,6 +123,7 @@ impl Shared {
         loop {
             if let Some(spare) = spares.ready.pop_front() {
                 spares.used_share = 0.0;
+                spares.rest_bytes = spare.size;
                 self.spares_changed.notify_all();
                 return Ok(spare);
             }
@@ -136,7 +161,10 @@ enum Task {
 pub(crate) fn run(shared: &Arc<Shared>) {
     while let Some(task) = next_task(shared) {
         let done = match task {
-            Task::Release(released) => retire(shared, released),
+            Task::Release(released) => {
+                let lacks_spare = lock(&shared.spares).ready.is_empty();
+                retire(shared, released, lacks_spare)
+            }
             Task::Remove(surplus) => surplus.iter().try_for_each(|Recycled { path, .. }| {
                 let removed = shared.disk.remove(path);
                 default_if_absent(removed).map_err(WalError::io("remove", path))
@@ -190,8 +218,9 @@ fn next_task(shared: &Shared) -> Option<Task> {
     }
 }
 
-/// Renames a released segment for recycling, or removes it.
-fn retire(shared: &Shared, released: UsedSegment) -> Result<(), WalError> {
+/// Renames a released segment for recycling, or removes it. With `lacks_spare`, one of any size is recycled, because
+/// another program could take its space.
+fn retire(shared: &Shared, released: UsedSegment, lacks_spare: bool) -> Result<(), WalError> {
     let (disk, dir) = (shared.disk.as_ref(), &shared.options.dir);
     let path = released.segment.path(dir);
     let pool_max = if shared.is_writing_small_batches() {
@@ -199,8 +228,8 @@ fn retire(shared: &Shared, released: UsedSegment) -> Result<(), WalError> {
     } else {
         POOL_MAX
     };
-    let keep =
-        released.size == shared.options.segment_bytes && lock(&shared.spares).pool.len() < pool_max;
+    let has_usable_size = lacks_spare || released.size == shared.options.segment_bytes;
+    let keep = has_usable_size && lock(&shared.spares).pool.len() < pool_max;
     let temporary = temporary_path(dir, released.segment);
     let is_renamed = keep
         && match disk
@@ -215,6 +244,7 @@ fn retire(shared: &Shared, released: UsedSegment) -> Result<(), WalError> {
     if is_renamed {
         lock(&shared.spares).pool.push(Recycled {
             path: temporary,
+            size: released.size,
             checksums: released.checksums,
         });
     } else {
@@ -231,9 +261,9 @@ fn throttle_fill(
     shared: &Shared,
     file: &dyn DiskFile,
     filled: u64,
+    size: u64,
     is_new: bool,
 ) -> io::Result<Fill> {
-    let size = shared.options.segment_bytes;
     // A new file is shorter if the file system cannot allocate. Only writing reserves its space then.
     if is_new && shared.is_writing_large_batches() && file.size()? == size {
         return Ok(Fill::Complete);
@@ -252,7 +282,7 @@ fn throttle_fill(
         .unwrap_or_else(PoisonError::into_inner);
     while let Some(released) = spares.released.pop_front() {
         drop(spares);
-        if let Err(error) = retire(shared, released) {
+        if let Err(error) = retire(shared, released, false) {
             shared.fail(error);
             return Ok(Fill::Cancel);
         }
@@ -265,26 +295,41 @@ fn throttle_fill(
     })
 }
 
+fn create_spare(
+    shared: &Shared,
+    sequence: u64,
+    size: u64,
+    recycled: Option<Recycled>,
+) -> Result<Option<OpenSegment>, WalError> {
+    let is_new = recycled.is_none();
+    create_segment(
+        shared.disk.as_ref(),
+        &SegmentPlan {
+            dir: &shared.options.dir,
+            sequence,
+            size,
+            direct: shared.options.direct,
+            fills_new: !shared.options.no_fsync,
+            recycled,
+            keeps_stale: !shared.is_writing_small_batches(),
+            before_write: &|file, filled| throttle_fill(shared, file, filled, size, is_new),
+            finish: &|_| Ok(()),
+        },
+    )
+}
+
 fn prepare_spare(
     shared: &Shared,
     sequence: u64,
     recycled: Option<Recycled>,
 ) -> Result<(), WalError> {
-    let is_new = recycled.is_none();
-    let created = create_segment(
-        shared.disk.as_ref(),
-        &SegmentPlan {
-            dir: &shared.options.dir,
-            sequence,
-            size: shared.options.segment_bytes,
-            direct: shared.options.direct,
-            fills_new: !shared.options.no_fsync,
-            recycled,
-            keeps_stale: !shared.is_writing_small_batches(),
-            before_write: &|file, filled| throttle_fill(shared, file, filled, is_new),
-            finish: &|_| Ok(()),
-        },
-    );
+    let full_size = shared.options.segment_bytes;
+    let small_size = (full_size / SMALL_SEGMENT_DIVISOR).next_multiple_of(BLOCK_BYTES as u64);
+    let size = recycled.as_ref().map_or(full_size, |file| file.size);
+    let mut created = create_spare(shared, sequence, size, recycled);
+    if created.as_ref().is_err_and(WalError::is_no_space) && small_size >= SEGMENT_BYTES_MIN {
+        created = create_spare(shared, sequence, small_size, None);
+    }
     let mut spares = lock(&shared.spares);
     match created {
         Ok(Some(spare)) => {

@@ -22,6 +22,8 @@ use crate::sync::{lock, wait};
 const BUFFER_BYTES_MIN: usize = 64 << 10;
 /// Maximum number of buffers kept for reuse.
 const BUFFERS_KEPT_MAX: usize = 4;
+/// Minimum size of a segment.
+pub(crate) const SEGMENT_BYTES_MIN: u64 = 4 * BLOCK_BYTES as u64;
 
 /// WAL configuration.
 #[derive(Clone, Debug)]
@@ -73,7 +75,7 @@ impl Options {
 
     pub(crate) fn check(&self) -> Result<(), WalError> {
         let is_aligned = self.segment_bytes.is_multiple_of(BLOCK_BYTES as u64);
-        if !is_aligned || self.segment_bytes < 4 * BLOCK_BYTES as u64 {
+        if !is_aligned || self.segment_bytes < SEGMENT_BYTES_MIN {
             return Err(WalError::Invalid {
                 reason: "segment size must be a multiple of 4096, at least 16384",
             });
@@ -88,6 +90,8 @@ pub(crate) struct Chunk {
     pub buffer: AlignedBuffer,
     /// Token of the last append in the chunk.
     pub token: u64,
+    /// The chunk's share of `Queue::pending_bytes`.
+    pending_bytes: usize,
 }
 
 #[derive(Default)]
@@ -95,6 +99,8 @@ pub(crate) struct Queue {
     chunks: VecDeque<Chunk>,
     free: Vec<AlignedBuffer>,
     queued_bytes: usize,
+    /// Upper bound of the space that the queued chunks and the one being written will take in a segment.
+    pending_bytes: usize,
     release: Option<u64>,
     closing: bool,
     /// Whether the writer thread is asleep and must be woken.
@@ -125,6 +131,19 @@ pub struct Progress {
     /// All appends up to this token are durable.
     pub durable: u64,
     pub flags: u32,
+}
+
+/// The disk space that the WAL has allocated and not used yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Room {
+    /// Upper bound of the space that the appends in flight will take.
+    pub pending_bytes: u64,
+    /// Unused bytes of the current segment.
+    pub current_bytes: u64,
+    /// Size of the next segment, or 0 if it is not ready.
+    pub spare_bytes: u64,
+    /// The lowest index with which `Wal::release` frees a segment, if the current one is not the only one.
+    pub releasable_index: Option<u64>,
 }
 
 pub(crate) struct Shared {
@@ -181,6 +200,10 @@ impl Shared {
         let queued = queue.queued_bytes;
         self.wake_writer(queue);
         queued
+    }
+
+    pub fn pending_bytes(&self) -> u64 {
+        lock(&self.queue).pending_bytes as u64
     }
 
     pub fn release(&self, index: u64) {
@@ -241,7 +264,10 @@ impl Shared {
         if let Some(observer) = self.observer.get() {
             observer(chunk.token);
         }
-        lock(&self.queue).recycle_buffer(chunk.buffer, self.options.batch_bytes_max);
+        let mut queue = lock(&self.queue);
+        queue.pending_bytes -= chunk.pending_bytes;
+        queue.recycle_buffer(chunk.buffer, self.options.batch_bytes_max);
+        drop(queue);
         if !self.is_quiet.load(Ordering::SeqCst) {
             self.wake_caller();
         }
@@ -319,6 +345,8 @@ impl Queue {
         {
             chunk.buffer.extend_parts(parts);
             chunk.token = token;
+            chunk.pending_bytes += length;
+            self.pending_bytes += length;
         } else {
             let space = BATCH_HEAD_BYTES + length;
             let mut buffer = self
@@ -327,7 +355,13 @@ impl Queue {
                 .unwrap_or_else(|| AlignedBuffer::new(space.max(BUFFER_BYTES_MIN)));
             buffer.set_len(BATCH_HEAD_BYTES);
             buffer.extend_parts(parts);
-            self.chunks.push_back(Chunk { buffer, token });
+            let pending_bytes = space + BLOCK_BYTES;
+            self.pending_bytes += pending_bytes;
+            self.chunks.push_back(Chunk {
+                buffer,
+                token,
+                pending_bytes,
+            });
         }
         self.queued_bytes += length;
     }

@@ -17,6 +17,7 @@ use super::scan::UsedSegment;
 use super::segment::SegmentId;
 use super::shared::{Chunk, Shared, Work};
 use super::state::LogState;
+use crate::sync::lock;
 
 /// The size of a segment that is enlarged for a big batch is a multiple of this.
 const LARGE_SEGMENT_STEP: u64 = 1 << 20;
@@ -178,6 +179,7 @@ impl Writer {
             checksums: old.checksums,
         });
         (self.offset, self.max_index) = (0, 0);
+        self.report_releasable();
         self.write_batch(&mut head)
     }
 
@@ -210,6 +212,13 @@ impl Writer {
                 self.shared.queue_released(released);
             }
         }
+        self.report_releasable();
+    }
+
+    /// Updates `Room::releasable_index`.
+    pub fn report_releasable(&self) {
+        let index = self.older.front().map(|oldest| oldest.max_index);
+        lock(&self.shared.spares).releasable_index = index;
     }
 }
 

@@ -715,6 +715,50 @@ fn releasing_segments_clears_low_space() {
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
 }
 
+#[test]
+fn reports_its_room_and_the_index_that_releases_a_segment() {
+    let disk = MemDisk::default();
+    let log = create_with_free_space(&disk, options(), 0);
+    assert_eq!(log.wal.room().releasable_index, None);
+    append_each(&log, 1, 10);
+    log.wal.close();
+    let room = log.wal.room();
+    // The segment's head takes one block, and each entry two.
+    assert_eq!((room.current_bytes, room.spare_bytes), (9 * 4096, 0));
+    assert_eq!((room.pending_bytes, room.releasable_index), (0, Some(7)));
+}
+
+#[test]
+fn a_small_spare_takes_turns_with_a_full_size_segment_on_a_full_disk() {
+    let disk = MemDisk::default();
+    let options = Options {
+        segment_bytes: 256 << 10,
+        ..options()
+    };
+    disk.set_faults(Faults {
+        capacity: Some((256 + 32) << 10),
+        ..Faults::default()
+    });
+    let mut log = create(&disk, options.clone()).unwrap();
+    for index in 1..=100 {
+        let mut records = entry(index, b"value");
+        commit(&mut records, index);
+        mark(&mut records, index);
+        log.wal.append(&records, index);
+        log.tracker.wait(|durable, _| durable >= index);
+        log.wal.release(index);
+        if index == 10 {
+            wait_for_segments(&disk, 2);
+            log.wal.close();
+            let names = disk.names();
+            log = open(&disk, options.clone()).unwrap().0;
+            assert_eq!(disk.names(), names, "a restart keeps the small spare");
+        }
+    }
+    log.wal.close();
+    assert_eq!(log.wal.failure(), None);
+}
+
 /// Releases the first of three segments while renames fail with `errno`.
 fn release_with_failing_rename(errno: i32) -> (MemDisk, TestWal) {
     let disk = MemDisk::default();

@@ -29,6 +29,7 @@ fn recycle(disk: &MemDisk, faults: Faults, keeps_stale: bool) -> Result<SegmentI
         fills_new: true,
         recycled: Some(Recycled {
             path,
+            size: data.len() as u64,
             checksums: Some(checksums),
         }),
         keeps_stale,
