@@ -21,7 +21,7 @@ const defaultIdleMs = 10_000;
 export type Job =
   /** `dbPath` is the path of the LMDB environment, which the apply thread has open. */
   | { readonly kind: "snapshots"; readonly dbPath: string; readonly port: MessagePort }
-  | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition };
+  | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition; readonly freeBytes: number };
 
 /** The `workerData` of `rebuild.worker.ts`. */
 export interface RebuildTask {
@@ -82,10 +82,10 @@ export class JobPool {
   /** Starts rebuilds for a backend that runs on this same thread. */
   readonly startRebuild: StartRebuild = createRebuildStarter((init, port) => this.rebuild(init, port));
 
-  /** Verifies a whole snapshot file. Rejects with SnapshotFileError if it cannot be installed. */
-  async checkSnapshot(file: string, position: SnapshotPosition): Promise<void> {
+  /** Runs `checkSnapshotFile`. Rejects with SnapshotFileError if the file cannot be installed. */
+  async checkSnapshot(file: string, position: SnapshotPosition, freeBytes = Infinity): Promise<number> {
     try {
-      await this.#run({ kind: "check", file, position });
+      return Number(await this.#run({ kind: "check", file, position, freeBytes }));
     } catch (error) {
       throw new SnapshotFileError((error as Error).message);
     }

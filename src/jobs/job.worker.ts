@@ -12,10 +12,10 @@ import { SnapshotsJob } from "./snapshots-job.js";
 enterJobThread(Niceness.Normal);
 
 /** Runs a job. Called by the pool. */
-export async function work(job: Job): Promise<void> {
+export async function work(job: Job): Promise<number | void> {
   switch (job.kind) {
     case "check":
-      return checkSnapshotFile(job.file, job.position);
+      return checkSnapshotFile(job.file, job.position, job.freeBytes);
     case "snapshots":
       return serve(
         job.port,

@@ -5,7 +5,6 @@
  * into place by a single rename. This thread keeps the previous environment open until the end, so that the apply
  * thread does not pay for unmapping it and freeing its pages.
  */
-import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import { BoltFile } from "../storage/bolt/index.js";
 import {
@@ -128,7 +127,8 @@ export class RebuildJob {
    */
   async #build(path: string): Promise<void> {
     if (isEnvironmentFile(path)) return this.#adoptFile(path);
-    const environment = this.#prepareTarget(statSync(path).size);
+    // The space for the database was checked when the snapshot was received.
+    const environment = this.#prepareTarget(0);
     const from = BoltFile.open(path);
     this.#sliceEndMs = performance.now() + sliceMs;
     this.#at("started");

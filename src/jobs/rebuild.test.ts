@@ -172,7 +172,7 @@ test("changes nothing if there is not enough disk space for the copy", async (t)
   const job = new RebuildJob(init, {
     post: (response) => responses.push(response),
     sleep: () => Promise.resolve(),
-    space: () => ({ freeBytes: 50 << 20, volumeBytes: 1e12 }),
+    space: () => ({ freeBytes: 1 << 20, volumeBytes: 1e12 }),
   });
   await job.handle({ type: "copy", pace: "normal" });
   assert.equal(await job.handle({ type: "end" }), true);
@@ -208,7 +208,7 @@ test("the disk space check is monotonic: more free space never makes a copy fail
     assert.deepEqual(results, results.toSorted(), `${mebibytes} MiB`);
     return results.filter(Boolean).length;
   };
-  assert.deepEqual([await countSuccesses(1), await countSuccesses(100), await countSuccesses(300)], [7, 6, 1]);
+  assert.deepEqual([await countSuccesses(1), await countSuccesses(100), await countSuccesses(300)], [8, 6, 2]);
   await backend.close();
 });
 

@@ -149,8 +149,8 @@ test("a member without room for the copy waits, and recovers when there is room"
   await fillToQuota(member);
   const filler = join(member.dataDir, "filler");
   await writeFile(filler, Buffer.alloc(100 << 20));
-  // The copy needs 3% of the volume in addition to the data.
-  member.disk.setFreeSpace(3);
+  // The copy needs 1 MiB in addition to the data.
+  member.disk.setFreeSpace(0);
   await deleteAndCompact(member);
   await loggedAt(member, "not enough free disk space for a copy");
   assert.deepEqual(

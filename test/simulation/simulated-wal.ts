@@ -3,7 +3,7 @@
  * wakes its owner, each after a simulated disk delay.
  */
 import { copyOf } from "../../src/platform/base/index.js";
-import { WalFlag, walFlagLimit, type WalHandle } from "../../src/platform/native/index.js";
+import { WalFlag, walFlagLimit, type WalHandle, type WalRoom } from "../../src/platform/native/index.js";
 import type { WalHandleFactory } from "../../src/storage/wal/index.js";
 import type { Random } from "./random.js";
 import type { LogDisk } from "./log-disk.js";
@@ -183,6 +183,10 @@ class SimulatedWal implements WalHandle {
   poll(): number {
     this.#polledToken = this.#durableToken;
     return walFlagLimit * (this.#durableToken + 1) + (this.#failed ? WalFlag.Failed : 0);
+  }
+
+  room(): WalRoom {
+    return { pendingBytes: 0, currentBytes: Infinity, spareBytes: Infinity, releasableIndex: Infinity };
   }
 
   stats(into: Float64Array): void {

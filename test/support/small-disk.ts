@@ -1,10 +1,12 @@
 /** Dedicated file systems that a test can fill up or freeze. Mounting them requires root. */
-import { spawn, spawnSync, type ChildProcess } from "node:child_process";
-import { statfsSync } from "node:fs";
+import { execFileSync, spawn, spawnSync, type ChildProcess } from "node:child_process";
+import { statfsSync, statSync } from "node:fs";
+import { join } from "node:path";
 
 const resizeAttemptsMax = 20;
 
 const mount = (...args: string[]) => spawnSync("mount", args, { encoding: "utf8" });
+const fallocate = (...args: string[]): void => void execFileSync("fallocate", args);
 
 /** A tmpfs whose size a test can change. */
 export class SmallDisk {
@@ -36,6 +38,22 @@ export class SmallDisk {
         // The kernel rejects the size if a running process has exceeded it in the meantime.
         if (attempt === resizeAttemptsMax) throw error;
       }
+    }
+  }
+
+  /**
+   * Makes the disk full for the member in `dataDir`, as if its database had used up the free space and the reserve. The
+   * database must not grow by more than 1 MiB during the call.
+   */
+  fill(dataDir = this.path): void {
+    const dbPath = join(dataDir, "member", "snap", "db");
+    // The member's thresholds shrink with the volume, so keep it large enough for them to exceed what is left.
+    fallocate("--length=128MiB", join(this.path, "application.log"));
+    for (let isFull = false; !isFull;) {
+      fallocate("--punch-hole", `--offset=${statSync(dbPath).size + 2 ** 20}`, "--length=1GiB", dbPath);
+      this.setFreeSpace(1);
+      const { blocks, size } = statSync(dbPath);
+      isFull = blocks * 512 - size < 2 * 2 ** 20;
     }
   }
 

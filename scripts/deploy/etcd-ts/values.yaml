@@ -24,7 +24,8 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 persistence:
-  size: 8Gi
+  # With the default quota of 2 GiB, the database file can reach 4 GiB, and a snapshot or defragmentation needs a copy.
+  size: 10Gi
   # Default: global.storageClass, or the cluster's default class.
   storageClass: ""
 

@@ -21,7 +21,7 @@ export class DiskCheckpointFile implements CheckpointFile {
 
   async hasSpaceFor(bytes: number): Promise<boolean> {
     const { freeBytes, volumeBytes } = await volumeSpaceAsync(dirname(this.#path));
-    return freeBytes >= bytes + volumeShares(volumeBytes).resumeBytes;
+    return freeBytes >= bytes + volumeShares(volumeBytes).headroomBytes;
   }
 
   async create(): Promise<UnfinishedCheckpoint> {

@@ -69,7 +69,14 @@ export {
   type RecordLoader,
 } from "./lmdb.js";
 export { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
-export { dropMappedPages, holdForRemoval, removeLargeFile, writeBack, writeThrough } from "./large-files.js";
+export {
+  allocateAfterEnd,
+  dropMappedPages,
+  holdForRemoval,
+  removeLargeFile,
+  writeBack,
+  writeThrough,
+} from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, memoryLockOf, releaseHeap, releaseMemory, setV8Loading, type MemoryLock } from "./memory.js";
 export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";
@@ -112,6 +119,7 @@ export {
 } from "./tls-sockets.js";
 export {
   WalFlag,
+  type WalRoom,
   createWalHandle,
   openWalHandle,
   walBuckets,

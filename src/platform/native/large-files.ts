@@ -18,6 +18,7 @@ const native = addon as {
   DeferredFreeFile: { open(path: string): DeferredFreeFile };
   dropMappedPages(path: string, inode: bigint): void;
   writeThrough(fd: number, bytes: number, evicts: boolean): Promise<void>;
+  allocateAfterEnd(path: string, bytes: number): Promise<boolean>;
 };
 
 /**
@@ -46,3 +47,9 @@ export const writeThrough = (fd: number, bytes: number): Promise<void> => native
 
 /** Like `writeThrough`, but for a whole file, which stays in the page cache. */
 export const writeBack = (fd: number): Promise<void> => native.writeThrough(fd, 0, false);
+
+/**
+ * Allocates `bytes` after the end of a file without changing its size. Resolves to false if the disk is full. Does
+ * nothing on a file system that cannot do this.
+ */
+export const allocateAfterEnd = (path: string, bytes: number): Promise<boolean> => native.allocateAfterEnd(path, bytes);

@@ -32,6 +32,18 @@ export interface WalRecovered {
   readonly direct: boolean;
 }
 
+/** The disk space that a WAL has allocated and not used yet. */
+export interface WalRoom {
+  /** Upper bound of the space that the appends in flight will take. */
+  readonly pendingBytes: number;
+  /** Unused bytes of the current segment. */
+  readonly currentBytes: number;
+  /** Size of the next segment, or 0 if it is not ready. */
+  readonly spareBytes: number;
+  /** The lowest index with which `release` frees a segment. Infinity if the current segment is the only one. */
+  readonly releasableIndex: number;
+}
+
 /** An open WAL. */
 export interface WalHandle {
   takeRecovered(): WalRecovered | null;
@@ -55,6 +67,7 @@ export interface WalHandle {
    * re-arms the wake-up.
    */
   poll(): number;
+  room(): WalRoom;
   stats(into: Float64Array): void;
   failure(): string | null;
   close(): Promise<void>;

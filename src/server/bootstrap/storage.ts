@@ -46,11 +46,6 @@ interface StorageHooks {
   progress(): void;
   leases(view: DataView, start: number): void;
   event(event: ApplyEvent): void;
-  /**
-   * Called with true when the disk has no space to preallocate the next WAL segment, and with false when it has space
-   * again.
-   */
-  space(low: boolean): void;
 }
 
 /** The dependencies needed to open a member's storage. */
@@ -151,7 +146,7 @@ async function createWal(
   let written: () => void = () => {};
   const durable = new Promise<void>((resolve) => (written = resolve));
   let first = true;
-  const options = walOptions(dependencies, hooks, dataDir, (token) => {
+  const options = walOptions(dependencies, dataDir, (token) => {
     if (first) written();
     else hooks.durable(token);
     first = false;
@@ -174,7 +169,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     written();
     hooks.durable(token);
   };
-  const wal = await Wal.open(walOptions(dependencies, hooks, dataDir, onDurable));
+  const wal = await Wal.open(walOptions(dependencies, dataDir, onDurable));
   /** Runs one WAL append that startup needs before Raft runs, and waits until it is durable. */
   const write = (append: () => void): Promise<void> =>
     new Promise((resolve) => {
@@ -308,7 +303,6 @@ function startApply(
 
 function walOptions(
   { config, logger, fatal }: ServerDependencies,
-  hooks: StorageHooks,
   { paths, logShares }: HeldDataDir,
   onDurable: (token: number) => void,
 ): WalOptions {
@@ -322,7 +316,6 @@ function walOptions(
     onFatal: (error) => fatal("failed to write WAL", { error: error.message }),
     onBuffered: (reason) =>
       logger.warn("the WAL's file system does not support direct I/O; writing through the page cache", { reason }),
-    onSpace: (low) => hooks.space(low),
   };
 }
 

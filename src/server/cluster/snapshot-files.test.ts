@@ -110,7 +110,7 @@ async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbo
     progress: { dbSize: 100, dbSizeInUse: 90 },
     registry: new Registry(),
     logger: silentLogger,
-    space: async () => volume,
+    space: async () => ({ ...volume }),
   });
   /** Opens a snapshot of the source for a Raft message whose index is a few entries before the store's last one. */
   const openSnapshot = async (): Promise<OpenSnapshot> => {
@@ -208,17 +208,42 @@ for (const kind of kinds)
   });
 
 for (const kind of kinds)
-  test(`rejects a snapshot when there is no space to install it (${kind})`, async (t) => {
+  test(`rejects a snapshot that cannot fit at its first chunk, and names the space for it (${kind})`, async (t) => {
     const { files, openSnapshot, snapDir, volume } = await createHarness(t, kind);
-    const overlayBytes = 64 << 20;
-    // A bbolt file needs additional space for the database that is built from it.
-    volume.freeBytes = kind === "lmdb" ? overlayBytes - 1 : overlayBytes;
-    const rejected = await openSnapshot();
-    await assert.rejects(files.keep(rejected.message, rejected.bytes), /not enough disk space to install the snapshot/);
-    assert.deepEqual(readdirSync(snapDir), []);
-    volume.freeBytes = kind === "lmdb" ? overlayBytes : overlayBytes + rejected.size;
-    const { message, bytes } = await openSnapshot();
-    await files.keep(message, bytes);
+    let receivedBytes = 0;
+    /** Resolves to the free space that the rejection names, or to 0 if the snapshot is kept. */
+    const send = async (freeBytes: number): Promise<number> => {
+      const snapshot = await openSnapshot();
+      [volume.freeBytes, receivedBytes] = [freeBytes, 0];
+      async function* sectors(): AsyncGenerator<Uint8Array> {
+        for await (const chunk of snapshot.bytes) {
+          for (const part of [chunk.subarray(0, 512), chunk.subarray(512)]) {
+            receivedBytes += part.length;
+            volume.freeBytes -= part.length;
+            yield part;
+          }
+        }
+      }
+      return files
+        .keep(snapshot.message, sectors())
+        .then(
+          () => 0,
+          ({ message }: Error) => Number(/to install the snapshot: (\d+) MiB must be free/.exec(message)![1]) * 2 ** 20,
+        )
+        .finally(() => snapshot.drop());
+    };
+    const probe = await openSnapshot();
+    probe.drop();
+    const fileOnlyBytes = probe.size + (17 << 20);
+    const neededBytes = await send(fileOnlyBytes - 1);
+    assert.deepEqual([receivedBytes, readdirSync(snapDir)], [512, []]);
+    // Only the whole bbolt file shows how large the database will be.
+    for (const bytes of kind === "lmdb" ? [] : [probe.size, 512]) {
+      assert.notEqual(await send(fileOnlyBytes), 0);
+      assert.deepEqual([receivedBytes, readdirSync(snapDir)], [bytes, []]);
+    }
+    // The member takes a reserve and a WAL segment from the space that was freed.
+    assert.equal(await send(neededBytes - (128 << 20)), 0);
     assert.equal(readdirSync(snapDir).length, 1);
   });
 

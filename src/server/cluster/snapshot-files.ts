@@ -25,8 +25,11 @@ import type { Histogram, Registry } from "../../platform/metrics/index.js";
 import { removeLargeFile } from "../../platform/native/index.js";
 import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
 import type { Message } from "../../raft/index.js";
-import { volumeSpaceAsync, isEnvironmentFile, freeBytesForRebuild } from "../../storage/backend/index.js";
+import { freeBytesForRebuild, volumeShares, volumeSpaceAsync, type VolumeSpace } from "../../storage/backend/index.js";
 import {
+  announcedBytesOf,
+  formatHeadBytes,
+  formatOfHead,
   SnapshotFileError,
   snapshotIndexOf,
   snapshotPath,
@@ -57,6 +60,11 @@ export class SnapshotFiles implements MemberSnapshots {
   readonly #saves: Histogram;
   /** Names of the files being received. */
   readonly #receiving = new Set<string>();
+  /**
+   * Size of the database that the last bbolt file would have become, if there was no space for it. Only the whole file
+   * shows this size, so it is remembered in order to reject the next one before it is transferred.
+   */
+  #rejectedBuiltBytes = 0;
 
   constructor(options: SnapshotFilesOptions) {
     this.#options = options;
@@ -124,10 +132,9 @@ export class SnapshotFiles implements MemberSnapshots {
     const temporary = join(directory, name);
     const startMs = performance.now();
     try {
-      const size = await writeFlushed(temporary, bytes, this.#syncs);
+      const size = await writeFlushed(temporary, this.#checkedForSize(bytes), this.#syncs);
       this.#saves.observe((performance.now() - startMs) / 1000);
-      await this.#checkSpace(temporary, size);
-      await this.#options.jobs.checkSnapshot(temporary, { index, term });
+      await this.#check(temporary, size, { index, term });
       await rename(temporary, path);
       await syncDirectory(directory);
       return size;
@@ -137,20 +144,55 @@ export class SnapshotFiles implements MemberSnapshots {
     }
   }
 
-  /**
-   * Throws unless there is space to install the snapshot. This must be checked now, because once Raft has accepted a
-   * snapshot, the member cannot continue without installing it.
-   */
-  async #checkSpace(path: string, size: number): Promise<void> {
-    const { directory, space = volumeSpaceAsync } = this.#options;
-    const { freeBytes, volumeBytes } = await space(directory);
-    // An LMDB file becomes the database itself.
-    const needed = freeBytesForRebuild(isEnvironmentFile(path) ? 0 : size, volumeBytes);
-    if (freeBytes >= needed) return;
-    throw new SnapshotFileError(
-      `not enough disk space to install the snapshot: ${needed} bytes are needed, ${freeBytes} are free`,
-    );
+  /** Passes `bytes` on, but throws before the first chunk if the size in the file's header exceeds the free space. */
+  async *#checkedForSize(bytes: SnapshotBytes): SnapshotBytes {
+    const space = await this.#space();
+    let head: Buffer | null = Buffer.alloc(0);
+    for await (const chunk of bytes) {
+      if (head !== null) head = Buffer.concat([head, chunk.subarray(0, formatHeadBytes)]);
+      if (head !== null && head.length >= formatHeadBytes) {
+        const fileBytes = announcedBytesOf(head);
+        const builtBytesMax = formatOfHead(head) === "bbolt" ? 2 * fileBytes : 0;
+        const builtBytes = Math.min(this.#rejectedBuiltBytes, builtBytesMax);
+        if (!fits(space, fileBytes, builtBytes)) throw noSpaceError(space, fileBytes + (builtBytes || builtBytesMax));
+        head = null;
+      }
+      yield chunk;
+    }
   }
+
+  /**
+   * Verifies a received file of `size` bytes, and throws unless there is space to install it. This must be checked now,
+   * because once Raft has accepted a snapshot, the member cannot continue without installing it.
+   */
+  async #check(path: string, size: number, position: SnapshotPosition): Promise<void> {
+    const { freeBytes } = await this.#space();
+    const builtBytes = await this.#options.jobs.checkSnapshot(path, position, freeBytes);
+    const space = await this.#space();
+    const isRejected = !fits(space, 0, builtBytes);
+    this.#rejectedBuiltBytes = isRejected ? builtBytes : 0;
+    if (isRejected) throw noSpaceError({ ...space, freeBytes: space.freeBytes + size }, size + builtBytes);
+  }
+
+  #space(): Promise<VolumeSpace> {
+    const { directory, space = volumeSpaceAsync } = this.#options;
+    return space(directory);
+  }
+}
+
+/** Returns whether a volume has room for a snapshot of `fileBytes`, and for a database of `builtBytes` built from it. */
+function fits({ freeBytes, volumeBytes }: VolumeSpace, fileBytes: number, builtBytes: number): boolean {
+  return freeBytes >= fileBytes + freeBytesForRebuild(builtBytes, volumeBytes) + volumeShares(volumeBytes).floorBytes;
+}
+
+/** Returns the error that names the free space for files of `bytes`, including what the member may reserve from it. */
+function noSpaceError({ freeBytes, volumeBytes }: VolumeSpace, bytes: number): SnapshotFileError {
+  const { floorBytes, headroomBytes } = volumeShares(volumeBytes);
+  const neededMebibytes = Math.ceil((bytes + headroomBytes + floorBytes) / 2 ** 20) + 1;
+  return new SnapshotFileError(
+    `not enough disk space to install the snapshot: ${neededMebibytes} MiB must be free, ` +
+      `but only ${Math.floor(freeBytes / 2 ** 20)} MiB are`,
+  );
 }
 
 /** Writes and syncs a file that must not exist yet. Returns its size. */

@@ -3,98 +3,9 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { EntryBatch } from "../../platform/base/index.js";
 import { DiskSpace } from "./disk-space.js";
+import { FakeDisk } from "./fake-disk.test-support.js";
 
 const mib = 1 << 20;
-
-/** A volume large enough for the full reserve of 192 MiB. */
-const volumeBytes = 4096 * mib;
-
-function createHarness(free: number | Error) {
-  const changes: boolean[] = [];
-  const failures: unknown[] = [];
-  const reports = { n: 0 };
-  const queries = { n: 0 };
-  const state = { free, volumeBytes, flushedIndex: 0 };
-  const space = new DiskSpace({
-    querySpace: async () => {
-      queries.n++;
-      if (state.free instanceof Error) throw state.free;
-      return { freeBytes: state.free, volumeBytes: state.volumeBytes };
-    },
-    flushedIndex: () => state.flushedIndex,
-    failed: (error) => failures.push(error),
-  });
-  space.onPoll((low) => {
-    if (low !== (changes.at(-1) ?? false)) changes.push(low);
-    reports.n++;
-  });
-  return { space, state, changes, failures, reports, queries };
-}
-
-test("rejects writes before the reserve is used, and accepts them again above a higher threshold", async () => {
-  const { space, state, changes, reports } = createHarness(192 * mib);
-  await space.poll();
-  assert.deepEqual(changes, []);
-  state.free = 192 * mib - 1;
-  await space.poll();
-  await space.poll();
-  assert.deepEqual(changes, [true]);
-  assert.equal(reports.n, 3, "the listener is called at every poll");
-  state.free = 255 * mib;
-  await space.poll();
-  assert.deepEqual(changes, [true]);
-  state.free = 256 * mib;
-  await space.poll();
-  assert.deepEqual(changes, [true, false]);
-});
-
-test("either shortage raises the alarm, and it clears only when both have ended", async () => {
-  const { space, state, changes } = createHarness(0);
-  space.setWalLow(true);
-  await space.poll();
-  space.setWalLow(false);
-  assert.deepEqual(changes, [true]);
-  state.free = 1024 * mib;
-  await space.poll();
-  assert.deepEqual(changes, [true, false]);
-});
-
-test("a failed poll changes nothing, and a hung disk is queried only once", async () => {
-  const { space, state, changes, failures } = createHarness(0);
-  await space.poll();
-  state.free = new Error("EIO");
-  await space.poll();
-  assert.deepEqual([changes, failures.length], [[true], 1]);
-  let queries = 0;
-  const hanging = new DiskSpace({
-    querySpace: () => {
-      queries++;
-      return new Promise(() => {});
-    },
-    flushedIndex: () => 0,
-    failed: () => assert.fail(),
-  });
-  hanging.onPoll(() => assert.fail());
-  void hanging.poll();
-  void hanging.poll();
-  assert.equal(queries, 1);
-});
-
-test("on a small volume the reserve is a fraction of its size, and grows with the volume", async () => {
-  const { space, state, changes } = createHarness(50 * mib);
-  state.volumeBytes = 100 * mib;
-  await space.poll();
-  assert.deepEqual(changes, [], "half of the volume is free");
-  state.free = 9 * mib;
-  await space.poll();
-  assert.deepEqual(changes, [true]);
-  state.free = 13 * mib;
-  await space.poll();
-  assert.deepEqual(changes, [true, false]);
-  state.volumeBytes = volumeBytes;
-  await space.poll();
-  assert.deepEqual(changes, [true, false, true]);
-});
 
 /** Returns a batch with one entry of the given size. */
 const entry = (index: number, bytes: number): EntryBatch =>
@@ -106,31 +17,90 @@ const entry = (index: number, bytes: number): EntryBatch =>
     bytes: new Uint8Array(bytes),
   });
 
-test("in-flight bytes count twice, for the WAL and the database, until the database has flushed them", async () => {
-  const { space, state, changes, queries } = createHarness(50 * mib);
-  state.volumeBytes = 100 * mib;
-  await space.poll();
-  for (let index = 1; index <= 20; index++) {
-    assert.equal(space.admitWrite(mib), true, `entry ${index}`);
-    space.appended(entry(index, mib));
-  }
-  assert.equal(queries.n, 2, "the disk is polled again before the next timed poll");
-  // 50 MiB minus twice 21 MiB is below the reserve of 9.4 MiB.
-  assert.equal(space.admitWrite(mib), false);
-  assert.deepEqual(changes, [true]);
-  // Let the in-flight poll finish first.
+test("the reserve keeps the member writing after another program has taken all free space", async () => {
+  const disk = new FakeDisk(1024 * mib);
+  await disk.space.poll();
+  assert.equal(disk.reservedBytes, 64 * mib);
+  disk.freeBytes = 0;
+  await disk.space.poll();
+  assert.equal(disk.space.admitWrite(mib), true);
+});
+
+test("the reserve takes at most half of the space, and grows with the entries in flight", async () => {
+  const disk = new FakeDisk(40 * mib);
+  for (let i = 0; i < 3; i++) await disk.space.poll();
+  assert.deepEqual([disk.reservedBytes, disk.freeBytes], [20 * mib, 20 * mib]);
+  disk.freeBytes = 1024 * mib;
+  disk.space.appended(entry(1, 10 * mib));
   await nextTurn();
-  state.flushedIndex = 10;
+  assert.equal(disk.reservedBytes, 84 * mib);
+});
+
+for (const canReserve of [true, false])
+  test(`the disk is low below 16 MiB, and until 32 MiB are back (${canReserve ? "with" : "without"} a reserve)`, async () => {
+    const disk = Object.assign(new FakeDisk(0), { canReserve });
+    const states: boolean[] = [];
+    disk.space.onPoll((isLow) => states.push(isLow));
+    for (const bytes of [16 * mib, 16 * mib - 1, 31 * mib, 32 * mib]) {
+      disk.freeBytes = bytes - disk.reservedBytes;
+      await disk.space.poll();
+    }
+    assert.deepEqual(states, [false, true, true, false]);
+  });
+
+test("free space does not count if a disk quota keeps the member from allocating it", async () => {
+  const disk = new FakeDisk(1024 * mib);
+  disk.reserve = () => Promise.resolve(false);
+  await disk.space.poll();
+  assert.equal(disk.space.isLow, true);
+});
+
+test("entries count twice until the database has flushed them, and a peer's may use part of the floor", async () => {
+  const disk = new FakeDisk(36 * mib);
+  const { space } = disk;
   await space.poll();
-  assert.deepEqual(changes, [true, false]);
+  let index = 0;
+  while (space.admitWrite(mib)) space.appended(entry(++index, mib));
+  assert.deepEqual([index, space.isLow], [10, true]);
+  while (space.admitEntries(mib)) space.appended(entry(++index, mib));
+  assert.equal(index, 16);
+  await nextTurn();
+  disk.flushedIndex = 16;
+  await space.poll();
   assert.equal(space.admitWrite(mib), true);
 });
 
+test("without space for a segment, the disk is low only once the WAL's own segments are nearly used up", async () => {
+  const disk = new FakeDisk(1024 * mib);
+  await disk.space.poll();
+  disk.walRoom = { pendingBytes: 0, currentBytes: 4 * mib, spareBytes: 0, releasableIndex: 7 };
+  assert.equal(disk.space.walReleaseIndex, Infinity);
+  disk.freeBytes = 0;
+  await disk.space.poll();
+  assert.deepEqual([disk.space.admitWrite(mib), disk.space.walReleaseIndex], [true, 7]);
+  assert.equal(disk.space.admitWrite(2 * mib), false);
+  assert.deepEqual([disk.space.admitEntries(2 * mib), disk.space.admitEntries(mib)], [true, false]);
+});
+
 test("requests that never reach the WAL reserve space only briefly", async () => {
-  const { space, changes } = createHarness(1024 * mib);
+  const { space } = new FakeDisk(100 * mib);
   for (let i = 0; i < 500; i++) {
-    space.admitWrite(mib);
+    assert.equal(space.admitWrite(mib), true);
     await space.poll();
   }
-  assert.deepEqual(changes, []);
+});
+
+test("a failed poll changes nothing, and a hung disk is queried only once", async () => {
+  const disk = new FakeDisk(0);
+  const failures: unknown[] = [];
+  const space = new DiskSpace({ volumes: disk, wal: disk, progress: disk, failed: (error) => failures.push(error) });
+  await space.poll();
+  disk.usage = () => Promise.reject(new Error("EIO"));
+  await space.poll();
+  assert.deepEqual([space.isLow, failures.length], [true, 1]);
+  let queries = 0;
+  disk.usage = () => new Promise(() => void queries++);
+  void space.poll();
+  void space.poll();
+  assert.equal(queries, 1);
 });

@@ -1,45 +1,73 @@
 /**
- * Keeps a reserve of free disk space for the database. LMDB's file grows as transactions are written, and a transaction
- * that hits a full disk cannot be undone, so the member would have to stop. The disk therefore counts as low while
- * there is still space for all in-flight data, and `SpaceGuard` then stops further writes.
+ * Tracks how much more the member can store. A write that hits a full disk cannot be undone, and would stop the member,
+ * so every entry is counted against the available space before it is accepted.
  *
- * The WAL has its own reserve, its preallocated segment, and reports when it cannot preallocate the next one. Either
- * shortage makes the disk low.
+ * Another program can take the volume's free space at any time. Entries in flight are therefore covered by space that
+ * the member has already allocated: the WAL's segments, and a reserve after the end of the database file, which each
+ * poll replenishes. The disk is low when the free and the allocated space together are nearly used up.
  *
  * Thread: main.
  */
 import type { EntryBatch } from "../../platform/base/index.js";
-import { volumeShares, type VolumeSpace } from "../../storage/backend/index.js";
+import { volumeShares } from "../../storage/backend/index.js";
+import type { Wal } from "../../storage/wal/index.js";
+import type { DataVolumes, VolumesUsage } from "./data-volumes.js";
 
-/** Client data is written twice: to the WAL and to the database. */
-const copies = 2;
+/** Upper estimate of the bytes of database pages per byte of an entry. */
+const databaseBytesPerByte = 2;
+/** Upper estimate of the bytes of new segments per byte of a WAL batch, which cannot span two segments. */
+const segmentBytesPerByte = 2;
+/** Upper estimate of the padding of a WAL append. */
+const appendOverheadBytes = 4096;
 /** Number of times that the disk is polled while one reserve's worth of data is written. */
-const pollsPerReserve = 12;
+const pollsPerReserve = 8;
+/** The reserve grows with the entries in flight, up to this multiple of its usual size. */
+const reserveFactorMax = 3;
+/** The WAL's equivalent of `VolumeShares.floorBytes`, as a share of a segment. */
+const walFloorShare = 1 / 32;
 /** Consecutive entries are tracked as one group until it reaches this many bytes. */
 const groupBytes = 64 << 10;
 
+/** The space that must remain, in multiples of the floor. */
+const Margin = {
+  /** To store any entry that a peer sends. The rest is for this member's alarm, deletes and compactions. */
+  Peer: 1 / 4,
+  /** To accept a client's write. With less, the disk is low. */
+  Client: 1,
+  /** To stop being low. */
+  Resume: 2,
+} as const;
+
 interface DiskSpaceOptions {
-  /** Returns the free and total space of the database's volume. */
-  readonly querySpace: () => Promise<VolumeSpace>;
-  /** Returns the index of the last entry that the database has flushed to disk. */
-  readonly flushedIndex: () => number;
-  /** Called when the free space could not be read. The state is left unchanged. */
+  readonly volumes: Pick<DataVolumes, "usage" | "reserve">;
+  readonly wal: Pick<Wal, "room" | "segmentBytes">;
+  /** `flushedIndex` is the last entry that the database has flushed to disk. */
+  readonly progress: { readonly flushedIndex: number };
+  /** Called when the free space could not be read or reserved. */
   readonly failed: (error: unknown) => void;
 }
 
 export class DiskSpace {
   readonly #options: DiskSpaceOptions;
   readonly #listeners: ((isLow: boolean) => void)[] = [];
-  #walLow = false;
-  #databaseLow = false;
+  #isLow = false;
   #isPolling = false;
-  /** The result of the last poll, or null before the first one. */
-  #volume: VolumeSpace | null = null;
+  /** The result of the last poll. Until the first one, space is unlimited. */
+  #usage: VolumesUsage = {
+    volumeBytes: Infinity,
+    freeBytes: Infinity,
+    reservedBytes: 0,
+    walFreeBytes: Infinity,
+    isOneVolume: true,
+  };
+  #shares = volumeShares(Infinity);
   /** Groups of entries that the database may not have flushed yet, in log order. */
   #unflushed: { lastIndex: number; bytes: number }[] = [];
   /** Bytes of unflushed entries at the last poll, and bytes appended since then. */
   #unflushedAtPoll = 0;
   #appendedSincePoll = 0;
+  /** Upper estimate of the WAL space that was used since the last poll began. */
+  #walBytesSincePoll = 0;
   /**
    * Bytes of admitted requests that have not reached the WAL yet: those admitted since the last poll, and those
    * admitted in the interval before it. Older ones are forgotten, because many requests are rejected later or only
@@ -60,92 +88,127 @@ export class DiskSpace {
   }
 
   get isLow(): boolean {
-    return this.#walLow || this.#databaseLow;
+    return this.#isLow;
   }
 
-  /** Whether so little of the reserve is left that more entries could fill the disk. */
-  get isExhausted(): boolean {
-    const volume = this.#volume;
-    return volume !== null && this.#bytesLeft(volume) < volumeShares(volume.volumeBytes).reserveBytes / 3;
-  }
-
-  /** Records whether the WAL is unable to preallocate its next segment. */
-  setWalLow(low: boolean): void {
-    this.#walLow = low;
-    this.#notifyListeners();
+  /**
+   * While free space is scarce, the index up to which the Raft log should be truncated so that the WAL can reuse its
+   * oldest segment. Otherwise Infinity.
+   */
+  get walReleaseIndex(): number {
+    const { wal } = this.#options;
+    const isScarce = this.#usage.walFreeBytes < 4 * wal.segmentBytes + this.#walBytesSincePoll;
+    return isScarce ? wal.room().releasableIndex : Infinity;
   }
 
   /** Records entries that were appended to the WAL and will be written to the database. */
   appended({ lastIndex, bytes }: EntryBatch): void {
     this.#admitted = this.#admittedBeforePoll = 0;
     this.#appendedSincePoll += bytes.length;
+    this.#walBytesSincePoll += bytes.length + appendOverheadBytes;
     const group = this.#unflushed.at(-1);
     if (group === undefined || group.bytes >= groupBytes) this.#unflushed.push({ lastIndex, bytes: bytes.length });
     else {
       group.lastIndex = lastIndex;
       group.bytes += bytes.length;
     }
-    // A follower's entries were admitted by other members.
-    this.#check();
+    this.#pollIfDue();
   }
 
-  /** Returns whether a client may write `bytes` more, and counts them as admitted. */
+  /** Returns whether a client may write `bytes` more, and if so counts them as admitted. */
   admitWrite(bytes: number): boolean {
-    if (this.#volume === null) return !this.#walLow;
-    const { isLow } = this;
+    this.#check(bytes);
+    if (!this.#isLow) this.#admitted += bytes;
+    return !this.#isLow;
+  }
+
+  /** Like `admitWrite`, for a peer's entries. They are admitted on a low disk too, for as long as that is safe. */
+  admitEntries(bytes: number): boolean {
+    this.#check(bytes);
+    if (this.#isLow && !this.#fits(bytes, Margin.Peer)) return false;
     this.#admitted += bytes;
-    this.#check();
-    if (this.isLow !== isLow) this.#notifyListeners();
-    return !this.isLow;
+    return true;
   }
 
-  /** Updates the estimate. Polls early under heavy writes, because a small disk can fill up between two timed polls. */
-  #check(): void {
-    if (this.#volume === null) return;
-    this.#databaseLow ||= this.#isBelowReserve(this.#volume);
-    const { reserveBytes } = volumeShares(this.#volume.volumeBytes);
-    if (this.#admitted + this.#appendedSincePoll >= reserveBytes / pollsPerReserve) void this.poll();
+  /** Makes the disk low if `bytes` more do not fit. */
+  #check(bytes: number): void {
+    if (!this.#isLow && !this.#fits(bytes, Margin.Client)) this.#report(true);
+    this.#pollIfDue();
   }
 
-  /** Polls the free space, unless a poll is still in flight. A hung disk is therefore queried only once. */
+  /** Polls early under heavy writes, which could use up the reserve between two timed polls. */
+  #pollIfDue(): void {
+    if (this.#admitted + this.#walBytesSincePoll >= this.#shares.reserveBytes / pollsPerReserve) void this.poll();
+  }
+
+  /** Returns whether the entries in flight and `bytes` more fit, and leave `margin` times the floor. */
+  #fits(bytes: number, margin: number): boolean {
+    const { wal } = this.#options;
+    const { freeBytes, reservedBytes, walFreeBytes, isOneVolume } = this.#usage;
+    const newBytes = bytes + this.#admitted + this.#admittedBeforePoll;
+    const databaseBytes = this.#databaseBytesInFlight(newBytes) + margin * this.#shares.floorBytes;
+    const walBytes = newBytes + margin * walFloorShare * wal.segmentBytes;
+    // The free space that the WAL takes if its segments are full.
+    const growthBytes = wal.segmentBytes + segmentBytesPerByte * (this.#walBytesSincePoll + walBytes);
+    if (Math.min(freeBytes, walFreeBytes) >= growthBytes + databaseBytes) return true;
+    const { pendingBytes, currentBytes, spareBytes } = wal.room();
+    const needsGrowth = pendingBytes + walBytes > Math.max(currentBytes, spareBytes);
+    if (needsGrowth && walFreeBytes < growthBytes) return false;
+    // The WAL allocates a new spare whenever it starts a segment.
+    const takesSpace = isOneVolume && pendingBytes + newBytes > currentBytes;
+    return databaseBytes <= reservedBytes + Math.max(0, freeBytes - (takesSpace ? growthBytes : 0));
+  }
+
+  #databaseBytesInFlight(newBytes: number): number {
+    return databaseBytesPerByte * (this.#unflushedAtPoll + this.#appendedSincePoll + newBytes);
+  }
+
+  /** Polls the free space and replenishes the reserve, unless a poll is in flight. A hung disk is queried only once. */
   async poll(): Promise<void> {
     if (this.#isPolling) return;
     this.#isPolling = true;
-    const unflushedBytes = this.#unflushedBytes();
-    const before = this.#appendedSincePoll;
     try {
-      this.#volume = await this.#options.querySpace();
-      this.#unflushedAtPoll = unflushedBytes;
-      this.#appendedSincePoll -= before;
-      this.#admittedBeforePoll = this.#admitted;
-      this.#admitted = 0;
-      this.#databaseLow = this.#isBelowReserve(this.#volume);
-      this.#notifyListeners();
+      await this.#measure();
+      await this.#replenish();
     } catch (error) {
       this.#options.failed(error);
-    } finally {
-      this.#isPolling = false;
     }
+    this.#isPolling = false;
+    this.#report(!this.#fits(0, this.#isLow ? Margin.Resume : Margin.Client));
   }
 
-  #unflushedBytes(): number {
-    const flushedIndex = this.#options.flushedIndex();
-    this.#unflushed = this.#unflushed.filter(({ lastIndex }) => lastIndex > flushedIndex);
-    return this.#unflushed.reduce((sum, { bytes }) => sum + bytes, 0);
+  async #measure(): Promise<void> {
+    const { volumes, wal, progress } = this.#options;
+    this.#unflushed = this.#unflushed.filter(({ lastIndex }) => lastIndex > progress.flushedIndex);
+    const unflushedBytes = this.#unflushed.reduce((sum, { bytes }) => sum + bytes, 0);
+    const [appendedBytes, writtenBytes] = [this.#appendedSincePoll, this.#walBytesSincePoll - wal.room().pendingBytes];
+    this.#usage = await volumes.usage();
+    this.#shares = volumeShares(this.#usage.volumeBytes);
+    this.#unflushedAtPoll = unflushedBytes;
+    this.#appendedSincePoll -= appendedBytes;
+    this.#walBytesSincePoll -= Math.max(0, writtenBytes);
+    this.#admittedBeforePoll = this.#admitted;
+    this.#admitted = 0;
   }
 
-  #bytesLeft({ freeBytes }: VolumeSpace): number {
-    return (
-      freeBytes - copies * (this.#unflushedAtPoll + this.#appendedSincePoll + this.#admittedBeforePoll + this.#admitted)
+  /** Enlarges the reserve, but to at most half of the available space, which the WAL and other programs need too. */
+  async #replenish(): Promise<void> {
+    const usage = this.#usage;
+    const { reserveBytes } = this.#shares;
+    const wantedBytes = Math.min(
+      reserveBytes + this.#databaseBytesInFlight(0),
+      reserveFactorMax * reserveBytes,
+      (usage.reservedBytes + usage.freeBytes) / 2,
     );
+    if (wantedBytes - usage.reservedBytes <= wantedBytes / pollsPerReserve) return;
+    const hasSpace = await this.#options.volumes.reserve(Math.floor(wantedBytes));
+    const reserved = await this.#options.volumes.usage();
+    // The free space that the file system reports does not reflect a user's disk quota.
+    this.#usage = hasSpace ? reserved : { ...reserved, freeBytes: 0 };
   }
 
-  #isBelowReserve(volume: VolumeSpace): boolean {
-    const { reserveBytes, resumeBytes } = volumeShares(volume.volumeBytes);
-    return this.#bytesLeft(volume) < (this.#databaseLow ? resumeBytes : reserveBytes);
-  }
-
-  #notifyListeners(): void {
-    for (const listener of this.#listeners) listener(this.isLow);
+  #report(isLow: boolean): void {
+    this.#isLow = isLow;
+    for (const listener of this.#listeners) listener(isLow);
   }
 }

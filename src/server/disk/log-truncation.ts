@@ -131,13 +131,16 @@ export class LogTruncation {
     return this.#options.logBytesMax / 4;
   }
 
-  /** Returns the truncation to perform now that LMDB has flushed up to `flushedIndex`, or null if none is due. */
-  next(flushedIndex: number, node: LogInMemory, followers: Followers): Truncation | null {
+  /**
+   * Returns the truncation to perform now that LMDB has flushed up to `flushedIndex`, or null if none is due.
+   * `needsSegment` makes a mark due, because the WAL is short of disk space.
+   */
+  next(flushedIndex: number, node: LogInMemory, followers: Followers, needsSegment = false): Truncation | null {
     const { snapshotCount, logBytesMax } = this.#options;
     const entries = flushedIndex - this.#markIndex;
     const overBytes = this.#bytes > logBytesMax;
     const isForced = this.#forcedIndex > 0 && flushedIndex >= this.#forcedIndex;
-    if (entries <= 0 || (entries < snapshotCount && !overBytes && !isForced))
+    if (entries <= 0 || (entries < snapshotCount && !overBytes && !isForced && !needsSegment))
       return this.#nextInMemory(flushedIndex, node, followers);
     while (this.#confStates.length > 1 && this.#confStates[1]!.index <= flushedIndex) this.#confStates.shift();
     this.#markIndex = flushedIndex;

@@ -10,9 +10,10 @@ import {
   RequestField,
   type RequestOpInit,
 } from "../../proto/index.js";
+import { message as raftMessage, MessageType } from "../../raft/index.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
 import type { DiskState } from "../cluster/publisher.js";
-import { DiskSpace } from "./disk-space.js";
+import { FakeDisk } from "./fake-disk.test-support.js";
 import { SpaceGuard } from "./space-guard.js";
 
 const noSpace = 1;
@@ -27,7 +28,7 @@ class Harness {
   readonly lines: unknown[] = [];
   /** The alarms that the apply thread has written to the alarm board. */
   active: number[] = [noSpace, corrupt];
-  readonly disk = new DiskSpace({ querySpace: () => new Promise(() => {}), flushedIndex: () => 0, failed: () => {} });
+  readonly disk = new FakeDisk(2 ** 30);
   readonly withdrawal = { hasQuorumWithSpace: false as boolean | null };
   readonly guard: SpaceGuard;
   /** Calls that failed with an error. */
@@ -49,7 +50,7 @@ class Harness {
         logger,
         apply: { ...dependencies.apply, progress },
         alarmBoard: { read: () => this.active },
-        disk: this.disk,
+        disk: this.disk.space,
         withdrawal: this.withdrawal,
       },
       publisher,
@@ -122,7 +123,7 @@ test("a quota of 0 means etcd's default of 2 GiB, and a negative quota means no 
   assert.equal(new Harness("-1", 1e15).exceeds(RequestField.Put, put(1)), false);
 });
 
-test("does not raise this member's NOSPACE while it is active, but does despite other alarms or members", () => {
+test("does not raise this member's NOSPACE while it is active, but does despite other alarms or members", async () => {
   for (const [alarms, raised] of [
     [[{ memberId: 1n, alarm: noSpace }], 0],
     [[{ memberId: 2n, alarm: noSpace }], 1],
@@ -130,7 +131,7 @@ test("does not raise this member's NOSPACE while it is active, but does despite 
   ] as const) {
     const harness = new Harness("10", 20, alarms);
     assert.equal(harness.exceeds(RequestField.Put, put(1)), true);
-    harness.disk.setWalLow(true);
+    await harness.disk.leave(0);
     assert.equal(harness.raised, raised);
     assert.deepEqual(harness.diskStates, [{ low: true, isRaised: raised === 0, isOverQuota: true }]);
   }
@@ -153,23 +154,23 @@ test("does not raise this member's NOSPACE while it is active, but does despite 
   assert.deepEqual([...late.failed.keys()], [7]);
 });
 
-test("on a full disk, rejects requests that need space even before the alarm is active, but not those that free space", () => {
+test("on a full disk, rejects requests that need space even before the alarm is active, but not those that free space", async () => {
   const harness = new Harness("0", 0);
   assert.equal(harness.exceeds(RequestField.Put, put(1)), false);
-  harness.disk.setWalLow(true);
+  await harness.disk.leave(0);
   assert.equal(harness.exceeds(RequestField.Put, put(1)), true);
   assert.equal(harness.exceeds(RequestField.DeleteRange, new Uint8Array(10)), false);
-  harness.disk.setWalLow(false);
+  await harness.disk.leave(2 ** 30);
   assert.equal(harness.exceeds(RequestField.Put, put(1)), false);
 });
 
-test("a low disk raises the alarm only while no quorum has space", () => {
+test("a low disk raises the alarm only while no quorum has space", async () => {
   const { guard, disk, withdrawal, diskStates } = new Harness("0", 0);
+  await disk.leave(10 << 20);
   const stateAfter = (change: typeof withdrawal): boolean[] => {
     Object.assign(withdrawal, change);
-    disk.setWalLow(true);
     guard.tick();
-    return [diskStates.at(-1)!.low, guard.dropsEntries];
+    return [diskStates.at(-1)!.low, !guard.admits(raftMessage({ type: MessageType.App, from: 2n, to: 1n }))];
   };
   assert.deepEqual(stateAfter({ hasQuorumWithSpace: null }), [false, false]);
   assert.deepEqual(stateAfter({ hasQuorumWithSpace: true }), [false, true]);

@@ -1,14 +1,15 @@
 /**
  * Checks that there is space for a write before it is proposed: against --quota-backend-bytes (which the apply thread
  * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm, which stops
- * all writes in the cluster. But a member with a low disk withdraws instead if a quorum is healthy without it, and
- * stores no entries until it has space again.
+ * all writes in the cluster. But a member with a low disk raises no alarm if a quorum has space without it. It rejects
+ * only its own clients' writes, and stores no entries until it has space again.
  *
  * Thread: main.
  */
 import { Quota, requestCost, type ActiveAlarm } from "../../apply/index.js";
 import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
+import { MessageType, type Message } from "../../raft/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { Publisher } from "../cluster/publisher.js";
 import type { Withdrawal } from "../withdrawal/withdrawal.js";
@@ -29,8 +30,8 @@ export class SpaceGuard {
   readonly #quota: Quota;
   readonly #disk: DiskSpace | undefined;
   #alarms: readonly ActiveAlarm[];
-  /** Whether the member has withdrawn since its disk became low. It may then have any number of entries to catch up. */
-  #hasWithdrawn = false;
+  /** Whether the member has dropped entries since its disk became low. It may then have any number of entries to catch up. */
+  #hasDropped = false;
   /** The value of `#needsAlarm` that was last acted on. */
   #neededAlarm = false;
   #blindClears = 0;
@@ -63,12 +64,26 @@ export class SpaceGuard {
     return !this.#quota.allows(this.#dependencies.config.maxRequestBytes);
   }
 
-  /** Whether this member must not store the leader's entries or snapshots. */
+  /** Whether this member leaves it to the others to store the leader's entries and snapshots. */
   get dropsEntries(): boolean {
-    if (this.#disk?.isLow !== true) return false;
     // It must still apply the entry that clears its alarm.
-    if (this.#dependencies.withdrawal.hasQuorumWithSpace === true && !this.#isReportedRaised) return true;
-    return this.#hasWithdrawn && this.#disk.isExhausted;
+    return this.#isDispensable && !this.#isReportedRaised;
+  }
+
+  /** Returns whether the entries of a peer's append or proposal can be stored. If so, they are counted as in flight. */
+  admits({ type, entries }: Message): boolean {
+    if (this.#disk === undefined) return true;
+    let bytes = 0;
+    for (let i = 0; i < entries.length; i++) bytes += entries[i]!.bytes.length;
+    // A leader cannot leave an entry to the others.
+    const isAdmitted = !(type === MessageType.App && this.dropsEntries) && this.#disk.admitEntries(bytes);
+    this.#hasDropped ||= !isAdmitted && type === MessageType.App;
+    return isAdmitted;
+  }
+
+  /** Whether the disk is low, and the cluster can do without this member. */
+  get #isDispensable(): boolean {
+    return this.#disk?.isLow === true && this.#dependencies.withdrawal.hasQuorumWithSpace === true;
   }
 
   /** Whether the disk is low, and the cluster cannot do without this member. */
@@ -87,10 +102,10 @@ export class SpaceGuard {
    * active.
    */
   tick(): void {
-    const isWithdrawn = this.#disk?.isLow === true && this.#dependencies.withdrawal.hasQuorumWithSpace === true;
-    this.#hasWithdrawn = this.#disk?.isLow === true && (this.#hasWithdrawn || isWithdrawn);
+    this.#hasDropped &&= this.#disk?.isLow === true;
     if (this.#needsAlarm !== this.#neededAlarm) this.#updateDiskAlarm();
-    if (this.#pendingRejections.length > 0) this.#rejectDueCalls(isWithdrawn ? Infinity : this.#dependencies.nowMs());
+    if (this.#pendingRejections.length > 0)
+      this.#rejectDueCalls(this.#isDispensable ? Infinity : this.#dependencies.nowMs());
   }
 
   /**
@@ -125,11 +140,7 @@ export class SpaceGuard {
    * request's field in InternalRaftRequest, and `bytes[start, end)` is its message, which must be well formed.
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const disk = this.#disk;
-    // The reserve covers the writes that arrive before the peers have responded.
-    const isDiskLow =
-      disk?.admitWrite(end - start) === false &&
-      (this.#dependencies.withdrawal.hasQuorumWithSpace !== null || disk.isExhausted);
+    const isDiskLow = this.#disk?.admitWrite(end - start) === false;
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
     // `#updateDiskAlarm` proposes the alarm for a low disk.
@@ -146,7 +157,7 @@ export class SpaceGuard {
   /** Called after every poll of the disk, and when the need for the alarm changes. */
   #updateDiskAlarm(): void {
     const low = (this.#neededAlarm = this.#needsAlarm);
-    this.#blindClears = low && this.#hasWithdrawn ? blindClearsMax : Math.max(0, this.#blindClears - 1);
+    this.#blindClears = low && this.#hasDropped ? blindClearsMax : Math.max(0, this.#blindClears - 1);
     const isRaised = this.#isRaised || (!low && this.#blindClears > 0);
     this.#publisher.updateDiskAlarm({ low, isRaised, isOverQuota: !this.#quota.allows(1) });
   }

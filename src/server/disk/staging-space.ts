@@ -3,8 +3,8 @@ import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import { bytesText } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
-import { buckets, freeBytesForRebuild, volumeSpaceSync, volumeShares } from "../../storage/backend/index.js";
-import { entriesOf } from "../../storage/snap/index.js";
+import { freeBytesForRebuild, volumeSpaceSync, volumeShares } from "../../storage/backend/index.js";
+import { environmentBytesOf } from "../../storage/snap/index.js";
 import type { DataDirs } from "./member-paths.js";
 import { RestoreError } from "./new-data-dir.js";
 
@@ -15,23 +15,16 @@ const walSegments = 2;
  * SIGBUS.
  */
 const emptyDatabaseBytes = 1 << 20;
-/** Upper estimate of the bytes of LMDB pages needed per byte of keys and values. */
-const pageOverhead = 2;
-/** If this much space is free beyond the file's size, that size is a good enough estimate. */
-const ampleBytes = 2 ** 30;
 
-/** Estimates the size of the database built from a file. The file may be mostly free pages, which are not copied. */
-export function estimatedBytes(file: BoltFile, fileBytes: number, staging: DataDirs): number {
-  if (volumeSpaceSync(dirname(staging.dataDir)).freeBytes > fileBytes + ampleBytes) return fileBytes;
-  let bytes = 0;
-  for (const bucket of buckets)
-    for (const { key, value } of entriesOf(file, bucket)) bytes += key.length + value.length;
-  return Math.min(fileBytes, pageOverhead * bytes);
+/** Estimates the size of the database that is built from a file in `staging`. */
+export function estimatedBytes(file: BoltFile, staging: DataDirs): number {
+  return environmentBytesOf(file, volumeSpaceSync(dirname(staging.dataDir)).freeBytes);
 }
 
 /** Throws RestoreError unless a converted member would still have the space that it needs to accept writes. */
 export function requireSpaceToConvert(staging: DataDirs, databaseBytes: number): void {
-  requireSpace(staging, freeBytesForRebuild(databaseBytes, volumeSpaceSync(dirname(staging.dataDir)).volumeBytes));
+  const { volumeBytes } = volumeSpaceSync(dirname(staging.dataDir));
+  requireSpace(staging, freeBytesForRebuild(databaseBytes, volumeBytes) + volumeShares(volumeBytes).floorBytes);
 }
 
 /** Throws `RestoreError` unless there is space for a database of this size and a new WAL. */

@@ -12,7 +12,6 @@ import { memberIdText } from "../../state/membership/index.js";
 import { registry } from "../../platform/metrics/index.js";
 import { collectGarbage, createLoopTimer, releaseMemory } from "../../platform/native/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
-import { volumeSpaceAsync } from "../../storage/backend/index.js";
 import type { WalStats } from "../../storage/wal/index.js";
 import type { ApplyClient } from "../requests/apply-client.js";
 import { AutoMaintenance } from "../maintenance/auto-maintenance.js";
@@ -29,6 +28,7 @@ import { HistoryFile } from "../divergence/history-file.js";
 import { QuarantineMark } from "../divergence/quarantine-mark.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { writeDurably } from "../disk/durable-files.js";
+import { DataVolumes } from "../disk/data-volumes.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { LowDiskMark } from "../disk/low-disk-mark.js";
 import { GrowthCollector, growthPollMs } from "./growth-collector.js";
@@ -112,13 +112,6 @@ export class EtcdServer {
     let core: MemberCore | null = null;
     let backups: Backups | undefined;
     let containment: Containment | undefined;
-    const space = new DiskSpace({
-      querySpace: () => volumeSpaceAsync(dependencies.config.dataDir),
-      flushedIndex: () => storage.apply.progress.flushedIndex,
-      failed: (error) => dependencies.logger.warn("failed to read the free disk space", { error: String(error) }),
-    });
-    const spaceLow = registry.gauge("etcd_disk_space_low");
-    space.onPoll((isLow) => spaceLow.set(isLow ? 1 : 0));
     const replies = new Replies();
     const defragmentations = new Defragmentations(replies);
     const { config, logger, fatal, network } = dependencies;
@@ -140,10 +133,18 @@ export class EtcdServer {
           core?.onApplyEvent(event);
           if (event.type === "installed") void files.dropUpTo(event.index);
         },
-        space: (low) => space.setWalLow(low),
       },
     );
-    const { dataDir, apply } = storage;
+    const { dataDir, apply, wal } = storage;
+    const space = new DiskSpace({
+      volumes: new DataVolumes(dataDir.paths, wal),
+      wal,
+      progress: apply.progress,
+      failed: (error) => logger.warn("failed to read or reserve free disk space", { error: String(error) }),
+    });
+    const spaceLow = registry.gauge("etcd_disk_space_low");
+    space.onPoll((isLow) => spaceLow.set(isLow ? 1 : 0));
+    await space.poll();
     if (config.containGrowth) {
       const quotaBytes = quotaBytesOf(config.quotaBackendBytes);
       containment = new Containment({ quotaBytes, path: dataDir.paths.containmentFile, apply, registry, logger });

@@ -14,6 +14,8 @@ import {
 } from "../../proto/index.js";
 import { message, MessageType, none, type Message } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
+import type { DiskSpace } from "../disk/disk-space.js";
+import { FakeDisk } from "../disk/fake-disk.test-support.js";
 import { MemberCore } from "./member-core.js";
 import { MemberHarness } from "./member-harness.test-support.js";
 import { advanceFirstElection } from "../raft/first-election.js";
@@ -27,9 +29,9 @@ class Harness extends MemberHarness {
   isDiskFast = true;
   readonly core: MemberCore;
 
-  constructor(count: number, flags: readonly string[] = []) {
+  constructor(count: number, flags: readonly string[] = [], disk?: DiskSpace) {
     super(count, { flags });
-    this.core = new MemberCore(this.dependencies, this.state);
+    this.core = new MemberCore({ ...this.dependencies, ...(disk && { disk }) }, this.state);
     this.core.start();
   }
 
@@ -341,6 +343,34 @@ test("passes proposals received during a leadership transfer to the next leader"
     stayed.core.tick();
   }
   assert.equal(stayed.core.raft.lastIndex, lastIndex + 1, "the transfer was aborted");
+});
+
+test("a leader holds forwarded proposals that it cannot store, until it has space or their clients have given up", async () => {
+  for (const waitMs of [7000, 7001]) {
+    const disk = new FakeDisk(0);
+    const harness = new Harness(3, [], disk.space);
+    const { core } = harness;
+    core.raft.node.campaign();
+    core.raft.pump();
+    for (const type of [MessageType.PreVoteResp, MessageType.VoteResp]) {
+      await nextTurn();
+      harness.receive({ type });
+    }
+    await disk.leave(5 << 20);
+    const proposal = (bytes: number): Message => {
+      const entry = EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: new Uint8Array(bytes) });
+      return message({ type: MessageType.Prop, from: 3n, to: 1n, entries: [entry] });
+    };
+    const stored = (): number[] =>
+      harness.appends.flatMap(({ batches }) => batches.map(({ bytes }) => bytes.length)).filter((n) => n >= 1000);
+    core.receiveAll([proposal(1 << 20), proposal(1000)]);
+    assert.deepEqual(stored(), [1000]);
+    harness.now += waitMs;
+    core.tick();
+    await disk.leave(2 ** 30);
+    core.tick();
+    assert.deepEqual(stored(), waitMs === 7000 ? [1000, 1 << 20] : [1000]);
+  }
 });
 
 test("a follower with a hung disk accumulates no work from heartbeats and empty appends", () => {

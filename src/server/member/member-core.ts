@@ -45,7 +45,7 @@ import type { MemberCounters, MemberState, MemberDependencies } from "./member-d
 /** Default interval between checkpoints of a lease. */
 const leaseCheckpointMs = 5 * 60 * 1000;
 
-/** Maximum bytes of forwarded proposals held during a leadership transfer. Further ones are dropped and time out. */
+/** Maximum bytes of forwarded proposals that are held. Further ones are dropped and time out. */
 const heldBytesMax = bufferBytes(64 << 20);
 
 /** Notified of auth changes and logins after the core has processed them. */
@@ -81,8 +81,10 @@ export class MemberCore implements RaftListener {
   readonly #authListeners: AuthListener[] = [];
   readonly #heartbeats: HeartbeatDelays;
   #leaderChanges = 0;
-  /** Proposals forwarded by peers during a leadership transfer, held for the next leader. */
+  /** Proposals forwarded by peers during a leadership transfer or while the disk is full, held for the next leader. */
   #held: Message[] = [];
+  /** When each held proposal arrived. */
+  readonly #heldSinceMs = new WeakMap<Message, number>();
   #heldBytes = 0;
   #isDiverged = false;
   #isQuarantined = false;
@@ -224,9 +226,11 @@ export class MemberCore implements RaftListener {
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i]!;
       if (message.from === this.leader) this.symptoms.leaderHeard();
-      // Without a rejection, the leader does not keep resending entries for which there is no space.
-      if (message.type === MessageType.App && this.space.dropsEntries) continue;
-      if (!dropsEntries || message.type !== MessageType.App || message.entries.length === 0) this.step(message);
+      if (message.type === MessageType.App) {
+        // Without a rejection, the leader does not keep resending entries for which there is no space.
+        if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) this.step(message);
+      } else if (message.type === MessageType.Prop && this.isLeader && !this.space.admits(message)) this.#hold(message);
+      else this.step(message);
     }
     this.raft.pump();
     this.#dependencies.replies.flush();
@@ -242,12 +246,16 @@ export class MemberCore implements RaftListener {
 
   #hold(message: Message): void {
     const bytes = message.entries.reduce((sum, batch) => sum + batch.bytes.length, 0);
-    if (this.#heldBytes + bytes > heldBytesMax) return;
+    const now = this.#dependencies.nowMs();
+    const sinceMs = this.#heldSinceMs.get(message) ?? now;
+    // After the request timeout, no client waits for the proposal.
+    if (this.#heldBytes + bytes > heldBytesMax || now - sinceMs > requestTimeoutMs(this.#dependencies.config)) return;
+    this.#heldSinceMs.set(message, sinceMs);
     this.#heldBytes += bytes;
     this.#held.push(message);
   }
 
-  /** Resubmits the held proposals once a leader is known. If the transfer is still in progress, they are held again. */
+  /** Resubmits the held proposals once a leader is known. They are held again if it still cannot accept them. */
   #resubmitHeld(): void {
     if (this.#held.length === 0 || this.leader === none) return;
     const held = this.#held;

@@ -24,7 +24,7 @@ import { keepName, retireFiles, switchFiles } from "../disk/file-switch.js";
 import { directoryFlags, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
 import { makeMember, RestoreError } from "../disk/new-data-dir.js";
 import { writeNewCluster } from "../recovery/restore.js";
-import { requireSpace } from "../disk/staging-space.js";
+import { estimatedBytes, requireSpace } from "../disk/staging-space.js";
 import { boltCopyOf } from "./to-etcd.js";
 import { findUnusableWal, unusableWalOf, type UnusableWal } from "./unusable-wal.js";
 
@@ -135,9 +135,15 @@ async function adoptDatabase(
         bumpRevision: 0,
         onProgress: (done: number) => progress.onProgress(done, fileBytes),
       };
-      const lastRevision = await makeMember(staging, (held) =>
-        writeNewCluster(held, { file, fileBytes }, { identity, members: [self] }, copying),
-      ).finally(() => file.close());
+      let lastRevision: number;
+      try {
+        requireSpace(staging, estimatedBytes(file, staging));
+        lastRevision = await makeMember(staging, (held) =>
+          writeNewCluster(held, { file, fileBytes }, { identity, members: [self] }, copying),
+        );
+      } finally {
+        file.close();
+      }
       // The new files have the same names as those of a previous member. Retire these only now that nothing can fail.
       retireFiles(paths, othersKeptAs);
       removeOwnMarkers(paths);
@@ -160,9 +166,10 @@ async function adoptDatabase(
 
 /** Returns the path of a verified bbolt file with the database's content. */
 async function boltFileOf(paths: MemberPaths, staging: DataDirs, progress: CopyProgress): Promise<string> {
-  const isBolt = contentsOf(paths).database === "bbolt";
-  requireSpace(staging, databaseBytes(paths.dbPath) * (isBolt ? 1 : 2));
-  if (!isBolt) return boltCopyOf(paths.dbPath, staging.dataDir, progress.onProgress);
+  if (contentsOf(paths).database !== "bbolt") {
+    requireSpace(staging, databaseBytes(paths.dbPath));
+    return boltCopyOf(paths.dbPath, staging.dataDir, progress.onProgress);
+  }
   if (hasDigest(paths.dbPath)) checkDigest(paths.dbPath);
   return paths.dbPath;
 }

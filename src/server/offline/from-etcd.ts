@@ -71,7 +71,7 @@ export async function stageFromEtcd(
     const { index } = positionOf(file);
     const discardedV2Data = checkV2Data(from, head, index, policy) ?? undefined;
     checkLog(source, index);
-    requireSpaceToConvert(staging, estimatedBytes(file, source.fileBytes, staging));
+    requireSpaceToConvert(staging, estimatedBytes(file, staging));
     const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };
     const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
     await makeMember(staging, (held) =>

@@ -111,8 +111,8 @@ export interface RaftLoopOptions {
   readonly waiters: Waiters;
   readonly ids: RequestIdGenerator;
   readonly truncation: LogTruncation;
-  /** Notified of each batch appended to the WAL. */
-  readonly disk?: Pick<DiskSpace, "appended"> | undefined;
+  /** Notified of each batch appended to the WAL, and asked whether the WAL must reuse its segments early. */
+  readonly disk?: Pick<DiskSpace, "appended" | "walReleaseIndex"> | undefined;
   /** Both are notified of each batch passed to the apply thread. */
   readonly backups?: { committed(batch: EntryBatch): void } | undefined;
   readonly history?: { add(batch: EntryBatch): void };
@@ -554,12 +554,15 @@ export class RaftLoop {
    * because followers can catch up while there is nothing to apply.
    */
   truncateLog(): void {
-    const { apply, truncation, snapshots, wal, logger } = this.#options;
+    const { apply, truncation, snapshots, wal, disk, logger } = this.#options;
     const node = this.#node;
     // The apply thread may be in the middle of a batch, or past a conf change whose outcome has not arrived yet.
     const flushedIndex = Math.min(apply.progress.flushedIndex, node.appliedIndex);
     const followers = { areNone: this.#isOnlyMember, neededIndex: snapshots.neededIndex(node) };
-    const cut = truncation.next(flushedIndex, node, followers);
+    const needsSegment = flushedIndex >= (disk?.walReleaseIndex ?? Infinity);
+    const cut = truncation.next(flushedIndex, node, followers, needsSegment);
+    // The last mark may already cover the segment, after a restart or a snapshot from the leader.
+    if (needsSegment) wal.release(flushedIndex);
     if (cut === null) return;
     snapshots.logCut(cut.compactIndex);
     if (cut.mark !== null) {

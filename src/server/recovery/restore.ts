@@ -85,7 +85,7 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
     // The source may write files of its own before the snapshot's size is known.
     requireSpace(staging, 0);
     return snapshot(join(staging.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
-      requireSpace(staging, estimatedBytes(file, fileBytes, staging));
+      requireSpace(staging, estimatedBytes(file, staging));
       const { members, self } = clusterOf(token);
       const cluster = { identity: planFoundingMember(members, self), members };
       // This file needs no staging, because it is ignored without its WAL.

@@ -36,14 +36,14 @@ class Members {
   readonly cuts = new Set<string>();
   readonly etcdMembers = new Set<number>();
 
-  constructor(count: number, flags: string[] = []) {
+  constructor(count: number, flags: string[] = [], learner = -1) {
     const { config } = loadConfig(flags, {}) as { config: Config };
     const voters = Array.from({ length: count }, (_, i) => ({
       id: BigInt(i),
       name: "",
       peerURLs: [],
       clientURLs: [],
-      isLearner: false,
+      isLearner: i === learner,
     }));
     const nowMs = (): number => this.now;
     const leader = (): number => this.leader;
@@ -53,7 +53,10 @@ class Members {
     };
     this.symptoms = voters.map(() => ({ condition: sound, isWalSlow: false }));
     this.all = voters.map((self, i) => {
-      const view = { voters, others: voters.filter((each) => each !== self) };
+      const view = {
+        voters: voters.filter(({ isLearner }) => !isLearner),
+        others: voters.filter((each) => each !== self),
+      };
       return new Withdrawal({
         config,
         view,
@@ -213,4 +216,25 @@ test("a member does not withdraw just after a long partition has healed", () => 
   members.after(30);
   members.cuts.clear();
   assert.deepEqual(members.after(2), noneWithdrawn);
+});
+
+test("a full member does not conclude that no quorum has space from the time that it was cut off", () => {
+  const members = new Members(3);
+  const verdict = (): boolean | null => members.all[2]!.hasQuorumWithSpace;
+  members.symptoms[2]!.condition = { ...conditions.full, cutOffFor: 5 };
+  members.cuts.add("02").add("12");
+  members.after(10);
+  assert.equal(verdict(), null);
+  members.cuts.delete("02");
+  members.set(2, "full").after(1);
+  assert.equal(verdict(), null);
+  members.after(3);
+  assert.equal(verdict(), false);
+});
+
+test("a full learner never needs the alarm, even if it reaches no voter", () => {
+  const members = new Members(2, [], 1).set(1, "full");
+  members.cuts.add("01");
+  members.after(10);
+  assert.equal(members.all[1]!.hasQuorumWithSpace, true);
 });

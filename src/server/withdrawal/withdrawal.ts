@@ -60,6 +60,8 @@ export class Withdrawal {
   /** Since when a peer has been known to work, or Infinity if none is. */
   #peersWorkingMs = Infinity;
   #slowMs = -Infinity;
+  /** When the member last had no contact with a leader. */
+  #cutOffMs = -Infinity;
   #transferMs = -Infinity;
 
   constructor(options: WithdrawalOptions) {
@@ -77,12 +79,18 @@ export class Withdrawal {
     return health.state === "serving" || health.state === "degraded" ? null : health.reason;
   }
 
-  /** For a member whose disk is full, whether a quorum of the other voters has space. Null until they have responded. */
+  /** For a member whose disk is full, whether a quorum of the other voters has space. Null while that is not known. */
   get hasQuorumWithSpace(): boolean | null {
-    const { voters } = this.#options.survey;
+    const { survey, view } = this.#options;
+    const { voters } = survey;
+    // No quorum needs a learner, and the voters raise their own alarms.
+    if (voters.length === view.voters.length) return true;
     const withSpace = voters.filter(({ hadSpaceMs }) => this.#isWithin(periods.evidence, hadSpaceMs));
     if (withSpace.length >= this.#quorum) return true;
-    const possible = voters.filter(({ health }) => health !== "full" && health !== "unreachable");
+    const notFull = voters.filter(({ health }) => health !== "full");
+    // Requests that failed while this member was cut off or starting say nothing about its peers.
+    if (notFull.length >= this.#quorum && this.#isWithin(periods.evidence, this.#cutOffMs)) return null;
+    const possible = notFull.filter(({ health }) => health !== "unreachable");
     return possible.length >= this.#quorum && this.#isWithin(periods.evidence, this.#surveyMs) ? null : false;
   }
 
@@ -116,6 +124,7 @@ export class Withdrawal {
     const { condition } = symptoms;
     const isBehind = condition.laggingFor >= periods.suspicion || condition.storage !== null;
     const isDraining = this.#drain !== null || (this.#isDrained && raft.isLeader);
+    if (condition.cutOffFor >= periods.suspicion) this.#cutOffMs = nowMs();
     if (isBehind || symptoms.isWalSlow) this.#slowMs = nowMs();
     if (isBehind || isDraining || condition.cutOffFor >= periods.suspicion) this.#poll();
     else if (this.#surveyMs !== Infinity) this.#endSurvey();

@@ -66,3 +66,4 @@ export {
   type VolumeShares,
   type VolumeSpace,
 } from "./volume.js";
+export { storedBytesOf } from "./sizes.js";

@@ -9,6 +9,9 @@ import type { BackendSizes } from "./backend.js";
 
 /** Minimum size of a record in a bbolt file without its value: the element header and the revision. */
 const recordOverheadBytes = 16 + 17;
+const pageBytes = 4096;
+/** Upper estimate of what LMDB adds to an entry: its headers and our checksum. */
+const nodeOverheadBytes = 32;
 
 /** How one commit uses the file. */
 export interface FileUsage {
@@ -36,4 +39,11 @@ export function paddingOf({ recordPagesBytes, overflowBytes, records, recordByte
 export function sizesOf(usage: FileUsage, paddingBytesPeak: number): BackendSizes {
   const inUse = usage.usedBytes - paddingOf(usage);
   return { total: Math.max(inUse, usage.allocatedBytes - paddingBytesPeak), inUse, inUseOnDisk: usage.usedBytes };
+}
+
+/** Returns an upper estimate of the space that an entry of `bytes` takes in a newly built file. */
+export function storedBytesOf(bytes: number): number {
+  const nodeBytes = bytes + nodeOverheadBytes;
+  if (nodeBytes <= pageBytes / 2) return pageBytes / Math.floor(pageBytes / nodeBytes) + nodeOverheadBytes / 4;
+  return Math.ceil(nodeBytes / pageBytes) * pageBytes + 2 * nodeOverheadBytes;
 }

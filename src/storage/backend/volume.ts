@@ -1,6 +1,6 @@
 /**
  * Disk space budgets: how much of its data volume a member uses or reserves in addition to the data itself. The budgets
- * are fixed for volumes of 2 GiB or more. On smaller volumes they shrink proportionally, so that 100 MB is enough for a
+ * are fixed for volumes of 2 GiB or more. On smaller volumes they shrink, so that 100 MB is enough for a
  * store with a few keys.
  */
 import { statfsSync, type StatsFs } from "node:fs";
@@ -10,6 +10,8 @@ const fullShareVolumeBytes = 2 * 1024 ** 3;
 /** WAL segment sizes are multiples of this block size. */
 const blockBytes = 4096;
 const segmentBytesMin = 1 << 20;
+/** Space for LMDB's reader table and first pages. The table is memory-mapped, so a full disk would raise SIGBUS. */
+const emptyEnvironmentBytes = 1 << 20;
 
 /** Both are Infinity if the file system reports no size. */
 export interface VolumeSpace {
@@ -26,35 +28,35 @@ export interface VolumeShares {
   readonly logBytesMax: number;
   /** Maximum size of the unflushed database changes in memory. */
   readonly overlayBytesMax: number;
-  /**
-   * Writes are rejected when less than this is free. It covers what may already be in flight: the changes in memory,
-   * counted twice because their pages are copied on write, plus those pages themselves.
-   */
+  /** Space that is allocated in advance for the database, so that another program cannot take it. */
   readonly reserveBytes: number;
-  /** Writes are accepted again once this much is free. It exceeds `reserveBytes` to avoid flapping. */
-  readonly resumeBytes: number;
+  /** Writes are rejected when less than this is left for the database. It is kept for deletes and compactions. */
+  readonly floorBytes: number;
+  /** Free space that leaves room for a member to renew its reserve and its spare segment, and to keep writing. */
+  readonly headroomBytes: number;
 }
 
 /** Returns the budgets for a volume of `volumeBytes`. */
 export function volumeShares(volumeBytes: number): VolumeShares {
   const share = (bytes: number): number => Math.floor(bytes * Math.min(1, volumeBytes / fullShareVolumeBytes));
-  const overlayBytesMax = share(64 << 20);
+  const segmentBytes = Math.max(segmentBytesMin, Math.floor(share(64 << 20) / blockBytes) * blockBytes);
+  const reserveBytes = Math.min(64 << 20, Math.floor(volumeBytes / 8));
   return {
-    segmentBytes: Math.max(segmentBytesMin, Math.floor(share(64 << 20) / blockBytes) * blockBytes),
+    segmentBytes,
     logBytesMax: share(256 << 20),
-    overlayBytesMax,
-    reserveBytes: 3 * overlayBytesMax,
-    resumeBytes: 4 * overlayBytesMax,
+    overlayBytesMax: share(64 << 20),
+    reserveBytes,
+    floorBytes: reserveBytes / 4,
+    headroomBytes: 2 * reserveBytes + segmentBytes,
   };
 }
 
-/** Returns the free space required to build a new environment of `bytes` on a volume of `volumeBytes`. */
+/**
+ * Returns the free space required to build a new environment of `bytes` on a volume of `volumeBytes`. The margin is
+ * small for a small copy, because defragmenting is the way to recover from a full disk.
+ */
 export function freeBytesForRebuild(bytes: number, volumeBytes: number): number {
-  const { resumeBytes, overlayBytesMax } = volumeShares(volumeBytes);
-  const copyBytes = bytes + overlayBytesMax;
-  // A large copy must leave enough space for the member to keep accepting writes. A small one is allowed on a nearly
-  // full disk, because defragmenting is the way to recover from that.
-  return copyBytes <= resumeBytes ? copyBytes : copyBytes + resumeBytes;
+  return bytes + emptyEnvironmentBytes + Math.min(Math.floor(bytes / 4), volumeShares(volumeBytes).reserveBytes);
 }
 
 /** Returns the size and free space of the volume that holds `directory`. */

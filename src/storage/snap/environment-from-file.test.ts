@@ -1,13 +1,13 @@
 /** Tests that LMDB can keep modifying the pages into which native code loaded records directly. */
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { BoltFile, runToCompletion } from "../bolt/index.js";
 import { checkEnvironment, LmdbBackend, lmdbBackendDefaults, PinnedReader, type Backend } from "../backend/index.js";
-import { copyFile, SnapshotFileWriter } from "./index.js";
+import { copyFile, environmentBytesOf, SnapshotFileWriter } from "./index.js";
 
 const seed = Number(process.env["SEED"] ?? 5);
 const records = 6000;
@@ -61,9 +61,12 @@ test("LMDB can keep writing to a copied environment, with records of any length"
   const dbPath = join(dir, "copy");
   const from = BoltFile.open(path);
   const { into, lastMain } = await copyFile({ from, dbPath, quotaBytes: 0 });
+  const estimate = environmentBytesOf(from, 0);
   from.close();
   await into.flush();
   into.close();
+  const { size } = statSync(dbPath);
+  assert.ok(size <= estimate && estimate < 1.2 * size, `${size} bytes were estimated as ${estimate}`);
   assert.equal(lastMain, records - 1);
   checkEnvironment(dbPath);
   const copy = open(dbPath);

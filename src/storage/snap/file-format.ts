@@ -37,6 +37,14 @@ export function formatOfHead(head: Uint8Array): FileFormat {
   return (found?.[0] ?? "unknown") as FileFormat;
 }
 
+/** Returns the size that the first bytes of a bbolt or LMDB file state, or 0 for anything else. It may be wrong. */
+export function announcedBytesOf(head: Buffer): number {
+  const format = head.length < formatHeadBytes ? "unknown" : formatOfHead(head);
+  // Both start with a meta page, which has the page size and the number of pages (bbolt) or the last page (LMDB).
+  if (format === "bbolt") return head.readUInt32LE(24) * Number(head.readBigUInt64LE(56));
+  return format === "lmdb" ? head.readUInt32LE(48) * (Number(head.readBigUInt64LE(144)) + 1) : 0;
+}
+
 /** Returns the format of the file at `path`, or null if there is no such file. */
 export function fileFormatOf(path: string): FileFormat | null {
   if (statSync(path, { throwIfNoEntry: false })?.isFile() !== true) return null;

@@ -15,6 +15,7 @@
  */
 export { copyFile, type CopiedFile } from "./environment-from-file.js";
 export {
+  announcedBytesOf,
   checkDigest,
   databaseBytes,
   fileFormatOf,
@@ -28,6 +29,7 @@ export {
   bumpedRevisionMax,
   checkSnapshotFile,
   entriesOf,
+  environmentBytesOf,
   readSnapshotPosition,
   SnapshotFileError,
   snapshotIndexOf,

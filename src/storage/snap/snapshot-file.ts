@@ -10,11 +10,14 @@ import { readLmdbPosition, loadRecords, type RecordLoader } from "../../platform
 import { AlarmMemberDescriptor, LeaseDescriptor, validate } from "../../proto/index.js";
 import {
   Bucket,
+  buckets,
   decodeUint64,
   isEnvironmentFile,
   keyBytesMaxOf,
   metaKey,
   smallBuckets,
+  storedBytesOf,
+  volumeShares,
   type SmallBucket,
 } from "../backend/index.js";
 
@@ -47,17 +50,37 @@ export function snapshotIndexOf(name: string): number {
   return /^[0-9a-f]{16}\.snap\.db$/.test(name) ? Number.parseInt(name.slice(0, 16), 16) : -1;
 }
 
-/** Throws unless the file holds the state at `position`, and all of it can be read. */
-export function checkSnapshotFile(path: string, position: SnapshotPosition): void {
-  if (isEnvironmentFile(path)) return checkPosition(readLmdbPosition(path), position);
+/**
+ * Throws unless the file holds the state at `position`, and all of it can be read. Returns the additional bytes that the
+ * installed database takes, as estimated by `environmentBytesOf`. An LMDB file becomes the database itself.
+ */
+export function checkSnapshotFile(path: string, position: SnapshotPosition, freeBytes = Infinity): number {
+  if (isEnvironmentFile(path)) {
+    checkPosition(readLmdbPosition(path), position);
+    return 0;
+  }
   const file = BoltFile.open(path);
   try {
     checkPosition(positionOf(file), position);
     checkRecords(file);
     for (const bucket of smallBuckets) for (const _ of validatedEntriesOf(file, bucket));
+    return environmentBytesOf(file, freeBytes);
   } finally {
     file.close();
   }
+}
+
+/**
+ * Returns an upper estimate of the size of the database that is built from a file. The database omits the file's free
+ * pages, but can be twice as large because of padding. All entries are read, unless `freeBytes` is enough in any case.
+ */
+export function environmentBytesOf(file: BoltFile, freeBytes: number): number {
+  const bytesMax = 2 * file.meta.highWater * file.meta.pageBytes;
+  if (freeBytes >= bytesMax + volumeShares(Infinity).headroomBytes) return bytesMax;
+  let bytes = 0;
+  for (const bucket of buckets)
+    for (const { key, value } of entriesOf(file, bucket)) bytes += storedBytesOf(key.length + value.length);
+  return Math.min(bytesMax, Math.ceil(bytes));
 }
 
 /** Reads the position and the stored ConfState from a bbolt file's `meta` bucket. */

@@ -21,6 +21,7 @@ import {
   type WalHandleOptions,
   type WalError,
   type WalRecovered,
+  type WalRoom,
 } from "../../platform/native/index.js";
 import {
   type ConfState,
@@ -93,6 +94,7 @@ export interface WalTruncation {
   readonly bytes: number;
 }
 
+const defaultSegmentBytes = 64 << 20;
 const segmentFile = /^[0-9a-f]{16}-[0-9a-f]{8}\.seg(\.tmp|\.stale)?$/;
 
 export class Wal {
@@ -223,6 +225,21 @@ export class Wal {
     this.#opened().release(index);
   }
 
+  /** The usual size of a segment. */
+  get segmentBytes(): number {
+    return this.#options.segmentBytes ?? defaultSegmentBytes;
+  }
+
+  /** Whether the last attempt to prepare the next segment failed for lack of space. */
+  get isSpaceLow(): boolean {
+    return this.#spaceLow;
+  }
+
+  /** Returns how much more the WAL can store without new disk space. */
+  room(): WalRoom {
+    return this.#opened().room();
+  }
+
   /** Returns the WAL's counters since it was opened. */
   stats(): WalStats {
     return readStats(this.#opened());
@@ -279,7 +296,7 @@ export class Wal {
 function toNativeOptions(options: WalOptions): WalHandleOptions {
   return {
     dir: options.dir,
-    segmentBytes: options.segmentBytes ?? 64 << 20,
+    segmentBytes: options.segmentBytes ?? defaultSegmentBytes,
     batchBytesMax: 4 << 20,
     noFsync: options.unsafeNoFsync ?? false,
     direct: options.direct ?? true,

@@ -54,8 +54,6 @@ type Fault = keyof typeof faults;
 /** Number of log lines shown per member after a failure. */
 const logLinesShown = 40;
 
-/** Free space left on a disk that is to fill up. It is small enough that the load uses it up almost immediately. */
-const megabytesLeft = 2;
 const megabytesAfterRepair = 1_000;
 
 /** Keeps the Raft log short, so that members that were down often need a snapshot. */
@@ -197,7 +195,9 @@ class FaultInjector {
     const id = await member.id();
     const isWithdrawn = async (): Promise<boolean> =>
       (await readMetric(member.clientPort, 'etcd_server_withdrawn\\{reason="disk-full"\\}').catch(() => 0)) === 1;
-    member.disk!.setFreeSpace(megabytesLeft);
+    running.signal("SIGSTOP");
+    member.disk!.fill();
+    running.signal("SIGCONT");
     // If the disk fills up in the middle of a write, the member exits.
     await until(
       async () => hasExited || (await isWithdrawn()) || (await this.#isOutOfSpace(id)),

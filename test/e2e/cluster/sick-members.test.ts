@@ -85,7 +85,7 @@ extendedTest("a leader with a full disk withdraws, and catches up from a snapsho
   await cluster.moveLeader(sick);
   await survive(cluster, {
     reason: "disk-full",
-    inject: () => disk.setFreeSpace(2),
+    inject: () => disk.fill(),
     repair: () => disk.resize(1000),
     library: new LibraryCalls(portsOf(cluster)),
   });
@@ -137,7 +137,7 @@ etcdTest(
 test("doctor names the reason for a withdrawal", async (t) => {
   const [, sick, other] = await start(t, [ours, ours, ours], [], { hasSmallDisk: true });
   if (sick.disk === null) return t.skip("cannot mount a disk on this machine");
-  sick.disk.setFreeSpace(1);
+  sick.disk.fill();
   await degraded(sick, "disk-full");
   await until(async () => (await other.status())["leader"] !== (await sick.id()), "another member leads");
   await other.callWithRetry("KV/Put", put);

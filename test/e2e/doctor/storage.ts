@@ -124,7 +124,7 @@ export const storageScenarios: readonly Scenario[] = [
     async run(it) {
       const [{ disk, name }] = await it.start(1, [], { hasSmallDisk: true });
       if (disk === null) return it.skip("cannot mount a disk on this machine");
-      disk.setFreeSpace(1);
+      disk.fill();
       await it.cure({ "nospace-alarm": new RegExp(`^Free disk space on ${name},`, "m") }, () => disk.resize(1000));
     },
   },
@@ -135,9 +135,9 @@ export const storageScenarios: readonly Scenario[] = [
     async run(it) {
       const [{ disk, name }, b, c] = await it.start(3, [], { hasSmallDisk: true });
       if (disk === null) return it.skip("cannot mount a disk on this machine");
-      disk.setFreeSpace(1);
+      disk.fill();
       await it.cure({ "member-withdrawn": /disk-full\nFree space/ }, () => disk.resize(1000));
-      disk.setFreeSpace(1);
+      disk.fill();
       await it.diagnosis((findings) => findings.some(({ id }) => id === "member-withdrawn"));
       await fill(b, 3, 5e6);
       await c.member!.kill();

@@ -12,14 +12,14 @@ type Volumes = Readonly<Record<Role, Volume>>;
 /** The current segment, the spare one, and one that is being released. */
 const walSegmentsMax = 3;
 
-/** Throws unless each volume has room for the check's files, plus the space below which a member rejects writes. */
+/** Throws unless each volume has room for the check's files, plus the space that a running member needs. */
 export function requireFreeSpace({ wal, data }: Volumes): void {
   for (const { id, path, freeBytes, volumeBytes } of [wal, data]) {
     if (freeBytes === null || volumeBytes === null) continue;
-    const { segmentBytes, resumeBytes } = volumeShares(volumeBytes);
+    const { segmentBytes, headroomBytes } = volumeShares(volumeBytes);
     const ownBytes = (id === wal.id ? walSegmentsMax * segmentBytes : 0) + (id === data.id ? databaseBytesMax : 0);
-    if (freeBytes >= ownBytes + resumeBytes) continue;
-    const needs = `the check writes up to ${bytesText(ownBytes)} and must leave ${bytesText(resumeBytes)} free`;
+    if (freeBytes >= ownBytes + headroomBytes) continue;
+    const needs = `the check writes up to ${bytesText(ownBytes)} and must leave ${bytesText(headroomBytes)} free`;
     throw new CommandError(
       ExitCode.Io,
       `not enough free space in ${path}: ${bytesText(freeBytes)} is available, but ${needs}`,

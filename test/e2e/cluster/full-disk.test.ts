@@ -1,0 +1,154 @@
+/** Tests that a member uses its disk until it is full, and what the cluster does then. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { rmSync, statfsSync } from "node:fs";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { encodePutRequest } from "../../../src/proto/index.js";
+import {
+  base64,
+  Cluster,
+  extendedTest,
+  GrpcClient,
+  metricBecomes,
+  ourCommand,
+  test,
+  until,
+  type ClusterMember,
+  type SmallDisk,
+} from "../../support/index.js";
+
+const noSpaceText = "etcdserver: mvcc: database space exceeded";
+const key = base64("key");
+
+interface Site {
+  readonly cluster: Cluster;
+  /** The member with the small disk. */
+  readonly member: ClusterMember;
+  readonly disk: SmallDisk;
+  readonly others: readonly [ClusterMember, ClusterMember];
+}
+
+/** Returns a test body that runs on a cluster of `count` members. */
+const withCluster = (count: number, flags: string[], run: (site: Site) => Promise<void>) => async (t: TestContext) => {
+  const commands = Array.from({ length: count }, () => ourCommand());
+  const cluster = await Cluster.start(commands, flags, { hasSmallDisk: true });
+  t.after(() => cluster.stop());
+  const [member, ...others] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
+  if (member.disk === null) return t.skip("cannot mount a disk on this machine");
+  await run({ cluster, member, disk: member.disk, others });
+};
+
+/** Takes all but `megabytes` of the free space, as another program would. Returns a function that frees it. */
+function leave({ path }: SmallDisk, megabytes: number): () => void {
+  const file = join(path, "other.data");
+  const { bavail, bsize } = statfsSync(path);
+  execFileSync("fallocate", [`--length=${bavail * bsize - megabytes * 2 ** 20}`, file]);
+  return () => rmSync(file);
+}
+
+/** Puts `count` values of 1 MB with `writers` clients, each until its first error. Returns the errors. */
+async function upload({ clientPort }: ClusterMember, count: number, writers = 1): Promise<string[]> {
+  const client = new GrpcClient(clientPort);
+  const errors: string[] = [];
+  const write = async (): Promise<unknown> => {
+    while (count > 0) {
+      const request = encodePutRequest({ key: Buffer.from(`large/${count--}`), value: Buffer.alloc(1e6, "v") });
+      const { status, message } = await client.unary("/etcdserverpb.KV/Put", request);
+      if (status !== 0) return errors.push(message);
+    }
+    return undefined;
+  };
+  await Promise.all(Array.from({ length: writers }, write)).finally(() => client.close());
+  return errors;
+}
+
+async function compact(member: ClusterMember): Promise<void> {
+  const { header } = await member.call("KV/DeleteRange", { key: base64("large/"), range_end: base64("large0") });
+  await member.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+}
+
+const alarmsOf = async (member: ClusterMember): Promise<unknown[]> =>
+  ((await member.callWithRetry("Maintenance/Alarm"))["alarms"] ?? []) as unknown[];
+const becomesFull = ({ clientPort }: ClusterMember): Promise<void> =>
+  metricBecomes(clientPort, "etcd_disk_space_low", 1);
+const hasRaisedAlarm = ({ member }: ClusterMember): boolean =>
+  member!.log.some((line) => line.includes("raising alarm"));
+
+test(
+  "without any free space, a member restarts, and reuses its WAL segments and database pages",
+  withCluster(1, [], async ({ member, disk }) => {
+    await member.put("key", "value");
+    leave(disk, 0);
+    await member.member!.stop();
+    await member.relaunch().ready();
+    // This is more than the WAL's segments and the reserve hold together.
+    for (let round = 0; round < 120; round++) {
+      assert.deepEqual(await upload(member, 1), [], `round ${round}`);
+      await compact(member);
+    }
+    assert.equal(hasRaisedAlarm(member), false);
+  }),
+);
+
+test(
+  "a burst of large writes on a disk that has just filled up ends in NOSPACE, which deleting and defragmenting clear",
+  withCluster(1, [], async ({ member, disk }) => {
+    await member.put("key", "value");
+    leave(disk, 2);
+    assert.deepEqual(new Set(await upload(member, 500, 48)), new Set([noSpaceText]));
+    await compact(member);
+    await member.call("Maintenance/Defragment");
+    await until(async () => (await upload(member, 1)).length === 0, "writes are accepted again");
+    assert.equal(await member.get("key"), "value");
+  }),
+);
+
+extendedTest(
+  "a leader whose disk fills up under its followers' writes fails none for lack of space, and catches up later",
+  withCluster(3, ["--auto-withdraw=false"], async ({ cluster, member, disk, others }) => {
+    await cluster.moveLeader(member);
+    const free = leave(disk, 2);
+    assert.ok(!(await upload(others[0], 100, 16)).includes(noSpaceText));
+    await others[0].put("key", "value");
+    await member.member!.stop();
+    member.relaunch();
+    await until(() => member.member!.log.some((line) => line.includes("storage is degraded")), "the disk is noticed");
+    free();
+    await until(async () => (await member.get("key").catch(() => "")) === "value", "the member catches up");
+    assert.deepEqual([hasRaisedAlarm(member), await alarmsOf(others[0])], [false, []]);
+  }),
+);
+
+extendedTest(
+  "a full member raises NOSPACE while a peer is down, and clears it when the peer is back",
+  withCluster(3, [], async ({ cluster, member, disk, others: [leader, peer] }) => {
+    await cluster.moveLeader(leader);
+    disk.fill();
+    await becomesFull(member);
+    await leader.call("KV/Put", { key });
+    await peer.member!.kill();
+    await until(async () => (await alarmsOf(leader)).length === 1, "NOSPACE is raised");
+    await leader.call("KV/DeleteRange", { key });
+    await peer.relaunch().ready();
+    await until(async () => (await alarmsOf(leader)).length === 0, "NOSPACE is cleared");
+    await leader.call("KV/Put", { key });
+  }),
+);
+
+extendedTest(
+  "a member that needs a snapshot logs the free space for it, and catches up with that space",
+  withCluster(3, ["--snapshot-count=10", "--snapshot-catchup-entries=2"], async ({ cluster, member, disk, others }) => {
+    await cluster.moveLeader(others[0]);
+    await member.member!.stop();
+    assert.deepEqual(await upload(others[0], 60), []);
+    await others[0].put("key", "value");
+    const free = leave(disk, 40);
+    const { log } = member.relaunch();
+    const needed = (): string | undefined => /(\d+) MiB must be free/.exec(log.join())?.[1];
+    await until(() => needed() !== undefined, "the snapshot is rejected");
+    free();
+    leave(disk, Number(needed()));
+    await until(async () => (await member.get("key").catch(() => "")) === "value", "the member catches up");
+  }),
+);
