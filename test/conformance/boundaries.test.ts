@@ -7,14 +7,13 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { isDeepStrictEqual } from "node:util";
 import { ours } from "../e2e/data-dir/harness.js";
 import { chooseSeed, clientv3Program, Cluster, etcdBinaries, Member } from "../support/index.js";
 import { newSeed, optionsWithFixedIds, stableLeaderFlags, waitForStorageVersion } from "../support/index.js";
 import { differenceOf, isExtension, separatesServers, stopsEtcd } from "./boundaries/etcd-rules.js";
 import { Clientv3Load } from "./boundaries/load.js";
 import { Round, type RoundOptions } from "./boundaries/round.js";
-import { checkSurvival, contentsOf, waitForBackup } from "./boundaries/survival.js";
+import { assertEqualContents, checkSurvival, contentsOf, waitForBackup } from "./boundaries/survival.js";
 
 const minutes = process.env["MINUTES"];
 const cache = await etcdBinaries();
@@ -51,7 +50,7 @@ async function compareWithEtcd(round: Round): Promise<void> {
   });
   assert.ok(differences.length === 0, `${differences.length} differences:\n${differences.slice(0, 12).join("\n")}`);
   const [expected, actual] = await Promise.all(members.map(({ port }) => contentsOf(port)));
-  assert.ok(isDeepStrictEqual(actual, expected), "the stores differ");
+  assertEqualContents(actual!, expected!, "from etcd's");
 }
 
 /**

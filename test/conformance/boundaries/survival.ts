@@ -7,14 +7,18 @@ import { callOn, GrpcClient, Member, optionsWithFixedIds, readMetric, until } fr
 import type { Cluster, ClusterMember, Json } from "../../support/index.js";
 import { listOf } from "./session.js";
 
+type Contents = Readonly<Record<string, Json>>;
+
 /** Returns the hash of the keys' history, and all users, roles and lease TTLs. */
-export async function contentsOf(port: number): Promise<Json> {
+export async function contentsOf(port: number): Promise<Contents> {
   const client = new GrpcClient(port);
   try {
     // The first call is linearizable, so the member has applied every write when it responds.
-    const { users = [] } = await callOn(client, "Auth/UserList", {});
+    const { users = [], header } = await callOn(client, "Auth/UserList", {});
     const { roles = [] } = await callOn(client, "Auth/RoleList", {});
-    const { hash = 0 } = await callOn(client, "Maintenance/HashKV", {});
+    // After a compaction at revision 0, a request without a revision gets that compaction's cached hash, as on etcd.
+    const revision = (header as Contents)["revision"]!;
+    const { hash = 0, compact_revision: compacted = 0 } = await callOn(client, "Maintenance/HashKV", { revision });
     const { leases } = await callOn(client, "Lease/LeaseLeases", {});
     const details: Json[] = [];
     for (const name of users as string[]) details.push((await callOn(client, "Auth/UserGet", { name }))["roles"] ?? []);
@@ -23,10 +27,19 @@ export async function contentsOf(port: number): Promise<Json> {
     const ttls: string[] = [];
     for (const lease of listOf(leases))
       ttls.push(String((await callOn(client, "Lease/LeaseTimeToLive", lease))["grantedTTL"]));
-    return { hash, users, roles, details, ttls: ttls.toSorted() };
+    return { revision, compacted, hash, users, roles, details, ttls: ttls.toSorted() };
   } finally {
     client.close();
   }
+}
+
+/** Throws with the beginning of each part that differs. A whole part can be megabytes long. */
+export function assertEqualContents(actual: Contents, expected: Contents, when: string): void {
+  const excerpt = (value: Json | undefined): string => JSON.stringify(value).slice(0, 300);
+  const differences = Object.keys(expected)
+    .filter((part) => !isDeepStrictEqual(actual[part], expected[part]))
+    .map((part) => `${part}: ${excerpt(actual[part])} instead of ${excerpt(expected[part])}`);
+  assert.ok(differences.length === 0, `the contents differ ${when}:\n${differences.join("\n")}`);
 }
 
 /** Waits until the backup that `leader` makes holds every write so far. */
@@ -50,7 +63,7 @@ interface SurvivalOptions {
 export async function checkSurvival({ cluster, leader, backupDir, etcd }: SurvivalOptions): Promise<void> {
   const expected = await contentsOf(leader.clientPort);
   const checkContents = async (port: number, after: string): Promise<void> =>
-    assert.ok(isDeepStrictEqual(await contentsOf(port), expected), `the contents differ after ${after}`);
+    assertEqualContents(await contentsOf(port), expected, `after ${after}`);
   const check = async (changed: ClusterMember, after: string): Promise<void> => {
     await cluster.leader();
     await changed.callWithRetry("Auth/AuthStatus");
