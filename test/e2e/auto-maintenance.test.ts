@@ -142,7 +142,9 @@ test("a single member reports a failed defragmentation, backs off and keeps the 
 });
 
 test("a member without room for the copy waits, and recovers when there is room", async (t) => {
-  const cluster = await Cluster.start([ourCommand()], [...flags, "--auto-maintenance"], { hasSmallDisk: true });
+  // On the same volume, the WAL would make room by releasing a segment.
+  const founderFlags = ({ dataDir }: ClusterMember): string[] => [`--wal-dir=${dataDir}-wal`, "--auto-maintenance"];
+  const cluster = await Cluster.start([ourCommand()], flags, { hasSmallDisk: true, founderFlags });
   t.after(() => cluster.stop());
   const member = cluster.members[0]!;
   if (member.disk === null) return t.skip("cannot mount a file system");

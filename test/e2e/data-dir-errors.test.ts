@@ -186,7 +186,7 @@ test("on a full disk reads continue, freeing space clears the alarm, and acknowl
   // Clean up on failure too, because a running member would keep this process alive.
   t.after(() => member.kill());
   assert.equal((await put(clientPort, "kept")).status, 0);
-  disk.fill(options.dataDir);
+  disk.fill({ dataDir: options.dataDir });
   await putUntil(clientPort, "refused", ({ message }) => message === noSpaceText);
   assert.ok(await has(clientPort, "kept"));
   disk.resize(1_000);

@@ -42,16 +42,16 @@ export class SmallDisk {
   }
 
   /**
-   * Makes the disk full for the member in `dataDir`, as if its database had used up the free space and the reserve. The
-   * database must not grow by more than 1 MiB during the call.
+   * Makes the disk full for the member in `dataDir`, as if its database had used up the reserve and all but
+   * `freeMegabytes` of the free space. The database must not grow by more than 1 MiB during the call.
    */
-  fill(dataDir = this.path): void {
+  fill({ dataDir = this.path, freeMegabytes = 1 } = {}): void {
     const dbPath = join(dataDir, "member", "snap", "db");
     // The member's thresholds shrink with the volume, so keep it large enough for them to exceed what is left.
     fallocate("--length=128MiB", join(this.path, "application.log"));
     for (let isFull = false; !isFull;) {
       fallocate("--punch-hole", `--offset=${statSync(dbPath).size + 2 ** 20}`, "--length=1GiB", dbPath);
-      this.setFreeSpace(1);
+      this.setFreeSpace(freeMegabytes);
       const { blocks, size } = statSync(dbPath);
       isFull = blocks * 512 - size < 2 * 2 ** 20;
     }

@@ -144,10 +144,10 @@ describe("a cluster", () => {
     t.after(() => cluster.stop());
     const [member, other] = cluster.members as [ClusterMember, ClusterMember];
     if (member.disk === null) return t.skip("cannot mount a disk on this machine");
+    // With this much free space the member still accepts writes, until the load uses it up.
+    member.disk.fill({ freeMegabytes: 12 });
     const checker = new ConsistencyChecker(cluster, { ...load, pauseMsMax: 0, largeBytesMax: 500_000 });
     await checker.load.progress(20, "before");
-    // With this much free space the member still accepts writes, until the load uses it up.
-    member.disk.setFreeSpace(20);
     const id = await member.id();
     const alarms = async (): Promise<string> =>
       JSON.stringify((await other.callWithRetry("Maintenance/Alarm"))["alarms"] ?? []);
