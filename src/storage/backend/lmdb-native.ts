@@ -88,7 +88,7 @@ const whenForbidden =
 const advice: Readonly<Record<string, string>> = {
   ENOSPC: `no space left on the device; ${whenFull}`,
   EDQUOT: `the disk quota of this user or directory is exceeded; ${whenFull}`,
-  EIO: `the device failed, or is full; if it is full, ${whenFull}`,
+  EIO: `the device failed or is full; if it is full, ${whenFull}`,
   EPERM: whenForbidden,
   EACCES: whenForbidden,
   EROFS: whenForbidden,

@@ -156,7 +156,8 @@ test("does not start on a nearly full disk, and cleans up if the disk fills up l
   await untilWalExists(disk.path);
   disk.setFreeSpace(1);
   const { stderr, code } = await result;
-  assert.match(stderr, /no space left on (the )?device/i);
+  // LMDB reports a partial write as EIO.
+  assert.match(stderr, /no space left on (the )?device|the device failed or is full/i);
   assert.doesNotMatch(stderr, /restart/);
   assert.deepEqual([code, readdirSync(disk.path)], [6, []]);
 });
