@@ -29,12 +29,12 @@ impl Connection {
         if call.end.is_some() {
             return;
         }
+        if reply.kind == reply_kind::GO_AWAY {
+            return self.start_shutdown(context);
+        }
         call.share = None;
         if reply.kind == reply_kind::PART {
             return buffer_part(call, reply);
-        }
-        if reply.kind == reply_kind::GO_AWAY {
-            return self.start_shutdown(context);
         }
         let message = if reply.kind == reply_kind::END {
             &[]
