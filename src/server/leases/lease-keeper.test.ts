@@ -365,6 +365,39 @@ test("a confirmation that takes longer than it is valid serves the renewals that
   assert.equal(renews(secondMs), false, "the confirmation is too old even for a renewal that has waited");
 });
 
+test("an abandoned lease expires although some renewal is always waiting for a slow quorum", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 20);
+  harness.event(2, 3);
+  harness.isPartitioned = true;
+  const waitingSinceMs: number[] = [];
+  harness.onLeasesChanged = () => {
+    while (waitingSinceMs.length > 0 && harness.keeper.keepAlive(5, 1, 0, waitingSinceMs[0])) waitingSinceMs.shift();
+  };
+  for (let tick = 1; tick <= 50; tick++) {
+    waitingSinceMs.push(harness.now);
+    harness.onLeasesChanged();
+    if (tick % 8 === 0) harness.confirmations.at(-1)!(true);
+    harness.advance(100);
+  }
+  assert.deepEqual(harness.proposed, [Uint8Array.of(0x08, 2)]);
+});
+
+test("a renewal that has waited for an aborted transfer needs a new confirmation", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 20);
+  harness.advance(1000);
+  assert.equal(harness.keeper.keepAlive(5, 1, 0), true);
+  harness.isTransferring = harness.isPartitioned = true;
+  harness.advance(400);
+  const arrivedMs = harness.now;
+  harness.advance(600);
+  harness.isTransferring = false;
+  assert.equal(harness.keeper.keepAlive(5, 1, 0, arrivedMs), false);
+  harness.confirmations.at(-1)!(true);
+  assert.equal(harness.keeper.keepAlive(5, 1, 0, arrivedMs), true);
+});
+
 test("renewals that arrive in time succeed even if the quorum responds only after the leases' expiry", () => {
   const harness = new LeaseHarness();
   for (const id of [1, 2, 3]) harness.event(id, 5);

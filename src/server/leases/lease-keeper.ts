@@ -140,6 +140,10 @@ export class LeaseKeeper {
   #isConfirming = false;
   /** Whether a lease renewal is waiting for a quorum to confirm this member's leadership. */
   #isRenewalWaiting = false;
+  /** Renewals that reached this member before this time have been handled. Only leases that ran out by then expire. */
+  #renewedUpToMs = -Infinity;
+  /** The time of the last tick during a leadership transfer. */
+  #transferringMs = -Infinity;
   /** Whether a lease renewal is waiting for the end of a leadership transfer. */
   #isTransferAwaited = false;
   /**
@@ -243,12 +247,15 @@ export class LeaseKeeper {
     const now = nowMs();
     const isLate = now - this.#lastTickMs > lateTicks * config.heartbeatInterval;
     this.#lastTickMs = now;
+    if (raft.isTransferring) this.#transferringMs = now;
     if (this.#isTransferAwaited && !raft.isTransferring) {
       this.#isTransferAwaited = false;
       this.#notifyListeners();
     }
     if (isLate) return;
     this.unreadCalls.tick(now);
+    // A waiting renewal, or one that is queued after it on its stream, may have arrived in time.
+    if (!this.#isRenewalWaiting) this.#renewedUpToMs = this.unreadCalls.readUpToMs;
     if (!raft.isLeader) return;
     if (!this.#isCaughtUp) return this.#catchUp();
     this.#revokeExpired();
@@ -448,8 +455,9 @@ export class LeaseKeeper {
     if (now - this.#confirmedMs > confirmationRefreshRatio * validMs) this.#confirmLeadership(now);
     // A lease must last from the client's request, so the confirmation need only be valid when the renewal arrives.
     // Otherwise none would succeed if the round trip to a quorum exceeded `validMs`. The credit for waiting is limited,
-    // because some clients count the TTL from the response.
-    const isConfirmed = Math.max(arrivedMs, now - config.electionTimeout) - this.#confirmedMs <= validMs;
+    // because some clients count the TTL from the response. Waiting for a transfer earns none.
+    const countedFromMs = Math.max(arrivedMs, now - config.electionTimeout, this.#transferringMs);
+    const isConfirmed = countedFromMs - this.#confirmedMs <= validMs;
     this.#isRenewalWaiting ||= !isConfirmed;
     return isConfirmed;
   }
@@ -481,13 +489,17 @@ export class LeaseKeeper {
   #confirmLeadership(requestedMs: number): void {
     if (this.#isConfirming) return;
     this.#isConfirming = true;
-    const { raft, requests } = this.#options;
+    const { config, nowMs, raft, requests } = this.#options;
+    const { readUpToMs } = this.unreadCalls;
     requests.confirmLeadership((isConfirmed) => {
       this.#isConfirming = false;
       if (isConfirmed && raft.isLeader) this.#confirmedMs = requestedMs;
       if (!this.#isRenewalWaiting) return;
       this.#isRenewalWaiting = false;
       this.#notifyListeners();
+      // Later renewals may be waiting again, but a timely confirmation has served all that were read before its request.
+      if (isConfirmed && nowMs() - requestedMs <= config.electionTimeout)
+        this.#renewedUpToMs = Math.max(this.#renewedUpToMs, readUpToMs);
     });
   }
 
@@ -500,9 +512,6 @@ export class LeaseKeeper {
   #revokeExpired(): void {
     const { raft, requests } = this.#options;
     if (!raft.isLeader || !this.#isCaughtUp) return;
-    // The waiting renewal, or one that is queued after it on its stream, may have arrived in time. No revoke could be
-    // committed before a quorum responds anyway.
-    if (this.#isRenewalWaiting) return;
     // A revoke would be held for the successor, which extends the lease.
     if (raft.isTransferring || this.#isTransferAwaited) return;
     let any = false;
@@ -516,7 +525,7 @@ export class LeaseKeeper {
           this.#message.subarray(0, writeVarintHalves(low, high, this.#message, 1)),
         );
       },
-      this.unreadCalls.readUpToMs,
+      this.#renewedUpToMs,
     );
     if (any) requests.flush();
   }
