@@ -36,17 +36,29 @@ test("the reserve takes at most half of the space, and grows with the entries in
   assert.equal(disk.reservedBytes, 84 * mib);
 });
 
-for (const canReserve of [true, false])
-  test(`the disk is low below 16 MiB, and until 32 MiB are back (${canReserve ? "with" : "without"} a reserve)`, async () => {
+for (const [canReserve, lowBytes, name] of [
+  [true, 16 * mib, "the disk is low below 16 MiB, and until 32 MiB are back"],
+  [false, 84 * mib, "without a reserve, the disk is low as soon as the WAL's next segment could take the last 16 MiB"],
+] as const)
+  test(name, async () => {
     const disk = Object.assign(new FakeDisk(0), { canReserve });
+    const resumeBytes = lowBytes + (canReserve ? 16 : 20) * mib;
     const states: boolean[] = [];
     disk.space.onPoll((isLow) => states.push(isLow));
-    for (const bytes of [16 * mib, 16 * mib - 1, 31 * mib, 32 * mib]) {
+    for (const bytes of [lowBytes, lowBytes - 1, resumeBytes - 1, resumeBytes]) {
       disk.freeBytes = bytes - disk.reservedBytes;
       await disk.space.poll();
     }
     assert.deepEqual(states, [false, true, true, false]);
   });
+
+test("requests that wait for a leader count until they are appended", async () => {
+  const { space } = new FakeDisk(64 * mib);
+  await space.poll();
+  let heldBytes = 0;
+  for (; heldBytes < 64 * mib && space.admitWrite(mib, heldBytes); heldBytes += mib) await space.poll();
+  assert.equal(heldBytes, 24 * mib);
+});
 
 test("free space does not count if a disk quota keeps the member from allocating it", async () => {
   const disk = new FakeDisk(1024 * mib);

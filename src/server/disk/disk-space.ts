@@ -52,6 +52,8 @@ export class DiskSpace {
   readonly #listeners: ((isLow: boolean) => void)[] = [];
   #isLow = false;
   #isPolling = false;
+  /** Whether the file system allocated the reserve when it was last asked to. */
+  #supportsReserve = true;
   /** The result of the last poll. Until the first one, space is unlimited. */
   #usage: VolumesUsage = {
     volumeBytes: Infinity,
@@ -115,9 +117,12 @@ export class DiskSpace {
     this.#pollIfDue();
   }
 
-  /** Returns whether a client may write `bytes` more, and if so counts them as admitted. */
-  admitWrite(bytes: number): boolean {
-    this.#check(bytes);
+  /**
+   * Returns whether a client may write `bytes` more, and if so counts them as admitted. `heldBytes` were admitted
+   * earlier and are waiting for a leader, possibly for so long that they are no longer counted.
+   */
+  admitWrite(bytes: number, heldBytes = 0): boolean {
+    this.#check(bytes + Math.max(0, heldBytes - this.#admitted - this.#admittedBeforePoll));
     if (!this.#isLow) this.#admitted += bytes;
     return !this.#isLow;
   }
@@ -154,8 +159,10 @@ export class DiskSpace {
     const { pendingBytes, currentBytes, spareBytes } = wal.room();
     const needsGrowth = pendingBytes + walBytes > Math.max(currentBytes, spareBytes);
     if (needsGrowth && walFreeBytes < growthBytes) return false;
-    // The WAL allocates a new spare whenever it starts a segment.
-    const takesSpace = isOneVolume && pendingBytes + newBytes > currentBytes;
+    // The WAL allocates a new spare whenever it starts a segment. Without a reserve, that could take the database's
+    // space, so clients' writes stop while there is still room for it.
+    const expectsSpare = pendingBytes + newBytes > currentBytes || (!this.#supportsReserve && margin >= Margin.Client);
+    const takesSpace = isOneVolume && expectsSpare;
     return databaseBytes <= reservedBytes + Math.max(0, freeBytes - (takesSpace ? growthBytes : 0));
   }
 
@@ -203,6 +210,7 @@ export class DiskSpace {
     if (wantedBytes - usage.reservedBytes <= wantedBytes / pollsPerReserve) return;
     const hasSpace = await this.#options.volumes.reserve(Math.floor(wantedBytes));
     const reserved = await this.#options.volumes.usage();
+    this.#supportsReserve = !hasSpace || reserved.reservedBytes >= wantedBytes / 2;
     // The free space that the file system reports does not reflect a user's disk quota.
     this.#usage = hasSpace ? reserved : { ...reserved, freeBytes: 0 };
   }

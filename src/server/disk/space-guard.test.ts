@@ -52,6 +52,7 @@ class Harness {
         alarmBoard: { read: () => this.active },
         disk: this.disk.space,
         withdrawal: this.withdrawal,
+        requests: { proposals: { heldBytes: 0 } },
       },
       publisher,
       7000,

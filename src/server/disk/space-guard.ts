@@ -12,13 +12,17 @@ import { AlarmType } from "../../proto/index.js";
 import { MessageType, type Message } from "../../raft/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { Publisher } from "../cluster/publisher.js";
+import type { Proposals } from "../requests/proposals.js";
 import type { Withdrawal } from "../withdrawal/withdrawal.js";
 import type { DiskSpace } from "./disk-space.js";
 
 type Dependencies = Pick<
   MemberDependencies,
   "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk"
-> & { readonly withdrawal: Pick<Withdrawal, "hasQuorumWithSpace"> };
+> & {
+  readonly withdrawal: Pick<Withdrawal, "hasQuorumWithSpace">;
+  readonly requests: { readonly proposals: Pick<Proposals, "heldBytes"> };
+};
 
 /** How often a member clears an alarm that it may have raised while it could not apply entries. */
 const blindClearsMax = 10;
@@ -140,7 +144,8 @@ export class SpaceGuard {
    * request's field in InternalRaftRequest, and `bytes[start, end)` is its message, which must be well formed.
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const isDiskLow = this.#disk?.admitWrite(end - start) === false;
+    const { heldBytes } = this.#dependencies.requests.proposals;
+    const isDiskLow = this.#disk?.admitWrite(end - start, heldBytes) === false;
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
     // `#updateDiskAlarm` proposes the alarm for a low disk.

@@ -121,7 +121,7 @@ export class MemberCore implements RaftListener {
     const withdrawal = new Withdrawal({ ...parts, symptoms, survey, view, barriers, publisher: this.#publisher });
     this.symptoms = symptoms;
     this.withdrawal = withdrawal;
-    this.space = new SpaceGuard({ ...dependencies, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);
+    this.space = new SpaceGuard({ ...parts, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);
     this.#orphanedAlarms = new OrphanedAlarms({ ...parts, view, space: this.space }, ready.term);
     this.keyIndex = new KeyIndexGuard({
       progress: dependencies.apply.progress,

@@ -57,6 +57,11 @@ export class Proposals {
     this.#options = options;
   }
 
+  /** Size of the proposals that are waiting for a leader. */
+  get heldBytes(): number {
+    return this.#leaderlessBytes;
+  }
+
   /** Whether so many bytes are waiting for a leader that requests which add data must wait. */
   get isFull(): boolean {
     return this.#leaderlessBytes > leaderlessBytesMax;

@@ -92,6 +92,8 @@ pub(crate) struct Chunk {
     pub token: u64,
     /// The chunk's share of `Queue::pending_bytes`.
     pending_bytes: usize,
+    /// A release that was requested while this was the last chunk. It may depend on a snapshot mark in the chunk.
+    release: Option<u64>,
 }
 
 #[derive(Default)]
@@ -101,6 +103,7 @@ pub(crate) struct Queue {
     queued_bytes: usize,
     /// Upper bound of the space that the queued chunks and the one being written will take in a segment.
     pending_bytes: usize,
+    /// A release that runs before the next chunk.
     release: Option<u64>,
     closing: bool,
     /// Whether the writer thread is asleep and must be woken.
@@ -208,7 +211,7 @@ impl Shared {
 
     pub fn release(&self, index: u64) {
         let mut queue = lock(&self.queue);
-        queue.release = Some(queue.release.unwrap_or(0).max(index));
+        queue.push_release(index);
         self.wake_writer(queue);
     }
 
@@ -361,9 +364,19 @@ impl Queue {
                 buffer,
                 token,
                 pending_bytes,
+                release: None,
             });
         }
         self.queued_bytes += length;
+    }
+
+    /// Queues a release after the chunks so far. It does not wait for later ones, because they may never end.
+    fn push_release(&mut self, index: u64) {
+        let release = match self.chunks.back_mut() {
+            Some(chunk) => &mut chunk.release,
+            None => &mut self.release,
+        };
+        *release = (*release).max(Some(index));
     }
 
     fn recycle_buffer(&mut self, buffer: AlignedBuffer, bytes_max: usize) {
@@ -373,13 +386,31 @@ impl Queue {
     }
 
     fn pop_work(&mut self) -> Option<Work> {
-        if let Some(chunk) = self.chunks.pop_front() {
-            self.queued_bytes -= chunk.buffer.len() - BATCH_HEAD_BYTES;
-            return Some(Work::Write(chunk));
-        }
         if let Some(index) = self.release.take() {
             return Some(Work::Release(index));
         }
+        if let Some(chunk) = self.chunks.pop_front() {
+            self.queued_bytes -= chunk.buffer.len() - BATCH_HEAD_BYTES;
+            self.release = chunk.release;
+            return Some(Work::Write(chunk));
+        }
         self.closing.then_some(Work::Close)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_follows_the_appends_before_it_and_precedes_later_ones() {
+        let mut queue = Queue::default();
+        queue.push(&[b"mark"], 1, 0);
+        queue.push_release(7);
+        queue.push(&[b"entry"], 2, 0);
+        assert!(matches!(queue.pop_work(), Some(Work::Write(chunk)) if chunk.token == 1));
+        assert!(matches!(queue.pop_work(), Some(Work::Release(7))));
+        assert!(matches!(queue.pop_work(), Some(Work::Write(chunk)) if chunk.token == 2));
+        assert!(queue.pop_work().is_none());
     }
 }
