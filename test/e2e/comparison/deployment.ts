@@ -100,12 +100,15 @@ export class Deployment {
 
   /** Starts the clients, given the command of each one's adapter, and waits until their watches deliver events. */
   async startClients(commands: readonly Command[]): Promise<void> {
-    // The clients start their leases only when the slow kube-apiserver no longer competes for the processors.
-    for (const isApiserver of [true, false]) {
+    const start = async (libraries: (library: string) => boolean): Promise<void> => {
       for (const [i, { library }] of this.#schedule.clients.entries())
-        if ((library === "apiserver") === isApiserver) this.#probes[i] = await this.#startClient(i, commands[i]!);
+        if (libraries(library)) this.#probes[i] = await this.#startClient(i, commands[i]!);
       await this.#untilEachClient("is ready", ({ isReady }) => isReady);
-    }
+    };
+    // The other clients take their leases only when the slow starters no longer compete for the processors.
+    await start((library) => library === "apiserver");
+    await start((library) => library === "jetcd");
+    await start((library) => library !== "apiserver" && library !== "jetcd");
     const delivers = ({ isReady, history }: Probe): boolean =>
       isReady && new Set([...history.events.values()].map(({ key }) => key)).size === 2;
     await this.#untilEachClient("receives events", delivers, async () => {

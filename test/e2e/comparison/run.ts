@@ -11,7 +11,7 @@ import type { Schedule } from "./schedule.js";
 import { callIntervalMs, type Run } from "./verdict.js";
 
 const warmUpMs = 2000;
-const writeIntervalMs = 250;
+const writeIntervalMs = 500;
 /** Time after which a member that does not serve has failed. */
 const recoveryMsMax = 60_000 * patience;
 /** Time after which a watch that does not deliver a write is silent. */

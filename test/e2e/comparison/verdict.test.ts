@@ -78,7 +78,7 @@ test("durations and failed calls have an allowance, except that no call may fail
   for (const [name, etcd, limit] of [
     ["outageMs", 4000, 7000],
     ["watchDelayMs", 0, 2000],
-    ["failedCalls", 20, 35],
+    ["failedCalls", 20, 29],
     ["failedCalls", 0, 0],
     ["lostLeases", 0, 0],
     ["lostLocks", 0, 0],
