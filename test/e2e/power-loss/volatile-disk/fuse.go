@@ -13,6 +13,8 @@ import (
 
 const (
 	blockBytes = 4096
+	// FALLOC_FL_KEEP_SIZE, which allocates space after the end of a file.
+	keepSize = 1
 	// The free space that a disk without a limit reports.
 	unlimitedFreeBytes = 4 << 30
 )
@@ -59,7 +61,7 @@ func (n *node) pathOf(name string) string {
 }
 
 func attributesOf(n *inode) fuse.Attr {
-	return fuse.Attr{Ino: n.number, Mode: n.mode, Nlink: n.links, Size: uint64(len(n.data))}
+	return fuse.Attr{Ino: n.number, Mode: n.mode, Nlink: n.links, Size: uint64(len(n.data)), Blksize: blockBytes, Blocks: uint64(n.allocatedBytes / 512)}
 }
 
 func (n *node) child(ctx context.Context, target *inode, out *fuse.EntryOut) *fs.Inode {
@@ -93,6 +95,9 @@ func (n *node) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, o
 		n.inode.mode = n.inode.mode&syscall.S_IFMT | mode
 	}
 	if size, ok := in.GetSize(); ok {
+		if int(size) <= len(n.inode.data) {
+			n.inode.allocatedBytes = min(n.inode.allocatedBytes, wholeBlocks(int(size)))
+		}
 		n.inode.resize(int(size))
 		n.disk.observe("resize " + n.pathOf(""))
 	}
@@ -190,11 +195,14 @@ func (n *node) Write(_ context.Context, file fs.FileHandle, data []byte, offset 
 
 func (n *node) Allocate(_ context.Context, _ fs.FileHandle, offset, size uint64, mode uint32) syscall.Errno {
 	defer lock()()
-	if mode != 0 {
+	if mode&^keepSize != 0 {
 		return syscall.EOPNOTSUPP
 	}
 	if !n.disk.allocate(n.inode, int(offset+size)) {
 		return syscall.ENOSPC
+	}
+	if mode == keepSize {
+		return 0
 	}
 	n.inode.resize(max(len(n.inode.data), int(offset+size)))
 	n.disk.observe("resize " + n.pathOf(""))

@@ -68,7 +68,6 @@ func wholeBlocks(bytes int) int {
 }
 
 func (n *inode) resize(size int) {
-	n.allocatedBytes = min(n.allocatedBytes, wholeBlocks(size))
 	n.data.resize(size)
 	n.changes = append(n.changes, &dataChange{offset: size})
 }
