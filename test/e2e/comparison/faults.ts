@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { ourBinaries, type ClusterMember } from "../../support/index.js";
+import { ourBinaries, until, type ClusterMember } from "../../support/index.js";
 import { writeBurst } from "../cluster/sick-cluster.js";
 import type { DiskSettings } from "../power-loss/volatile-disk.js";
 import type { Deployment } from "./deployment.js";
@@ -16,8 +16,16 @@ async function drain(deployment: Deployment, member: ClusterMember, durationMs: 
   const { header } = await deployment.call("Maintenance/Status", {}, member);
   const id = BigInt((header as { member_id: string }).member_id).toString(16);
   const flags = [`--endpoints=127.0.0.1:${deployment.members[2]!.clientPort}`, "--command-timeout=60s"];
-  const etcdctl = (verb: string): Promise<unknown> =>
-    promisify(execFile)(ourBinaries.etcdctl, [...flags, ...deployment.userFlags, "member", verb, id]);
+  // A drain is rejected while another member has a fault, or responds late.
+  const etcdctl = (verb: string): Promise<void> => {
+    let lastError = "";
+    const succeeds = (): Promise<boolean> =>
+      promisify(execFile)(ourBinaries.etcdctl, [...flags, ...deployment.userFlags, "member", verb, id]).then(
+        () => true,
+        (error: Error) => ((lastError = error.message), delay(1000, false)),
+      );
+    return until(succeeds, () => lastError);
+  };
   await etcdctl("drain");
   await delay(durationMs);
   await etcdctl("undrain");
