@@ -19,6 +19,7 @@ class Harness {
   readonly forwarded: { id: number; done: (result: RenewResult) => void }[] = [];
   canceledForwards = 0;
   readonly leases = {
+    nowMs: 0,
     subscribe: () => {},
     renewAtLeader: (low: number, _high: number, done: (result: RenewResult) => void) => {
       this.forwarded.push({ id: low, done });
@@ -62,6 +63,25 @@ test("forwards requests one at a time, and ends the stream after the last respon
   harness.forwarded[0]!.done({ ttl: 20 });
   harness.forwarded[1]!.done({ ttl: 0 });
   assert.deepEqual(harness.events, ["5 for 20", "6 for 0", "end 0"]);
+});
+
+test("a forwarded renewal also serves the repeated requests that had arrived before it was sent", () => {
+  const harness = new Harness();
+  const respond = (): void => {
+    harness.leases.nowMs += 1000;
+    harness.forwarded.at(-1)!.done({ ttl: 20 });
+  };
+  for (const id of [5n, 6n, 5n, 6n, 5n, 6n]) harness.sendKeepAlive(id);
+  respond();
+  harness.sendKeepAlive(6n);
+  respond();
+  respond();
+  const expected = ["5 for 20", "6 for 20", "5 for 20", "6 for 19", "5 for 20", "6 for 19"];
+  assert.deepEqual(harness.events, expected);
+  assert.deepEqual(
+    harness.forwarded.map(({ id }) => id),
+    [5, 6, 5, 6],
+  );
 });
 
 test("a client can renew thousands of leases in one burst", () => {

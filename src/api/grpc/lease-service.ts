@@ -30,6 +30,15 @@ const grantIdTag = 0x10;
  * in a burst.
  */
 const queuedRequestsMax = 1 << 19;
+/** Maximum number of forwarded renewals that a stream remembers. */
+const forwardedRenewalsMax = 1024;
+
+/** A renewal that the leader has confirmed. It also serves the requests that had arrived before it was forwarded. */
+interface ForwardedRenewal {
+  readonly sentMs: number;
+  readonly respondedMs: number;
+  readonly ttl: number;
+}
 
 /** A keepalive request with the two halves of its lease ID, or the end of the stream. */
 type QueuedRequest =
@@ -42,6 +51,11 @@ interface Stream {
   ended: boolean;
   /** Set while the first queued request is being forwarded to the leader. Cancels the wait for the response. */
   cancelForward: (() => void) | null;
+  /**
+   * The last forwarded renewal of each lease, while requests are queued. clientv3 repeats a request every 500 ms until it
+   * has a response, so with a slow leader the queue would grow faster than it is forwarded.
+   */
+  forwarded: Map<string, ForwardedRenewal> | null;
 }
 
 /** Returns the lease ID in a LeaseKeepAliveRequest, or 0 if the request is malformed. */
@@ -101,7 +115,7 @@ export class LeaseService implements LeaseListener {
 
   /** Registers a new keepalive stream. */
   open(callId: number): void {
-    this.#streams.set(callId, { queue: new Fifo(), ended: false, cancelForward: null });
+    this.#streams.set(callId, { queue: new Fifo(), ended: false, cancelForward: null, forwarded: null });
   }
 
   /** Handles a message on a keepalive stream. Unknown streams are ignored. */
@@ -163,8 +177,15 @@ export class LeaseService implements LeaseListener {
       this.#streams.delete(callId);
       return true;
     }
-    if (stream.cancelForward !== null || !this.#server.core.isLeader) return false;
-    return leases.keepAlive(callId, request.low, request.high, request.arrivedMs);
+    if (stream.cancelForward !== null) return false;
+    const { low, high, arrivedMs } = request;
+    if (this.#server.core.isLeader) return leases.keepAlive(callId, low, high, arrivedMs);
+    const renewal = stream.forwarded?.get(`${low} ${high}`);
+    if (renewal === undefined || renewal.sentMs <= arrivedMs) return false;
+    // Some clients count the TTL from the response.
+    const ttl = renewal.ttl - Math.round((leases.nowMs - renewal.respondedMs) / 1000);
+    if (ttl > 0) leases.sendRenewalResponse(callId, low, high, ttl);
+    return ttl > 0;
   }
 
   leasesChanged(): void {
@@ -178,7 +199,7 @@ export class LeaseService implements LeaseListener {
     // stream first, so that the nested call resumes only other streams.
     this.#waiting.delete(callId);
     while (queue.first !== undefined && this.#tryRespond(callId, stream, queue.first)) this.#dropFirst(stream);
-    if (queue.length === 0) return;
+    if (queue.length === 0) return void (stream.forwarded = null);
     this.#waiting.add(callId);
     this.#forwardToLeader(callId, stream);
   }
@@ -195,6 +216,7 @@ export class LeaseService implements LeaseListener {
     const request = stream.queue.first;
     if (stream.cancelForward !== null || core.isLeader || request === undefined || "end" in request) return;
     const { low, high } = request;
+    const sentMs = core.leases.nowMs;
     let isDone = false;
     const cancelForward = core.leases.renewAtLeader(low, high, (result) => {
       isDone = true;
@@ -206,6 +228,10 @@ export class LeaseService implements LeaseListener {
       }
       core.leases.sendRenewalResponse(callId, low, high, result.ttl);
       this.#dropFirst(stream);
+      if (stream.queue.length > 0) {
+        if (stream.forwarded === null || stream.forwarded.size === forwardedRenewalsMax) stream.forwarded = new Map();
+        stream.forwarded.set(`${low} ${high}`, { sentMs, respondedMs: core.leases.nowMs, ttl: result.ttl });
+      }
       this.#drainQueue(callId, stream);
       this.#server.replies.flush();
     });
