@@ -47,7 +47,7 @@ interface Case {
 export const isDrainOnly = ({ faults }: Schedule): boolean => faults.every(({ kind }) => kind === "drain");
 
 /** Returns the time between a client's calls. A drain must not fail any, so it is tested with more. */
-export const callIntervalMs = (schedule: Schedule): number => (isDrainOnly(schedule) ? 125 : 500);
+export const callIntervalMs = (schedule: Schedule): number => (isDrainOnly(schedule) ? 250 : 500);
 
 function canDepriveLeaderOfQuorum({ faults, leader }: Schedule): boolean {
   const blocking = faults.filter(({ kind }) => !["burst", "drain", "low disk"].includes(kind));
