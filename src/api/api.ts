@@ -80,6 +80,12 @@ export interface Api {
   close(): Promise<void>;
 }
 
+/**
+ * Time for which a connection waits for its HTTP/2 handshake while the member starts. A client with several endpoints
+ * then keeps using the others, as it does with etcd. This exceeds the 20 s after which gRPC clients dial again.
+ */
+const startingHandshakeDelayMs = 25_000;
+
 interface ApiOptions {
   readonly logger: Logger;
   /** The process's command line. */
@@ -174,6 +180,7 @@ class ClientApi implements Api {
       },
       () => this.#dispatcher?.wake(),
     );
+    this.#edge.setHandshakeDelay(startingHandshakeDelayMs);
     this.#auditLog = this.#isAudited ? new AuditLog(config, logger) : null;
     tls?.onChange((material) => this.#edge.setTls(listenConfig(tls.settings, material)));
   }
@@ -253,6 +260,7 @@ class ClientApi implements Api {
     // Clients connect as soon as the line above is logged, but the cluster version is set a moment later. Their calls
     // wait in the edge until then. Health probes do not, because a member that is partitioned now never learns it.
     await Promise.race([core.capable, core.diverged]);
+    this.#edge.setHandshakeDelay(0);
     const tracer = this.#spans === null ? null : new CallTracer(this.#spans);
     if (tracer !== null) server.onCommitted((callIds) => tracer.committed(callIds));
     this.#dispatcher = new Dispatcher(server, this.#edge, {
