@@ -129,11 +129,14 @@ test("an ended watch is allowed only if a stale member ended it, and the client 
 });
 
 test("a lost lease is allowed only if the leader had no quorum for almost as long as the lease had left", () => {
-  const faults = [pause, { ...pause, member: 1 } as const];
-  assert.equal(kindOf(compare({ lostLeases: 1 }, { outageMs: 6000 }, { faults })), "passed");
-  assert.equal(kindOf(compare({ lostLeases: 1 }, { outageMs: 4000 }, { faults })), "undecided");
-  assert.equal(kindOf(compare({ lostLeases: 1 }, { outageMs: 6000 })), "undecided");
-  assert.equal(kindOf(compare({ lostLeases: 1, lostLocks: 1 }, { outageMs: 6000 }, { faults })), "undecided");
+  const lost = (outageMs: number, given: Comparison, lostLocks = 0): string =>
+    kindOf(compare({ lostLeases: 1, lostLocks }, { outageMs }, given));
+  const pinned = { outageMs: 6000 };
+  assert.equal(lost(6000, { pinned }), "passed");
+  assert.equal(lost(6000, { faults: [{ ...pause, kind: "full partition" }] }), "passed");
+  assert.equal(lost(4000, { pinned }), "undecided");
+  assert.equal(lost(6000, {}), "undecided", "another client was served");
+  assert.equal(lost(6000, { pinned }, 1), "undecided");
 });
 
 test("the first 30 schedules have every fault and every client at least twice", () => {

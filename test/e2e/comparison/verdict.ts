@@ -49,25 +49,25 @@ export const isDrainOnly = ({ faults }: Schedule): boolean => faults.every(({ ki
 /** Returns the time between a client's calls. A drain must not fail any, so it is tested with more. */
 export const callIntervalMs = (schedule: Schedule): number => (isDrainOnly(schedule) ? 250 : 500);
 
-function canDepriveLeaderOfQuorum({ faults, leader }: Schedule): boolean {
-  const blocking = faults.filter(({ kind }) => !["burst", "drain", "low disk"].includes(kind));
+/** Returns how long the leader that a client depends on has lacked a quorum, going by the outages on etcd. */
+function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, { outcomes }: Result): number {
   const isLeaderIsolated = faults.some(({ kind, member }) => kind === "full partition" && member === leader);
-  return isLeaderIsolated || new Set(blocking.map(({ member }) => member)).size > 1;
+  if (isLeaderIsolated && client.members.includes(leader)) return etcd.outageMs;
+  return Math.min(...outcomes.map(({ outageMs }) => outageMs));
 }
 
 /** The differences that docs/migrate.md documents. */
-const exceptions: Readonly<Record<string, (found: Case) => boolean>> = {
+const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean>> = {
   "a stale member ends a watch that the client does not resume": ({ client, measure, ours, etcd }) => {
     const others = ours.watchEnds.filter(({ afterMs, reason }) => afterMs < 7000 || !reason.includes("withdrawn"));
     const isResumed = !["python", "gateway"].includes(client.library);
     return measure === "endedWatches" && !isResumed && others.length <= etcd.endedWatches;
   },
   // A lease has at least two thirds of its TTL left, and the client gives up at most 1.5 s earlier than on etcd.
-  "a leader without a quorum does not confirm renewals": ({ schedule, measure, ours, etcd }) =>
-    measure === "lostLeases" &&
-    ours.lostLocks <= etcd.lostLocks &&
-    canDepriveLeaderOfQuorum(schedule) &&
-    etcd.outageMs >= (2 / 3) * leaseTtlMs - 1500,
+  "a leader without a quorum does not confirm renewals": (found, etcd) =>
+    found.measure === "lostLeases" &&
+    found.ours.lostLocks <= found.etcd.lostLocks &&
+    withoutQuorumMs(found, etcd) >= (2 / 3) * leaseTtlMs - 1500,
 };
 
 export const exceptionNames = Object.keys(exceptions);
@@ -103,7 +103,7 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
       // etcd has no drain, so its cluster shows whether the machine is too busy to serve every call.
       const isCausedByDrain = measure === "failedCalls" && isDrainOnly(schedule) && etcd === 0;
       const isDecisive = safetyMeasures.includes(measure) || isCausedByDrain;
-      const exception = exceptionNames.find((name) => exceptions[name]!(found));
+      const exception = exceptionNames.find((name) => exceptions[name]!(found, run.etcd));
       return [{ subject: `${clientName(client)}: ${measure}`, ours, etcd, isDecisive, exception }];
     }),
   );
