@@ -47,7 +47,7 @@ export class Probe {
   constructor(command: readonly string[], settings: Settings) {
     this.settings = settings;
     // A client that starts must not starve the members, or this process, which carries their peer traffic.
-    this.#child = spawn("nice", command, { env: { ...process.env, ...settings } });
+    this.#child = spawn("nice", ["-n", "3", ...command], { env: { ...process.env, ...settings } });
     this.#exited = once(this.#child, "close");
     // The exit is reported by `isReady`.
     this.#child.stdin.on("error", () => {});

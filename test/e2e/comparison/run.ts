@@ -8,7 +8,7 @@ import { runFault } from "./faults.js";
 import { leaseTtlMs } from "./outcome.js";
 import type { Programs } from "./programs.js";
 import type { Schedule } from "./schedule.js";
-import { callIntervalMs, type Run } from "./verdict.js";
+import { callIntervalMs, isDrainOnly, type Run } from "./verdict.js";
 
 const warmUpMs = 2000;
 const writeIntervalMs = 500;
@@ -50,7 +50,7 @@ async function runLoad(schedule: Schedule, both: readonly Deployment[]): Promise
   }
 }
 
-/** Returns a description instead if the start was disturbed. The members' log output goes to `logDirectory`. */
+/** Returns a description instead if the machine has disturbed the run. The members' log output goes to `logDirectory`. */
 export async function runSchedule(
   schedule: Schedule,
   { etcd, adapters }: Programs,
@@ -68,7 +68,9 @@ export async function runSchedule(
       await within(deliveryMsMax, () => each.isSettled);
       return each.result();
     });
-    return { ours: results[0]!, etcd: results[1]! };
+    const run = { ours: results[0]!, etcd: results[1]! };
+    const isOverloaded = isDrainOnly(schedule) && run.etcd.outcomes.some(({ failedCalls }) => failedCalls > 0);
+    return isOverloaded ? "calls failed on etcd, which had no fault" : run;
   } finally {
     await onEach(both, (each) => each.stop());
     if (logDirectory !== undefined) {

@@ -45,14 +45,14 @@ async function runUndisturbed(schedule: Schedule, programs: Programs, name: stri
   for (let start = 0; start < disturbedStartsMax; start++) {
     const run = await runSchedule(schedule, programs, directory);
     if (typeof run === "string") {
-      console.log(`${name} starts again, after a disturbance before the faults: ${run}`);
+      console.log(`${name} starts again, after a disturbance: ${run}`);
       continue;
     }
     const report = { schedule, differences: differencesOf(schedule, run), ...run };
     if (directory !== undefined) await writeFile(join(directory, "outcomes.json"), JSON.stringify(report));
     return run;
   }
-  throw new Error(`${disturbedStartsMax} starts were disturbed before the faults`);
+  throw new Error(`${disturbedStartsMax} runs were disturbed`);
 }
 
 for (const schedule of seeds.map(scheduleOf)) {

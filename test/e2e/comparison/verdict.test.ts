@@ -107,7 +107,6 @@ test("a stale read, a skipped event, a failed member or a call that a drain fail
   assert.equal(kindOf(differencesOf({ ...scheduleOf(1), clients: [] }, { ours: ours!, etcd: etcd! })), "failed");
   const faults = [{ ...pause, kind: "drain" } as const];
   assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults })), "failed");
-  assert.equal(kindOf(compare({ failedCalls: 1 }, { failedCalls: 5 }, { faults })), "undecided");
 });
 
 test("only streams that a client places at random are compared with those of another client", () => {

@@ -90,7 +90,7 @@ function limitOf({ schedule, measure }: Case, etcd: number): number {
   if (safetyMeasures.includes(measure)) return 0;
   if (measure.endsWith("Ms")) return allowance.factor * etcd + allowance.ms;
   if (measure !== "failedCalls") return etcd;
-  return etcd === 0 || isDrainOnly(schedule) ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
+  return etcd === 0 ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
 }
 
 /** Returns the figures of a run in which etcd-ts exceeds the allowance. */
@@ -100,8 +100,7 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
       const found = { schedule, client, measure, ours: run.ours.outcomes[i]!, etcd: run.etcd.outcomes[i]! };
       const [ours, etcd] = [found.ours[measure], baseline(found, run.etcd)];
       if (ours <= limitOf(found, etcd)) return [];
-      // etcd has no drain, so its cluster shows whether the machine is too busy to serve every call.
-      const isCausedByDrain = measure === "failedCalls" && isDrainOnly(schedule) && etcd === 0;
+      const isCausedByDrain = measure === "failedCalls" && isDrainOnly(schedule);
       const isDecisive = safetyMeasures.includes(measure) || isCausedByDrain;
       const exception = exceptionNames.find((name) => exceptions[name]!(found, run.etcd));
       return [{ subject: `${clientName(client)}: ${measure}`, ours, etcd, isDecisive, exception }];
