@@ -185,7 +185,13 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
 };
 
 /** RPCs that get the longer timeout, because the peer must hash its store or wait for Raft. */
-const workTopics: ReadonlySet<PeerTopic> = new Set(["hashKv", "promote", "replaceMember", "downgradeEnabled"]);
+const workTopics: ReadonlySet<PeerTopic> = new Set([
+  "hashKv",
+  "promote",
+  "replaceMember",
+  "downgradeEnabled",
+  "renewLease",
+]);
 
 /**
  * RPCs that change the membership. They carry a nonce with which the receiver verifies the sender (see

@@ -339,8 +339,10 @@ export class LeaseKeeper {
     high: number,
     done: (response: { ttl: number } | { error: EtcdError } | "here") => void,
   ): () => void {
-    const { leaderCalls, network } = this.#options;
+    const { config, leaderCalls, network } = this.#options;
     const call: LeaderCall = {
+      // The leader may have been replaced, or may still be waiting for a quorum.
+      resendMs: 2 * config.electionTimeout,
       runLocally: () => done("here"),
       forward: (leader, retry) =>
         network.sendRequest(leader, { topic: "renewLease", id: leaseIdOf(low, high) }, (response) => {

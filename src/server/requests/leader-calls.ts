@@ -17,6 +17,8 @@ export interface LeaderCall {
   /** Forwards the call to `leader`. Must call `retry` if no response arrives, or `LeaderCalls.end` if one does. */
   forward(leader: Member, retry: () => void): void;
   fail(error: EtcdError): void;
+  /** If set, the call is forwarded again after this time without a response. The first response counts. */
+  readonly resendMs?: number;
 }
 
 interface LeaderCallsOptions {
@@ -30,7 +32,7 @@ interface LeaderCallsOptions {
 interface Waiting {
   readonly call: LeaderCall;
   readonly deadlineMs: number;
-  /** Earliest time of the next attempt; Infinity while an attempt is in flight. */
+  /** Earliest time of the next attempt; Infinity while the only attempt is in flight. */
   nextMs: number;
 }
 
@@ -85,7 +87,7 @@ export class LeaderCalls {
     }
     const leader = this.#leader;
     if (leader === undefined) return;
-    waiting.nextMs = Number.POSITIVE_INFINITY;
+    waiting.nextMs = now + (call.resendMs ?? Number.POSITIVE_INFINITY);
     call.forward(leader, () => (waiting.nextMs = Math.max(now, this.#options.nowMs()) + retryDelayMs));
   }
 }
