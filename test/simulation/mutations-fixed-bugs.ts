@@ -37,7 +37,13 @@ export const fixedBugMutations: readonly Mutation[] = [
   {
     name: "a lease expires while its renewal waits for a quorum",
     rule: "a renewal that reaches the leader in time keeps the lease",
-    edits: [edit("server/leases/lease-keeper", "if (this.#isRenewalWaiting)\n            return;", "")],
+    edits: [
+      edit(
+        "server/leases/lease-keeper",
+        "if (!this.#isRenewalWaiting)\n            this.#renewedUpToMs",
+        "this.#renewedUpToMs",
+      ),
+    ],
     test: { file: "src/server/leases/lease-keeper", name: "renewals that arrive in time" },
   },
   {
