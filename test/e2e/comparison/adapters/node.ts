@@ -123,13 +123,14 @@ async function apiserver(): Promise<Calls> {
   const path = "namespaces/default/configmaps";
   const keyOf = (name: string): string => env.BUSY_KEY.replace(/[^/]+$/, name);
   const events = await server.watchStream(path);
-  follow(env.BUSY_KEY, async () => {
+  const reading = (async (): Promise<void> => {
     for await (const line of createInterface(events)) {
       const { type, object } = JSON.parse(line) as { type: string; object: ConfigMap };
       if (type === "ERROR") throw new Error(line);
       report("event", keyOf(object.metadata.name), object.metadata.resourceVersion);
     }
-  });
+  })();
+  for (const key of watchedKeys) follow(key, () => reading);
   const busyPath = `${path}/${env.BUSY_KEY.split("/").at(-1)}`;
   let created = 0;
   return {
