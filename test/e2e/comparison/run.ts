@@ -59,7 +59,9 @@ export async function runSchedule(
   const both = (["ours", "etcd"] as const).map((server) => new Deployment(server, schedule, etcd));
   try {
     await onEach(both, (each) => each.startMembers());
-    await onEach(both, (each) => each.startClients(adapters));
+    // An adapter exits if one of its first calls times out.
+    const started = await onEach(both, (each) => each.startClients(adapters)).catch((error: Error) => error.message);
+    if (typeof started === "string") return started;
     const problems = await runLoad(schedule, both);
     if (problems.length > 0) return problems.join("; ");
     const results = await onEach(both, async (each) => {
