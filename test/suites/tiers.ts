@@ -64,6 +64,7 @@ export const extendedFiles: readonly string[] = [
     "secure-cluster",
   ]),
   "test/e2e/library/package",
+  "test/e2e/data-dir/exfat",
   "test/e2e/cluster/bundled-node",
   // Chromium, and Kubernetes' Go libraries.
   ...inDirectory("test/e2e/console", ["kubernetes", "page", "story"]),

@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { base64, Cluster, extendedTest, temporaryDir } from "../../support/index.js";
+import { test } from "node:test";
+import { base64, Cluster, temporaryDir } from "../../support/index.js";
 import { etcdctl, etcdutl, ours, succeed, summaryOf } from "./harness.js";
 
 const mountScript = `truncate -s 2G "$0.image" && mkfs.exfat "$0.image" && loop=$(losetup -f --show "$0.image") || exit
 mount.exfat-fuse "$loop" "$0"; status=$?; losetup -d "$loop"; exit $status`;
 
-extendedTest("a member serves HTTP, catches up, defragments, converts and restores on exFAT", async (t) => {
+test("a member serves HTTP, catches up, defragments, converts and restores on exFAT", async (t) => {
   const dir = await temporaryDir();
   const volume = join(dir.path, "volume");
   mkdirSync(volume);

@@ -26,9 +26,9 @@ test("every finding has a scenario, which also runs on etcd unless etcd cannot c
     "backup-conflict",
     "backup-late",
     "client-certificate-expiry",
-    "member-degraded",
     "member-diverged",
     "member-withdrawn",
+    "member-degraded",
     "prefix-contained",
     "quorum-needs-full-member",
   ]);

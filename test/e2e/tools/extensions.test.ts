@@ -131,7 +131,7 @@ const extensions: readonly (readonly [() => Command, string, readonly string[]])
   [etcdctl, "role", ["anonymous", "exclude", "include", "inclusions"]],
   [etcdctl, "get", ["--tree"]],
   [etcdutl, "", ["check", "convert", "disk-check"]],
-  [etcdutl, "snapshot", ["list", "verify"]],
+  [etcdutl, "snapshot", ["list", "salvage", "verify"]],
   [etcdutl, "snapshot restore", ["--backup-encryption-key-file", "--history", "--to-revision", "--to-time"]],
   [etcdutl, "snapshot status", ["--backup-encryption-key-file"]],
   [etcdutl, "hashkv", ["--backup-encryption-key-file"]],
