@@ -24,8 +24,9 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 persistence:
-  # With the default quota of 2 GiB, the database file can reach 4 GiB, and a snapshot or defragmentation needs a copy.
-  size: 10Gi
+  # This cannot be changed by an upgrade. If most values exceed 2 kB, allow five times the quota: the database file can
+  # then reach twice the quota, and a snapshot or defragmentation needs a copy.
+  size: 8Gi
   # Default: global.storageClass, or the cluster's default class.
   storageClass: ""
 
