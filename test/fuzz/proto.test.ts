@@ -33,7 +33,8 @@ const codecs: readonly Codec[] = Object.keys(exported)
     const decode = exported[key] as Codec["decode"];
     return { name: descriptor.name, descriptor, decode, encode: exported[`encode${name}`] as Codec["encode"] };
   })
-  .filter(({ name }) => packages.test(name));
+  // A stored user is never part of an entry. Its roles may be invalid UTF-8, which etcd accepted before 3.7.
+  .filter(({ name }) => packages.test(name) && name !== "authpb.User");
 /** Deeply nested and frequently used message types, which are chosen more often than the others. */
 const preferredCodecs = codecs.filter(({ name }) =>
   /Txn|Internal|raftpb.Message|RangeRequest|PutRequest|Watch/.test(name),
