@@ -24,6 +24,11 @@ const keys = ["a", "ab", "b", "ba", "c", "d", "e"];
  */
 const rangeEnds = ["", "", "", "\0", "b", "bb", "c", "f", "a"];
 const leases = ["1", "2", "3"];
+/**
+ * Maximum number of random grants to one role, which may start with one entry. A role of more than 12 entries can
+ * differ from etcd's (docs/security.md), and has a test of its own.
+ */
+const grantsMax = 11;
 
 /** An RPC, written as "Service/Method", and its request. */
 type CallSpec = readonly [path: string, request: JsonObject];
@@ -56,6 +61,8 @@ export const randomPassword = (prng: Prng): string => prng.pick(passwords);
 /** Generator of random calls. */
 export class AuthCalls {
   readonly #prng: Prng;
+  /** Number of accepted grants to each role since it was created. */
+  readonly #grants = new Map<unknown, number>();
 
   constructor(prng: Prng) {
     this.#prng = prng;
@@ -68,7 +75,15 @@ export class AuthCalls {
     // range permissions are checked.
     const by = prng.below(100) < (isChange ? 85 : 8) ? "root" : this.#randomCaller();
     const [, ...kind] = this.#weighted(isChange ? this.#changes() : this.#otherCalls());
-    return callBy(by, kind);
+    const [path, { name: role = "" }] = kind;
+    const isFull = path === "Auth/RoleGrantPermission" && this.#grants.get(role) === grantsMax;
+    return callBy(by, isFull ? ["Auth/RoleDelete", { role }] : kind);
+  }
+
+  /** Must be called for each result of `next` that the server accepted. */
+  accepted({ method, request: { name, role } }: AuthCall): void {
+    if (method === "RoleGrantPermission") this.#grants.set(name, (this.#grants.get(name) ?? 0) + 1);
+    if (method === "RoleDelete") this.#grants.delete(role);
   }
 
   /** Returns one call of every kind. The caller `by` must not be root and must have no permission on the key "z". */

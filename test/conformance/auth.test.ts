@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test, type TestContext } from "node:test";
 import { WebSocket } from "ws";
 import { gatewayRoutes } from "../../src/api/http/index.js";
-import { methods } from "../../src/proto/index.js";
+import { methods, PermissionType } from "../../src/proto/index.js";
 import {
   base64,
   chooseSeed,
@@ -153,6 +153,20 @@ class Pair {
     return etcd;
   }
 
+  /** Returns whether etcd and etcd-ts allow a user to write a key. They need not agree. */
+  mayWrite(by: string, key: string): Promise<boolean[]> {
+    return Promise.all(
+      this.both.sides.map(async (side, i) => {
+        const headers = { token: this.#tokens.get(by)![i]! };
+        // Both branches are authorized, and the one that runs is empty, so the revisions stay equal.
+        const request = { failure: [{ request_put: { key: base64(key) } }] };
+        const { status, text } = await side.callWith({ headers }, "KV", "Txn", request);
+        if (status !== 0) assert.equal(text, "etcdserver: permission denied");
+        return status === 0;
+      }),
+    );
+  }
+
   /** Opens a watch over WebSocket on both servers, asserts that the first responses are equal, and returns etcd's. */
   async watchBySocket(by: string, request: JsonObject): Promise<JsonObject> {
     const firstResponse = async ({ port }: Side, token: string): Promise<JsonObject> => {
@@ -269,6 +283,50 @@ describe("enabling authentication", { skip }, () => {
   });
 });
 
+test("a narrowing grant acts as in etcd up to 12 entries, and never allows more above that", { skip }, async (t) => {
+  const both = await ServerPair.start({ etcd: cache, seed, flags: ["--bcrypt-cost=4"] });
+  t.after(() => both.stop());
+  const pair = new Pair(both);
+  await pair.prepare();
+  const [user, role] = [userWithoutRole, "shared-key"];
+  const change = async (method: string, request: JsonObject): Promise<void> =>
+    assert.equal((await pair.asRoot(method, request)).status, 0, method);
+  const grant = (permType: number, range: JsonObject): Promise<void> =>
+    change("RoleGrantPermission", { name: role, perm: { permType, ...range } });
+  // The ranges share their key. The second covers more, so its effect is always visible.
+  const short = { key: base64("m"), range_end: base64("n") };
+  const long = { key: base64("m"), range_end: base64("o") };
+  const keptByEtcd = new Map<number, boolean[]>();
+  for (const size of [12, 13, 30, 60]) {
+    for (const ranges of [
+      [short, long],
+      [long, short],
+    ]) {
+      await change("RoleAdd", { name: role });
+      await change("UserGrantRole", { user, role });
+      for (const range of ranges) await grant(PermissionType.READWRITE, range);
+      // etcd reorders the entries of a large role when a key is added that is not the greatest.
+      for (let i = 3; i < size; i++) await grant(PermissionType.READ, { key: base64(`z${10 + i}`) });
+      await grant(PermissionType.READ, { key: base64("y") });
+      assert.deepEqual(await pair.mayWrite(user, "n"), [true, true]);
+
+      await grant(PermissionType.READ, long);
+      const [etcd, ours] = await pair.mayWrite(user, "n");
+      assert.equal(ours, size <= 12 && etcd, `${size} entries`);
+      keptByEtcd.set(size, [...(keptByEtcd.get(size) ?? []), etcd!]);
+
+      await change("RoleRevokePermission", { role, ...long });
+      await grant(PermissionType.READ, long);
+      assert.deepEqual(await pair.mayWrite(user, "n"), [false, false], `${size} entries, after a revoke`);
+      assert.deepEqual(await pair.mayWrite(user, "m"), [true, true], `${size} entries, the other range`);
+      await change("RoleDelete", { role });
+    }
+  }
+  t.diagnostic(`etcd kept the write access: ${JSON.stringify([...keptByEtcd])}`);
+  assert.deepEqual(keptByEtcd.get(12), [true, false], "etcd narrows only the range that was granted first");
+  assert.deepEqual(keptByEtcd.get(13), [false, true], "the 13th entry changed etcd's order");
+});
+
 /**
  * Runs random changes and calls on both servers, calling `before` ahead of each step. Returns the number of rejected
  * calls.
@@ -291,6 +349,7 @@ async function compareCalls(
     if (call.request["name"] === "root" && call.method === "UserChangePassword") continue;
     if (call.method === "MoveLeader" && pair.both instanceof Clusters) continue;
     if ((await pair.call(call, step, prng.oneIn(3) ? pathOf(call) : undefined)).status !== 0) denied++;
+    else calls.accepted(call);
     if (call.method === "AuthDisable") {
       await pair.asRoot("UserAdd", { name: "root", password: "one" });
       await pair.asRoot("UserGrantRole", { user: "root", role: "root" });

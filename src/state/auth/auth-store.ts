@@ -40,9 +40,9 @@ import {
   type User as StoredUser,
 } from "../../proto/index.js";
 import { Bucket, nameBytesMax, type Backend, type SmallBucket } from "../../storage/backend/index.js";
+import { applyGrant, hasRange } from "./grants.js";
 import { bytesOfName, nameFromBytes } from "./names.js";
 import { Rights } from "./rights.js";
-import { sortAsGo } from "./go-sort.js";
 
 const rootName = "root";
 /** bcrypt uses only this many bytes of a password. */
@@ -52,6 +52,10 @@ const enabledKey = encoder.encode("authEnabled");
 const revisionKey = encoder.encode("authRevision");
 /** Auth revision of a new store. */
 const firstRevision = 1;
+const narrowingWarnings = {
+  ignored: "narrowing a permission had no effect; revoke the range, then grant it",
+  applied: "narrowing a permission may have no effect on other members; revoke the range, then grant it",
+} as const;
 
 /** A user, with the names of its roles as strings. */
 interface User extends Omit<StoredUser, "roles"> {
@@ -317,14 +321,16 @@ export class AuthStore {
     if (!isGrantable(perm)) return ErrInvalidAuthManagement;
     const role = this.#roles.get(name);
     if (role === undefined) return ErrRoleNotFound;
-    this.#putRole({ ...role, keyPermission: withPermission(role.keyPermission, copyOfPermission(perm)) });
+    const { permissions, narrowing } = applyGrant(role.keyPermission, copyOfPermission(perm));
+    this.#putRole({ ...role, keyPermission: permissions });
     this.#bumpRevision();
+    const range = { key: textOf(perm.key), "range-end": textOf(perm.rangeEnd) };
     this.#logger.info("granted/updated a permission to a user", {
       "user-name": name,
       "permission-name": ["READ", "WRITE", "READWRITE"][perm.permType] ?? "",
-      key: textOf(perm.key),
-      "range-end": textOf(perm.rangeEnd),
+      ...range,
     });
+    if (narrowing !== null) this.#logger.warn(narrowingWarnings[narrowing], { "role-name": name, ...range });
     return null;
   }
 
@@ -385,25 +391,9 @@ function isGrantable({ key, rangeEnd }: Permission): boolean {
   return rangeEnd.length === 0 || isOpenEnd(rangeEnd) || Buffer.compare(key, rangeEnd) < 0;
 }
 
-function hasRange(permission: Permission, key: Uint8Array, rangeEnd: Uint8Array): boolean {
-  return Buffer.compare(permission.key, key) === 0 && Buffer.compare(permission.rangeEnd, rangeEnd) === 0;
-}
-
 /** Copies a permission, because the bytes of a decoded request are views into its entry. */
 function copyOfPermission({ permType, key, rangeEnd }: Permission): Permission {
   return { permType, key: Uint8Array.from(key), rangeEnd: Uint8Array.from(rangeEnd) };
-}
-
-/**
- * Adds or updates a permission. As in etcd, only the first permission with the same key is checked. If its range end
- * differs, a new permission is added even if a later one has exactly this range.
- */
-function withPermission(permissions: readonly Permission[], added: Permission): Permission[] {
-  const at = permissions.findIndex(({ key }) => Buffer.compare(key, added.key) >= 0);
-  const first = permissions[at];
-  if (first !== undefined && hasRange(first, added.key, added.rangeEnd))
-    return permissions.with(at, { ...first, permType: added.permType });
-  return sortAsGo([...permissions, added], (a, b) => Buffer.compare(a.key, b.key) < 0);
 }
 
 /**

@@ -93,7 +93,8 @@ etcdTest("a mixed cluster authorizes consistently, and its members stay identica
     const next = calls.next();
     if (!isUsable(next)) continue;
     const user = next.by === null ? undefined : next.by === "root" ? root : await logIn(prng.pick(clients), next.by);
-    const { text } = await call(prng.pick(clients), user, `${next.service}/${next.method}`, next.request);
+    const { status, text } = await call(prng.pick(clients), user, `${next.service}/${next.method}`, next.request);
+    if (status === 0) calls.accepted(next);
     if (text === "etcdserver: invalid auth token" && next.by === "root") root = await logIn(first, "root");
   }
 
