@@ -150,6 +150,32 @@ test("a new leader spreads the expiry of many leases to about 750 per second", (
   assert.ok(perSecond.filter((n) => n > 0).length >= 7, `${perSecond}`);
 });
 
+test("spreading keeps the order of expiry, and postpones a lease only as far as the rate requires", () => {
+  const time = new ClockHarness();
+  // The second crowd is due while the first is still expiring. The leases with other TTLs are far from both.
+  const ttls = [60, 5, ...Array.from({ length: 4500 }, (_, i) => (i % 3 === 0 ? 11 : 10))];
+  for (const [i, ttl] of ttls.entries()) time.clock.granted(i + 1, 0, ttl, 0);
+  time.clock.promote(1000);
+  const order = time.listed();
+  const [orderedTtls, ends] = [order.map((id) => ttls[id - 1]!), order.map((id) => time.remaining(id))];
+  assert.deepEqual(
+    orderedTtls,
+    ttls.toSorted((a, b) => a - b),
+  );
+  assert.ok(
+    ends.every((end, i) => end >= 1000 + 1000 * orderedTtls[i]!),
+    "no lease expires early",
+  );
+  assert.ok(
+    ends.slice(750).every((end, i) => end - ends[i]! >= 999),
+    "at most 750 leases expire in a second",
+  );
+  assert.deepEqual([ends[0], ends[1], ends.at(-1)], [6000, 11_000, 61_000]);
+  assert.ok(ends.at(-2)! <= 11_000 + (1000 * 4500) / 750, `${ends.at(-2)}`);
+  time.now += 61_001;
+  assert.deepEqual(time.expired(), order);
+});
+
 test("does not spread the expiry of fewer than 1,000 leases", () => {
   const time = new ClockHarness();
   for (let i = 1; i < 1000; i++) time.clock.granted(i, 0, 10, 0);

@@ -140,7 +140,7 @@ export class LeaseClock implements LeaseObserver {
       this.#refresh(slot, now, extendMs);
       this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), now);
     }
-    if (this.count >= spreadThreshold) this.#spread(now, extendMs);
+    if (this.count >= spreadThreshold) this.#spread();
   }
 
   /** Stops all countdowns when this member loses leadership. */
@@ -287,27 +287,15 @@ export class LeaseClock implements LeaseObserver {
     this.#expiries.set(slot, expiry);
   }
 
-  /**
-   * Postpones expiries that are too close together. As in etcd, the leases in a one-second window that exceed the rate
-   * are delayed proportionally, and the next window starts where theirs ends.
-   */
-  #spread(now: number, extendMs: number): void {
-    const slots = this.#slotsByExpiry();
-    let base = this.#expiry[slots[0]!]! - now;
-    let next = base + 1000;
-    let count = 0;
-    for (const slot of slots) {
-      const remaining = this.#expiry[slot]! - now;
-      if (remaining > next) {
-        base = remaining;
-        next = base + 1000;
-        count = 1;
-        continue;
-      }
-      if (++count <= spreadPerSecond) continue;
-      const delay = (1000 * count) / spreadPerSecond - (remaining - base);
-      next = base + delay;
-      this.#refresh(slot, now, delay + extendMs);
+  /** Postpones each expiry until at least 1 / `spreadPerSecond` seconds after the one before it. */
+  #spread(): void {
+    // Refilling the heap in ascending order takes constant time per lease.
+    this.#expiries.clear();
+    let expiry = -Infinity;
+    for (const slot of this.#slotsByExpiry()) {
+      expiry = Math.max(this.#expiry[slot]!, expiry + 1000 / spreadPerSecond);
+      this.#expiry[slot] = expiry;
+      this.#expiries.set(slot, expiry);
     }
   }
 }
