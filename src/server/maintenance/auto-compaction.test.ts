@@ -1,4 +1,4 @@
-/** Tests auto-compaction on a manual clock against the schedule in etcd's documentation and source. */
+/** Tests auto-compaction on a manual clock against etcd's schedule. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type Logger } from "../../platform/base/index.js";
@@ -61,7 +61,7 @@ class Harness {
   }
 }
 
-// The oldest of the 11 samples is used before the next is recorded, so after the first compaction it is 1.1 hours old.
+// The target lags by one step more than the retention, which is 1.1 hours once the member has run that long.
 test("periodic, 1h retention: compacts hourly to the revision of an hour ago, starting after the first hour", () => {
   const harness = new Harness({ mode: "periodic", retention: hour });
   harness.advance(hour - 1000);

@@ -1,25 +1,15 @@
 /**
- * Automatic compaction, as configured by --auto-compaction-mode and --auto-compaction-retention. Only the leader
- * compacts.
+ * Automatic compaction (--auto-compaction-mode and --auto-compaction-retention). Every member samples its revision once
+ * per step, so that a new leader continues the schedule. Only the leader compacts, and only at a step.
  *
- * - periodic: samples the revision ten times per retention period, or per hour if that is shorter. Compacts to the
- *   oldest sample after the first full period, and then once per period or hour.
- * - revision: every five minutes, compacts to the current revision minus the retention.
- *
- * A failed compaction is retried at the next sampling time.
- *
- * Thread: main. Has no clock of its own; `tick` receives the time.
+ * Thread: main. Reads no clock; each tick supplies the time.
  */
-import { durationText, type Logger } from "../../platform/base/index.js";
+import { durationText, type LogFields, type Logger } from "../../platform/base/index.js";
 import { type AutoCompactionRule } from "../../platform/config/index.js";
 import { ErrCorrupt, ErrTimeout, type EtcdError } from "../../proto/errors/index.js";
 import { encodeCompactionRequest, RequestField } from "../../proto/index.js";
 import { anonymousCaller } from "../requests/callers.js";
 import type { Requests } from "../requests/requests.js";
-
-const hourMs = 3_600_000;
-const samplesPerInterval = 10;
-const revisionIntervalMs = 5 * 60_000;
 
 /** The member state on which compaction decisions are based. */
 interface CompactionState {
@@ -38,104 +28,112 @@ interface AutoCompactionOptions {
   readonly logger: Logger;
 }
 
-/** A compaction that has been proposed but not yet applied. */
-interface PendingCompaction {
+/** The parameters in which the two modes differ. */
+interface Schedule {
+  readonly stepMs: number;
+  /** Minimum time from the first tick to the first compaction. */
+  readonly delayMs: number;
+  /** Minimum time from a completed compaction to the next one. */
+  readonly pauseMs: number;
+  /** The target is the revision of `lagSteps` steps ago, minus `lagRevisions`. */
+  readonly lagSteps: number;
+  readonly lagRevisions: number;
+  readonly logFields: LogFields;
+}
+
+const revisionStepMs = 5 * 60_000;
+const periodMsMax = 60 * 60_000;
+const stepsPerPeriod = 10;
+
+function scheduleOf({ mode, retention }: AutoCompactionRule): Schedule {
+  if (mode === "revision") {
+    const logFields = { "revision-compaction-retention": retention };
+    return {
+      stepMs: revisionStepMs,
+      delayMs: revisionStepMs,
+      pauseMs: 0,
+      lagSteps: 0,
+      lagRevisions: retention,
+      logFields,
+    };
+  }
+  const periodMs = Math.min(retention, periodMsMax);
+  return {
+    stepMs: periodMs / stepsPerPeriod,
+    delayMs: retention,
+    pauseMs: periodMs,
+    lagSteps: Math.floor((stepsPerPeriod * retention) / periodMs) + 1,
+    lagRevisions: 0,
+    logFields: { "compact-period": durationText(retention) },
+  };
+}
+
+/** A compaction that has started, and has neither completed nor failed. */
+interface Attempt {
   readonly revision: number;
   readonly startMs: number;
+  /** The reason why it could not be proposed, if any. */
+  readonly error: EtcdError | null;
 }
 
 export class AutoCompaction {
   readonly #options: AutoCompactionOptions;
-  /** Interval between revision samples or, in revision mode, between compactions. */
-  readonly #intervalMs: number;
-  readonly #samplesMax: number;
-  #samples: number[] = [];
-  #dueMs = -1;
-  #lastMs = 0;
-  #lastRevision = 0;
-  /** Minimum time between compactions. The first one waits for the full retention period. */
-  #waitMs: number;
-  #pending: PendingCompaction | null = null;
+  readonly #schedule: Schedule;
+  /** The revisions at the latest steps, oldest first. */
+  readonly #samples: number[] = [];
+  #nextStepMs = Number.NEGATIVE_INFINITY;
+  /** The earliest time of the next compaction, or null before the first tick. */
+  #notBeforeMs: number | null = null;
+  #completedRevision = 0;
+  #attempt: Attempt | null = null;
 
   constructor(options: AutoCompactionOptions) {
     this.#options = options;
-    const { mode, retention } = options.rule;
-    const periodic = Math.min(retention, hourMs) / samplesPerInterval;
-    this.#intervalMs = mode === "periodic" ? periodic : revisionIntervalMs;
-    this.#samplesMax =
-      mode === "periodic" ? Math.floor((samplesPerInterval * retention) / Math.min(retention, hourMs)) + 1 : 0;
-    this.#waitMs = mode === "periodic" ? retention : 0;
+    this.#schedule = scheduleOf(options.rule);
   }
 
   tick(nowMs: number, state: CompactionState): void {
-    if (this.#dueMs === -1) {
-      this.#lastMs = nowMs;
-      this.#recordSample(nowMs, state.revision);
-      return;
-    }
-    if (this.#pending !== null) this.#checkPending(nowMs, this.#pending, state);
-    if (nowMs < this.#dueMs) return;
-    if (state.isLeader && this.#pending === null) this.#compact(nowMs, state);
-    this.#recordSample(nowMs, state.revision);
+    if (nowMs >= this.#nextStepMs) this.#step(nowMs, state);
+    if (this.#attempt !== null) this.#settle(this.#attempt, nowMs, state);
   }
 
-  #recordSample(nowMs: number, revision: number): void {
-    this.#dueMs = nowMs + this.#intervalMs;
-    if (this.#options.rule.mode !== "periodic") return;
-    this.#samples.push(revision);
-    if (this.#samples.length > this.#samplesMax) this.#samples.shift();
+  #step(nowMs: number, state: CompactionState): void {
+    const { delayMs, lagRevisions, lagSteps, logFields, stepMs } = this.#schedule;
+    const { logger, rule } = this.#options;
+    // Steps never catch up after a late tick, because a sample could then be younger than the retention.
+    this.#nextStepMs = nowMs + stepMs;
+    this.#notBeforeMs ??= nowMs + delayMs;
+    if (this.#samples.push(state.revision) > lagSteps + 1) this.#samples.shift();
+    const revision = this.#samples[0]! - lagRevisions;
+    const isDue = state.isLeader && nowMs >= this.#notBeforeMs && this.#attempt === null;
+    if (!isDue || revision <= 0 || revision === this.#completedRevision) return;
+    logger.info(`starting auto ${rule.mode} compaction`, { revision, ...logFields });
+    this.#attempt = { revision, startMs: nowMs, error: this.#propose(revision, state) };
   }
 
-  #compact(nowMs: number, state: CompactionState): void {
-    const { mode, retention } = this.#options.rule;
-    const revision = mode === "periodic" ? this.#samples[0]! : state.revision - retention;
-    if (revision <= 0 || revision === this.#lastRevision || nowMs - this.#lastMs < this.#waitMs) return;
-    if (mode === "periodic") this.#waitMs = Math.min(retention, hourMs);
-    this.#options.logger.info(`starting auto ${mode} compaction`, this.#fields(revision));
-    this.#pending = { revision, startMs: nowMs };
-    // If another compaction has already reached this revision, this one counts as complete.
-    const isAlreadyCompacted = state.compactRevision >= revision;
-    let error: EtcdError | null = null;
-    if (state.isCorrupt) error = new ErrCorrupt();
-    else if (!isAlreadyCompacted) error = this.#propose(encodeCompactionRequest({ revision }));
-    if (error !== null) this.#failed(error.message);
-    else this.#checkPending(nowMs, this.#pending, state);
-  }
-
-  #propose(message: Uint8Array): EtcdError | null {
+  #propose(revision: number, { compactRevision, isCorrupt }: CompactionState): EtcdError | null {
+    if (isCorrupt) return new ErrCorrupt();
+    if (compactRevision >= revision) return null;
     const { requests } = this.#options;
+    const message = encodeCompactionRequest({ revision });
     const error = requests.propose(RequestField.Compaction, message, 0, message.length, 0, anonymousCaller);
     requests.flush();
     return error;
   }
 
-  #checkPending(nowMs: number, { revision, startMs }: PendingCompaction, { compactRevision }: CompactionState): void {
-    const { rule, logger, timeoutMs } = this.#options;
-    if (compactRevision >= revision) {
-      logger.info(`completed auto ${rule.mode} compaction`, {
-        ...this.#fields(revision),
-        took: durationText(nowMs - startMs),
-      });
-      this.#lastRevision = revision;
-      this.#lastMs = nowMs;
-      this.#pending = null;
-    } else if (nowMs - startMs >= timeoutMs) this.#failed(ErrTimeout.message);
-  }
-
-  #failed(error: string): void {
-    const { rule, logger } = this.#options;
-    logger.warn(`failed auto ${rule.mode} compaction`, {
-      ...this.#fields(this.#pending!.revision),
-      "retry-interval": durationText(this.#intervalMs),
-      error,
-    });
-    this.#pending = null;
-  }
-
-  #fields(revision: number): Record<string, unknown> {
-    const { mode, retention } = this.#options.rule;
-    return mode === "periodic"
-      ? { revision, "compact-period": durationText(retention) }
-      : { revision, "revision-compaction-retention": retention };
+  /** Ends the attempt if it has completed or failed. */
+  #settle({ revision, startMs, error }: Attempt, nowMs: number, { compactRevision }: CompactionState): void {
+    const { logFields, pauseMs, stepMs } = this.#schedule;
+    const { logger, rule, timeoutMs } = this.#options;
+    const tookMs = nowMs - startMs;
+    if (error === null && compactRevision >= revision) {
+      this.#completedRevision = revision;
+      this.#notBeforeMs = nowMs + pauseMs;
+      logger.info(`completed auto ${rule.mode} compaction`, { revision, ...logFields, took: durationText(tookMs) });
+    } else if (error !== null || tookMs >= timeoutMs) {
+      const failure = { "retry-interval": durationText(stepMs), error: (error ?? new ErrTimeout()).message };
+      logger.warn(`failed auto ${rule.mode} compaction`, { revision, ...logFields, ...failure });
+    } else return;
+    this.#attempt = null;
   }
 }
