@@ -1,7 +1,7 @@
 /** Tests how the corruption checks react to each kind of difference between members, with fake peers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger, type Logger } from "../../platform/base/index.js";
+import { silentLogger, type LogFields, type Logger } from "../../platform/base/index.js";
 import {
   ErrClusterIdMismatch,
   ErrCompacted,
@@ -35,16 +35,24 @@ class Harness {
   barrierError: EtcdError | null = null;
   readonly raised: bigint[] = [];
   readonly lines: string[] = [];
+  readonly output: (readonly [level: string, message: string, fields: LogFields | undefined])[] = [];
   readonly requests: string[] = [];
   readonly subject: CorruptionChecks;
 
-  constructor(others: readonly ((revision: number) => HashResponse)[], options: { periodicMs?: number } = {}) {
+  constructor(
+    others: readonly ((revision: number) => HashResponse)[],
+    options: { periodicMs?: number; withoutUrls?: number } = {},
+  ) {
     const members = [null, ...others].map((_, i): Member => {
-      return { id: BigInt(i + 1), name: "m", peerURLs: [`http://m${i + 1}`], clientURLs: [], isLearner: false };
+      const peerURLs = i + 1 === options.withoutUrls ? [] : [`http://m${i + 1}`];
+      return { id: BigInt(i + 1), name: "m", peerURLs, clientURLs: [], isLearner: false };
     });
     const downgrade = { enabled: false, targetVersion: "" };
-    const note = (line: string): void => void this.lines.push(line);
-    const logger: Logger = { ...silentLogger, info: note, warn: note, error: note };
+    const note = (level: string) => (line: string, fields?: LogFields) => {
+      this.lines.push(line);
+      this.output.push([level, line, fields]);
+    };
+    const logger: Logger = { ...silentLogger, info: note("info"), warn: note("warn"), error: note("error") };
     this.subject = new CorruptionChecks({
       localId: 1n,
       view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
@@ -217,4 +225,130 @@ test("each check runs at its interval, only on the leader, and never concurrentl
   const found = ["failed to check hash KV", "starting compact hash check", "finished compaction hash check"];
   assert.deepEqual(harness.lines.toSorted(), found.toSorted());
   assert.ok(!new Harness([]).lines.includes("enabled corruption checking"));
+});
+
+const local = { "local-member-id": "1" };
+const failedRequest = (id: number, revision: number, error: string): unknown => [
+  "warn",
+  "failed hash kv request",
+  { ...local, "requested-revision": revision, "remote-peer-endpoint": `http://m${id}`, error },
+];
+
+test("initial: logs etcd's fields", async () => {
+  const harness = new Harness([responding(peer({ hash: 2, currentRevision: 12 })), responding(new ErrCompacted())]);
+  await assert.rejects(harness.subject.initial());
+  const about = (id: number): LogFields => ({
+    ...local,
+    "local-member-revision": 10,
+    "local-member-compact-revision": 5,
+    "local-member-hash": 1,
+    "remote-peer-id": `${id}`,
+    "remote-peer-endpoints": [`http://m${id}`],
+  });
+  const remote = { "remote-peer-revision": 12, "remote-peer-compact-revision": 5, "remote-peer-hash": 2 };
+  const error = new ErrCompacted().message;
+  assert.deepEqual(harness.output, [
+    ["info", "starting initial corruption check", { ...local, timeout: "7s" }],
+    failedRequest(3, 10, error),
+    ["warn", "found different hash values from remote peer", { ...about(2), ...remote }],
+    ["warn", "cannot fetch hash from remote peer; local member is behind", { ...about(3), error }],
+  ]);
+});
+
+test("periodic: logs every finding", async () => {
+  const responses = [peer({ currentRevision: 11, compactRevision: 6 }), peer({ hash: 3 }), null, peer()];
+  const harness = new Harness(responses.map(responding));
+  harness.own = [own(), own({ hash: 2 })];
+  await harness.subject.periodic();
+  const first = { "revision-1": 10, "compact-revision-1": 5, "hash-1": 1 };
+  const compacted = (id: string, revision: number): LogFields => {
+    return { "leader-compact-revision": 5, "follower-compact-revision": revision, "follower-peer-id": id };
+  };
+  assert.deepEqual(harness.output, [
+    failedRequest(4, 10, "no response"),
+    ["warn", "found hash mismatch", { ...first, "revision-2": 10, "compact-revision-2": 5, "hash-2": 2 }],
+    [
+      "warn",
+      "revision from follower must be less than or equal to leader's",
+      { "leader-revision": 10, "follower-revision": 11, "follower-peer-id": "2" },
+    ],
+    ["warn", "compact revision from follower must be less than or equal to leader's", compacted("2", 6)],
+    [
+      "warn",
+      "same compact revision then hashes must match",
+      { ...compacted("3", 5), "leader-hash": 1, "follower-hash": 3 },
+    ],
+    ["info", "finished peer corruption check", { "number-of-peers-checked": 3 }],
+  ]);
+});
+
+test("compactions: logs why a compaction is inconclusive, and which one is confirmed", async () => {
+  const harness = new Harness([
+    (revision) => (revision === 8 ? peer({ compactRevision: 4 }) : matching(revision)),
+    (revision) => (revision === 8 ? null : matching(revision)),
+  ]);
+  harness.kept = kept(4, 6, 8);
+  await harness.subject.compactions();
+  const skipped = (id: string, reason: string): unknown => {
+    return ["warn", "Skipped peer's hash", { "number-of-peers": 2, "leader-id": "1", "peer-id": id, reason }];
+  };
+  assert.deepEqual(harness.output, [
+    ["info", "starting compact hash check", { ...local, timeout: "7s" }],
+    failedRequest(3, 8, "no response"),
+    skipped("2", "the peer's CompactRevision 4 doesn't match leader's CompactRevision 6"),
+    skipped("3", "no response"),
+    [
+      "warn",
+      "skipped revision in compaction hash check; was not able to check all peers",
+      { "number-of-peers-checked": 0, "number-of-peers": 2, revision: 8, compactRevision: 6 },
+    ],
+    [
+      "info",
+      "successfully checked hash on whole cluster",
+      { "number-of-peers-checked": 2, revision: 6, compactRevision: 4 },
+    ],
+    ["info", "finished compaction hash check", { "number-of-hashes-checked": 2 }],
+  ]);
+});
+
+test("compactions: logs each hash that no quorum holds", async () => {
+  const errors = async (...responses: ((revision: number) => HashResponse)[]): Promise<unknown[]> => {
+    const harness = new Harness(responses);
+    harness.kept = kept(8);
+    await harness.subject.compactions();
+    return harness.output.slice(1, -1);
+  };
+  const leader = { "leader-id": "1", "leader-revision": 8, "leader-compact-revision": 6, "leader-hash": 8 };
+  const mismatch = (hash: number, ids: string, hasQuorum: boolean): unknown => [
+    "error",
+    "Detected compaction hash mismatch",
+    { ...leader, "peer-hash": hash, "peer-ids": ids, "quorum-exist": hasQuorum },
+  ];
+  assert.deepEqual(await errors(matching, differing(9), matching, differing(9)), [mismatch(9, "3,5", true)]);
+  assert.deepEqual(await errors(differing(9)), [
+    [
+      "error",
+      "Detected compaction hash mismatch but cannot identify the corrupted members, so intentionally set the memberID as 0",
+      leader,
+    ],
+    mismatch(8, "1", false),
+    mismatch(9, "2", false),
+  ]);
+});
+
+test("compactions: a mismatch ends the run, and is reported again by the next", async () => {
+  const harness = new Harness([matching, differing(9)]);
+  harness.kept = kept(6, 8);
+  await harness.subject.compactions();
+  await harness.subject.compactions();
+  assert.deepEqual(harness.requests, ["2@8", "3@8", "2@8", "3@8"]);
+  assert.deepEqual(harness.raised, [3n, 3n]);
+});
+
+test("a member without peer URLs is neither asked nor counted", async () => {
+  const harness = new Harness([matching, differing(9)], { withoutUrls: 3 });
+  harness.kept = kept(8);
+  await harness.subject.compactions();
+  assert.deepEqual(harness.requests, ["2@8"]);
+  assert.ok(harness.lines.includes("successfully checked hash on whole cluster"));
 });

@@ -11,11 +11,11 @@
  *
  * Thread: main. Reads no clock; each tick supplies the time.
  */
-import { durationText, type Logger } from "../../platform/base/index.js";
-import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, EtcdError } from "../../proto/errors/index.js";
-import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
-import type { PeerRpcResponse, PeerHash, PeerNetwork } from "../../peer/index.js";
+import { durationText, type LogFields, type Logger } from "../../platform/base/index.js";
+import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
+import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
+import type { PeerHash, PeerNetwork } from "../../peer/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
@@ -39,18 +39,6 @@ interface CorruptionChecksOptions {
   readonly logger: Logger;
 }
 
-/** The warning that the initial check logs for each error from a peer. Other errors produce no such warning. */
-const startWarnings: ReadonlyMap<unknown, string> = new Map([
-  [ErrFutureRevision, "cannot fetch hash from slow remote peer"],
-  [ErrCompacted, "cannot fetch hash from remote peer; local member is behind"],
-  [ErrClusterIdMismatch, "cluster ID mismatch"],
-]);
-
-interface PeerHashResult {
-  readonly member: Member;
-  readonly response: PeerHash | EtcdError | null;
-}
-
 /** The schedule of a recurring check. The next run is due `everyMs` after the previous one became due. */
 interface Schedule {
   readonly everyMs: number;
@@ -59,11 +47,32 @@ interface Schedule {
   isRunning: boolean;
 }
 
+/** A peer's response to a request for its hash. It has neither a hash nor an error if the peer did not respond. */
+interface PeerResult {
+  readonly peer: Member;
+  readonly value?: PeerHash;
+  readonly error?: EtcdError;
+}
+
+/** Evidence that a member is corrupt, as a line of log output. */
+interface Finding {
+  readonly id: bigint;
+  readonly message: string;
+  readonly fields: LogFields;
+}
+
+/** The errors of a peer that the initial check explains with a warning. */
+const errorWarnings = [
+  [ErrFutureRevision, "cannot fetch hash from slow remote peer"],
+  [ErrCompacted, "cannot fetch hash from remote peer; local member is behind"],
+  [ErrClusterIdMismatch, "cluster ID mismatch"],
+] as const;
+
 export class CorruptionChecks {
   readonly #options: CorruptionChecksOptions;
   readonly #schedules: readonly Schedule[];
-  /** Revision of the newest compaction whose hash matched on all members. */
-  #checkedRevision = 0;
+  /** The revision of the newest compaction on whose hash all members agreed. */
+  #confirmedRevision = 0;
 
   constructor(options: CorruptionChecksOptions) {
     this.#options = options;
@@ -72,7 +81,7 @@ export class CorruptionChecks {
       return { everyMs, check, dueMs: -1, isRunning: false };
     };
     this.#schedules = [
-      schedule(periodicMs, () => this.#periodicLogged()),
+      schedule(periodicMs, () => this.#scheduledPeriodic()),
       schedule(compactionsMs, () => this.compactions()),
     ].filter(({ everyMs }) => everyMs > 0);
     if (periodicMs === 0) return;
@@ -92,43 +101,35 @@ export class CorruptionChecks {
 
   /** Runs the initial check. Throws if a peer has a different hash at the same revision and compact revision. */
   async initial(): Promise<void> {
-    const { hashes, localId, logger } = this.#options;
-    logger.info("starting initial corruption check", this.#startLogFields);
+    const { hashes, localId, logger, timeoutMs } = this.#options;
+    const local = { "local-member-id": memberIdText(localId) };
+    logger.info("starting initial corruption check", { ...local, timeout: durationText(timeoutMs) });
     const own = await hashes.hashNow();
-    const results = await this.#fetchPeerHashes(own.revision);
-    const different = results.filter((each) => this.#differsAtStart(own, each));
-    if (different.length > 0) throw new Error(`${memberIdText(localId)} found data inconsistency with peers`);
-    logger.info("initial corruption checking passed; no corruption", { "local-member-id": memberIdText(localId) });
-  }
-
-  #differsAtStart(own: KeyValueHash, { member, response }: PeerHashResult): boolean {
-    const { localId, logger } = this.#options;
-    if (response === null) return false;
-    const logFields = {
-      "local-member-id": memberIdText(localId),
-      "local-member-revision": own.revision,
-      "local-member-compact-revision": own.compactRevision,
-      "local-member-hash": own.hash,
-      "remote-peer-id": memberIdText(member.id),
-      "remote-peer-endpoints": member.peerURLs,
-    };
-    if (response instanceof EtcdError) {
-      const text = startWarnings.get(response.constructor);
-      if (text !== undefined) logger.warn(text, { ...logFields, error: response.message });
-      return false;
+    const results = await this.#askPeers(own.revision);
+    for (const { peer, value, error } of results) {
+      const fields = {
+        ...local,
+        ...hashFields("local-member", own),
+        "remote-peer-id": memberIdText(peer.id),
+        "remote-peer-endpoints": peer.peerURLs,
+      };
+      for (const [type, message] of errorWarnings)
+        if (error instanceof type) logger.warn(message, { ...fields, error: error.message });
+      if (value === undefined || value.hash === own.hash) continue;
+      logger.warn(
+        contradicts(value, own)
+          ? "found different hash values from remote peer"
+          : "found different compact revision values from remote peer",
+        { ...fields, ...hashFields("remote-peer", { ...value, revision: value.currentRevision }) },
+      );
     }
-    if (response.hash === own.hash) return false;
-    const isSame = response.compactRevision === own.compactRevision;
-    logger.warn(`found different ${isSame ? "hash" : "compact revision"} values from remote peer`, {
-      ...logFields,
-      "remote-peer-revision": response.currentRevision,
-      "remote-peer-compact-revision": response.compactRevision,
-      "remote-peer-hash": response.hash,
-    });
-    return isSame;
+    if (results.some(({ value }) => value !== undefined && contradicts(value, own)))
+      throw new Error(`${memberIdText(localId)} found data inconsistency with peers`);
+    logger.info("initial corruption checking passed; no corruption", local);
   }
 
-  async #periodicLogged(): Promise<void> {
+  /** Runs the periodic check for `tick`. */
+  async #scheduledPeriodic(): Promise<void> {
     const error = await this.periodic();
     if (error !== null) this.#options.logger.warn("failed to check hash KV", { error: error.message });
   }
@@ -136,196 +137,159 @@ export class CorruptionChecks {
   /** Runs one periodic check of the whole store. Returns the error that prevented it from finishing, or null. */
   async periodic(): Promise<EtcdError | null> {
     const { barriers, hashes, localId, logger } = this.#options;
-    const own = await hashes.hashNow();
-    const results = await this.#fetchPeerHashes(own.revision);
+    const before = await hashes.hashNow();
+    const results = await this.#askPeers(before.revision);
+    // A follower may apply an entry before the leader does. After the barrier, no peer's response can be ahead.
     const error = await new Promise<EtcdError | null>((resolve) => barriers.linearizable(resolve));
     if (error !== null) return error;
-    const ownAfter = await hashes.hashNow();
-    const found: bigint[] = [];
-    const isSameState = ownAfter.revision === own.revision && ownAfter.compactRevision === own.compactRevision;
-    if (isSameState && ownAfter.hash !== own.hash) {
-      logger.warn("found hash mismatch", { ...numbered(own, 1), ...numbered(ownAfter, 2) });
-      found.push(localId);
-    }
-    let checked = 0;
-    for (const { member, response } of results) {
-      if (response === null || response instanceof EtcdError) continue;
-      checked++;
-      if (this.#differsFrom(member, response, own, ownAfter)) found.push(member.id);
-    }
-    // As in etcd, raise at most one alarm per check.
-    if (found.length > 0) this.#raise(found[0]!);
-    logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
+    const readings = { before, after: await hashes.hashNow() };
+    const byPeer = results.flatMap(({ peer, value }) => (value ? [followerFindings(peer.id, value, readings)] : []));
+    const findings = [leaderFindings(localId, readings), ...byPeer].flat();
+    for (const { message, fields } of findings) logger.warn(message, fields);
+    if (findings[0] !== undefined) this.#raiseAlarm(findings[0].id);
+    logger.info("finished peer corruption check", { "number-of-peers-checked": byPeer.length });
     return null;
   }
 
-  /**
-   * Returns whether a peer's hash indicates corruption. No peer can be ahead of the leader after the leader's
-   * linearizable read, and equal compact revisions must give equal hashes.
-   */
-  #differsFrom(member: Member, response: PeerHash, own: KeyValueHash, ownAfter: PeerHash): boolean {
-    const { logger } = this.#options;
-    const peer = { "follower-peer-id": memberIdText(member.id) };
-    const isAhead = response.currentRevision > ownAfter.currentRevision;
-    if (isAhead) {
-      logger.warn("revision from follower must be less than or equal to leader's", {
-        "leader-revision": ownAfter.currentRevision,
-        "follower-revision": response.currentRevision,
-        ...peer,
-      });
-    }
-    const compactRevisions = {
-      "leader-compact-revision": ownAfter.compactRevision,
-      "follower-compact-revision": response.compactRevision,
-    };
-    const isCompactedFurther = response.compactRevision > ownAfter.compactRevision;
-    if (isCompactedFurther) {
-      const text = "compact revision from follower must be less than or equal to leader's";
-      logger.warn(text, { ...compactRevisions, ...peer });
-    }
-    const isDifferent = response.compactRevision === own.compactRevision && response.hash !== own.hash;
-    if (isDifferent) {
-      const both = { "leader-hash": own.hash, "follower-hash": response.hash };
-      logger.warn("same compact revision then hashes must match", { ...compactRevisions, ...both, ...peer });
-    }
-    return isAhead || isCompactedFurther || isDifferent;
-  }
-
-  /**
-   * Runs the compaction check. Goes back from the newest unchecked compaction until all members report a matching hash,
-   * or a mismatch is found.
-   */
+  /** Runs the compaction check. It goes back from the newest compaction until one is conclusive. */
   async compactions(): Promise<void> {
-    const { hashes, logger } = this.#options;
-    logger.info("starting compact hash check", this.#startLogFields);
-    const stored = await hashes.keptHashes();
-    const unchecked = stored
-      .filter(({ revision }) => revision > this.#checkedRevision)
-      .toSorted((a, b) => b.revision - a.revision);
+    const { hashes, localId, logger, timeoutMs } = this.#options;
+    const timeout = durationText(timeoutMs);
+    logger.info("starting compact hash check", { "local-member-id": memberIdText(localId), timeout });
     let count = 0;
-    for (const own of unchecked) {
+    for (const own of (await hashes.keptHashes()).toReversed()) {
+      if (own.revision <= this.#confirmedRevision) break;
       count++;
-      const results = await this.#fetchPeerHashes(own.revision);
-      if (results.length > 0 && this.#compareCompactionHashes(own, results)) break;
+      if (this.#concludeCompaction(own, await this.#askPeers(own.revision))) break;
     }
     logger.info("finished compaction hash check", { "number-of-hashes-checked": count });
   }
 
-  /**
-   * Compares the members' hashes for one compaction. Returns false if the result is inconclusive and an older
-   * compaction should be checked.
-   */
-  #compareCompactionHashes(own: KeyValueHash, results: readonly PeerHashResult[]): boolean {
+  /** Acts on the peers' hashes of one compaction. Returns false if they neither confirm nor contradict `own`. */
+  #concludeCompaction(own: KeyValueHash, results: readonly PeerResult[]): boolean {
     const { localId, logger } = this.#options;
-    const byHash = new Map([[own.hash, [localId]]]);
-    let checked = 0;
-    for (const { member, response } of results) {
-      const reason = skipReason(response, own);
-      if (reason !== null || response === null || response instanceof EtcdError) {
-        logger.warn("Skipped peer's hash", {
-          "number-of-peers": results.length,
-          "leader-id": memberIdText(localId),
-          "peer-id": memberIdText(member.id),
-          reason,
-        });
-        continue;
+    const peers = { "number-of-peers": results.length };
+    const votes = new Map([[localId, own.hash]]);
+    for (const { peer, value } of results) {
+      if (value?.compactRevision === own.compactRevision) votes.set(peer.id, value.hash);
+      else {
+        const ids = { "leader-id": memberIdText(localId), "peer-id": memberIdText(peer.id) };
+        const reason = value
+          ? `the peer's CompactRevision ${value.compactRevision} doesn't match leader's CompactRevision ${own.compactRevision}`
+          : "no response";
+        logger.warn("Skipped peer's hash", { ...peers, ...ids, reason });
       }
-      checked++;
-      byHash.set(response.hash, [...(byHash.get(response.hash) ?? []), member.id]);
     }
-    if (byHash.size > 1) {
-      this.#reportMismatch(own, byHash, results.length + 1);
+    if (new Set(votes.values()).size > 1) {
+      this.#reportMismatch(own, votes, quorumOf(results.length + 1));
       return true;
     }
-    const allChecked = checked === results.length;
-    const logFields = { revision: own.revision, compactRevision: own.compactRevision };
-    if (allChecked) {
-      this.#checkedRevision = Math.max(this.#checkedRevision, own.revision);
-      logger.info("successfully checked hash on whole cluster", { "number-of-peers-checked": checked, ...logFields });
-    } else {
-      const peers = { "number-of-peers-checked": checked, "number-of-peers": results.length };
+    if (results.length === 0) return false;
+    const { revision, compactRevision } = own;
+    const fields = { "number-of-peers-checked": votes.size - 1, revision, compactRevision };
+    if (votes.size - 1 < results.length) {
       logger.warn("skipped revision in compaction hash check; was not able to check all peers", {
+        ...fields,
         ...peers,
-        ...logFields,
       });
+      return false;
     }
-    return allChecked;
+    this.#confirmedRevision = revision;
+    logger.info("successfully checked hash on whole cluster", fields);
+    return true;
   }
 
-  /**
-   * Raises CORRUPT for the members outside a quorum of equal hashes. Without such a quorum the corrupt members cannot
-   * be identified, so it is raised for member 0.
-   */
-  #reportMismatch(own: KeyValueHash, byHash: Map<number, bigint[]>, members: number): void {
+  /** Raises an alarm for each member that a quorum outvotes, or else for member 0. `votes` maps IDs to hashes. */
+  #reportMismatch(own: KeyValueHash, votes: ReadonlyMap<bigint, number>, quorum: number): void {
     const { localId, logger } = this.#options;
-    const quorum = quorumOf(members);
-    const leader = {
-      "leader-id": memberIdText(localId),
-      "leader-revision": own.revision,
-      "leader-compact-revision": own.compactRevision,
-      "leader-hash": own.hash,
-    };
-    const agreed = [...byHash].find(([, ids]) => ids.length >= quorum);
-    if (agreed === undefined) {
+    const holdersOf = (hash: number): bigint[] => [...votes.keys()].filter((id) => votes.get(id) === hash);
+    const hashes = [...new Set(votes.values())];
+    const minorities = hashes.filter((hash) => holdersOf(hash).length < quorum);
+    const hasQuorum = minorities.length < hashes.length;
+    const leader = { "leader-id": memberIdText(localId), ...hashFields("leader", own) };
+    if (!hasQuorum) {
       logger.error(
         "Detected compaction hash mismatch but cannot identify the corrupted members, so intentionally set the memberID as 0",
         leader,
       );
-      this.#raise(0n);
-    } else byHash.delete(agreed[0]);
-    for (const [hash, ids] of byHash) {
-      if (agreed !== undefined) for (const id of ids) this.#raise(id);
-      logger.error("Detected compaction hash mismatch", {
-        ...leader,
-        "peer-hash": hash,
-        "peer-ids": ids.map(memberIdText).join(","),
-        "quorum-exist": agreed !== undefined,
+    }
+    for (const hash of minorities) {
+      const holders = { "peer-hash": hash, "peer-ids": holdersOf(hash).map(memberIdText).join(",") };
+      logger.error("Detected compaction hash mismatch", { ...leader, ...holders, "quorum-exist": hasQuorum });
+    }
+    for (const id of hasQuorum ? minorities.flatMap(holdersOf) : [0n]) this.#raiseAlarm(id);
+  }
+
+  /** Asks all peers concurrently for their hash at `revision`, and logs those that give none. */
+  async #askPeers(revision: number): Promise<PeerResult[]> {
+    const { localId, logger, network, view } = this.#options;
+    const ask = (peer: Member): Promise<PeerResult> =>
+      new Promise((resolve) =>
+        network.sendRequest(peer, { topic: "hashKv", revision }, (response) => resolve({ peer, ...response })),
+      );
+    const results = await Promise.all(view.others.filter(({ peerURLs }) => peerURLs.length > 0).map(ask));
+    for (const { peer, error } of results.filter(({ value }) => value === undefined)) {
+      logger.warn("failed hash kv request", {
+        "local-member-id": memberIdText(localId),
+        "requested-revision": revision,
+        "remote-peer-endpoint": peer.peerURLs.join(","),
+        error: error?.message ?? "no response",
       });
     }
+    return results;
   }
 
-  /** Raises CORRUPT for a member. ID 0 means that the corrupt member is unknown. */
-  #raise(memberID: bigint): void {
-    const alarm = { action: AlarmAction.ACTIVATE, memberID, alarm: AlarmType.CORRUPT };
-    this.#options.requests.proposeInternal(RequestField.Alarm, encodeAlarmRequest(alarm));
-  }
-
-  /** Requests every peer's hash up to `revision`. */
-  #fetchPeerHashes(revision: number): Promise<readonly PeerHashResult[]> {
-    const { localId, logger, network, view } = this.#options;
-    const peers = view.others.filter(({ peerURLs }) => peerURLs.length > 0);
-    return Promise.all(
-      peers.map(async (member) => {
-        const result = await new Promise<PeerRpcResponse<"hashKv">>((resolve) =>
-          network.sendRequest(member, { topic: "hashKv", revision }, resolve),
-        );
-        const response = result === null ? null : "error" in result ? result.error : result.value;
-        if (response === null || response instanceof EtcdError) {
-          logger.warn("failed hash kv request", {
-            "local-member-id": memberIdText(localId),
-            "requested-revision": revision,
-            "remote-peer-endpoint": member.peerURLs.join(","),
-            error: response?.message ?? "no response",
-          });
-        }
-        return { member, response };
-      }),
-    );
-  }
-
-  /** The log fields for the start of a check. */
-  get #startLogFields(): Readonly<Record<string, string>> {
-    const { localId, timeoutMs } = this.#options;
-    return { "local-member-id": memberIdText(localId), timeout: durationText(timeoutMs) };
+  #raiseAlarm(memberID: bigint): void {
+    const request = encodeAlarmRequest({ action: AlarmAction.ACTIVATE, memberID, alarm: AlarmType.CORRUPT });
+    this.#options.requests.proposeInternal(RequestField.Alarm, request);
   }
 }
 
-function skipReason(response: PeerHashResult["response"], own: KeyValueHash): string | null {
-  if (response === null || response instanceof EtcdError) return "no response";
-  if (response.compactRevision === own.compactRevision) return null;
-  return `the peer's CompactRevision ${response.compactRevision} doesn't match leader's CompactRevision ${own.compactRevision}`;
+/**
+ * Returns whether two hashes that were taken at the same revision prove corruption. They cover the same records only if
+ * the compact revisions are equal too.
+ */
+function contradicts(a: KeyValueHash, b: KeyValueHash): boolean {
+  return a.compactRevision === b.compactRevision && a.hash !== b.hash;
 }
 
-function numbered({ revision, compactRevision, hash }: KeyValueHash, n: number): Readonly<Record<string, number>> {
-  return { [`revision-${n}`]: revision, [`compact-revision-${n}`]: compactRevision, [`hash-${n}`]: hash };
+function hashFields(owner: string, { revision, compactRevision, hash }: KeyValueHash): LogFields {
+  return { [`${owner}-revision`]: revision, [`${owner}-compact-revision`]: compactRevision, [`${owner}-hash`]: hash };
+}
+
+/** The leader's hashes from before and after the peers responded. The peers hashed at the revision of `before`. */
+type Readings = Readonly<Record<"before" | "after", PeerHash>>;
+
+function leaderFindings(id: bigint, { before, after }: Readings): Finding[] {
+  if (before.revision !== after.revision || !contradicts(before, after)) return [];
+  const numbered = (n: number, { revision, compactRevision, hash }: PeerHash): LogFields => {
+    return { [`revision-${n}`]: revision, [`compact-revision-${n}`]: compactRevision, [`hash-${n}`]: hash };
+  };
+  return [{ id, message: "found hash mismatch", fields: { ...numbered(1, before), ...numbered(2, after) } }];
+}
+
+function followerFindings(id: bigint, follower: PeerHash, { before, after }: Readings): Finding[] {
+  const pair = (name: string, key: keyof PeerHash, leader: PeerHash): LogFields => {
+    return { [`leader-${name}`]: leader[key], [`follower-${name}`]: follower[key] };
+  };
+  const rules = [
+    {
+      isBroken: follower.currentRevision > after.currentRevision,
+      message: "revision from follower must be less than or equal to leader's",
+      fields: pair("revision", "currentRevision", after),
+    },
+    {
+      isBroken: follower.compactRevision > after.compactRevision,
+      message: "compact revision from follower must be less than or equal to leader's",
+      fields: pair("compact-revision", "compactRevision", after),
+    },
+    {
+      isBroken: contradicts(follower, before),
+      message: "same compact revision then hashes must match",
+      fields: { ...pair("compact-revision", "compactRevision", before), ...pair("hash", "hash", before) },
+    },
+  ];
+  return rules
+    .filter(({ isBroken }) => isBroken)
+    .map(({ message, fields }) => ({ id, message, fields: { ...fields, "follower-peer-id": memberIdText(id) } }));
 }
