@@ -18,7 +18,7 @@ interface Case {
 }
 
 /** Returns what the first check proposes: a cluster version, the end of a downgrade, or nothing. */
-function firstProposal({ cluster, others, target }: Case): string | null {
+function firstProposal({ cluster, others, target }: Case, logger = silentLogger): string | null {
   const members = others.map((_, i): Member => {
     return { id: BigInt(i + 2), name: "m", peerURLs: [], clientURLs: [], isLearner: false };
   });
@@ -35,7 +35,7 @@ function firstProposal({ cluster, others, target }: Case): string | null {
     timeoutMs: 7000,
     electionMs: 1000,
     downgradeCheckMs: 5000,
-    logger: silentLogger,
+    logger,
     raft: { isLeader: true },
     requests: {
       proposeInternal: (field, message) => {
@@ -70,4 +70,27 @@ test("a downgrade lowers the cluster version by one minor version, and ends when
   assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6.0" }), null);
   assert.equal(firstProposal({ cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" }), null);
   assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0" }), "downgrade ends");
+});
+
+test("the cluster version does not rise to another major version", () => {
+  assert.equal(firstProposal({ cluster: "2.3.0", others: ["3.7.5"] }), null);
+  assert.equal(firstProposal({ cluster: "3.6.0", others: ["4.0.0"] }), "3.7.0");
+  assert.equal(firstProposal({ cluster: "3.6.0", others: ["2.9.0"] }), null);
+});
+
+test("a downgrade whose target does not parse is ignored", () => {
+  assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6" }), "3.7.0");
+});
+
+test("logs an error if the target is not one minor version below both the cluster and its oldest member", () => {
+  for (const invalid of [
+    { cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" },
+    { cluster: "3.7.0", others: ["3.7.5"], target: "2.6.0" },
+    { cluster: "3.7.0", others: ["3.6.4"], target: "3.6.0" },
+    { cluster: "3.5.0", others: ["3.7.5"], target: "3.6.0" },
+  ]) {
+    const errors: unknown[] = [];
+    assert.equal(firstProposal(invalid, { ...silentLogger, error: (...line) => void errors.push(line) }), null);
+    assert.deepEqual(errors, [["Failed to monitor cluster version", { error: "invalid downgrade target" }]]);
+  }
 });

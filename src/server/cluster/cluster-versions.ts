@@ -155,16 +155,15 @@ export class ClusterVersions {
   }
 }
 
+/** Returns the cluster version to propose, or null to keep the current one. Leaders that run etcd decide the same. */
 function nextVersion({ version, downgrade }: ClusterView, versions: Versions): Version | "invalid downgrade" | null {
-  const current = version === null ? null : parseVersion(version)!;
-  const least = versions === null ? null : versions.reduce((a, b) => (compareMajorMinor(b, a) < 0 ? b : a));
-  if (current === null) return least ?? lowest;
-  if (least === null) return null;
+  const oldest = versions?.toSorted(compareMajorMinor)[0];
+  if (version === null) return oldest ?? lowest;
+  if (oldest === undefined) return null;
+  const current = parseVersion(version)!;
   const target = downgrade.enabled ? parseVersion(downgrade.targetVersion) : undefined;
-  if (target !== undefined) {
-    if (compareMajorMinor(target, current) === 0) return null;
-    const fits = [current, least].every((from) => compareMajorMinor(downgradeTargetOf(from), target) === 0);
-    return fits ? target : "invalid downgrade";
-  }
-  return current.major === least.major && compareMajorMinor(current, least) < 0 ? least : null;
+  if (target === undefined) return oldest.major === current.major && oldest.minor > current.minor ? oldest : null;
+  const isTarget = (other: Version): boolean => compareMajorMinor(other, target) === 0;
+  if (isTarget(current)) return null;
+  return [current, oldest].map(downgradeTargetOf).every(isTarget) ? target : "invalid downgrade";
 }

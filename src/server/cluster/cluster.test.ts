@@ -1,7 +1,4 @@
-/**
- * Tests which of etcd's timeout errors a late proposal gets (etcdserver's parseProposeCtxErr), and how configuration
- * changes are queued.
- */
+/** Tests which of etcd's timeout errors a late proposal gets, and how configuration changes are queued. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";

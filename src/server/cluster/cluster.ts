@@ -13,6 +13,7 @@ import {
   ErrTimeoutDueToLeaderFail,
   type EtcdError,
 } from "../../proto/errors/index.js";
+import { quorumOf } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
@@ -21,7 +22,6 @@ import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import { ClusterVersions } from "./cluster-versions.js";
 import { ClusterView, type ClusterState } from "./cluster-view.js";
 import { ConfChanges } from "./conf-changes.js";
-import { isConnectedSince, isQuorumConnectedSince } from "./connections.js";
 import { Downgrades } from "./downgrades.js";
 import { LeaderCalls } from "../requests/leader-calls.js";
 import { LeaderTransfer } from "./leader-transfer.js";
@@ -170,19 +170,18 @@ export class Cluster implements TimeoutErrorSource {
     }
   }
 
-  /**
-   * Returns the error for a proposal that was made at `startMs` and not applied in time (etcd's parseProposeCtxErr).
-   */
+  /** Returns the error for a proposal that was made at `startMs` and has timed out. It names the likely cause. */
   lateError(startMs: number): EtcdError {
     const { config, identity, network, raft } = this.#options;
-    const lostMs = this.#leaderSinceMs - 2 * config.electionTimeout;
-    if (startMs > lostMs && startMs < this.#leaderSinceMs) return new ErrTimeoutDueToLeaderFail();
-    const { leader } = raft;
-    if (leader === none) return new ErrTimeout();
-    const isConnected =
-      leader === identity.memberId
-        ? isQuorumConnectedSince(network, startMs, identity.memberId, [...this.view.members.values()])
-        : isConnectedSince(network, startMs, leader);
-    return isConnected ? new ErrTimeout() : new ErrTimeoutDueToConnectionLost();
+    const electedAfterMs = this.#leaderSinceMs - startMs;
+    if (electedAfterMs > 0 && electedAfterMs < 2 * config.electionTimeout) return new ErrTimeoutDueToLeaderFail();
+    const wasReachable = (id: bigint): boolean =>
+      id === identity.memberId || (network.activeSince(id) ?? Infinity) < startMs;
+    const ids = [...this.view.members.keys()];
+    const wasCutOff =
+      raft.leader === identity.memberId
+        ? ids.filter(wasReachable).length < quorumOf(ids.length)
+        : raft.leader !== none && !wasReachable(raft.leader);
+    return wasCutOff ? new ErrTimeoutDueToConnectionLost() : new ErrTimeout();
   }
 }

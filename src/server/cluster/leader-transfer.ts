@@ -25,7 +25,6 @@ import type { RawNode, Status } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
-import { longestConnected } from "./connections.js";
 
 /**
  * Number of ticks that a leader that is shutting down keeps running after its successor is elected. During this time it
@@ -92,29 +91,26 @@ export class LeaderTransfer {
     return raft.leader === localId && view.voters.length > 1 ? timeoutMs : 0;
   }
 
-  /**
-   * Transfers leadership to another voter before a shutdown. Calls `done` shortly after that voter has become leader,
-   * immediately if no transfer is needed or possible, or at the timeout.
-   */
+  /** Hands leadership to the voter whose connection is the oldest. Calls `done` once the shutdown may continue. */
   transferBeforeShutdown(done: (error: EtcdError | null) => void): void {
-    const { raft, localId, logger, network, nowMs, timeoutMs, view } = this.#options;
-    const ids = { "local-member-id": memberIdText(localId), "current-leader-member-id": memberIdText(raft.leader) };
-    if (raft.leader !== localId) {
-      logger.info("skipped leadership transfer; local server is not leader", ids);
+    const { localId, logger, network, nowMs, raft, timeoutMs, view } = this.#options;
+    if (this.shutdownTransferMsMax === 0) {
+      logger.info(
+        raft.leader === localId
+          ? "skipped leadership transfer for single voting member cluster"
+          : "skipped leadership transfer; local server is not leader",
+        { "local-member-id": memberIdText(localId), "current-leader-member-id": memberIdText(raft.leader) },
+      );
       return done(null);
     }
-    if (view.voters.length < 2) {
-      logger.info("skipped leadership transfer for single voting member cluster", ids);
-      return done(null);
-    }
-    const target = longestConnected(
-      network,
-      view.voters.filter(({ id }) => id !== localId),
-    );
-    if (target === null) return done(new ErrUnhealthy());
-    this.#startTransfer(target, nowMs() + timeoutMs, (error) => {
-      if (error !== null) return done(error);
-      this.#linger = { ticks: lingerTicks, done: () => done(null) };
+    const [successor] = view.voters
+      .map(({ id }) => ({ id, sinceMs: network.activeSince(id) }))
+      .filter(({ id, sinceMs }) => id !== localId && sinceMs !== null)
+      .sort((a, b) => a.sinceMs! - b.sinceMs!);
+    if (successor === undefined) return done(new ErrUnhealthy());
+    this.#startTransfer(successor.id, nowMs() + timeoutMs, (error) => {
+      if (error === null) this.#linger = { ticks: lingerTicks, done: () => done(null) };
+      else done(error);
     });
   }
 

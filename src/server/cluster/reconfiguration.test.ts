@@ -167,3 +167,62 @@ test("a follower forwards a promotion to the leader and returns its response", (
   respond(null);
   assert.deepEqual(harness.results, ["ok"]);
 });
+
+/** Returns the error with which `request` is rejected, or "ok" if it is proposed. `connectedMs` is by peer ID. */
+function outcomeOf(
+  members: readonly Member[],
+  connectedMs: Readonly<Record<number, number>>,
+  request: (harness: Harness) => unknown,
+): string {
+  const harness = new Harness(members);
+  for (const [id, ms] of Object.entries(connectedMs)) harness.peers.active.set(BigInt(id), harness.now - ms);
+  for (const { id } of members) harness.matches.set(id, 100);
+  request(harness);
+  assert.equal(harness.results.length + harness.proposed.length, 1);
+  return harness.results[0] ?? "ok";
+}
+const add = (isLearner: boolean) => (harness: Harness) =>
+  harness.subject.add(["http://n:1"], isLearner, harness.recordResult);
+const remove = (id: bigint) => (harness: Harness) => harness.subject.remove(id, harness.recordResult);
+const promote = (id: bigint) => (harness: Harness) => harness.subject.promote(id, harness.recordResult);
+
+test("the started voters must be a quorum after the change", () => {
+  const unstarted = (id: bigint): Member => member(id, { name: "" });
+  const learner = member(4n, { isLearner: true });
+  for (const [others, request, expected] of [
+    [[], add(false), "ok"],
+    [[unstarted(2n)], add(false), notEnough],
+    [[member(2n)], add(false), "ok"],
+    [[], remove(1n), notEnough],
+    [[unstarted(2n)], remove(2n), "ok"],
+    [[unstarted(2n)], remove(1n), notEnough],
+    [[unstarted(2n)], remove(9n), notEnough],
+    [[learner], promote(4n), "ok"],
+    [[unstarted(2n), unstarted(3n), learner], promote(4n), notEnough],
+  ] as const)
+    assert.equal(outcomeOf([member(1n), ...others], { 2: 6000 }, request), expected);
+});
+
+test("adding a learner needs the healthy voters of an enlarged cluster, but not the started ones", () => {
+  assert.equal(outcomeOf([member(1n)], {}, add(true)), "ok");
+  assert.equal(outcomeOf(three, { 2: 6000, 3: 5000 }, add(true)), "unhealthy cluster");
+  assert.equal(outcomeOf([member(1n), member(2n, { name: "" })], { 2: 5001 }, add(true)), "ok");
+});
+
+test("a removal counts the healthy voters that remain", () => {
+  const unhealthy = "unhealthy cluster";
+  assert.equal(outcomeOf(three, { 2: 6000 }, remove(1n)), unhealthy, "the local member");
+  assert.equal(outcomeOf(three, { 2: 6000, 3: 6000 }, remove(1n)), "ok");
+  assert.equal(outcomeOf(three, {}, remove(9n)), "ok", "an unknown ID is rejected only when it is applied");
+  assert.equal(outcomeOf(three, { 2: 6000, 3: 1000 }, remove(3n)), "ok", "a recently connected target");
+  assert.equal(outcomeOf(three, { 2: 6000, 3: 1000 }, remove(2n)), unhealthy);
+  assert.equal(outcomeOf(three, { 3: 1000 }, remove(3n)), unhealthy);
+  for (const id of [1n, 2n]) assert.equal(outcomeOf(three.slice(0, 2), { 2: 6000 }, remove(id)), "ok");
+});
+
+test("without strict checks, any of several voters may be removed", () => {
+  const harness = new Harness([member(1n), member(2n, { name: "" })]);
+  harness.strict = false;
+  harness.subject.remove(1n, harness.recordResult);
+  assert.deepEqual([harness.results, harness.proposed.length], [[], 1]);
+});

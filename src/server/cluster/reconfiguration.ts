@@ -21,9 +21,6 @@ import {
   memberIdText,
   parsePeerUrls,
   quorumOf,
-  readyToAddVoter,
-  readyToPromote,
-  readyToRemoveVoter,
   type Member,
 } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
@@ -33,7 +30,6 @@ import type { Barriers } from "../requests/barriers.js";
 import type { ClusterView } from "./cluster-view.js";
 import type { ConfChangeDone, ConfChangeOutcome, ConfChanges, CancelWait } from "./conf-changes.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
-import { countConnectedSince } from "./connections.js";
 import { ConfChangeType } from "../../proto/index.js";
 
 /** A peer counts as healthy once it has been connected for this long (etcd's HealthInterval). */
@@ -182,41 +178,48 @@ export class Reconfiguration {
     return noopCancel;
   }
 
+  /** A learner too needs a cluster that is healthy enough to gain a voter. */
   #validateAdd(isLearner: boolean): EtcdError | null {
-    const { view } = this.#options;
-    if (!isLearner && !readyToAddVoter(view.members.values())) return new ErrMemberNotEnoughStarted();
-    const { voters } = view;
-    // The new member counts toward the quorum size but not as healthy. A single-member cluster may always grow.
-    const isHealthy = voters.length === 1 || this.#countHealthy(voters) >= quorumOf(voters.length + 1);
-    return isHealthy ? null : new ErrUnhealthy();
+    const { voters } = this.#options.view;
+    // A single voter is no majority of two, but its cluster must be able to grow.
+    const isSingle = voters.length === 1;
+    const quorum = isSingle ? 1 : quorumOf(voters.length + 1);
+    if (!isLearner && countStarted(voters) < quorum) return new ErrMemberNotEnoughStarted();
+    return isSingle || this.#countHealthy(voters) >= quorum ? null : new ErrUnhealthy();
   }
 
   #validateRemove(id: bigint): EtcdError | null {
-    const { view, strict, network, localId } = this.#options;
-    const member = view.members.get(id);
-    const { voters } = view;
-    // Removing the last voter would leave no quorum, and every etcd member panics when it applies such a change.
-    if (voters.length === 1 && voters[0]!.id === id) return new ErrMemberNotEnoughStarted();
-    if (!strict || member?.isLearner === true) return null;
-    if (!readyToRemoveVoter(view.members.values(), id)) return new ErrMemberNotEnoughStarted();
-    // An unreachable member is not part of the working quorum, so removing it is safe.
-    if (id !== localId && network.activeSince(id) === null) return null;
-    return this.#countHealthy(voters) - 1 < 1 + Math.trunc((voters.length - 1) / 2) ? new ErrUnhealthy() : null;
+    const { localId, network, strict, view } = this.#options;
+    const remaining = view.voters.filter((voter) => voter.id !== id);
+    // Even without strict checks, because an etcd member panics when it applies the removal of the last voter.
+    if (remaining.length === 0 && view.voters.length === 1) return new ErrMemberNotEnoughStarted();
+    if (!strict || view.members.get(id)?.isLearner === true) return null;
+    const quorum = quorumOf(remaining.length);
+    if (countStarted(remaining) < quorum) return new ErrMemberNotEnoughStarted();
+    // Removing a dead member cannot cost the quorum, and is how an operator repairs the cluster.
+    const isDead = id !== localId && network.activeSince(id) === null;
+    return isDead || this.#countHealthy(remaining) >= quorum ? null : new ErrUnhealthy();
   }
 
   #validatePromote(id: bigint): EtcdError | null {
     const { localId, raft, strict, view } = this.#options;
-    // How much of the log the leader knows each member to have.
-    const { progress } = raft.node.status();
-    const learner = progress.find((member) => member.id === id);
-    const leader = progress.find((member) => member.id === localId);
-    if (learner === undefined) return new ErrMemberNotFound();
-    if (learner.match / (leader?.match ?? 0) < learnerReadyFraction) return new ErrLearnerNotReady();
-    return strict && !readyToPromote(view.members.values()) ? new ErrMemberNotEnoughStarted() : null;
+    const matches = new Map(raft.node.status().progress.map((member) => [member.id, member.match]));
+    const match = matches.get(id);
+    if (match === undefined) return new ErrMemberNotFound();
+    if (match < learnerReadyFraction * (matches.get(localId) ?? 0)) return new ErrLearnerNotReady();
+    // The learner has started, because it has caught up.
+    const hasQuorum = countStarted(view.voters) + 1 >= quorumOf(view.voters.length + 1);
+    return hasQuorum || !strict ? null : new ErrMemberNotEnoughStarted();
   }
 
   #countHealthy(voters: readonly Member[]): number {
-    const { network, nowMs, localId } = this.#options;
-    return countConnectedSince(network, nowMs() - healthMs, localId, voters);
+    const { localId, network, nowMs } = this.#options;
+    const sinceMs = nowMs() - healthMs;
+    return voters.filter(({ id }) => id === localId || (network.activeSince(id) ?? Infinity) < sinceMs).length;
   }
+}
+
+/** Counts the members that have ever started. A member publishes its name when it does. */
+function countStarted(members: readonly Member[]): number {
+  return members.filter(({ name }) => name !== "").length;
 }

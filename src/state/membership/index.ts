@@ -7,7 +7,6 @@
  * Invariants: a removed ID is never reused, and no two members share an ID or a peer URL.
  *
  *   const id = memberIdOf(peerURLs, clusterToken);                 // the same ID that etcd computes
- *   readyToRemoveVoter(…);                                         // strict reconfiguration check, before proposing
  *   const membership = new MembershipStore({ backend, localId, clusterId, learnersMax, logger });
  *   membership.apply(change);                                      // an error class, or null on success
  *   backend.endEntry(index, term, membership.confStateBytes());
@@ -25,15 +24,7 @@ export {
   parseMember,
   parseMembers,
 } from "./member-json.js";
-export {
-  quorumOf,
-  readyToAddVoter,
-  readyToPromote,
-  readyToRemoveVoter,
-  validateConfChange,
-  type ConfChange,
-  type Membership,
-} from "./rules.js";
+export { quorumOf, validateConfChange, type ConfChange, type Membership } from "./rules.js";
 export { MembershipStore, type DowngradeInfo } from "./membership-store.js";
 export { parsePeerUrls } from "./peer-urls.js";
 export { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";

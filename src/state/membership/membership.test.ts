@@ -16,9 +16,6 @@ import {
   parseConfChangeContext,
   parseConfState,
   parseMember,
-  readyToAddVoter,
-  readyToPromote,
-  readyToRemoveVoter,
   validateConfChange,
   type Member,
 } from "./index.js";
@@ -88,21 +85,6 @@ test("applies simple configuration changes to a ConfState", () => {
   assert.equal(applyConfChange(state, ConfChangeType.RemoveNode, 0n), state);
   state = applyConfChange(state, ConfChangeType.RemoveNode, 5n);
   assert.deepEqual(state.voters, [3n]);
-});
-
-test("strict reconfiguration counts started voters against the new quorum", () => {
-  const member = (id: bigint, name: string, isLearner = false): Member => {
-    return { id, name, peerURLs: [], clientURLs: [], isLearner };
-  };
-  const one = [member(1n, "a")];
-  assert.equal(readyToAddVoter(one), true);
-  assert.equal(readyToAddVoter([...one, member(2n, "")]), false);
-  assert.equal(readyToAddVoter([...one, member(2n, "b")]), true);
-  assert.equal(readyToRemoveVoter(one, 1n), false);
-  assert.equal(readyToRemoveVoter([...one, member(2n, "")], 2n), true);
-  assert.equal(readyToRemoveVoter([...one, member(2n, "")], 1n), false);
-  assert.equal(readyToPromote([...one, member(2n, "l", true)]), true);
-  assert.equal(readyToPromote([...one, member(3n, ""), member(4n, ""), member(2n, "l", true)]), false);
 });
 
 test("rejects removal of the last voter", () => {

@@ -1,8 +1,4 @@
-/**
- * Validation rules for membership changes. Every member runs `validateConfChange` when it applies a change. The
- * `ready…` checks (strict reconfiguration) run only on the member that receives the request, before it proposes the
- * change. Pure.
- */
+/** Validation rules for membership changes. Every member runs `validateConfChange` when it applies a change. Pure. */
 import {
   ErrMemberExists,
   ErrMemberNotEnoughStarted,
@@ -82,32 +78,7 @@ export function validateConfChange(
   }
 }
 
-/** Returns whether the member has started, which is the case once it has published its name. */
-function isStarted(member: Member): boolean {
-  return member.name !== "";
-}
-
 /** Returns the size of a majority of `voters` members. */
 export function quorumOf(voters: number): number {
   return Math.floor(voters / 2) + 1;
-}
-
-/** Whether enough started voters remain when one more voter is added. A sole member may always grow. */
-export function readyToAddVoter(members: Iterable<Member>): boolean {
-  const voters = [...members].filter((member) => !member.isLearner);
-  const started = voters.filter(isStarted).length;
-  if (started === 1 && voters.length === 1) return true;
-  return started >= quorumOf(voters.length + 1);
-}
-
-/** Whether enough started voters remain when voter `id` is removed. */
-export function readyToRemoveVoter(members: Iterable<Member>, id: bigint): boolean {
-  const voters = [...members].filter((member) => !member.isLearner && member.id !== id);
-  return voters.filter(isStarted).length >= quorumOf(voters.length);
-}
-
-/** Whether enough started voters remain when a learner, counted as started, becomes a voter. */
-export function readyToPromote(members: Iterable<Member>): boolean {
-  const voters = [...members].filter((member) => !member.isLearner);
-  return voters.filter(isStarted).length + 1 >= quorumOf(voters.length + 1);
 }
