@@ -10,6 +10,7 @@ import {
   type IncomingMessage,
   type OutgoingHttpHeaders,
 } from "node:http";
+import { isDeepStrictEqual } from "node:util";
 import type { PeerSocket } from "../platform/native/index.js";
 import { memberIdText, serverVersionText } from "../state/membership/index.js";
 import type { PeerGuard } from "./network.js";
@@ -87,35 +88,36 @@ export interface PeerRequest {
 export class PeerUrls {
   readonly #dialer: PeerDialer;
   #urls: readonly string[];
-  #picked = 0;
+  #failures = 0;
 
   constructor(urls: readonly string[], dialer: PeerDialer) {
     this.#urls = urls;
     this.#dialer = dialer;
   }
 
+  /** Replaces the list. Unless it is unchanged, its first URL becomes the current one. */
   set(urls: readonly string[]): void {
-    if (urls.join() === this.#urls.join()) return;
+    if (!isDeepStrictEqual(urls, this.#urls)) this.#failures = 0;
     this.#urls = urls;
-    this.#picked = 0;
   }
 
   get all(): readonly string[] {
     return this.#urls;
   }
 
-  get picked(): string {
-    return this.#urls[this.#picked] ?? "";
+  /** The URL that new connections dial, or "" if there is none. */
+  get current(): string {
+    return this.#urls[this.#failures % this.#urls.length] ?? "";
   }
 
-  /** Reports that `url` failed, so that the next request uses the next URL. */
-  unreachable(url: string): void {
-    if (url === this.picked) this.#picked = (this.#picked + 1) % Math.max(1, this.#urls.length);
+  /** Moves on from `url`, unless another connection that failed on it has already done so. */
+  reportFailure(url: string): void {
+    if (url === this.current) this.#failures++;
   }
 
   /** Starts a request, which the caller must end. Throws TypeError if the URL is invalid. */
   request({ method, path, headers, agent, idleTimeoutMs }: PeerRequest): ClientRequest {
-    const url = this.picked;
+    const url = this.current;
     const address = peerAddressOf(url);
     const httpRequest = request({
       ...requestAddress(address),
@@ -127,13 +129,13 @@ export class PeerUrls {
     });
     if (idleTimeoutMs !== undefined)
       httpRequest.setTimeout(idleTimeoutMs, () => httpRequest.destroy(new Error("i/o timeout")));
-    httpRequest.on("error", () => this.unreachable(url));
+    httpRequest.on("error", () => this.reportFailure(url));
     return httpRequest;
   }
 
   /** Connects `socket` and sends a GET on it. The socket closes with the error if that fails. */
   stream({ path, headers = {} }: Pick<PeerRequest, "path" | "headers">, socket: PeerSocket): void {
-    const url = this.picked;
+    const url = this.current;
     try {
       const fields = { Host: new URL(url).host, ...headers };
       const head = httpHead(`GET ${path} HTTP/1.1`, fields);

@@ -248,7 +248,7 @@ export async function fetchStore(
   const path = "/members/snapshot";
   const urls = new PeerUrls(peerUrls, dialer);
   for (let tried = 0; tried < peerUrls.length; tried++) {
-    const url = urls.picked;
+    const url = urls.current;
     const response = await ownRequests.withProof(path, (proof) => {
       const request = urls.request({
         method: "GET",
@@ -264,7 +264,7 @@ export async function fetchStore(
     });
     if (response?.statusCode === 200) return response;
     response?.destroy();
-    urls.unreachable(url);
+    urls.reportFailure(url);
   }
   return null;
 }

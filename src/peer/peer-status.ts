@@ -14,7 +14,9 @@ interface PeerStatusOptions {
 export class PeerStatus {
   readonly #options: PeerStatusOptions;
   readonly #labels: { readonly Local: string; readonly Remote: string };
-  #since: number | null = null;
+  #activeSince: number | null = null;
+  /** Whether the peer was removed. A request that succeeds afterwards must not raise the gauge again. */
+  #isStopped = false;
 
   constructor(options: PeerStatusOptions) {
     this.#options = options;
@@ -23,13 +25,14 @@ export class PeerStatus {
 
   /** The time at which the peer became active, or null if it is inactive. */
   get activeSince(): number | null {
-    return this.#since;
+    return this.#activeSince;
   }
 
   activate(): void {
-    if (this.#since !== null) return;
+    if (this.#activeSince !== null || this.#isStopped) return;
     const { logger, metrics, nowMs } = this.#options;
-    this.#since = nowMs();
+    this.#activeSince = nowMs();
+    // The gauge is not set, because the status that replaces this one shares the series.
     metrics.active.with(this.#labels).inc();
     logger.info("peer became active", { "peer-id": this.#labels.Remote });
   }
@@ -37,24 +40,25 @@ export class PeerStatus {
   /** Marks the peer inactive because `action` failed on `source`, for example "write" on "pipeline". */
   deactivate(action: string, source: string, reason: string): void {
     const { logger } = this.#options;
-    const fields = {
-      "peer-id": this.#labels.Remote,
-      error: `failed to ${action} ${this.#labels.Remote} on ${source} (${reason})`,
-    };
-    if (this.#since === null) return logger.debug("peer deactivated again", fields);
-    logger.warn("peer became inactive (message send to peer failed)", fields);
-    this.#end();
+    const peer = this.#labels.Remote;
+    const fields = { "peer-id": peer, error: `failed to ${action} ${peer} on ${source} (${reason})` };
+    if (this.#endActivePeriod()) logger.warn("peer became inactive (message send to peer failed)", fields);
+    else logger.debug("peer deactivated again", fields);
   }
 
   /** Called when the peer is removed. */
   stop(): void {
-    if (this.#since !== null) this.#end();
+    this.#isStopped = true;
+    this.#endActivePeriod();
   }
 
-  #end(): void {
-    const { metrics } = this.#options;
-    this.#since = null;
-    metrics.active.with(this.#labels).dec();
-    metrics.disconnected.with(this.#labels).inc();
+  /** Returns whether the peer was active. */
+  #endActivePeriod(): boolean {
+    if (this.#activeSince === null) return false;
+    const { active, disconnected } = this.#options.metrics;
+    this.#activeSince = null;
+    active.with(this.#labels).dec();
+    disconnected.with(this.#labels).inc();
+    return true;
   }
 }

@@ -115,10 +115,10 @@ export class Pipeline {
 
   async #check(response: IncomingMessage): Promise<void> {
     const { urls, id } = this.#options;
-    const url = urls.picked;
+    const url = urls.current;
     const text = (await wholeBody(response, responseBytesMax)).toString().trimEnd();
     if (response.statusCode === 204) return;
-    urls.unreachable(url);
+    urls.reportFailure(url);
     // Check the text too: an etcd member that has replaced the addressed peer also responds with 403.
     if (response.statusCode === 403 && text === removedSender) throw new RemovedError();
     if (response.statusCode === 412) throw new Error(text);

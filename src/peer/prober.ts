@@ -1,43 +1,38 @@
 /** Periodically probes a peer to measure its health, the round-trip time and the clock difference. */
+import { randomInt } from "node:crypto";
 import { once } from "node:events";
-import type { IncomingMessage } from "node:http";
-import type { Logger } from "../platform/base/index.js";
-import { memberIdText } from "../state/membership/index.js";
+import type { ClientRequest, IncomingMessage } from "node:http";
+import { durationText, type LogFields, type Logger } from "../platform/base/index.js";
 import type { Histogram } from "../platform/metrics/index.js";
+import { memberIdText } from "../state/membership/index.js";
 import type { PeerReport } from "./network.js";
 import { wholeBody, type PeerRequest, type PeerUrls } from "./peer-client.js";
 
-/** etcd's intervals: between probes, and between status reports while the peer is healthy or unhealthy. */
-const probeMs = 4000;
-const healthyMs = 30_000;
-const unhealthyMs = 5000;
-/**
- * Each prober shortens its interval by a random time of up to this. Probes would otherwise all be sent together, which
- * delays requests by milliseconds and adds each probe's CPU time to the round-trip times of the others.
- */
-const jitterMsMax = 200;
-/** Weight of a new sample in the smoothed round-trip time. */
-const weight = 0.125;
+const path = "/raft/probing";
+/** Bounds of the probe interval. Each prober draws its own, because simultaneous probes would delay each other. */
+const intervalMsMin = 3800;
+const intervalMsMax = 4000;
+const responseBytesMax = 64 << 10;
+/** Number of recent probes whose median counts as the round-trip time, so that an outlier does not fire an alert. */
+const medianWindow = 5;
 const driftMsMax = 1000;
-const responseBytesMax = 1 << 16;
-
-interface ProbeResponse extends PeerReport {
-  readonly OK: boolean;
-  readonly Now: string;
-}
+/** Intervals at which the warnings are repeated. */
+const failureWarningMs = 5000;
+const driftWarningMs = 25_000;
 
 export class Prober {
-  readonly #id: string;
+  readonly #id: bigint;
   readonly #urls: PeerUrls;
   readonly #logger: Logger;
-  readonly #via: Pick<PeerRequest, "agent" | "headers">;
-  readonly #onReport: ((report: PeerReport) => void) | undefined;
   readonly #times: Histogram;
-  readonly #probes: NodeJS.Timeout;
-  #reports: NodeJS.Timeout;
-  #roundTripMs = 0;
-  #driftMs = 0;
-  #error: string | null = "no response yet";
+  readonly #request: PeerRequest;
+  readonly #onReport: ((report: PeerReport) => void) | undefined;
+  readonly #timers: readonly NodeJS.Timeout[];
+  #inFlight: ClientRequest | null = null;
+  /** The reason why the latest probe failed, or null if it succeeded. */
+  #failure: string | null = "no response yet";
+  #roundTripsMs: readonly number[] = [];
+  #nextDriftWarningMs = 0;
 
   /** `via` holds the connection pool that peer RPCs use. The probes keep one of its connections open. */
   constructor(
@@ -48,61 +43,79 @@ export class Prober {
     via: Pick<PeerRequest, "agent" | "headers"> = {},
     onReport?: (report: PeerReport) => void,
   ) {
-    this.#onReport = onReport;
-    this.#via = via;
-    this.#id = memberIdText(id);
+    this.#id = id;
     this.#urls = urls;
     this.#logger = logger;
     this.#times = times;
-    this.#probes = setInterval(() => void this.#probe(), probeMs - Math.random() * jitterMsMax).unref();
-    this.#reports = setTimeout(() => this.#report(), unhealthyMs).unref();
+    this.#request = { ...via, method: "GET", path };
+    this.#onReport = onReport;
+    this.#timers = [
+      setInterval(() => void this.#probe(), randomInt(intervalMsMin, intervalMsMax + 1)).unref(),
+      setInterval(() => {
+        if (this.#failure !== null) this.#warn("prober detected unhealthy status", { error: this.#failure });
+      }, failureWarningMs).unref(),
+    ];
   }
 
   stop(): void {
-    clearInterval(this.#probes);
-    clearTimeout(this.#reports);
+    for (const timer of this.#timers) clearInterval(timer);
+    this.#inFlight?.destroy();
   }
 
+  /** Sends a probe, which has until the next one to finish. Never rejects. */
   async #probe(): Promise<void> {
-    const startMs = performance.now();
-    const url = this.#urls.picked;
+    this.#inFlight?.destroy(new Error("i/o timeout"));
+    const url = this.#urls.current;
+    const [startMs, startWallMs] = [performance.now(), Date.now()];
+    let request: ClientRequest | null = null;
     try {
-      const { OK, Now, ...report } = await this.#sendProbe(url);
-      if (!OK) throw new Error("unhealthy");
-      const tookMs = performance.now() - startMs;
-      this.#roundTripMs = this.#roundTripMs === 0 ? tookMs : (1 - weight) * this.#roundTripMs + weight * tookMs;
-      this.#driftMs = Date.now() - Date.parse(Now) - this.#roundTripMs / 2;
-      this.#error = null;
+      this.#inFlight = request = this.#urls.request(this.#request);
+      const { OK, Now, ...report } = await fetchJson(request, url);
+      if (OK !== true) throw new Error("unhealthy");
+      this.#failure = null;
+      this.#roundTripsMs = [...this.#roundTripsMs, performance.now() - startMs].slice(-medianWindow);
+      this.#times.observe(medianOf(this.#roundTripsMs) / 1000);
+      // The peer read its clock after the probe started, so a slow network cannot appear as drift.
+      if (typeof Now === "string") this.#checkDrift(startWallMs - Date.parse(Now));
       this.#onReport?.(report);
     } catch (error) {
-      this.#error = (error as Error).message;
-      this.#urls.unreachable(url);
+      this.#failure = (error as Error).message;
+      this.#urls.reportFailure(url);
+    }
+    if (this.#inFlight === request) this.#inFlight = null;
+  }
+
+  /** Warns if the peer's clock is slow. A peer whose clock is fast logs the warning itself. */
+  #checkDrift(driftMs: number): void {
+    if (driftMs > driftMsMax && performance.now() >= this.#nextDriftWarningMs) {
+      this.#nextDriftWarningMs = performance.now() + driftWarningMs;
+      this.#warn("prober found high clock drift", { "clock-drift": durationText(driftMs) });
     }
   }
 
-  /** Sends one probe. A wrong URL may lead to any kind of server, so this rejects unless the response is JSON. */
-  async #sendProbe(url: string): Promise<ProbeResponse> {
-    const request = this.#urls.request({ ...this.#via, method: "GET", path: "/raft/probing", idleTimeoutMs: probeMs });
-    request.end();
-    const [response] = (await once(request, "response")) as [IncomingMessage];
-    const { statusCode, statusMessage } = response;
-    if (statusCode !== 200) {
-      response.destroy();
-      throw new Error(`got unexpected HTTP status code ${statusCode} ${statusMessage} from ${url}/raft/probing`);
-    }
-    return JSON.parse((await wholeBody(response, responseBytesMax)).toString()) as ProbeResponse;
-  }
-
-  #report(): void {
-    const fields = {
+  #warn(message: string, fields: LogFields): void {
+    this.#logger.warn(message, {
       "round-tripper-name": "ROUND_TRIPPER_RAFT_MESSAGE",
-      "remote-peer-id": this.#id,
-      rtt: `${this.#roundTripMs}ms`,
-    };
-    if (this.#error !== null) this.#logger.warn("prober detected unhealthy status", { ...fields, error: this.#error });
-    if (this.#driftMs > driftMsMax)
-      this.#logger.warn("prober found high clock drift", { ...fields, "clock-drift": `${this.#driftMs}ms` });
-    this.#times.observe(this.#roundTripMs / 1000);
-    this.#reports = setTimeout(() => this.#report(), this.#error === null ? healthyMs : unhealthyMs).unref();
+      "remote-peer-id": memberIdText(this.#id),
+      rtt: durationText(medianOf(this.#roundTripsMs)),
+      ...fields,
+    });
   }
+}
+
+/** Sends the request and parses its response, which may come from any kind of server. */
+async function fetchJson(request: ClientRequest, url: string): Promise<Record<string, unknown>> {
+  const [response] = (await once(request.end(), "response")) as [IncomingMessage];
+  if (response.statusCode !== 200) {
+    response.destroy();
+    throw new Error(
+      `got unexpected HTTP status code ${response.statusCode} ${response.statusMessage} from ${url}${path}`,
+    );
+  }
+  return JSON.parse((await wholeBody(response, responseBytesMax)).toString()) as Record<string, unknown>;
+}
+
+/** Returns the lower median, or 0 if there are no values. */
+function medianOf(values: readonly number[]): number {
+  return values.toSorted((a, b) => a - b)[(values.length - 1) >> 1] ?? 0;
 }

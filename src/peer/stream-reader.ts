@@ -118,13 +118,13 @@ export class StreamReader {
       const claim = head.headers[historyHeader];
       if (head.status === 200 || claim !== undefined) local.guard?.reported(id, { claim });
     });
-    const url = urls.picked;
+    const url = urls.current;
     this.#silentChecks = 0;
     this.#socket = sockets.open({
       received: (bytes, start, end) => this.#read(response, bytes, start, end),
       closed: (error) => {
         if (this.#isStopped) return;
-        if (error !== null) urls.unreachable(url);
+        if (error !== null) urls.reportFailure(url);
         this.#closed(response, error);
       },
     });
@@ -167,7 +167,7 @@ export class StreamReader {
 
   #handleRejection(head: ResponseHead, text: string): void {
     const { urls, removed } = this.#options;
-    urls.unreachable(urls.picked);
+    urls.reportFailure(urls.current);
     if (head.status === 410) removed();
     this.#failed("dial", this.#rejectionError(head, text));
   }

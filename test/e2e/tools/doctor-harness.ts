@@ -53,7 +53,7 @@ export async function expectFinding(args: readonly string[], id: string, evidenc
   return { ...report, ...finding };
 }
 
-/** Waits until a member has recorded `count` round trips to a peer. It records one every 30 seconds. */
+/** Waits until a member has recorded `count` round trips to a peer. etcd records one every 30 seconds. */
 export async function waitForRoundTrips({ clientPort }: ClusterMember, count: number): Promise<void> {
   const metric = "etcd_network_peer_round_trip_time_seconds_count\\{.*\\}";
   // A scrape every few milliseconds would keep a core busy.

@@ -83,7 +83,7 @@ export const peerLatency: Check = (state, notes, settings) => {
         const outbound = slownessOf(metrics, histogram, settings);
         if (peer.metrics.value === undefined)
           return slownessOf(metrics, { ...histogram, shareMin: 0.5, countMin: 20 }, settings);
-        // Members record a moving average, which one pause of the peer raises for minutes, but only in one direction.
+        // etcd records a moving average, which one pause of the peer raises for minutes, but only in one direction.
         const inbound = { ...histogram, labels: { To: member.id?.toString(16) ?? "" } };
         return slownessOf(peer.metrics.value, inbound, settings).length > 0 ? outbound : [];
       });

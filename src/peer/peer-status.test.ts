@@ -1,0 +1,62 @@
+/** Tests the log output and the metrics that follow a peer's connection status. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { silentLogger, type LogFields } from "../platform/base/index.js";
+import { Registry } from "../platform/metrics/index.js";
+import { PeerMetrics } from "./metrics.js";
+import { PeerStatus } from "./peer-status.js";
+
+class Harness {
+  now = 0;
+  readonly lines: unknown[] = [];
+  readonly #registry = new Registry();
+  readonly #metrics = new PeerMetrics(this.#registry);
+
+  newStatus(): PeerStatus {
+    const note = (level: string) => (message: string, fields?: LogFields) =>
+      void this.lines.push([level, message, fields]);
+    const logger = { ...silentLogger, debug: note("debug"), info: note("info"), warn: note("warn") };
+    return new PeerStatus({ localId: 10n, id: 11n, logger, metrics: this.#metrics, nowMs: () => this.now });
+  }
+
+  /** The values of the gauge and of the counter, with null for an absent series. */
+  get values(): (string | null)[] {
+    return ["active_peers", "disconnected_peers_total"].map(
+      (name) =>
+        new RegExp(`^etcd_network_${name}\\{Local="a",Remote="b"\\} (.*)`, "m").exec(this.#registry.text())?.[1] ??
+        null,
+    );
+  }
+}
+
+test("logs and counts only the changes of status", () => {
+  const harness = new Harness();
+  const status = harness.newStatus();
+  status.deactivate("dial", "stream Message", "refused");
+  assert.deepEqual([status.activeSince, ...harness.values], [null, null, null]);
+  for (harness.now of [0, 7]) status.activate();
+  assert.deepEqual([status.activeSince, ...harness.values], [0, "1", null]);
+  status.deactivate("write", "pipeline", "reset");
+  status.stop();
+  assert.deepEqual([status.activeSince, ...harness.values], [null, "0", "1"]);
+  assert.deepEqual(harness.lines, [
+    ["debug", "peer deactivated again", { "peer-id": "b", error: "failed to dial b on stream Message (refused)" }],
+    ["info", "peer became active", { "peer-id": "b" }],
+    [
+      "warn",
+      "peer became inactive (message send to peer failed)",
+      { "peer-id": "b", error: "failed to write b on pipeline (reset)" },
+    ],
+  ]);
+});
+
+test("a stopped status stays inactive, and leaves the gauge to its replacement", () => {
+  const harness = new Harness();
+  const [old, replacement] = [harness.newStatus(), harness.newStatus()];
+  old.activate();
+  replacement.activate();
+  old.stop();
+  old.activate();
+  assert.deepEqual([old.activeSince, ...harness.values], [null, "1", "1"]);
+  assert.equal(harness.lines.length, 2);
+});
