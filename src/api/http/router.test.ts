@@ -90,7 +90,7 @@ test("rejects unknown Host headers with an explanation", async () => {
   }
   const rejected = await router.handle(request("GET", "/version", { host: "evil:80" }));
   assert.equal(rejected?.status, 421);
-  assert.match(String(rejected?.body), /etcd --host-whitelist "evil"\n/);
+  assert.match(String(rejected?.body), / host "evil" .*--host-whitelist/s);
 });
 
 test("cancels the call and sends no response if the client disconnects", async () => {

@@ -127,12 +127,9 @@ export class Router implements HttpHandlers {
     this.#options.logger.warn("rejecting HTTP request to prevent DNS rebinding attacks", { host });
     return plainError(
       421,
-      `\netcd received your request, but the Host header was unrecognized.\n\n` +
-        `To fix this, choose one of the following options:\n` +
-        `- Enable TLS, then any HTTPS request will be allowed.\n` +
-        `- Add the hostname you want to use to the whitelist in settings.\n` +
-        `  - e.g. etcd --host-whitelist ${quoteText(host)}\n\n` +
-        `This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-2018-5702).\n`,
+      `This member does not serve the host ${quoteText(host)} without TLS, because a web page could use an unknown name ` +
+        `to reach it (DNS rebinding).\n` +
+        `If the name is yours, connect over HTTPS, or add it to the member's --host-whitelist.`,
     );
   }
 
