@@ -5,12 +5,12 @@
  *   node dist/scripts/generate-docs.js              updates docs/
  *   node dist/scripts/generate-docs.js --check      exits with 1 if docs/ is out of date
  */
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { servedMethods } from "../src/api/grpc/methods.js";
 import { packageRoot } from "../src/platform/base/index.js";
 import { options, type OptionName } from "../src/platform/config/index.js";
-import { definitions, type MetricName } from "../src/platform/metrics/index.js";
+import { definitions } from "../src/platform/metrics/index.js";
 import { readDeclarations } from "./library/declarations.js";
 import { apiReport, referenceSections } from "./library/reference.js";
 
@@ -81,22 +81,9 @@ function rpcTable(): string {
   return `| Service | Methods |\n|---|---|\n${lines.join("\n")}\n`;
 }
 
-function sources(dir: string): string[] {
-  return readdirSync(dir, { recursive: true, encoding: "utf8" })
-    .filter((name) => name.endsWith(".ts") && !/\.test(-support)?\.ts$/.test(name) && !name.endsWith("definitions.ts"))
-    .map((name) => readFileSync(join(dir, name), "utf8"));
-}
-
-/**
- * Lists the metrics that the source code refers to by name, since `definitions` contains all of etcd's. Process metrics
- * come from prom-client and are always listed.
- */
 function metricList(): string {
-  const text = sources(join(packageRoot(), "src")).join("\n");
-  const used = (Object.keys(definitions) as MetricName[]).filter(
-    (name) => name.startsWith("process_") || text.includes(`"${name}"`),
-  );
-  return `${used.map((name) => `\`${name}\``).join(", ")}, and Node's own \`nodejs_*\`.\n`;
+  const names = Object.keys(definitions).map((name) => `\`${name}\``);
+  return `${names.join(", ")}, and Node's own \`nodejs_*\`.\n`;
 }
 
 /**

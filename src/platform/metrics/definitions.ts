@@ -1,6 +1,6 @@
 /**
- * Declares every metric of an etcd 3.7 server, with etcd's type, help, labels and buckets, and
- * the metrics that etcd-ts adds. Metrics are created by a name from this table, so a misspelled name does not compile.
+ * Declares the metrics of the server and the proxies. Those that etcd also has keep its type, labels and buckets.
+ * Metrics are created by a name from this table, so a misspelled name does not compile.
  */
 
 type MetricKind = "counter" | "gauge" | "histogram";
@@ -66,145 +66,140 @@ export const definitions = {
   },
   etcd_cluster_version: {
     kind: "gauge",
-    help: "Which version is running. 1 for 'cluster_version' label with current cluster version",
+    help: "Always 1. The label is the major and minor version at which the cluster operates.",
     labels: ["cluster_version"],
   },
-  etcd_debugging_auth_revision: { kind: "gauge", help: "The current revision of auth store." },
-  etcd_debugging_disk_backend_commit_rebalance_duration_seconds: {
-    kind: "histogram",
-    help: "The latency distributions of commit.rebalance called by bboltdb backend.",
-    buckets: B14,
+  etcd_debugging_auth_revision: {
+    kind: "gauge",
+    help: "Revision of the users and roles, which increases with every change to them.",
   },
   etcd_debugging_disk_backend_commit_spill_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of commit.spill called by bboltdb backend.",
+    help: "Seconds that a backend commit takes until its pages are handed to the kernel.",
     buckets: B14,
   },
   etcd_debugging_disk_backend_commit_write_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of commit.write called by bboltdb backend.",
+    help: "Seconds that a backend commit waits for its pages to be flushed to disk.",
     buckets: B14,
   },
-  etcd_debugging_lease_granted_total: { kind: "counter", help: "The total number of granted leases." },
-  etcd_debugging_lease_renewed_total: { kind: "counter", help: "The number of renewed leases seen by the leader." },
-  etcd_debugging_lease_revoked_total: { kind: "counter", help: "The total number of revoked leases." },
+  etcd_debugging_lease_granted_total: { kind: "counter", help: "Lease grants that this member has applied." },
+  etcd_debugging_lease_renewed_total: {
+    kind: "counter",
+    help: "Lease renewals that this member has performed as the leader.",
+  },
+  etcd_debugging_lease_revoked_total: {
+    kind: "counter",
+    help: "Lease revocations that this member has applied, including those of expired leases.",
+  },
   etcd_debugging_lease_ttl_total: {
     kind: "histogram",
-    help: "Bucketed histogram of lease TTLs.",
+    help: "Time to live of each granted lease, in seconds.",
     buckets: exponentialBuckets(1, 24),
   },
-  etcd_debugging_mvcc_compact_revision: { kind: "gauge", help: "The revision of the last compaction in store." },
-  etcd_debugging_mvcc_current_revision: { kind: "gauge", help: "The current revision of store." },
-  etcd_debugging_mvcc_db_compaction_keys_total: { kind: "counter", help: "Total number of db keys compacted." },
+  etcd_debugging_mvcc_compact_revision: {
+    kind: "gauge",
+    help: "Revision before which the history has been discarded.",
+  },
+  etcd_debugging_mvcc_current_revision: { kind: "gauge", help: "Latest revision that this member has applied." },
+  etcd_debugging_mvcc_db_compaction_keys_total: {
+    kind: "counter",
+    help: "Old key versions and tombstones that compactions have deleted from the database.",
+  },
   etcd_debugging_mvcc_db_compaction_last: {
     kind: "gauge",
-    help: "The unix time of the last db compaction. Resets to 0 on start.",
+    help: "Unix time in seconds at which a compaction last finished, or 0 if none has since startup.",
   },
   etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds: {
     kind: "histogram",
-    help: "Bucketed histogram of db compaction pause duration.",
+    help: "Milliseconds for which one batch of a compaction's deletions occupies the apply thread.",
     buckets: exponentialBuckets(1, 13),
   },
   etcd_debugging_mvcc_db_compaction_total_duration_milliseconds: {
     kind: "histogram",
-    help: "Bucketed histogram of db compaction total duration.",
+    help: "Milliseconds from the start of a compaction to its end, including the pauses between batches.",
     buckets: exponentialBuckets(100, 14),
   },
-  etcd_debugging_mvcc_events_total: { kind: "counter", help: "Total number of events sent by this member." },
+  etcd_debugging_mvcc_events_total: {
+    kind: "counter",
+    help: "Watch events delivered to clients, counted once per watcher.",
+  },
   etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds: {
     kind: "histogram",
-    help: "Bucketed histogram of index compaction pause duration.",
+    help: "Milliseconds that a compaction spends on the key index, summed over its steps.",
     buckets: exponentialBuckets(0.5, 14),
   },
-  etcd_debugging_mvcc_keys_total: { kind: "gauge", help: "Total number of keys." },
-  etcd_debugging_mvcc_pending_events_total: { kind: "gauge", help: "Total number of pending events to be sent." },
-  etcd_debugging_mvcc_slow_watcher_total: { kind: "gauge", help: "Total number of unsynced slow watchers." },
+  etcd_debugging_mvcc_keys_total: { kind: "gauge", help: "Keys that exist at the current revision." },
+  etcd_debugging_mvcc_pending_events_total: {
+    kind: "gauge",
+    help: "Events that have been read for watchers that are catching up, but not yet delivered.",
+  },
+  etcd_debugging_mvcc_slow_watcher_total: {
+    kind: "gauge",
+    help: "Watchers that have not caught up with the current revision.",
+  },
   etcd_debugging_mvcc_total_put_size_in_bytes: {
     kind: "gauge",
-    help: "The total size of put kv pairs seen by this member.",
+    help: "Bytes of keys and values in all puts that this member has applied since startup.",
   },
-  etcd_debugging_mvcc_watch_stream_total: { kind: "gauge", help: "Total number of watch streams." },
-  etcd_debugging_mvcc_watcher_total: { kind: "gauge", help: "Total number of watchers." },
+  etcd_debugging_mvcc_watch_stream_total: {
+    kind: "gauge",
+    help: "Watch streams that are open on this member. Each can carry many watchers.",
+  },
+  etcd_debugging_mvcc_watcher_total: { kind: "gauge", help: "Watchers that are registered on this member." },
   etcd_debugging_server_alarms: {
     kind: "gauge",
-    help: "Alarms for every member in cluster. 1 for 'server_id' label with current ID. 2 for 'alarm_type' label with type of this alarm",
+    help: "Above 0 while an alarm of this type is active for the member with this ID.",
     labels: ["server_id", "alarm_type"],
   },
-  etcd_debugging_server_lease_expired_total: { kind: "counter", help: "The total number of expired leases." },
+  etcd_debugging_server_lease_expired_total: {
+    kind: "counter",
+    help: "Leases that were revoked because they had not been renewed in time, as counted by the leader.",
+  },
   etcd_debugging_server_watch_send_loop_control_stream_duration_seconds: {
     kind: "histogram",
-    help: "The total duration in seconds of running through the send loop control stream response.",
+    help: "Seconds taken to accept or reject a request for a new watcher.",
     buckets: B14,
   },
   etcd_debugging_server_watch_send_loop_progress_duration_seconds: {
     kind: "histogram",
-    help: "The total duration in seconds of running through the progress loop control stream response.",
+    help: "Seconds taken to prepare the periodic progress notifications of one watch stream.",
     buckets: B14,
   },
   etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds: {
     kind: "histogram",
-    help: "The average duration in seconds of running through the send loop watch stream response, per event.",
+    help: "Seconds taken to prepare a watch response, divided by its number of events.",
     buckets: B14,
   },
   etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds: {
     kind: "histogram",
-    help: "The total duration in seconds of running through the send loop watch stream response all events.",
+    help: "Seconds taken to prepare a watch response with events, averaged over those prepared together.",
     buckets: B14,
   },
-  etcd_debugging_snap_save_marshalling_duration_seconds: {
-    kind: "histogram",
-    help: "The marshalling cost distributions of save called by snapshot.",
-    buckets: B14,
-  },
-  etcd_debugging_snap_save_total_duration_seconds: {
-    kind: "histogram",
-    help: "The total latency distributions of save called by snapshot.",
-    buckets: B14,
-  },
-  etcd_debugging_store_expires_total: { kind: "counter", help: "Total number of expired keys." },
-  etcd_debugging_store_reads_failed_total: {
-    kind: "counter",
-    help: "Failed read actions by (get/getRecursive), local to this member.",
-    labels: ["action"],
-  },
-  etcd_debugging_store_reads_total: {
-    kind: "counter",
-    help: "Total number of reads action by (get/getRecursive), local to this member.",
-    labels: ["action"],
-  },
+  etcd_debugging_store_expires_total: { kind: "counter", help: "Always 0, because there is no v2 store." },
   etcd_debugging_store_watch_requests_total: {
     kind: "counter",
-    help: "Total number of incoming watch requests (new or reestablished).",
+    help: "Always 0, because there is no v2 store.",
   },
-  etcd_debugging_store_watchers: { kind: "gauge", help: "Count of currently active watchers." },
-  etcd_debugging_store_writes_failed_total: {
-    kind: "counter",
-    help: "Failed write actions (e.g. set/compareAndDelete), seen by this member.",
-    labels: ["action"],
-  },
-  etcd_debugging_store_writes_total: {
-    kind: "counter",
-    help: "Total number of writes (e.g. set/compareAndDelete) seen by this member.",
-    labels: ["action"],
-  },
+  etcd_debugging_store_watchers: { kind: "gauge", help: "Always 0, because there is no v2 store." },
   etcd_disk_backend_commit_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of commit called by backend.",
+    help: "Seconds from the start of a backend write transaction until it is flushed to disk.",
     buckets: B14,
   },
   etcd_disk_backend_defrag_duration_seconds: {
     kind: "histogram",
-    help: "The latency distribution of backend defragmentation.",
+    help: "Seconds that a defragmentation takes from start to end.",
     buckets: exponentialBuckets(0.1, 13),
   },
   etcd_disk_backend_snapshot_duration_seconds: {
     kind: "histogram",
-    help: "The latency distribution of backend snapshots.",
+    help: "Seconds taken to stream a snapshot to a client, including failed attempts.",
     buckets: exponentialBuckets(0.01, 17),
   },
   etcd_disk_defrag_inflight: {
     kind: "gauge",
-    help: "Whether or not defrag is active on the member. 1 means active, 0 means not.",
+    help: "1 while this member is defragmenting its database, 0 otherwise.",
   },
   etcd_disk_space_low: {
     kind: "gauge",
@@ -212,13 +207,13 @@ export const definitions = {
   },
   etcd_disk_wal_fsync_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of fsync called by WAL.",
+    help: "Seconds that one flush of the WAL to disk takes. Every write waits for such a flush on a quorum.",
     buckets: B14,
   },
-  etcd_disk_wal_write_bytes_total: { kind: "gauge", help: "Total number of bytes written in WAL." },
+  etcd_disk_wal_write_bytes_total: { kind: "gauge", help: "Bytes appended to the WAL since startup." },
   etcd_disk_wal_write_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of write called by WAL.",
+    help: "Seconds that one write to a WAL file takes, without the flush.",
     buckets: B14,
   },
   etcd_divergence_detected: {
@@ -242,61 +237,95 @@ export const definitions = {
     kind: "gauge",
     help: "The highest Raft index at which a peer is known to have had the same state as this member.",
   },
-  etcd_grpc_proxy_cache_hits_total: { kind: "gauge", help: "Total number of cache hits" },
-  etcd_grpc_proxy_cache_keys_total: { kind: "gauge", help: "Total number of keys/ranges cached" },
-  etcd_grpc_proxy_cache_misses_total: { kind: "gauge", help: "Total number of cache misses" },
-  etcd_grpc_proxy_events_coalescing_total: { kind: "counter", help: "Total number of events coalescing" },
-  etcd_grpc_proxy_watchers_coalescing_total: { kind: "gauge", help: "Total number of current watchers coalescing" },
-  etcd_mvcc_db_open_read_transactions: { kind: "gauge", help: "The number of currently open read transactions" },
+  etcd_grpc_proxy_cache_hits_total: {
+    kind: "gauge",
+    help: "Range requests that the gRPC proxy served from its cache. Always 0 on a member.",
+  },
+  etcd_grpc_proxy_cache_keys_total: {
+    kind: "gauge",
+    help: "Range responses in the gRPC proxy's cache. Always 0 on a member.",
+  },
+  etcd_grpc_proxy_cache_misses_total: {
+    kind: "gauge",
+    help: "Serializable range requests that the gRPC proxy had to forward. Always 0 on a member.",
+  },
+  etcd_grpc_proxy_events_coalescing_total: {
+    kind: "counter",
+    help: "Watch responses that the gRPC proxy saved the cluster from sending by sharing watches. Always 0 on a member.",
+  },
+  etcd_grpc_proxy_watchers_coalescing_total: {
+    kind: "gauge",
+    help: "Watchers of the gRPC proxy that share another watcher's upstream watch. Always 0 on a member.",
+  },
+  etcd_mvcc_db_open_read_transactions: {
+    kind: "gauge",
+    help: "LMDB readers in progress. A long-lived one keeps freed pages from being reused.",
+  },
   etcd_mvcc_db_total_size_in_bytes: {
     kind: "gauge",
-    help: "Total size of the underlying database physically allocated in bytes.",
+    help: "Bytes that the database occupies, including the free pages that a defragmentation would release.",
   },
   etcd_mvcc_db_total_size_in_use_in_bytes: {
     kind: "gauge",
-    help: "Total size of the underlying database logically in use in bytes.",
+    help: "Bytes of the database that hold data, including history that has not been compacted.",
   },
-  etcd_mvcc_delete_total: { kind: "counter", help: "Total number of deletes seen by this member." },
+  etcd_mvcc_delete_total: {
+    kind: "counter",
+    help: "Delete operations that this member has applied, including those in transactions.",
+  },
   etcd_mvcc_hash_duration_seconds: {
     kind: "histogram",
-    help: "The latency distribution of storage hash operation.",
+    help: "Seconds taken to hash the whole database for a Hash call.",
     buckets: exponentialBuckets(0.01, 15),
   },
   etcd_mvcc_hash_rev_duration_seconds: {
     kind: "histogram",
-    help: "The latency distribution of storage hash by revision operation.",
+    help: "Seconds taken to hash the key history up to a revision, as for a HashKV call.",
     buckets: exponentialBuckets(0.01, 15),
   },
-  etcd_mvcc_put_total: { kind: "counter", help: "Total number of puts seen by this member." },
-  etcd_mvcc_range_total: { kind: "counter", help: "Total number of ranges seen by this member." },
-  etcd_mvcc_txn_total: { kind: "counter", help: "Total number of txns seen by this member." },
+  etcd_mvcc_put_total: {
+    kind: "counter",
+    help: "Put operations that this member has applied, including those in transactions.",
+  },
+  etcd_mvcc_range_total: {
+    kind: "counter",
+    help: "Reads of a key or range on this member, including those for compares and previous values.",
+  },
+  etcd_mvcc_txn_total: {
+    kind: "counter",
+    help: "Requests that performed more than one key-value operation on this member.",
+  },
   etcd_network_active_peers: {
     kind: "gauge",
-    help: "The current number of active peer connections.",
+    help: "1 while this member (Local) is connected to the peer (Remote), 0 otherwise.",
     labels: ["Local", "Remote"],
   },
   etcd_network_client_grpc_received_bytes_total: {
     kind: "counter",
-    help: "The total number of bytes received from grpc clients.",
+    help: "Bytes of gRPC request messages that clients have sent to this member.",
   },
   etcd_network_client_grpc_sent_bytes_total: {
     kind: "counter",
-    help: "The total number of bytes sent to grpc clients.",
+    help: "Bytes of gRPC response messages that this member has sent to clients.",
   },
   etcd_network_disconnected_peers_total: {
     kind: "counter",
-    help: "The total number of disconnected peers.",
+    help: "Times that this member (Local) has lost its connection to the peer (Remote).",
     labels: ["Local", "Remote"],
   },
-  etcd_network_known_peers: { kind: "gauge", help: "The current number of known peers.", labels: ["Local", "Remote"] },
+  etcd_network_known_peers: {
+    kind: "gauge",
+    help: "1 for each current member of the cluster (Remote), and 0 for each removed one.",
+    labels: ["Local", "Remote"],
+  },
   etcd_network_peer_received_bytes_total: {
     kind: "counter",
-    help: "The total number of bytes received from peers.",
+    help: "Bytes of Raft messages and snapshots that have arrived from this peer.",
     labels: ["From"],
   },
   etcd_network_peer_received_failures_total: {
     kind: "counter",
-    help: "The total number of receive failures from peers.",
+    help: "Raft messages from this sender that could not be decoded.",
     labels: ["From"],
   },
   etcd_network_peer_relayed: {
@@ -306,64 +335,59 @@ export const definitions = {
   },
   etcd_network_peer_round_trip_time_seconds: {
     kind: "histogram",
-    help: "Round-Trip-Time histogram between peers",
+    help: "Seconds that this peer takes to respond to a periodic probe.",
     labels: ["To"],
     buckets: P16,
   },
   etcd_network_peer_sent_bytes_total: {
     kind: "counter",
-    help: "The total number of bytes sent to peers.",
+    help: "Bytes of Raft messages and snapshots that have gone to this peer.",
     labels: ["To"],
   },
   etcd_network_peer_sent_failures_total: {
     kind: "counter",
-    help: "The total number of send failures from peers.",
+    help: "Raft messages for this peer that were dropped or could not be delivered.",
     labels: ["To"],
-  },
-  etcd_network_server_stream_failures_total: {
-    kind: "counter",
-    help: "The total number of stream failures from the local server.",
-    labels: ["Type", "API"],
   },
   etcd_network_snapshot_receive_failures: {
     kind: "counter",
-    help: "Total number of snapshot receive failures",
+    help: "Snapshot transfers from this peer that ended in an error.",
     labels: ["From"],
   },
   etcd_network_snapshot_receive_inflights_total: {
     kind: "gauge",
-    help: "Total number of inflight snapshot receives",
+    help: "Snapshot transfers from this peer that are in progress.",
     labels: ["From"],
   },
   etcd_network_snapshot_receive_success: {
     kind: "counter",
-    help: "Total number of successful snapshot receives",
+    help: "Snapshot transfers from this peer that completed.",
     labels: ["From"],
   },
   etcd_network_snapshot_receive_total_duration_seconds: {
     kind: "histogram",
-    help: "Total latency distributions of v3 snapshot receives",
+    help: "Seconds that a completed snapshot transfer from this peer took.",
     labels: ["From"],
     buckets: exponentialBuckets(0.1, 10),
   },
   etcd_network_snapshot_send_failures: {
     kind: "counter",
-    help: "Total number of snapshot send failures",
+    help: "Snapshot transfers to this peer that ended in an error.",
     labels: ["To"],
   },
   etcd_network_snapshot_send_inflights_total: {
     kind: "gauge",
-    help: "Total number of inflight snapshot sends",
+    help: "Snapshot transfers to this peer that are in progress.",
     labels: ["To"],
   },
   etcd_network_snapshot_send_success: {
     kind: "counter",
-    help: "Total number of successful snapshot sends",
+    help: "Snapshot transfers to this peer that completed.",
     labels: ["To"],
   },
   etcd_network_snapshot_send_total_duration_seconds: {
     kind: "histogram",
-    help: "Total latency distributions of v3 snapshot sends",
+    help: "Seconds that a completed snapshot transfer to this peer took.",
     labels: ["To"],
     buckets: exponentialBuckets(0.1, 10),
   },
@@ -407,13 +431,13 @@ export const definitions = {
   },
   etcd_server_apply_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of v2 apply called by backend.",
+    help: "Seconds taken to apply one committed Raft entry, by operation and outcome.",
     labels: ["version", "op", "success"],
     buckets: A20,
   },
   etcd_server_client_requests_total: {
     kind: "counter",
-    help: "The total number of client requests per client version.",
+    help: "Calls from clients, by kind (unary or stream) and by the API version that the client declares.",
     labels: ["type", "client_api_version"],
   },
   etcd_server_commits_total: {
@@ -422,77 +446,100 @@ export const definitions = {
   },
   etcd_server_feature_enabled: {
     kind: "gauge",
-    help: "Whether or not a feature is enabled. 1 is enabled, 0 is not.",
+    help: "1 if this feature gate is on, 0 otherwise.",
     labels: ["name", "stage"],
   },
-  etcd_server_go_version: {
+  etcd_server_has_leader: {
     kind: "gauge",
-    help: "Which Go version server is running with. 1 for 'server_go_version' label with current version.",
-    labels: ["server_go_version"],
+    help: "1 if this member knows the current leader, 0 otherwise. Without one, it cannot serve writes.",
   },
-  etcd_server_has_leader: { kind: "gauge", help: "Whether or not a leader exists. 1 is existence, 0 is not." },
-  etcd_server_health_failures: { kind: "counter", help: "The total number of failed health checks" },
-  etcd_server_health_success: { kind: "counter", help: "The total number of successful health checks" },
-  etcd_server_healthcheck: { kind: "gauge", help: "The result of each kind of healthcheck.", labels: ["type", "name"] },
+  etcd_server_health_failures: { kind: "counter", help: "Requests for /health that found this member unhealthy." },
+  etcd_server_health_success: { kind: "counter", help: "Requests for /health that found this member healthy." },
+  etcd_server_healthcheck: {
+    kind: "gauge",
+    help: "1 if this check of /livez or /readyz passed when it last ran, 0 otherwise.",
+    labels: ["type", "name"],
+  },
   etcd_server_healthchecks_total: {
     kind: "counter",
-    help: "The total number of each kind of healthcheck.",
+    help: "Runs of each check of /livez and /readyz, by outcome (success or error).",
     labels: ["type", "name", "status"],
   },
   etcd_server_heartbeat_send_failures_total: {
     kind: "counter",
-    help: "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
+    help: "Heartbeats that this member sent late as the leader, counted once per follower.",
   },
   etcd_server_id: {
     kind: "gauge",
-    help: "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
+    help: "Always 1. The label is this member's hexadecimal ID.",
     labels: ["server_id"],
   },
-  etcd_server_is_leader: { kind: "gauge", help: "Whether or not this member is a leader. 1 if is, 0 otherwise." },
-  etcd_server_is_learner: { kind: "gauge", help: "Whether or not this member is a learner. 1 if is, 0 otherwise." },
+  etcd_server_is_leader: { kind: "gauge", help: "1 while this member leads the cluster, 0 otherwise." },
+  etcd_server_is_learner: { kind: "gauge", help: "1 while this member replicates without a vote, 0 otherwise." },
   etcd_server_leader_commits_index: {
     kind: "gauge",
     help: "The leader's commit index, as last known to this member.",
   },
-  etcd_server_leader_changes_seen_total: { kind: "counter", help: "The number of leader changes seen." },
+  etcd_server_leader_changes_seen_total: {
+    kind: "counter",
+    help: "Times since startup that this member has learned of a new leader, including the first.",
+  },
   etcd_server_learner_promote_failures: {
     kind: "counter",
-    help: "The total number of failed learner promotions (likely learner not ready) while this member is leader.",
+    help: "Requests to promote a learner that this member rejected as the leader, by reason.",
     labels: ["Reason"],
   },
   etcd_server_learner_promote_successes: {
     kind: "counter",
-    help: "The total number of successful learner promotions while this member is leader.",
+    help: "Learners that this member has promoted as the leader.",
   },
-  etcd_server_proposals_applied_total: { kind: "gauge", help: "The total number of consensus proposals applied." },
-  etcd_server_proposals_committed_total: { kind: "gauge", help: "The total number of consensus proposals committed." },
-  etcd_server_proposals_failed_total: { kind: "counter", help: "The total number of failed proposals seen." },
-  etcd_server_proposals_pending: { kind: "gauge", help: "The current number of pending proposals to commit." },
-  etcd_server_quota_backend_bytes: { kind: "gauge", help: "Current backend storage quota size in bytes." },
+  etcd_server_proposals_applied_total: {
+    kind: "gauge",
+    help: "Index of the last Raft entry that this member has applied.",
+  },
+  etcd_server_proposals_committed_total: {
+    kind: "gauge",
+    help: "Index of the last Raft entry that this member knows to be committed.",
+  },
+  etcd_server_proposals_failed_total: {
+    kind: "counter",
+    help: "Writes through this member that were dropped or timed out. Those that timed out may still be applied.",
+  },
+  etcd_server_proposals_pending: {
+    kind: "gauge",
+    help: "Writes through this member that are waiting to be committed and applied.",
+  },
+  etcd_server_quota_backend_bytes: {
+    kind: "gauge",
+    help: "Database size in bytes at which this member raises the NOSPACE alarm.",
+  },
   etcd_server_range_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of txn.Range",
+    help: "Seconds taken to read the keys of a range request from the store, by outcome.",
     labels: ["success"],
     buckets: A20,
   },
-  etcd_server_read_indexes_failed_total: { kind: "counter", help: "The total number of failed read indexes seen." },
+  etcd_server_read_indexes_failed_total: {
+    kind: "counter",
+    help: "ReadIndex rounds for linearizable reads that timed out without a confirmation from the leader.",
+  },
   etcd_server_request_duration_seconds: {
     kind: "histogram",
-    help: "Response latency distribution in seconds for each type.",
+    help: "Seconds from the arrival of a request until its result is ready, by request type and outcome.",
     labels: ["type", "success"],
     buckets: B14,
   },
   etcd_server_slow_apply_total: {
     kind: "counter",
-    help: "The total number of slow apply requests (likely overloaded from slow disk).",
+    help: "Reads and Raft entries that took longer to execute than --warning-apply-duration.",
   },
   etcd_server_slow_read_indexes_total: {
     kind: "counter",
-    help: "The total number of pending read indexes not in sync with leader's or timed out read index requests.",
+    help: "ReadIndex rounds that timed out, or whose confirmation arrived when it was no longer awaited.",
   },
   etcd_server_snapshot_apply_in_progress_total: {
     kind: "gauge",
-    help: "1 if the server is applying the incoming snapshot. 0 if none.",
+    help: "1 while this member replaces its database with a snapshot from a peer, 0 otherwise.",
   },
   etcd_server_stale_snapshots_total: {
     kind: "counter",
@@ -505,7 +552,7 @@ export const definitions = {
   },
   etcd_server_version: {
     kind: "gauge",
-    help: "Which version is running. 1 for 'server_version' label with current version.",
+    help: "Always 1. The label is the etcd release that this member is compatible with.",
     labels: ["server_version"],
   },
   etcd_server_withdrawn: {
@@ -515,18 +562,13 @@ export const definitions = {
   },
   etcd_snap_db_fsync_duration_seconds: {
     kind: "histogram",
-    help: "The latency distributions of fsyncing .snap.db file",
+    help: "Seconds taken to flush a snapshot received from a peer to disk.",
     buckets: B14,
   },
   etcd_snap_db_save_total_duration_seconds: {
     kind: "histogram",
-    help: "The total latency distributions of v3 snapshot save",
+    help: "Seconds taken to receive a snapshot from a peer into a file, including the flush.",
     buckets: exponentialBuckets(0.1, 10),
-  },
-  etcd_snap_fsync_duration_seconds: {
-    kind: "histogram",
-    help: "The latency distributions of fsync called by snap.",
-    buckets: B14,
   },
   // This metric is an etcd-ts extension.
   etcd_tls_certificate_expiration_timestamp_seconds: {
@@ -541,51 +583,63 @@ export const definitions = {
   },
   grpc_server_handled_total: {
     kind: "counter",
-    help: "Total number of RPCs completed on the server, regardless of success or failure.",
+    help: "Calls that have ended, by method and gRPC status code.",
     labels: ["grpc_type", "grpc_service", "grpc_method", "grpc_code"],
   },
   grpc_server_handling_seconds: {
     kind: "histogram",
-    help: "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
+    help: "Seconds from the start of a call to its end, by method. Requires --metrics=extensive.",
     labels: ["grpc_type", "grpc_service", "grpc_method"],
     buckets: [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
   },
   grpc_server_msg_received_total: {
     kind: "counter",
-    help: "Total number of RPC stream messages received on the server.",
+    help: "Request messages that have arrived in unary and streaming calls, by method.",
     labels: ["grpc_type", "grpc_service", "grpc_method"],
   },
   grpc_server_msg_sent_total: {
     kind: "counter",
-    help: "Total number of gRPC stream messages sent by the server.",
+    help: "Response messages that have left in unary and streaming calls, by method.",
     labels: ["grpc_type", "grpc_service", "grpc_method"],
   },
   grpc_server_started_total: {
     kind: "counter",
-    help: "Total number of RPCs started on the server.",
+    help: "Calls that have begun, by method.",
     labels: ["grpc_type", "grpc_service", "grpc_method"],
   },
-  os_fd_limit: { kind: "gauge", help: "The file descriptor limit." },
-  os_fd_used: { kind: "gauge", help: "The number of used file descriptors." },
-  process_cpu_seconds_total: { kind: "counter", help: "Total user and system CPU time spent in seconds." },
-  process_max_fds: { kind: "gauge", help: "Maximum number of open file descriptors." },
+  os_fd_limit: { kind: "gauge", help: "Soft limit on the files and sockets that this process may have open." },
+  os_fd_used: { kind: "gauge", help: "Files and sockets that this process has open." },
+  process_cpu_seconds_total: {
+    kind: "counter",
+    help: "CPU seconds that all threads have consumed, in user and kernel mode.",
+  },
+  process_max_fds: { kind: "gauge", help: "Limit on the files and sockets that this process may have open." },
   process_network_receive_bytes_total: {
     kind: "counter",
-    help: "Number of bytes received by the process over the network.",
+    help: "Incoming bytes on all interfaces of this process's network namespace.",
   },
   process_network_transmit_bytes_total: {
     kind: "counter",
-    help: "Number of bytes sent by the process over the network.",
+    help: "Outgoing bytes on all interfaces of this process's network namespace.",
   },
-  process_open_fds: { kind: "gauge", help: "Number of open file descriptors." },
-  process_resident_memory_bytes: { kind: "gauge", help: "Resident memory size in bytes." },
-  process_start_time_seconds: { kind: "gauge", help: "Start time of the process since unix epoch in seconds." },
-  process_virtual_memory_bytes: { kind: "gauge", help: "Virtual memory size in bytes." },
-  process_virtual_memory_max_bytes: { kind: "gauge", help: "Maximum amount of virtual memory available in bytes." },
-  promhttp_metric_handler_requests_in_flight: { kind: "gauge", help: "Current number of scrapes being served." },
+  process_open_fds: { kind: "gauge", help: "Files and sockets that this process has open." },
+  process_resident_memory_bytes: {
+    kind: "gauge",
+    help: "Bytes of RAM that this process occupies, including mapped pages of the database.",
+  },
+  process_start_time_seconds: { kind: "gauge", help: "Unix time in seconds at which this process was launched." },
+  process_virtual_memory_bytes: {
+    kind: "gauge",
+    help: "Bytes of address space that this process has mapped, most of it without RAM.",
+  },
+  process_virtual_memory_max_bytes: {
+    kind: "gauge",
+    help: "Soft limit on this process's address space in bytes, or 2^64 if there is none.",
+  },
+  promhttp_metric_handler_requests_in_flight: { kind: "gauge", help: "Requests for /metrics that are in progress." },
   promhttp_metric_handler_requests_total: {
     kind: "counter",
-    help: "Total number of scrapes by HTTP status code.",
+    help: "Requests for /metrics that have ended, by response status.",
     labels: ["code"],
   },
 } as const satisfies Readonly<Record<string, MetricDefinition>>;

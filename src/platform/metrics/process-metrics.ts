@@ -5,6 +5,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Registry as PromRegistry } from "prom-client";
+import { definitions } from "./definitions.js";
 import { EventLoopLag, neverSampleMs } from "./event-loop-lag.js";
 import type { Registry } from "./registry.js";
 
@@ -97,5 +98,9 @@ async function createDefaultRegistry(): Promise<{ register: PromRegistry; lag: E
   const register = new Registry();
   collectDefaultMetrics({ register, eventLoopMonitoringPrecision: neverSampleMs });
   register.removeSingleMetric("process_open_fds");
+  for (const [name, { help }] of Object.entries(definitions)) {
+    const metric = register.getSingleMetric(name);
+    if (metric !== undefined) Object.assign(metric, { help });
+  }
   return { register, lag: new EventLoopLag(register) };
 }

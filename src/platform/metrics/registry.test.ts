@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addProcessMetrics, bucketSets, mergeTexts, ProcessMetrics, Registry } from "./index.js";
+import { addProcessMetrics, bucketSets, definitions, mergeTexts, ProcessMetrics, Registry } from "./index.js";
 
 test("counters and gauges print as Go's client does", () => {
   const registry = new Registry();
@@ -9,10 +9,10 @@ test("counters and gauges print as Go's client does", () => {
   registry.counterVector("etcd_server_learner_promote_failures");
   assert.equal(
     registry.text(),
-    `# HELP etcd_server_proposals_failed_total The total number of failed proposals seen.
+    `# HELP etcd_server_proposals_failed_total ${definitions.etcd_server_proposals_failed_total.help}
 # TYPE etcd_server_proposals_failed_total counter
 etcd_server_proposals_failed_total 3
-# HELP etcd_server_quota_backend_bytes Current backend storage quota size in bytes.
+# HELP etcd_server_quota_backend_bytes ${definitions.etcd_server_quota_backend_bytes.help}
 # TYPE etcd_server_quota_backend_bytes gauge
 etcd_server_quota_backend_bytes 2.147483648e+09
 `,
